@@ -19,8 +19,8 @@ func TestInvoiceSeeds(t *testing.T) {
 		provider invoices.Provider
 		seeds    []uint64
 	}{
-		"stripe":       {provider: invoices.Stripe, seeds: []uint64{7006, 7008, 7027, 42005, 49107, 49117, 49131}},
-		"stripe again": {provider: invoices.Stripe, seeds: []uint64{18, 7013, 7020, 7028, 42002, 49120, 49137}},
+		"stripe":       {provider: invoices.Stripe, seeds: []uint64{7006, 7008, 7027, 42005, 49107, 49117, 49131, 52104}},
+		"stripe again": {provider: invoices.Stripe, seeds: []uint64{18, 7013, 7020, 7028, 42002, 49120, 49137, 52109}},
 		"metronome":    {provider: invoices.Metronome, seeds: []uint64{1, 7110, 49008}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -83,8 +83,10 @@ func (p *plan) verdict(o, before outcome) string {
 		return p.unreported(o)
 	case o.blurred && o.shares() && before.billed.quantity+o.billed.quantity == before.owed+o.owed:
 		return "" // a late gain may be at either price
+	case o.blurred && o.removed && o.billed.quantity < o.owed:
+		return "" // the next line gets what this one lacks, and is judged for both
 	case o.blurred:
-		if o.billed.quantity != o.owed && !o.misleads() && (o.report == nil || o.report.Status == "equal") {
+		if !o.misleads() && (o.hides() || o.shares() && before.hides() && !o.reports()) {
 			return wrongReport + " of a blurred line"
 		}
 		return ""

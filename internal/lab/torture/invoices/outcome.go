@@ -23,6 +23,11 @@ func (o outcome) misleads() bool {
 	return o.billed.meter == "" || o.billed.start.Before(o.start.Truncate(time.Minute))
 }
 
+func (o outcome) reports() bool { return o.report != nil && o.report.Status != "equal" }
+
+// hides reports whether the line differs from the model, and weir could say so but doesn't.
+func (o outcome) hides() bool { return o.billed.quantity != o.owed && !o.misleads() && !o.reports() }
+
 // reported is what weir invoices says about a line.
 type reported struct {
 	Invoice, Customer, Meter string

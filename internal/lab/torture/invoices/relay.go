@@ -86,9 +86,11 @@ func (w *world) once(ctx context.Context, r run) error {
 	})
 }
 
-// killAsItCounts kills a relay once it writes windows, unless it ends first.
+// killAsItCounts kills a relay once it folds rows, unless it ends first. A lock on weir.windows wouldn't show that:
+// learning periods takes one too, and the model expects the run to have learnt them.
 func (w *world) killAsItCounts(ctx context.Context, relay *process.Relay) error {
-	const countsSQL = `SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.windows'::regclass AND mode = 'RowExclusiveLock')`
+	const countsSQL = `
+SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.seen'::regclass AND mode = 'RowExclusiveLock')`
 	defer relay.Kill() //nolint:errcheck // it may have ended
 	return wait.Until(ctx, 3*time.Millisecond, func() (counts bool, err error) {
 		err = w.db.QueryRow(ctx, countsSQL).Scan(&counts)

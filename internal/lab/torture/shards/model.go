@@ -48,7 +48,7 @@ func (p *plan) owed(t *tenant, meter string, end time.Time) (total int64) {
 		case unique:
 			values[s] = 1
 		case last:
-			if w.at.After(latest[s]) {
+			if !w.at.Before(latest[s]) { // of two with the same time, the later write holds
 				values[s], latest[s] = w.value, w.at
 			}
 		}
