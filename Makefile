@@ -165,7 +165,7 @@ invoices: need-tests ## Simulate several billing periods, and check each invoice
 stories: need-go ## Settle STORIES random stories in memory, from START on, and judge them in cents
 	$(GO) test -count=1 -timeout 0 -v -run Stories ./internal/core/settle -start $(START) -stories $(STORIES)
 
-year: need-tests ## Simulate sign-ups, upgrades and cancellations for which nobody may be needed, for SEEDS seeds from START on; METRONOME=1 bills there
+year: need-tests ## Simulate sign-ups, upgrades and cancellations, and check the bills in cents, for SEEDS seeds from START on; METRONOME=1 bills there
 	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -year $(if $(METRONOME),-metronome) -days $(DAYS) -every $(EVERY) -start $(START) -seeds $(SEEDS)
 

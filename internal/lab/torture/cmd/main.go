@@ -126,7 +126,7 @@ func simulation(p invoices.Provider, flags string) kind {
 	}}
 }
 
-// business returns the kind in which nothing breaks, and nobody may be needed.
+// business returns the kind in which nothing breaks, and a person is needed only for decisions.
 func business(s year.Story) kind {
 	open := func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := year.Open(ctx, year.Options{Program: o.Program, Dir: o.Dir, Keep: o.Keep})

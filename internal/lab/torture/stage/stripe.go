@@ -38,7 +38,7 @@ type Line struct {
 	Invoice, Customer string
 	Price             string    // "" for an invoice item that shows none
 	Start, End        time.Time // as shown
-	Cents             int64
+	Cents, Quantity   int64
 }
 
 // page is a page of a list.
@@ -63,9 +63,9 @@ func (s Stripe) Finalized() (all []*Line, err error) {
 				continue
 			}
 			var lines page[struct {
-				Amount  int64
-				Period  struct{ Start, End int64 }
-				Pricing struct {
+				Amount, Quantity int64
+				Period           struct{ Start, End int64 }
+				Pricing          struct {
 					Details struct{ Price string } `json:"price_details"`
 				}
 			}]
@@ -76,10 +76,14 @@ func (s Stripe) Finalized() (all []*Line, err error) {
 			for _, l := range lines.Data {
 				price := l.Pricing.Details.Price
 				if byPrice[price] == nil {
-					byPrice[price] = &Line{in.ID, in.Customer, price, time.Unix(l.Period.Start, 0).UTC(), time.Unix(l.Period.End, 0).UTC(), 0}
+					byPrice[price] = &Line{
+						Invoice: in.ID, Customer: in.Customer, Price: price,
+						Start: time.Unix(l.Period.Start, 0).UTC(), End: time.Unix(l.Period.End, 0).UTC(),
+					}
 					all = append(all, byPrice[price])
 				}
 				byPrice[price].Cents += l.Amount
+				byPrice[price].Quantity += l.Quantity
 			}
 		}
 	}

@@ -22,10 +22,12 @@ CREATE TABLE public.requests (
     tokens     integer NOT NULL,
     created_at timestamptz NOT NULL
 );
-GRANT SELECT ON public.payers TO ` + stage.RelayRole
+CREATE TABLE public.history AS -- ordinary rows, from which weir init takes its limits
+SELECT 'a00' AS tenant, value, now() AS created_at FROM generate_series(1, 99) value;
+GRANT SELECT ON public.payers TO ` + stage.RelayRole + `, ` + stage.OperatorRole
 
-// install creates the application's tables, in which every tenant is free.
-func (w *world) install(ctx context.Context) error {
+// install creates the application's tables, in which every tenant is free, and sets weir up for a provider.
+func (w *world) install(ctx context.Context, url string) error {
 	if err := w.exec(ctx, schemaSQL); err != nil {
 		return err
 	}
@@ -34,6 +36,9 @@ func (w *world) install(ctx context.Context) error {
 		if err := w.exec(ctx, insert, a.tenants, w.lane()); err != nil {
 			return err
 		}
+	}
+	if err := w.configure(ctx, url); err != nil {
+		return err
 	}
 	_, _, err := w.command(ctx, "usage", "attach", "public.requests", "--name", attached, "--apply",
 		"--map", "tenant_key=tenant", "--map", "value=tokens", "--map", "at=created_at",
@@ -108,7 +113,7 @@ func (w *world) record(ctx context.Context, until time.Time) error {
 				case m.name == attached:
 					batch.Queue(requestSQL, r.tenant, r.value, r.at)
 				default:
-					region := fmt.Sprintf(`{"region": "r%d"}`, r.value%2)
+					region := fmt.Sprintf(`{"region": "r%d"}`, r.region)
 					batch.Queue(usageSQL, r.tenant, m.name, r.value, r.at, r.key, region)
 				}
 			}

@@ -30,7 +30,8 @@ type Options struct {
 // Arena runs seeds one after the other, on a server of its own.
 type Arena struct {
 	*stage.Server
-	options Options
+	options   Options
+	proposals map[string][]string // of weir init, by lane
 }
 
 // Open starts the server.
@@ -39,7 +40,7 @@ func Open(ctx context.Context, o Options) (*Arena, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Arena{Server: server, options: o}, nil
+	return &Arena{Server: server, options: o, proposals: map[string][]string{}}, nil
 }
 
 // Run plays a seed. The error has all its findings.
@@ -47,7 +48,13 @@ func (a *Arena) Run(ctx context.Context, seed uint64, s Story) (Result, error) {
 	if s.Days < 1 || s.Mistake != "" && codes[s.Mistake] == "" || s.Mistake == Draft && s.Metronome {
 		return Result{}, fmt.Errorf("there is no story %+v", s)
 	}
-	w := &world{plan: draw(seed, s), server: a.Server, program: a.options.Program, found: map[string]bool{}}
+	w := &world{
+		plan: draw(seed, s), server: a.Server, program: a.options.Program, proposals: a.proposals,
+		limits: map[meter]int64{}, found: map[string]bool{}, suspect: map[*bill]bool{},
+		person: person{called: map[difference]bool{}, insisted: map[*line]bool{}, refunded: map[*line]int64{}},
+		result: Result{Calls: map[string]int{}},
+	}
+	w.bills = w.allBills()
 	err := w.play(ctx)
 	err = errors.Join(append(w.findings, err)...)
 	path := filepath.Join(a.options.Dir, fmt.Sprintf("year-%s-%d%s.txt", w.lane(), seed, s.Mistake))
@@ -69,8 +76,9 @@ func (w *world) play(ctx context.Context) (err error) {
 	}
 	defer w.db.Close(ctx)
 	w.sessions = map[string]*stage.Sessions{}
-	for _, command := range []string{"run", "doctor"} {
-		if w.sessions[command], err = stage.KeepSessions(ctx, stage.As(stage.RelayRole, w.server.URL())); err != nil {
+	roles := map[string]string{"run": stage.RelayRole, "doctor": stage.RelayRole, "invoices": stage.OperatorRole}
+	for command, role := range roles {
+		if w.sessions[command], err = stage.KeepSessions(ctx, stage.As(role, w.server.URL())); err != nil {
 			return err
 		}
 		defer w.sessions[command].Close()
@@ -86,7 +94,7 @@ func (w *world) play(ctx context.Context) (err error) {
 		w.provider.ServeHTTP(response, r)
 	}))
 	defer api.Close()
-	if err := errors.Join(w.configure(api.URL), w.install(ctx)); err != nil {
+	if err := w.install(ctx, api.URL); err != nil {
 		return err
 	}
 	before := w.postgresCPU()

@@ -1,27 +1,36 @@
-// Package year simulates a healthy business, and checks that its bills are right and that nobody is called.
+// Package year simulates a healthy business, and checks its bills in cents, and that nobody is called without a reason.
 //
-// A run is identified by its seed and its Story. Tenants are free, sign up, have trials and declined payments, upgrade,
-// cancel, are deleted and return. The application only records usage and says who pays: it announces nothing, never
-// flushes, and has no operator. The plan is authoritative for what is owed, and the sandbox for what was billed. The
-// model shares no code with weir, and takes from it only the sums that it has written off.
+// A run is identified by its seed and its Story. Tenants are free, sign up, have trials and declined payments, change
+// prices with and without proration, pay yearly, pause, cancel, are deleted and return. Prices differ, and some include
+// units. One account in four uses 30 times as much as the others. The application only records and corrects usage, and
+// says who pays. The settings are those that weir init proposes; at Stripe, even seeds also choose usage.unbilled.
+//
+// The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //
 //	plan ─▶ Postgres ◀─▶ weir run --once ─▶ sandbox ─▶ finalized lines ─┐
-//	  └─────────────────────▶ model ────────────────────────────────────┴─▶ judge ◀─ weir doctor, write-offs
+//	  └─────────────────────▶ model ────────────────────────────────────┴─▶ judge ◀─ weir doctor, weir.settlements
+//
+// When weir doctor fails in the evening, a person settles what weir invoices late lists, with previewed commands.
+// Refunds are paid outside the provider.
 //
 // Time jumps, as in package invoices. Subscriptions begin, renew and change at three moments of each month or week.
 // weir runs around each moment, and every evening. So a running relay's timers aren't tested.
 //
 // # What is checked
 //
-//   - Each run succeeds, and weir doctor passes every evening, apart from the stage's clock and autovacuum.
-//   - For each customer and meter, invoiced plus written off equals the model.
+//   - Each run succeeds.
+//   - No customer pays more cents for a meter than the model, after the refunds that weir has listed.
+//   - Each unit is invoiced, free, written off or listed, and only one of these.
 //   - A line has all usage that a run could send in time, and none that is free or of a later period.
-//   - Nothing is written off that was in time, or that could be carried to an open line.
+//   - Nothing is written off that was in time, or that an open line could take at no higher rate.
+//   - The policy keeps to its limit, writes off no credit, and calls free only what a price includes.
+//   - weir doctor fails only for a refund, if what no line can take exceeds the limit, or if the seller has chosen to
+//     be asked. The stage's clock and autovacuum don't count.
 //   - No item waits for a person at the end.
 //   - With a Mistake, weir doctor passes until it is made, and names it within a day of the evidence.
 //
-// Metronome has no trials, payments or deletions here, and an upgrade replaces the contract. At Stripe, the invoice
-// item of a removed price always shows that price.
+// Metronome has no trials, pauses, payments or deletions here, and an upgrade replaces the contract. At Stripe, the
+// invoice item of a removed price always shows that price.
 //
 // # Failure
 //

@@ -27,14 +27,17 @@ func draw(seed uint64, s Story) *plan {
 	if s.Metronome {
 		p.rules = invoicing.Rules{Grace: day}
 	}
+	if !s.Metronome && seed%2 == 0 {
+		p.choices = map[fate]choice{unprorated: pick(d, waive, carry, ask), uninvoiced: pick(d, waive, carry, ask)}
+	}
 	p.meters = []meter{
-		{name: attached, aggregate: sum},
-		{name: "bytes", aggregate: sum},
-		{name: "calls", aggregate: count},
-		{name: "seats", aggregate: maximum, repeat: d.oneIn(2)},
-		{name: "users", aggregate: unique},
-		{name: "projects", aggregate: last, repeat: d.oneIn(2)},
-		{name: "machines", aggregate: weighted},
+		{name: attached, aggregate: sum, allowance: 100},
+		{name: "bytes", aggregate: sum, allowance: 100},
+		{name: "calls", aggregate: count, allowance: 2},
+		{name: "seats", aggregate: maximum, allowance: 40, repeat: !d.oneIn(3)},
+		{name: "users", aggregate: unique, allowance: 2},
+		{name: "projects", aggregate: last, allowance: 25, repeat: !d.oneIn(3)},
+		{name: "machines", aggregate: weighted, allowance: 3000},
 	}
 	p.drawCalendar()
 	accounts := cmp.Or(s.Accounts, max(8, 160/p.moments()))
@@ -98,6 +101,7 @@ func (p *plan) drawAccount(i int) *account {
 	name := fmt.Sprintf("a%02d", i)
 	a := &account{name: name, tenants: []string{name}, rows: map[meter][]row{}}
 	a.habit = pick(p.dice, keeps, keeps, clears, vouches, vouches)
+	a.size = pick[int64](p.dice, 1, 1, 1, 30)
 	if i%4 == 1 {
 		a.tenants = append(a.tenants, name+"_eu")
 	}
@@ -130,7 +134,8 @@ func (p *plan) drawAccount(i int) *account {
 
 // drawSubscription draws a subscription from the k-th moment on, and returns the moment of its end.
 func (p *plan) drawSubscription(k int) (*subscription, int) {
-	s := &subscription{flexible: !p.oneIn(3), payment: paid}
+	s := &subscription{flexible: p.Metronome || !p.oneIn(3), payment: paid}
+	t := p.drawTariff(tariff{}, p.oneIn(8))
 	s.told = p.moment(k).Add(pick(p.dice, time.Second, time.Second, time.Second, 30*time.Minute))
 	trial := !p.Metronome && p.oneIn(3)
 	if !p.Metronome && !trial {
@@ -141,50 +146,103 @@ func (p *plan) drawSubscription(k int) (*subscription, int) {
 		s.told = s.told.Add(paysAfter)
 	case neverPaid:
 		s.told = time.Time{}
-		s.periods = []period{{start: p.moment(k), ending: renewal}}
+		s.periods = []period{{start: p.moment(k), tariff: t, ending: renewal}}
 		return s, k
 	}
+	s.mayPause = trial && p.oneIn(2)
 	for k < p.moments() && (s.periods == nil || !s.final().ending.cancels()) {
-		end := k + anchors
-		within := k + 1 + p.IntN(anchors-1)
-		next := period{start: p.moment(k), ending: renewal, trial: trial && s.periods == nil}
-		if next.trial {
-			end = k + 2
-			within = k + 1
+		next := period{start: p.moment(k), tariff: t, trial: trial && s.periods == nil}
+		end := p.drawEnding(s, &next, k)
+		for within := k + 1; within < min(end, p.changes) && !p.Metronome && !next.trial; within++ {
+			if p.oneIn(max(4, (end-k)/2)) {
+				t = p.drawTariff(t, t.yearly)
+				next.changes = append(next.changes, change{at: p.moment(within), tariff: t, prorated: !p.oneIn(3)})
+			}
 		}
-		next.planned = p.moment(end)
-		switch {
-		case within >= p.changes:
-		case next.trial:
-			next.ending = pick(p.dice, renewal, renewal, restart, restart, walkAway)
-		case p.Metronome:
-			next.ending = pick(p.dice, renewal, renewal, restart, cancelAtEnd, cancelNow)
-		case p.oneIn(4):
-			next.repriced = p.moment(within)
-			next.ending = pick(p.dice, renewal, renewal, renewal, cancelAtEnd)
-		case !p.oneIn(3):
-			next.ending = pick(p.dice, restart, restart, cancelAtEnd, cancelNow, cancelNow, walkAway, deletion)
-		}
-		if next.ending != renewal && next.ending != cancelAtEnd {
-			end = within
-		}
-		next.end = p.moment(end)
-		next.declined = next.ending == renewal && p.oneIn(4)
 		s.periods = append(s.periods, next)
 		k = end
+		switch next.ending {
+		case newPlan:
+			yearly := t.yearly
+			if p.Metronome || !s.flexible { // the sandbox changes no flexible subscription's interval
+				yearly = !yearly && p.oneIn(2)
+			}
+			t = p.drawTariff(t, yearly)
+		case pause:
+			if k += 1 + p.IntN(2); k >= p.changes {
+				k = p.moments()
+			}
+		}
 	}
 	return s, k
 }
 
-// changesAt reports whether a line of the account begins or ends at a time, and whether its prices change then.
-func (a *account) changesAt(at time.Time) (bound, repriced bool) {
+// drawEnding draws how and when a period ends that begins at the k-th moment, and returns that moment.
+func (p *plan) drawEnding(s *subscription, next *period, k int) int {
+	end := k + anchors
+	switch {
+	case next.trial:
+		end = k + 2
+	case next.tariff.yearly && p.weekly():
+		end = k + 52*anchors
+	case next.tariff.yearly:
+		end = k + 12*anchors
+	}
+	next.planned = p.moment(end)
+	within := k + 1 + p.IntN(end-k-1)
+	sudden := []ending{restart, newPlan, newPlan, pause, cancelNow, cancelNow, walkAway, deletion}
+	if p.Metronome {
+		sudden = []ending{newPlan, cancelNow}
+	}
+	next.ending = renewal
+	switch {
+	case end > k+anchors && end >= p.moments(): // a year that would outlast the story
+		next.planned = next.start.AddDate(1, 0, 0)
+		if k+1 >= p.changes {
+			next.end = next.planned
+			return end
+		}
+		within = k + 1 + p.IntN(min(p.changes-k-1, 4*anchors))
+		next.ending = pick(p.dice, sudden...)
+	case within >= p.changes:
+	case next.trial && s.mayPause && p.oneIn(2):
+		next.ending = pause
+		within = end
+	case next.trial:
+		next.ending = pick(p.dice, renewal, renewal, restart, restart, walkAway)
+	case p.oneIn(2):
+		next.ending = pick(p.dice, sudden...)
+	case p.oneIn(4):
+		next.ending = cancelAtEnd
+	}
+	if next.ending != renewal && next.ending != cancelAtEnd {
+		end = within
+	}
+	next.end = p.moment(end)
+	next.declined = next.ending == renewal && p.oneIn(4)
+	return end
+}
+
+// drawTariff draws the prices that follow others.
+func (p *plan) drawTariff(old tariff, yearly bool) tariff {
+	t := tariff{prices: map[meter]price{}, yearly: yearly, version: old.version + 1}
+	for _, m := range p.meters {
+		t.prices[m] = price{included: pick(p.dice, 0, 0, 0, m.allowance, 10*m.allowance), unit: 1 + p.Int64N(3)}
+	}
+	return t
+}
+
+// changesAt reports whether a line of the account begins or ends at a time.
+func (a *account) changesAt(at time.Time) bool {
 	for _, s := range a.subscriptions {
 		for _, p := range s.periods {
-			repriced = repriced || at.Equal(p.repriced)
-			bound = bound || repriced || at.Equal(p.start) || at.Equal(p.end)
+			repriced := slices.ContainsFunc(p.changes, func(c change) bool { return c.at.Equal(at) })
+			if repriced || at.Equal(p.start) || at.Equal(p.end) {
+				return true
+			}
 		}
 	}
-	return bound, repriced
+	return false
 }
 
 // drawRows draws a tenant's usage, whether it pays or not. Most is near the bounds of its lines.
@@ -193,15 +251,17 @@ func (p *plan) drawRows(a *account, tenant string, m meter) (rows []row) {
 		if slices.ContainsFunc(rows, func(r row) bool { return r.at.Equal(at) }) {
 			return
 		}
-		r := row{tenant: tenant, at: at, recorded: at.Add(delay), value: 1 + p.Int64N(99)}
+		r := row{tenant: tenant, at: at, recorded: at.Add(delay), value: 1 + p.Int64N(99*a.size), region: p.IntN(2)}
 		if m.aggregate == unique {
 			r.key = fmt.Sprint(tenant, "/", p.IntN(6))
 		}
 		rows = append(rows, r)
+		if p.oneIn(8) {
+			rows = append(rows, p.drawCorrection(m, r)...)
+		}
 	}
 	for k := range p.moments() {
 		at := p.moment(k)
-		bound, repriced := a.changesAt(at)
 		from := p.start().Add(time.Hour)
 		if k > 0 {
 			from = p.moment(k - 1)
@@ -209,13 +269,13 @@ func (p *plan) drawRows(a *account, tenant string, m meter) (rows []row) {
 		if !p.oneIn(3) {
 			add(from.Add(p.below(at.Sub(from)-time.Hour)), 0)
 		}
-		if !bound || k >= p.changes {
+		if !a.changesAt(at) || k >= p.changes {
 			continue
 		}
 		if !p.oneIn(3) {
 			add(at.Add(-time.Second-p.below(pick(p.dice, 90*time.Second, 20*time.Minute, time.Hour))), 0)
 		}
-		if p.oneIn(2) || repriced && m.aggregate == last { // a new price bills a level only if it is recorded again
+		if p.oneIn(2) {
 			add(at.Add(p.below(pick(p.dice, 4*time.Minute, 30*time.Minute))), 0)
 		}
 		if p.oneIn(8) && (m.aggregate == sum || m.aggregate == count) { // a batch that comes after the invoice
@@ -226,6 +286,25 @@ func (p *plan) drawRows(a *account, tenant string, m meter) (rows []row) {
 		return p.stretch(rows)
 	}
 	return rows
+}
+
+// drawCorrection returns a row that corrects another, if the meter takes one and the story leaves time to settle it.
+// It may come in the same transaction, or when the provider no longer takes usage of its time.
+func (p *plan) drawCorrection(m meter, r row) []row {
+	r.recorded = r.recorded.Add(pick(p.dice, 0, 10*time.Minute, 3*day, 12*day, 44*day))
+	switch {
+	case r.recorded.After(p.moment(p.changes)):
+		return nil
+	case m.aggregate == sum:
+		r.value = -pick(p.dice, r.value, 1+r.value/3)
+	case m.aggregate == count:
+		r.value = -1
+	case m.aggregate == last:
+		r.value = 1 + p.Int64N(2*r.value)
+	default:
+		return nil
+	}
+	return []row{r}
 }
 
 // stretch lets a machine run from each row's time on, and divides that time at hours and moments.
@@ -250,7 +329,7 @@ func (p *plan) stretch(starts []row) (rows []row) {
 // The mistake concerns this customer, and more usage than the policy writes off.
 const (
 	victim  = "cus_victim"
-	atStake = 9 * writeOffLimit
+	atStake = 9_000_000
 )
 
 // plant adds an account with the mistake, and a last chance to find it. With Every, only the first run and the
@@ -260,7 +339,7 @@ func (p *plan) plant() {
 	end := p.moment(anchors)
 	used := start.Add(time.Hour)
 	s := &subscription{customer: victim, meters: p.meters[:2], flexible: true, payment: paid, told: start}
-	s.periods = []period{{start: start, end: end, planned: end, ending: renewal}}
+	s.periods = []period{{start: start, end: end, planned: end, tariff: p.drawTariff(tariff{}, false), ending: renewal}}
 	a := &account{name: "victim", tenants: []string{"victim"}, meters: s.meters, habit: vouches}
 	a.subscriptions = []*subscription{s}
 	a.rows = map[meter][]row{p.meters[0]: {{tenant: a.name, at: used, recorded: used, value: atStake}}}

@@ -11,10 +11,9 @@ import (
 )
 
 const (
-	writtenOffSQL = `
-SELECT coalesce(sum(written_off), 0)
-  FROM weir.invoice_lines
- WHERE customer IN ($1, $2) AND meter = $3`
+	settlementsSQL = `
+SELECT customer, meter, period_start, period_end, written_off, coalesce(free, 0), reason IS NOT DISTINCT FROM $1
+  FROM weir.settlements`
 
 	itemsSQL = `
 SELECT count(*),
@@ -23,9 +22,84 @@ SELECT count(*),
   FROM weir.deliveries`
 )
 
+// record is what weir says about the units of a period that no invoice bills.
+type record struct {
+	free, waived int64 // by the policy
+	byPerson     int64 // written off
+	open         int64 // in a problem, or left to the policy
+	reported     int64 // to be refunded, and in a problem
+	waiting      int64 // to be credited, and left to the policy
+}
+
+func (r record) total() int64 { return r.free + r.waived + r.byPerson + r.open }
+
+// records returns one for each period, by its last line. What weir says about free times is left out.
+func (w *world) records(ctx context.Context) (map[*line]*record, error) {
+	all := map[*line]*record{}
+	for _, b := range w.bills {
+		for _, c := range b.cycles {
+			all[c.final()] = &record{}
+		}
+	}
+	of := func(d difference) *record {
+		if _, cycles := w.locate(d); len(cycles) > 0 {
+			return all[cycles[len(cycles)-1].final()]
+		}
+		return &record{}
+	}
+	unsettled, err := w.unsettled(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range unsettled {
+		r := of(l.difference)
+		r.open += l.Amount
+		switch b, _ := w.locate(l.difference); {
+		case w.called[l.difference]:
+			r.reported -= min(l.Amount, 0)
+		case l.Settling && b != nil && b.goesOn(w.end().Add(-2*day)):
+			r.waiting -= min(l.Amount, 0)
+		default:
+			w.suspect[b] = true
+			w.find("left"+l.Customer+l.Meter, "%+v is in no problem, and has no line to wait for", l)
+		}
+	}
+	var d difference
+	var free int64
+	var manual bool
+	rows, _ := w.db.Query(ctx, settlementsSQL, byPerson) // rows has the error
+	columns := []any{&d.Customer, &d.Meter, &d.Start, &d.End, &d.Amount, &free, &manual}
+	_, err = pgx.ForEachRow(rows, columns, func() error {
+		r := of(d)
+		r.free += free
+		if manual {
+			r.byPerson += d.Amount - free
+		} else {
+			r.waived += d.Amount - free
+		}
+		return nil
+	})
+	return all, err
+}
+
+// goesOn reports whether the customer has a subscription after a time, if only a paused one.
+func (b *bill) goesOn(after time.Time) bool {
+	return slices.ContainsFunc(b.subscriptions, func(s *subscription) bool {
+		return s.customer == b.customer && (s.final().ending == pause || s.final().end.After(after))
+	})
+}
+
 // judge lets the provider finalize the open periods, and compares all its lines with the model.
 func (w *world) judge(ctx context.Context) error {
-	w.server.Clock.Stop(w.moment(w.moments() + anchors))
+	records, err := w.records(ctx)
+	if err != nil {
+		return err
+	}
+	closed := w.moment(w.moments() + anchors)
+	for l := range records {
+		closed = latest(closed, l.finalized.Add(time.Minute))
+	}
+	w.server.Clock.Stop(closed)
 	finalized, err := w.provider.finalized()
 	if err != nil {
 		return err
@@ -37,95 +111,26 @@ func (w *world) judge(ctx context.Context) error {
 	if waiting > 0 {
 		w.find("items", "%d items wait for a person", waiting)
 	}
-	for _, a := range w.accounts {
-		var customers []string
-		for _, s := range a.subscriptions {
-			customers = append(customers, s.customer)
+	for _, b := range w.bills {
+		a := &audit{w: w, bill: b, records: records}
+		a.finalized = slices.DeleteFunc(slices.Clone(finalized), func(f billed) bool {
+			return f.customer != b.customer || f.meter != b.meter.name
+		})
+		a.checkLines()
+		a.checkCents()
+		a.checkUnits()
+		a.checkWriteOffs()
+		if a.wrong != nil {
+			name := b.meter.name + " of " + b.customer
+			w.find(name, "wrong bill: %s: %s", name, strings.Join(a.wrong, "; "))
 		}
-		for _, customer := range slices.Compact(customers) {
-			for _, m := range slices.Concat(a.meters, a.included) {
-				if err := w.judgeBill(ctx, bill{account: a, customer: customer, meter: m}, finalized); err != nil {
-					return err
-				}
+		if a.wrong != nil || w.suspect[b] {
+			if err := w.explain(ctx, a); err != nil {
+				return err
 			}
 		}
 	}
 	return nil
-}
-
-// bill is all that a customer pays for a meter.
-type bill struct {
-	*account
-	customer string
-	meter    meter
-}
-
-// invoiced adds up the bill's finalized lines that end after a time, and up to another.
-func (b bill) invoiced(finalized []billed, after, until time.Time) (total int64) {
-	for _, f := range finalized {
-		if f.customer == b.customer && f.meter == b.meter.name && f.end.After(after) && !f.end.After(until) {
-			total += f.quantity
-		}
-	}
-	return total
-}
-
-func (w *world) judgeBill(ctx context.Context, b bill, finalized []billed) error {
-	var writtenOff int64
-	err := w.db.QueryRow(ctx, writtenOffSQL, b.customer, w.provider.id(b.customer), b.meter.name).Scan(&writtenOff)
-	if err != nil {
-		return err
-	}
-	var wrong, table []string
-	var owed, invoiced, waived, stranded int64
-	var ahead int64 // what earlier lines have billed ahead, and a later one may give back
-	rows := b.rows[b.meter]
-	lines := w.lines(b.account, b.customer, b.meter)
-	for _, l := range lines {
-		full := l.value(rows)
-		timely := l.value(w.timely(l, rows))
-		has := b.invoiced(finalized, l.from, l.to)
-		text := fmt.Sprintf("%s to %s is owed %d (%d in time) and has %d",
-			stamp(l.from), stamp(l.to), full, timely, has)
-		table = append(table, fmt.Sprintf("line %s; flexible %t, uninvoiced %t", text, l.flexible, l.uninvoiced))
-		if l.waived {
-			waived += full
-			continue
-		}
-		credit := max(invoiced-owed, ahead)
-		ahead = max(ahead+min(has-timely, l.advance(rows)), 0)
-		owed += full
-		invoiced += has
-		w.result.Lines += int(min(full, 1))
-		if b.meter.adds() {
-			stranded += w.stranded(l, lines, rows)
-		} else {
-			stranded += full - has
-		}
-		switch {
-		case b.meter.aggregate == last:
-			if !slices.Contains(w.levels(l, rows), has) {
-				wrong = append(wrong, "wrong level: "+text)
-			}
-		case has+credit < min(timely, full):
-			wrong = append(wrong, "too little: "+text)
-		case min(invoiced-owed, has-full) > l.advance(rows):
-			wrong = append(wrong, "too much: "+text)
-		}
-	}
-	invoiced = b.invoiced(finalized, time.Time{}, w.server.Clock.Now())
-	if surplus := invoiced + writtenOff - owed; surplus < 0 || surplus > waived {
-		wrong = append(wrong, fmt.Sprintf("%d invoiced and %d written off, of %d", invoiced, writtenOff, owed))
-	} else if writtenOff > stranded+waived {
-		wrong = append(wrong, fmt.Sprintf("%d written off, though only %d had no line", writtenOff, stranded))
-	}
-	w.result.Owed += owed
-	w.result.WrittenOff += writtenOff
-	if wrong == nil {
-		return nil
-	}
-	w.find(b.customer+b.meter.name, "wrong bill: %s of %s: %s", b.meter.name, b.customer, strings.Join(wrong, "; "))
-	return w.explain(ctx, b, table)
 }
 
 // evidenceSQL lists what weir has sent and decided for a customer and meter.
@@ -138,27 +143,36 @@ const evidenceSQL = `
   ORDER BY o.id)
 UNION ALL
 (SELECT concat_ws(' ', 'stored', period_start, period_end, status, 'expected', result ->> 'expected',
-                  'carried', carried, 'written off', written_off,
+                  'carried', carried, 'written off', written_off, 'free', free,
                   result ->> 'why', jsonb_path_query_array(result, '$.causes[*].code'))
    FROM weir.invoice_lines l
   WHERE l.customer IN ($1, $2) AND l.meter = $3
   ORDER BY l.period_end)`
 
 // explain writes the story of a wrong bill to the journal.
-func (w *world) explain(ctx context.Context, b bill, table []string) error {
-	var story []string
+func (w *world) explain(ctx context.Context, a *audit) error {
+	b := a.bill
+	var story, table []string
+	for _, c := range b.cycles {
+		for _, l := range c {
+			table = append(table, fmt.Sprintf("line %s to %s, %s at %+v: uses %d, has %d, may lose %+v",
+				stamp(l.from), stamp(l.to), l.fate, l.price, cycle{l}.value(b.usage), a.has(l), w.loss(b, c, l)))
+		}
+		table = append(table, fmt.Sprintf("  period: %+v", *a.records[c.final()]))
+	}
 	for _, s := range b.subscriptions {
 		for _, change := range slices.Concat(w.provider.steps(s), w.webhooks(ctx, b.account, s)) {
 			story = append(story, fmt.Sprintf("%s %s: %s", stamp(change.at), s.customer, change.what))
 		}
 	}
-	for _, r := range b.rows[b.meter] {
+	for _, r := range b.usage {
 		story = append(story, fmt.Sprintf("%s %s uses %d %s +%v",
 			stamp(r.at), r.tenant, r.value, r.key, r.recorded.Sub(r.at)))
 	}
 	slices.Sort(story)
 	rows, _ := w.db.Query(ctx, evidenceSQL, b.customer, w.provider.id(b.customer), b.meter.name) // rows has the error
 	evidence, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	fmt.Fprintf(&w.journal, "  %+v\n  %s\n", b.meter, strings.Join(slices.Concat(story, table, evidence), "\n  "))
+	fmt.Fprintf(&w.journal, "  %s %+v\n  %s\n",
+		b.customer, b.meter, strings.Join(slices.Concat(story, table, evidence), "\n  "))
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 )
 
-// metronome sells contracts. A unit costs a cent.
+// metronome sells contracts.
 type metronome struct {
 	*sandbox.Sandbox
 	schedule sandbox.Schedule
@@ -42,14 +42,14 @@ func (s *metronome) id(customer string) string { return sandbox.UUID(customer) }
 
 func (s *metronome) steps(sub *subscription) []step {
 	var contract string
-	begin := func(at time.Time) step {
-		return step{at: at, what: "contract", do: func() error {
-			contract = s.sign(sub, at)
+	begin := func(p period) step {
+		return step{at: p.start, what: "contract", do: func() error {
+			contract = s.sign(sub, p.start, p.tariff)
 			return nil
 		}}
 	}
-	all := []step{begin(sub.start())}
-	for _, p := range sub.periods {
+	all := []step{begin(sub.periods[0])}
+	for i, p := range sub.periods {
 		end := step{at: p.end, what: string(p.ending), do: func() error { return s.EndContract(contract, p.end) }}
 		if p.ending == cancelAtEnd {
 			end.at = p.end.Add(-day)
@@ -57,22 +57,31 @@ func (s *metronome) steps(sub *subscription) []step {
 		if p.ending != renewal {
 			all = append(all, end)
 		}
-		if p.ending == restart {
-			all = append(all, begin(p.end))
+		if p.ending == newPlan {
+			all = append(all, begin(sub.periods[i+1]))
 		}
 	}
 	return all
 }
 
 // sign adds a contract with a rate card of its own, and returns its id.
-func (s *metronome) sign(sub *subscription, at time.Time) string {
+func (s *metronome) sign(sub *subscription, at time.Time, t tariff) string {
 	id := s.AddCustomer(sandbox.Customer{ID: s.id(sub.customer), Name: sub.customer, Aliases: []string{sub.customer}})
 	s.cards++
 	card := sandbox.UUID("card", s.cards)
 	for _, m := range sub.meters {
-		s.AddRate(sandbox.Rate{Card: card, Product: s.products[m], From: at, Entitled: true, Price: 1})
+		p := t.prices[m]
+		rate := sandbox.Rate{Card: card, Product: s.products[m], From: at, Entitled: true, Price: float64(p.unit)}
+		if p.included > 0 {
+			rate.Tiers = []sandbox.Tier{{Size: float64(p.included)}, {Price: rate.Price}}
+		}
+		s.AddRate(rate)
 	}
-	return s.AddContract(sandbox.Contract{Customer: id, Card: card, From: at, Schedule: s.schedule})
+	schedule := s.schedule
+	if t.yearly {
+		schedule.Frequency = "ANNUAL"
+	}
+	return s.AddContract(sandbox.Contract{Customer: id, Card: card, From: at, Schedule: schedule})
 }
 
 func (s *metronome) finalized() (all []billed, _ error) {
@@ -80,7 +89,10 @@ func (s *metronome) finalized() (all []billed, _ error) {
 		for _, in := range s.Invoices(c.ID) {
 			for _, it := range in.Items {
 				if in.Status == "FINALIZED" {
-					all = append(all, billed{customer: c.Name, meter: it.Name, end: in.To, quantity: int64(it.Total)})
+					all = append(all, billed{
+						customer: c.Name, meter: it.Name, end: in.To,
+						quantity: int64(*it.Quantity), cents: int64(it.Total),
+					})
 				}
 			}
 		}

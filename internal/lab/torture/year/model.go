@@ -5,47 +5,105 @@ import (
 	"time"
 )
 
-// line is a time in which a customer pays for a meter at one price. For max and unique in flexible mode, it is the
-// whole period, since the new price bills only what exceeds the old one's quantity.
-type line struct {
-	*subscription
-	meter      meter
-	from, to   time.Time
-	foreseen   bool      // the provider has shown its end ahead
-	fixed      time.Time // the provider counts it for the last time
-	finalized  time.Time // and shows the result
-	uninvoiced bool      // no invoice has it
-	waived     bool      // the period's level is billed at the new price instead
+// This file says what a customer owes, from the story alone.
+
+// bill is all that a customer pays for a meter.
+type bill struct {
+	*account
+	customer string
+	meter    meter
+	usage    []row
+	cycles   []cycle // trials and pauses are free, and have none
 }
 
-// lines returns a customer's lines for a meter, in order. Trials are free, and have none.
-func (p *plan) lines(a *account, customer string, m meter) (all []line) {
+// cycle is the lines of one billing period, in order. It owes the aggregate of its usage once.
+type cycle []*line
+
+// line is a time in which a customer pays for a meter at one price.
+type line struct {
+	*subscription
+	meter     meter
+	price     price
+	fate      fate
+	begins    time.Time // its billing period
+	from, to  time.Time
+	foreseen  bool      // the provider has shown its end ahead
+	fixed     time.Time // the provider counts it for the last time
+	finalized time.Time // and shows the result
+}
+
+// fate is what the provider does with a line's usage.
+type fate string
+
+const (
+	invoiced   fate = "invoiced"
+	dropped    fate = "dropped"    // by a price change in classic mode
+	unprorated fate = "unprorated" // left by a flexible change without proration
+	uninvoiced fate = "uninvoiced" // left by a cancellation without an invoice
+)
+
+// waivable reports whether the seller may have meant to waive the usage.
+func (f fate) waivable() bool { return f == unprorated || f == uninvoiced }
+
+// allBills returns one for each customer and each meter that it uses.
+func (p *plan) allBills() (all []*bill) {
+	for _, a := range p.accounts {
+		var customers []string
+		for _, s := range a.subscriptions {
+			customers = append(customers, s.customer)
+		}
+		for _, customer := range slices.Compact(customers) {
+			for _, m := range slices.Concat(a.meters, a.included) {
+				cycles := p.cycles(a, customer, m)
+				all = append(all, &bill{account: a, customer: customer, meter: m, usage: a.rows[m], cycles: cycles})
+			}
+		}
+	}
+	return all
+}
+
+func (p *plan) cycles(a *account, customer string, m meter) (all []cycle) {
 	for _, s := range a.subscriptions {
 		if s.customer != customer || s.payment == neverPaid || !slices.Contains(s.meters, m) {
 			continue
 		}
 		for _, period := range s.periods {
-			if period.trial {
-				continue
+			if !period.trial {
+				all = append(all, p.divide(s, period, m))
 			}
-			l := line{
-				subscription: s, meter: m, from: period.start, to: period.end, fixed: p.fixed(period),
-				foreseen:   period.end.Equal(period.planned),
-				finalized:  period.end.Add(p.rules.DraftDelay + p.rules.Grace),
-				uninvoiced: period.ending == walkAway || period.ending == deletion,
-			}
-			goesOn := s.flexible && (m.aggregate == maximum || m.aggregate == unique)
-			if !period.repriced.IsZero() && !goesOn {
-				all = append(all, line{
-					subscription: s, meter: m, from: l.from, to: period.repriced, fixed: period.repriced,
-					finalized: l.finalized, uninvoiced: !s.flexible, waived: !s.flexible && !m.adds(),
-				})
-				l.from = period.repriced
-			}
-			all = append(all, l)
 		}
 	}
 	return all
+}
+
+// divide returns a line for each price of a period.
+func (p *plan) divide(s *subscription, period period, m meter) (c cycle) {
+	rest := line{
+		subscription: s, meter: m, price: period.tariff.prices[m], fate: invoiced,
+		begins: period.start, from: period.start, to: period.end, fixed: p.fixed(period),
+		foreseen:  period.end.Equal(period.planned),
+		finalized: period.end.Add(p.rules.DraftDelay + p.rules.Grace),
+	}
+	if period.ending == walkAway || period.ending == deletion {
+		rest.fate = uninvoiced
+	} else if period.ending == newPlan && !s.flexible {
+		rest.fate = dropped
+	}
+	for _, change := range period.changes {
+		old := rest
+		old.to = change.at
+		old.fixed = change.at
+		old.foreseen = false
+		if !s.flexible {
+			old.fate = dropped
+		} else if !change.prorated {
+			old.fate = unprorated
+		}
+		c = append(c, &old)
+		rest.from = change.at
+		rest.price = change.tariff.prices[m]
+	}
+	return append(c, &rest)
 }
 
 // fixed returns when a period's invoice takes no more usage.
@@ -55,30 +113,38 @@ func (p *plan) fixed(period period) time.Time {
 		at = at.Add(p.rules.DraftDelay)
 	}
 	recounts := period.ending == renewal || period.ending.cancels() && p.rules.LastInvoiceHasGrace
-	if p.Metronome || recounts && period.repriced.IsZero() {
+	if p.Metronome || recounts && period.changes == nil {
 		return at.Add(p.rules.Grace)
 	}
 	return at
 }
 
-func (l line) has(at time.Time) bool { return !at.Before(l.from) && at.Before(l.to) }
+func (l *line) has(at time.Time) bool { return !at.Before(l.from) && at.Before(l.to) }
 
-// value returns the meter's aggregate of those rows that are in the line's time. The tenants' levels add up.
-func (l line) value(rows []row) (total int64) {
+func (b *bill) lines() []*line { return slices.Concat(b.cycles...) }
+
+func (c cycle) final() *line { return c[len(c)-1] }
+
+// with returns the lines that the provider invoices, and some others.
+func (c cycle) with(others ...*line) cycle {
+	return slices.DeleteFunc(slices.Clone(c), func(l *line) bool {
+		return l.fate != invoiced && !slices.Contains(others, l)
+	})
+}
+
+// value returns the meter's aggregate over the time of some lines. The tenants' levels add up.
+func (c cycle) value(rows []row) (total int64) {
 	parts := map[string]int64{}
-	for _, r := range rows {
-		switch aggregate := l.meter.aggregate; {
-		case !r.at.Before(l.to), r.at.Before(l.from) && !l.meter.repeat:
-		case aggregate == last, r.at.Before(l.from):
-			parts[r.tenant] = r.value
-		case aggregate == maximum:
-			parts[r.tenant] = max(parts[r.tenant], r.value)
-		case aggregate == unique:
-			parts[r.key] = 1
-		case aggregate == count:
-			total++
-		default:
-			total += r.value
+	for _, l := range c {
+		for name, value := range l.parts(rows) {
+			switch {
+			case l.meter.adds():
+				parts[name] += value
+			case l.meter.aggregate == last:
+				parts[name] = value
+			default:
+				parts[name] = max(parts[name], value)
+			}
 		}
 	}
 	for _, part := range parts {
@@ -87,68 +153,78 @@ func (l line) value(rows []row) (total int64) {
 	return total
 }
 
-// sent returns the run by which a row must be sent: when its window is over, or weir can know that its line ends.
-func (p *plan) sent(r row, l line) time.Time {
-	due := nextHour(r.at).Add(grace)
-	if l.foreseen {
-		due = earliest(due, l.to.Add(-grace))
-	} else if !p.Metronome {
-		due = earliest(due, l.to.Add(learnsAt))
-	}
-	return p.nextRun(due, r.recorded, l.told)
-}
-
-// timely returns the rows that a line must have.
-func (p *plan) timely(l line, rows []row) []row {
-	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
-		sent := p.sent(r, l)
-		beyond := func(later row) bool {
-			return later.tenant == r.tenant && !later.at.Before(l.to) && later.at.Before(nextHour(r.at))
-		}
-		if !l.foreseen && l.meter.adds() && slices.ContainsFunc(rows, beyond) { // its window has to be divided first
-			sent = p.nextRun(sent, l.to.Add(learnsAt))
-		}
-		return l.uninvoiced || !sent.Add(p.lag).Before(l.fixed)
-	})
-}
-
-// advance returns what a time-weighted line can have too much, and a later one gives back: the period's last two
-// minutes are sent ahead, and a machine may stop in them.
-func (l line) advance(rows []row) (total int64) {
+// parts returns a line's aggregate for each tenant or key. A last level holds until its period ends, and a repeated one
+// for ever. Of two with the same time, the later row holds.
+func (l *line) parts(rows []row) map[string]int64 {
+	parts := map[string]int64{}
 	for _, r := range rows {
-		if l.foreseen && r.stops && l.has(r.at) && r.recorded.After(l.to.Add(sendsAt)) {
-			total += l.to.Unix() - r.recorded.Unix()
+		holds := l.meter.repeat || l.meter.aggregate == last && !r.at.Before(l.begins)
+		switch aggregate := l.meter.aggregate; {
+		case !r.at.Before(l.to), r.at.Before(l.from) && !holds:
+		case aggregate == last, r.at.Before(l.from):
+			parts[r.tenant] = r.value
+		case aggregate == maximum:
+			parts[r.tenant] = max(parts[r.tenant], r.value)
+		case aggregate == unique:
+			parts[r.key] = 1
+		case aggregate == count:
+			parts[r.tenant] += max(min(r.value, 1), -1)
+		default:
+			parts[r.tenant] += r.value
 		}
+	}
+	return parts
+}
+
+// debt returns what a line without an invoice adds to the invoiced lines of its period.
+func (c cycle) debt(l *line, rows []row) int64 {
+	return max(c.with(l).value(rows)-c.with().value(rows), 0)
+}
+
+// units returns the least and the most that a period owes. They differ only if a level has fallen after a price change,
+// and may have been too late for the earlier line, which stays as it is.
+func (p *plan) units(c cycle, rows []row) (least, most int64) {
+	least = c.value(rows)
+	most = least
+	for _, r := range p.readings(c, rows) {
+		least = max(least, min(r.least, r.right))
+		most = max(most, r.right)
+	}
+	return least, most
+}
+
+// cents returns the most that a period may cost, wherever its usage is billed. Usage without a line costs what it adds
+// to the period at its own price, unless it is waived. insisted says that a person has decided to bill it.
+func (p *plan) cents(c cycle, rows []row, insisted bool) (total int64) {
+	whole := c.value(rows)
+	for _, l := range c {
+		if p.owes(l, insisted) {
+			debt := c.debt(l, rows)
+			beside := max(whole-debt, 0)
+			total += l.price.cost(beside+debt) - l.price.cost(beside)
+		}
+	}
+	readings := p.readings(c, rows)
+	if !c.final().meter.adds() {
+		return total + dearest(readings, 0, whole)
+	}
+	for _, r := range readings {
+		total += r.price.cost(r.right)
 	}
 	return total
 }
 
-// stranded returns how much of a sum can miss its line, and then find no other.
-func (p *plan) stranded(l line, lines []line, rows []row) (total int64) {
-	timely := p.timely(l, rows)
-	for _, r := range rows {
-		if l.has(r.at) && !slices.Contains(timely, r) && !p.takes(lines, latest(l.finalized, p.sent(r, l))) {
-			total += l.value([]row{r})
-		}
+// dearest returns the most that the lines of a level can cost. Each gets the level so far, less what the earlier ones
+// bill. So a level that misses a price change is billed at the new price.
+func dearest(readings []reading, earlier, whole int64) (cents int64) {
+	if len(readings) == 0 {
+		return 0
 	}
-	return total
-}
-
-// takes reports whether usage whose loss is proved at a time can be carried to an invoice. weir has a day for that.
-func (p *plan) takes(lines []line, proved time.Time) bool {
-	for _, at := range []time.Time{p.nextRun(proved), p.nextRun(proved.Add(day))} {
-		i := slices.IndexFunc(lines, func(l line) bool { return l.has(at) })
-		if i < 0 || lines[i].uninvoiced && !p.takes(lines[i+1:], lines[i].finalized) {
-			return false
-		}
+	r := readings[0]
+	owed := max(r.right, min(whole, readings[len(readings)-1].right))
+	for _, level := range []int64{r.least, r.right, r.most} {
+		units := max(min(level, owed)-earlier, 0)
+		cents = max(cents, r.price.cost(units)+dearest(readings[1:], earlier+units, whole))
 	}
-	return true
-}
-
-// levels returns what a line of a last meter may have: the level of its timely rows, or any later one.
-func (p *plan) levels(l line, rows []row) (all []int64) {
-	for n := len(p.timely(l, rows)); n <= len(rows); n++ {
-		all = append(all, l.value(rows[:n]))
-	}
-	return all
+	return cents
 }

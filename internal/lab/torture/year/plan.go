@@ -42,9 +42,6 @@ const (
 	sendsAt  = -115 * time.Second // from a moment: the period's last two minutes have begun
 	learnsAt = 16 * time.Minute   // reconcile.interval has passed
 	grace    = 2 * time.Minute    // of a window
-
-	// writeOffLimit exceeds every ordinary period's usage.
-	writeOffLimit = 1_000_000
 )
 
 // The aggregates.
@@ -63,6 +60,7 @@ const attached = "tokens"
 type meter struct {
 	name, aggregate string
 	repeat          bool
+	allowance       int64 // what a price may include: about half of a period's usage
 }
 
 // adds reports whether usage of different times adds up, so that it can be carried.
@@ -77,13 +75,42 @@ type plan struct {
 	first    [anchors]time.Time
 	changes  int // subscriptions change at the moments before this one
 	rules    invoicing.Rules
-	lag      time.Duration // until the provider has processed an event
-	view     bool          // the application says who pays in a view, and not in weir.customers
+	lag      time.Duration   // until the provider has processed an event
+	view     bool            // the application says who pays in a view, and not in weir.customers
+	choices  map[fate]choice // the seller's; without one, the limit decides
 	meters   []meter
 	runs     []run
 	accounts []*account
 
 	planted, evident time.Time // of the mistake
+}
+
+// choice is what the seller wants for usage that it has left off an invoice.
+type choice string
+
+const (
+	waive choice = "waive"
+	carry choice = "carry"
+	ask   choice = "ask"
+)
+
+// tariff is the prices of a subscription.
+type tariff struct {
+	prices  map[meter]price
+	yearly  bool
+	version int // tells it from the subscription's earlier ones
+}
+
+// price is the cents for each unit beyond the included ones.
+type price struct{ included, unit int64 }
+
+func (p price) cost(units int64) int64 { return max(units-p.included, 0) * p.unit }
+
+// change replaces all prices within a period.
+type change struct {
+	at       time.Time
+	tariff   tariff
+	prorated bool
 }
 
 // run is one weir run --once.
@@ -99,6 +126,7 @@ type account struct {
 	meters        []meter // that it pays for
 	included      []meter // that it uses for nothing
 	habit         habit
+	size          int64 // its values are so many times those of an ordinary one
 	subscriptions []*subscription
 	rows          map[meter][]row // by their time
 }
@@ -117,6 +145,7 @@ type subscription struct {
 	customer string
 	meters   []meter
 	flexible bool
+	mayPause bool // its trial ends in a pause unless it has a card
 	payment  payment
 	told     time.Time // when the application says that the account pays; zero if it never does
 	periods  []period
@@ -140,7 +169,8 @@ const (
 type period struct {
 	start, end time.Time
 	planned    time.Time // the end that the provider shows at the start
-	repriced   time.Time // when all prices change; zero if they don't
+	tariff     tariff    // at its start
+	changes    []change
 	trial      bool
 	declined   bool // its invoice is paid only at the second attempt
 	ending     ending
@@ -151,20 +181,23 @@ type ending string
 
 const (
 	renewal     ending = "renewal"
-	restart     ending = "upgrade that restarts the period"
+	restart     ending = "restart of the period"
+	newPlan     ending = "change of plan that restarts the period"
+	pause       ending = "pause"
 	cancelAtEnd ending = "cancellation at the period's end"
 	cancelNow   ending = "cancellation with a last invoice"
 	walkAway    ending = "cancellation without an invoice"
 	deletion    ending = "deletion of the customer"
 )
 
-func (e ending) cancels() bool { return e != renewal && e != restart }
+func (e ending) cancels() bool { return e != renewal && e != restart && e != newPlan && e != pause }
 
 // row is a row of usage. For a time-weighted meter, it is a level of 1 for value seconds, within an hour and a line.
 type row struct {
 	tenant, key   string
 	at, recorded  time.Time
-	value         int64
+	value         int64 // negative in the correction of a sum or count
+	region        int
 	starts, stops bool // the level changes at its start, and at its end
 }
 
@@ -195,6 +228,14 @@ func (p *plan) end() time.Time   { return p.runs[len(p.runs)-1].at }
 func (p *plan) nextRun(times ...time.Time) time.Time {
 	i, _ := slices.BinarySearchFunc(p.runs, latest(times...), func(r run, t time.Time) int { return r.at.Compare(t) })
 	return p.runs[min(i, len(p.runs)-1)].at
+}
+
+// nextEvening returns the first evening's run that is at or after a time, or else the last one.
+func (p *plan) nextEvening(from time.Time) time.Time {
+	if i := slices.IndexFunc(p.runs, func(r run) bool { return r.doctor && !r.at.Before(from) }); i >= 0 {
+		return p.runs[i].at
+	}
+	return p.end()
 }
 
 func latest(times ...time.Time) time.Time   { return slices.MaxFunc(times, time.Time.Compare) }

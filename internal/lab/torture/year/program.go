@@ -1,50 +1,17 @@
 package year
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"maps"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
-
-// configure writes weir's settings. Reconciling and its allowance are at their defaults.
-func (w *world) configure(url string) error {
-	var text bytes.Buffer
-	fmt.Fprintf(&text, `database: {url: %q, pool_size: 3}
-replication: {enabled: false}
-http: {listen: "off"}
-lanes:
-  %s: %s
-usage:
-`, stage.As(stage.RelayRole, w.server.URL()), w.lane(), w.provider.settings(url))
-	if w.view {
-		text.WriteString("  customers_from: public.payers\n")
-	}
-	text.WriteString("  meters:\n")
-	for _, m := range w.meters {
-		fmt.Fprintf(&text, "    %s: {aggregate: %s, lane: %s, customers: table, repeat: %t, ",
-			m.name, m.aggregate, w.lane(), m.repeat)
-		switch {
-		case m.aggregate == weighted:
-			text.WriteString("unit: 1s, ")
-		case m.aggregate == sum && m.name != attached:
-			text.WriteString("dimensions: [region], ")
-		}
-		fmt.Fprintf(&text, "carry_forward: true, write_off_up_to: %d}\n", writeOffLimit)
-	}
-	w.note("a lag of %v, %+v\n%s", w.lag, w.rules, &text)
-	return os.WriteFile(filepath.Join(w.server.Folder, "weir.yaml"), text.Bytes(), 0o600)
-}
 
 // command runs weir, and returns its standard output and its CPU time.
 func (w *world) command(ctx context.Context, args ...string) ([]byte, time.Duration, error) {
@@ -92,9 +59,15 @@ var codes = map[Mistake]string{
 // staged are the problems that the stage really has: Postgres's clock jumps, and the story vacuums instead of it.
 var staged = []string{"setup.clock", "setup.autovacuum"}
 
+// asks reports whether a problem wants a decision about invoices, and blames no mistake.
+func (p problem) asks() bool {
+	blames := slices.Contains(slices.Collect(maps.Values(codes)), p.Code) || p.Code == "invoice.no_subscription"
+	return p.Level == "fail" && strings.HasPrefix(p.Code, "invoice.") && !blames
+}
+
 var customerName = regexp.MustCompile(`cus_\w+|[0-9a-f-]{36}`)
 
-// doctor runs weir doctor, which may fail only for the mistake.
+// doctor runs weir doctor, which may fail only for the mistake, or for differences that need a person.
 func (w *world) doctor(ctx context.Context, r run) error {
 	out, took, failed := w.command(ctx, "doctor", "--json")
 	w.result.Checks++
@@ -103,12 +76,19 @@ func (w *world) doctor(ctx context.Context, r run) error {
 	if err := json.Unmarshal(out, &problems); err != nil {
 		return fmt.Errorf("weir doctor: %w", errors.Join(failed, err))
 	}
+	var attended bool
+	if w.Mistake == "" && slices.ContainsFunc(problems, problem.asks) {
+		var err error
+		if attended, err = w.attend(ctx); err != nil {
+			return err
+		}
+	}
 	for _, p := range problems {
 		if p.Level != "ok" && p.Level != "note" && !strings.HasPrefix(p.Code, "setup.") {
 			w.note("doctor: %+v", p)
 		}
 		switch {
-		case p.Level != "fail" || slices.Contains(staged, p.Code):
+		case p.Level != "fail" || slices.Contains(staged, p.Code), attended && p.asks():
 		case w.namesMistake(p) && r.at.After(w.planted):
 			w.result.Found = p.What
 		default:

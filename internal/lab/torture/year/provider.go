@@ -29,5 +29,5 @@ type step struct {
 type billed struct {
 	customer, meter string
 	end             time.Time // rounded down to the minute
-	quantity        int64
+	quantity, cents int64
 }

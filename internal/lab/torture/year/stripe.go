@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// stripe sells subscriptions with a fee and metered prices. A unit costs a cent.
+// stripe sells subscriptions with a fee and metered prices.
 type stripe struct {
 	stage.Stripe
 	interval string
@@ -25,6 +24,16 @@ type stripe struct {
 type offer struct {
 	meter   string // "" for the fee
 	version int
+	price   price
+	yearly  bool
+}
+
+// offers returns one for each item of a contract.
+func offers(sub *subscription, t tariff) (all []offer) {
+	for _, m := range sub.meters {
+		all = append(all, offer{meter: m.name, version: t.version, price: t.prices[m], yearly: t.yearly})
+	}
+	return append(all, offer{price: price{unit: 1}, yearly: t.yearly})
 }
 
 // contract is a subscription at Stripe. Its items are in the order of the meters, and the fee is the last.
@@ -63,8 +72,20 @@ func (s *stripe) id(customer string) string { return customer }
 func (s *stripe) setPrice(request url.Values, i int, o offer) error {
 	if s.prices[o] == "" {
 		form := url.Values{
-			"currency": {"usd"}, "unit_amount": {"1"}, "product_data[name]": {cmp.Or(o.meter, "fee")},
-			"recurring[interval]": {s.interval},
+			"currency": {"usd"}, "product_data[name]": {cmp.Or(o.meter, "fee")}, "recurring[interval]": {s.interval},
+		}
+		if o.yearly {
+			form.Set("recurring[interval]", "year")
+		}
+		if o.price.included == 0 {
+			form.Set("unit_amount", fmt.Sprint(o.price.unit))
+		} else {
+			form.Set("billing_scheme", "tiered")
+			form.Set("tiers_mode", "graduated")
+			form.Set("tiers[0][up_to]", fmt.Sprint(o.price.included))
+			form.Set("tiers[0][unit_amount]", "0")
+			form.Set("tiers[1][up_to]", "inf")
+			form.Set("tiers[1][unit_amount]", fmt.Sprint(o.price.unit))
 		}
 		if o.meter != "" {
 			form.Set("recurring[usage_type]", "metered")
@@ -89,22 +110,29 @@ func (s *stripe) subscribe(sub *subscription, c *contract, declined bool) error 
 	if declined {
 		form.Set("payment_behavior", "default_incomplete")
 	}
-	if first := sub.periods[0]; first.trial {
+	first := sub.periods[0]
+	if first.trial {
 		form.Set("trial_end", fmt.Sprint(first.planned.Unix()))
 	}
-	for i, m := range slices.Concat(sub.meters, []meter{{}}) {
-		if err := s.setPrice(form, i, offer{meter: m.name}); err != nil {
+	if sub.mayPause {
+		form.Set("trial_settings[end_behavior][missing_payment_method]", "pause")
+		if first.ending != pause {
+			form.Set("default_payment_method", "pm_card_visa")
+		}
+	}
+	for i, o := range offers(sub, first.tariff) {
+		if err := s.setPrice(form, i, o); err != nil {
 			return err
 		}
 	}
 	return s.Call(http.MethodPost, "/v1/subscriptions", form, c)
 }
 
-func (s *stripe) reprice(sub *subscription, c *contract, version int) error {
-	form := url.Values{}
-	for i, m := range sub.meters {
+// reprice updates a subscription, and gives it the prices of a tariff.
+func (s *stripe) reprice(sub *subscription, c *contract, t tariff, form url.Values) error {
+	for i, o := range offers(sub, t) {
 		form.Set(fmt.Sprintf("items[%d][id]", i), c.Items.Data[i].ID)
-		if err := s.setPrice(form, i, offer{meter: m.name, version: version}); err != nil {
+		if err := s.setPrice(form, i, o); err != nil {
 			return err
 		}
 	}
@@ -124,8 +152,17 @@ func (s *stripe) steps(sub *subscription) (all []step) {
 		add(sub.start().Add(paysAfter), "payment", func() error { return s.pay(c) })
 	}
 	for i, p := range sub.periods {
-		if !p.repriced.IsZero() {
-			add(p.repriced, "upgrade to other prices", func() error { return s.reprice(sub, c, i+1) })
+		if i > 0 && sub.periods[i-1].ending == pause {
+			add(p.start, "resumption", func() error {
+				return s.Call(http.MethodPost, "/v1/subscriptions/"+c.ID+"/resume", nil, c)
+			})
+		}
+		for _, change := range p.changes {
+			form := url.Values{}
+			if !change.prorated {
+				form.Set("proration_behavior", "none")
+			}
+			add(change.at, "other prices "+form.Encode(), func() error { return s.reprice(sub, c, change.tariff, form) })
 		}
 		if p.declined {
 			add(p.end.Add(-time.Hour), "card that will be declined", func() error {
@@ -138,7 +175,7 @@ func (s *stripe) steps(sub *subscription) (all []step) {
 			at = at.Add(-day)
 		}
 		if p.ending != renewal {
-			add(at, string(p.ending), func() error { return s.end(sub, c, p) })
+			add(at, string(p.ending), func() error { return s.end(sub, c, i) })
 		}
 	}
 	return all
@@ -152,10 +189,17 @@ func (s *stripe) pay(c *contract) error {
 	return s.Call(http.MethodPost, "/v1/invoices/"+c.Invoice+"/pay", nil, &struct{}{})
 }
 
-// end ends a period otherwise than by a renewal.
-func (s *stripe) end(sub *subscription, c *contract, p period) error {
+// end ends the i-th period otherwise than by a renewal.
+func (s *stripe) end(sub *subscription, c *contract, i int) error {
+	p := sub.periods[i]
 	path := "/v1/subscriptions/" + c.ID
 	switch {
+	case p.ending == pause && p.trial: // it has no card
+		return nil
+	case p.ending == pause:
+		return s.Call(http.MethodPost, path+"/pause", nil, c)
+	case p.ending == newPlan:
+		return s.reprice(sub, c, sub.periods[i+1].tariff, url.Values{"billing_cycle_anchor": {"now"}})
 	case p.ending == restart && p.trial:
 		return s.Call(http.MethodPost, path, url.Values{"trial_end": {"now"}}, c)
 	case p.ending == restart:
@@ -172,7 +216,7 @@ func (s *stripe) finalized() (all []billed, _ error) {
 	lines, err := s.Finalized()
 	for _, l := range lines {
 		if m := s.meters[l.Price]; m != "" {
-			all = append(all, billed{customer: l.Customer, meter: m, end: l.End, quantity: l.Cents})
+			all = append(all, billed{customer: l.Customer, meter: m, end: l.End, quantity: l.Quantity, cents: l.Cents})
 		}
 	}
 	return all, err

@@ -5,6 +5,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -14,8 +17,11 @@ import (
 
 // Result says how much a seed has checked, and what that took.
 type Result struct {
-	Lines            int // with usage
-	Owed, WrittenOff int64
+	Lines            int            // with usage
+	Owed, WrittenOff int64          // units
+	Cents, Paid      int64          // the most that the model allows; what is invoiced
+	Evenings         int            // on which a person was needed
+	Calls            map[string]int // the differences that needed one, by reason
 	Items, Confirmed int
 	Runs, Checks     int // of weir run --once and weir doctor
 	RunCPU, CheckCPU time.Duration
@@ -24,15 +30,26 @@ type Result struct {
 }
 
 func (r Result) String() string {
-	return cmp.Or(r.Found, fmt.Sprintf("%d lines with usage, %d of %d written off, %d of %d items confirmed; "+
+	var calls []string
+	for _, why := range slices.Sorted(maps.Keys(r.Calls)) {
+		calls = append(calls, fmt.Sprint(r.Calls[why], " ", why))
+	}
+	return cmp.Or(r.Found, fmt.Sprintf("%d lines with usage, %d of %d cents paid, %d of %d units written off, "+
+		"%d of %d items confirmed; a person on %d evenings (%s); "+
 		"CPU: %.1f s in %d runs, %.1f s in %d checks, %.1f s in Postgres",
-		r.Lines, r.WrittenOff, r.Owed, r.Confirmed, r.Items,
+		r.Lines, r.Paid, r.Cents, r.WrittenOff, r.Owed, r.Confirmed, r.Items,
+		r.Evenings, cmp.Or(strings.Join(calls, ", "), "no reason"),
 		r.RunCPU.Seconds(), r.Runs, r.CheckCPU.Seconds(), r.Checks, r.PostgresCPU.Seconds()))
 }
 
 // world is a seed while it runs.
 type world struct {
 	*plan
+	person
+	bills     []*bill
+	proposals map[string][]string // the arena's
+	limits    map[meter]int64     // of write-offs
+
 	server   *stage.Server
 	program  string
 	db       *pgx.Conn                  // the application's
@@ -44,6 +61,7 @@ type world struct {
 	result   Result
 	findings []error
 	found    map[string]bool // by key
+	suspect  map[*bill]bool  // they have raised a false alarm
 }
 
 func (w *world) note(format string, args ...any) {

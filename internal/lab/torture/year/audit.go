@@ -1,0 +1,147 @@
+package year
+
+import (
+	"fmt"
+	"slices"
+)
+
+// audit compares a bill's invoices and weir's records with the model.
+type audit struct {
+	*bill
+	w         *world
+	finalized []billed
+	records   map[*line]*record
+	wrong     []string
+}
+
+func (a *audit) object(format string, args ...any) {
+	a.wrong = append(a.wrong, fmt.Sprintf(format, args...))
+}
+
+// has returns the quantity that the provider has finalized for a line.
+func (a *audit) has(l *line) (total int64) {
+	for _, f := range a.finalized {
+		if f.end.After(l.from) && !f.end.After(l.to) {
+			total += f.quantity
+		}
+	}
+	return total
+}
+
+// checkLines checks that each line has what was in time, less earlier credits, and nothing of a later period.
+func (a *audit) checkLines() {
+	var credit, debt int64 // that can still be carried
+	for _, c := range a.cycles {
+		var earlier, earlierMost int64 // of a level
+		readings := a.w.readings(c, a.usage)
+		for _, l := range c {
+			if l.fate != invoiced {
+				if insisted := a.w.insisted[c.final()]; a.w.owes(l, insisted) {
+					debt += a.w.loss(a.bill, c, l).missed
+					credit += a.w.excess(cycle{l}, a.usage, insisted)
+				}
+				continue
+			}
+			r := readings[0]
+			readings = readings[1:]
+			has := a.has(l)
+			least := max(r.least-earlierMost, 0)
+			most := max(r.most-earlier, 0)
+			text := fmt.Sprintf("%s to %s has %d, of %d to %d", stamp(l.from), stamp(l.to), has, least, most)
+			switch {
+			case has+credit < least:
+				a.object("too little: %s", text)
+			case has > most+debt:
+				a.object("too much: %s", text)
+			case a.meter.aggregate == last && earlierMost == 0 && !slices.Contains(r.possible, has):
+				a.object("wrong level: %s", text)
+			}
+			a.w.result.Lines += int(min(r.right, 1))
+			if a.meter.aggregate != last {
+				credit = max(credit-max(least-has, 0), 0) + r.most - r.right
+				debt = max(debt+most-has, 0)
+			}
+			if !a.meter.adds() {
+				earlier += min(has, most)
+				earlierMost = max(earlierMost, r.most)
+			}
+		}
+	}
+}
+
+// checkCents checks that the customer pays no more than the model, after the refunds that weir has listed.
+func (a *audit) checkCents() {
+	var paid, allowed, refunds, dearest int64
+	for _, f := range a.finalized {
+		paid += f.cents
+	}
+	for _, c := range a.cycles {
+		allowed += a.w.cents(c, a.usage, a.w.insisted[c.final()])
+		if a.w.excess(c, a.usage, true) > 0 {
+			for _, l := range c {
+				dearest = max(dearest, l.price.unit)
+			}
+		}
+		r := a.records[c.final()]
+		refunds += (a.w.refunded[c.final()] + r.reported + r.waiting) * dearest
+	}
+	if paid-refunds > allowed {
+		a.object("overcharged: %d cents paid and %d refunded, of %d", paid, refunds, allowed)
+	}
+	a.w.result.Paid += paid
+	a.w.result.Cents += allowed
+}
+
+// checkUnits checks that each unit is invoiced, free, written off or listed, and only one of these.
+func (a *audit) checkUnits() {
+	var least, most, billed, recorded int64
+	for _, c := range a.cycles {
+		low, high := a.w.units(c, a.usage)
+		least += low
+		most += high
+		for _, l := range c {
+			billed += a.has(l)
+		}
+		r := a.records[c.final()]
+		recorded += r.total()
+		a.w.result.WrittenOff += r.waived + r.byPerson
+	}
+	if billed+recorded < least {
+		a.object("lost: %d invoiced and %d on record, of %d", billed, recorded, least)
+	} else if billed+recorded > most {
+		a.object("counted twice: %d invoiced and %d on record, of %d", billed, recorded, most)
+	}
+	a.w.result.Owed += most
+}
+
+// checkWriteOffs checks that weir gives up only what no line takes, calls free only what a price includes, and keeps to
+// the limit.
+func (a *audit) checkWriteOffs() {
+	var stranded int64 // and not given up yet; a carry may strand in a later period
+	for _, c := range a.cycles {
+		var included int64
+		limited := true
+		asks := true
+		for _, l := range c {
+			lost := a.w.loss(a.bill, c, l)
+			stranded += lost.stranded
+			included += lost.included
+			limited = limited && a.w.choices[l.fate] != waive
+			asks = asks && a.w.choices[l.fate] == ask
+		}
+		r := a.records[c.final()]
+		writtenOff := r.waived + r.byPerson + a.w.refunded[c.final()]
+		unbilled := writtenOff + r.open + r.reported + r.waiting
+		switch period := "the period from " + stamp(c[0].from); {
+		case unbilled > stranded:
+			a.object("%d of %s are not billed, though only %d had no line", unbilled, period, stranded)
+		case r.free > included:
+			a.object("%d of %s are called free, but only %d are included", r.free, period, included)
+		case writtenOff < 0:
+			a.object("the policy has written off a credit of %d of %s", -writtenOff, period)
+		case limited && r.waived > a.w.limits[a.meter], asks && r.waived > 0:
+			a.object("the policy has waived %d of %s without asking", r.waived, period)
+		}
+		stranded = max(stranded-max(unbilled, 0), 0)
+	}
+}
