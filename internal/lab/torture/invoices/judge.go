@@ -22,6 +22,9 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	wrong := w.judgeThresholds(&result)
 	var before outcome
 	for _, l := range w.lines() {
+		if l.meter.name == last && l.begins.Before(l.start) {
+			l.earlier = before.billed.quantity
+		}
 		o := outcome{line: l, owed: l.value(l.rows()), billed: &billed{customer: l.customer, end: l.end}}
 		o.blurred = w.blurred(l, l.opens) || w.blurred(l, l.closes) || l.shares() && before.blurred
 		if !l.dropped {
@@ -79,12 +82,12 @@ func (p *plan) verdict(o, before outcome) string {
 		return ""
 	case o.blurred && o.report.doubts(): // weir says that it can't know by how much the line is wrong
 		return ""
+	case o.blurred && o.removed && !o.meter.adds() && o.billed.quantity < o.owed:
+		return "" // the next line gets what this one lacks, and is judged for both
 	case o.blurred && o.meter.name != maximum && o.meter.name != unique:
 		return p.unreported(o)
 	case o.blurred && o.shares() && before.billed.quantity+o.billed.quantity == before.owed+o.owed:
 		return "" // a late gain may be at either price
-	case o.blurred && o.removed && o.billed.quantity < o.owed:
-		return "" // the next line gets what this one lacks, and is judged for both
 	case o.blurred:
 		if !o.misleads() && (o.hides() || o.shares() && before.hides() && !o.reports()) {
 			return wrongReport + " of a blurred line"
@@ -103,7 +106,7 @@ func (p *plan) verdict(o, before outcome) string {
 		return wrongList
 	}
 	switch {
-	case o.removed && (o.meter.name == maximum || o.meter.name == unique) && !p.allTimely(o.line):
+	case o.removed && !o.meter.adds() && !p.allTimely(o.line):
 		// A late gain may be at either price, so what the line lacks is judged with the next one. What it has too much isn't.
 		if o.billed.quantity <= o.owed {
 			return ""

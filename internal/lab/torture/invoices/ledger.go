@@ -94,11 +94,14 @@ func (p *plan) drawRow(d dice, m *meter, from, to time.Time, careless bool) *row
 	return r
 }
 
-// drawCorrection returns the documented correction of a row, or nil. For a maximum it first makes the row wrong.
+// drawCorrection returns the documented correction of a row, or nil. For a level it first makes the row wrong.
 func (p *plan) drawCorrection(d dice, m *meter, r *row, rows []*row) *row {
 	fix := *r
 	fix.recorded = r.recorded.Add(d.below(pick(d, time.Hour, p.moments[1].Sub(p.moments[0]))))
 	switch {
+	case m.name == last && r.value/unit%5 == 0: // in the same transaction
+		fix.recorded = r.recorded
+		r.value += 7 * unit
 	case m.name == sum && d.oneIn(5):
 		fix.value = -pick(d, r.value, r.value/3/unit*unit)
 	case m.name == count && d.oneIn(5):

@@ -22,6 +22,7 @@ type line struct {
 	signed        bool      // a negative total is billed
 	removed       bool      // its price was replaced
 	dropped       bool      // and Stripe makes no line of it
+	earlier       quantity  // of a last level: what the line of the period's earlier price bills
 }
 
 // bound is where a line starts or ends.
@@ -138,7 +139,7 @@ func (l *line) bills(r *row) bool { return cmp.Or(r.carriedFor, l.tenant.custome
 func (l *line) value(rows []*row) (q quantity) {
 	switch l.meter.name {
 	case last:
-		return l.level(rows)
+		return max(l.level(rows)-l.earlier, 0)
 	case weighted:
 		return accrued(rows, l.start, l.end)
 	case maximum, unique: // after a price change, only what exceeds the period so far
@@ -164,9 +165,11 @@ func (l *line) adds(r *row) quantity {
 	return unit
 }
 
-// level returns the sum of each series' latest value, or 0 if the line has no row. New dimensions end all series.
+// level returns the sum of each series' latest value, or 0 if the period has no row so far. Of two with the same time,
+// the one that was recorded later holds. New dimensions end all series.
 func (l *line) level(rows []*row) (q quantity) {
-	rows = slices.SortedFunc(slices.Values(rows), func(a, b *row) int { return b.at.Compare(a.at) })
+	rows = slices.SortedStableFunc(slices.Values(rows), func(a, b *row) int { return a.at.Compare(b.at) })
+	slices.Reverse(rows)
 	latest := slices.IndexFunc(rows, l.has)
 	if l.repeated(rows) {
 		latest = slices.IndexFunc(rows, func(r *row) bool { return r.at.Before(l.start) })
@@ -184,12 +187,12 @@ func (l *line) level(rows []*row) (q quantity) {
 	return q
 }
 
-func (l *line) has(r *row) bool { return l.bills(r) && !r.at.Before(l.start) }
+func (l *line) has(r *row) bool { return l.bills(r) && !r.at.Before(l.period.start) }
 
-// repeated reports whether the line has no level of its own, and gets the one before it. That goes to the customer at
-// the period's start, and not to a new price within the period.
+// repeated reports whether the period has no level of its own so far, and gets the one before it. That goes to the
+// customer at the line's start.
 func (l *line) repeated(rows []*row) bool {
-	return l.meter.repeat && l.start.Equal(l.begins) && l.tenant.customer(l.start) == l.customer && !slices.ContainsFunc(rows, l.has)
+	return l.meter.repeat && l.tenant.customer(l.start) == l.customer && !slices.ContainsFunc(rows, l.has)
 }
 
 // reached returns the sum of each series' maximum or number of keys before a time. A period keeps its dimensions.

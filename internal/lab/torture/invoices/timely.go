@@ -153,6 +153,10 @@ func (p *plan) bounds(l *line) (least, most quantity) {
 	if l.meter.name == last && l.repeated(l.rows()) && !p.repeats(l) {
 		return 0, math.MaxInt64
 	}
+	restated := &row{at: l.start, recorded: p.known(l.opens)} // a new price gets the level once weir knows of it
+	if l.meter.name == last && l.start.After(l.period.start) && !p.timely(restated, l) {
+		return 0, math.MaxInt64
+	}
 	var low, high []*row
 	for _, r := range l.rows() {
 		switch {
