@@ -45,7 +45,9 @@ func draw(seed uint64, s Story) *plan {
 		accounts = 1
 	}
 	for i := range accounts {
-		p.accounts = append(p.accounts, p.drawAccount(i))
+		a := p.drawAccount(i)
+		p.accounts = append(p.accounts, a)
+		p.addLastDays(a)
 	}
 	if s.Mistake != "" {
 		p.plant()
@@ -92,6 +94,21 @@ func (p *plan) drawCalendar() {
 		if busy[date] || date.Equal(end) || n%max(p.Every, 1) == 0 {
 			// Relays have more than a day between two evenings, for what they do daily.
 			p.runs = append(p.runs, run{at: date.Add(evening + time.Duration(n)*10*time.Second), doctor: true})
+		}
+	}
+}
+
+// addLastDays adds the runs that Every mustn't save: a peak that a price change has dropped is carried on the last day
+// of its period.
+func (p *plan) addLastDays(a *account) {
+	peaks := slices.ContainsFunc(a.meters, func(m meter) bool { return m.aggregate == maximum || m.aggregate == unique })
+	for _, s := range a.subscriptions {
+		for _, period := range s.periods {
+			r := run{at: period.end.Add(-2 * time.Hour)}
+			drops := !s.flexible && period.changes != nil && period.end.Equal(period.planned)
+			if peaks && drops && p.Every > 1 && !slices.Contains(p.runs, r) {
+				p.runs = append(p.runs, r)
+			}
 		}
 	}
 }
