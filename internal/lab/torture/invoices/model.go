@@ -187,12 +187,19 @@ func (l *line) level(rows []*row) (q quantity) {
 	return q
 }
 
-func (l *line) has(r *row) bool { return l.bills(r) && !r.at.Before(l.period.start) }
+// has reports whether a level of the period holds on the line. A tenant that moves takes its level along.
+func (l *line) has(r *row) bool {
+	return !r.at.Before(l.period.start) && (l.keepsTenant() || l.bills(r) && l.tenant.customer(l.start) == l.customer)
+}
 
-// repeated reports whether the period has no level of its own so far, and gets the one before it. That goes to the
-// customer at the line's start.
+// keepsTenant reports whether the tenant is the customer's at the line's end.
+func (l *line) keepsTenant() bool { return l.tenant.customer(l.end) == l.customer }
+
+// repeated reports whether the period has no level of its own so far, and gets the one before it. That goes to each
+// customer that the tenant has in the line's time.
 func (l *line) repeated(rows []*row) bool {
-	return l.meter.repeat && l.tenant.customer(l.start) == l.customer && !slices.ContainsFunc(rows, l.has)
+	owes := l.keepsTenant() || l.tenant.customer(l.start) == l.customer
+	return l.meter.repeat && owes && !slices.ContainsFunc(rows, l.has)
 }
 
 // reached returns the sum of each series' maximum or number of keys before a time. A period keeps its dimensions.

@@ -141,6 +141,14 @@ func (p *plan) repeats(l *line) bool {
 	return false
 }
 
+// restates reports whether a run comes in time to send a level again, if a line has a new price or gains the tenant.
+func (p *plan) restates(l *line) bool {
+	if l.start.After(l.period.start) && !p.timely(&row{at: l.start, recorded: p.known(l.opens)}, l) {
+		return false
+	}
+	return !l.movesWithin() || !l.keepsTenant() || p.timely(&row{at: l.tenant.moved, recorded: l.tenant.moved}, l)
+}
+
 func (l *line) movesWithin() bool {
 	return l.tenant.moved.After(l.start) && l.tenant.moved.Before(l.end)
 }
@@ -153,8 +161,7 @@ func (p *plan) bounds(l *line) (least, most quantity) {
 	if l.meter.name == last && l.repeated(l.rows()) && !p.repeats(l) {
 		return 0, math.MaxInt64
 	}
-	restated := &row{at: l.start, recorded: p.known(l.opens)} // a new price gets the level once weir knows of it
-	if l.meter.name == last && l.start.After(l.period.start) && !p.timely(restated, l) {
+	if l.meter.name == last && !p.restates(l) {
 		return 0, math.MaxInt64
 	}
 	var low, high []*row

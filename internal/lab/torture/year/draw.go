@@ -101,7 +101,7 @@ func (p *plan) drawCalendar() {
 // addLastDays adds the runs that Every mustn't save: a peak that a price change has dropped is carried on the last day
 // of its period.
 func (p *plan) addLastDays(a *account) {
-	peaks := slices.ContainsFunc(a.meters, func(m meter) bool { return m.aggregate == maximum || m.aggregate == unique })
+	peaks := slices.ContainsFunc(a.meters, func(m meter) bool { return !m.adds() && m.aggregate != last })
 	for _, s := range a.subscriptions {
 		for _, period := range s.periods {
 			r := run{at: period.end.Add(-2 * time.Hour)}

@@ -168,7 +168,8 @@ func (w *world) locate(d difference) (*bill, []cycle) {
 	for _, b := range w.bills {
 		if b.meter.name == d.Meter && (b.customer == d.Customer || w.provider.id(b.customer) == d.Customer) {
 			return b, slices.DeleteFunc(slices.Clone(b.cycles), func(c cycle) bool {
-				return !d.End.After(c[0].from.Truncate(time.Minute)) || !d.Start.Before(c.final().to.Truncate(time.Minute))
+				from := c[0].from.Truncate(time.Minute)
+				return !d.End.After(from) || !d.Start.Before(c.final().to.Truncate(time.Minute))
 			})
 		}
 	}

@@ -162,7 +162,7 @@ func (s *stripe) steps(sub *subscription) (all []step) {
 			if !change.prorated {
 				form.Set("proration_behavior", "none")
 			}
-			add(change.at, "other prices "+form.Encode(), func() error { return s.reprice(sub, c, change.tariff, form) })
+			add(change.at, "new prices "+form.Encode(), func() error { return s.reprice(sub, c, change.tariff, form) })
 		}
 		if p.declined {
 			add(p.end.Add(-time.Hour), "card that will be declined", func() error {
