@@ -91,6 +91,8 @@ func (all *records) survey(a account) *settle.Survey {
 		case cmp.Or(r.Meter, a.Meter) != a.Meter: // a meter that was replaced has no name
 		case r.Invoice == "":
 			s.Recorded = append(s.Recorded, r.gap())
+		case r.Bare:
+			s.Bare = append(s.Bare, r.invoiced())
 		case r.ReplacedBy == "":
 			s.Lines = append(s.Lines, r.invoiced())
 		}
@@ -110,7 +112,7 @@ func (r *Result) invoiced() settle.Invoiced {
 	l := settle.Invoiced{
 		Subscription: r.Subscription, Price: r.Price, Span: settle.Span{Start: r.Start, End: r.End},
 		Period: r.facts.Line.period(), Fixed: r.Fixed, Quantity: r.Quantity, Swallowed: r.facts.Swallowed,
-		Void: r.Void, Interim: r.Interim, Bare: r.Bare,
+		Void: r.Void, Interim: r.Interim,
 	}
 	if r.End.After(r.Fixed.Add(time.Minute)) {
 		l.End = l.Start

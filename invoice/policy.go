@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -63,6 +64,7 @@ func (r *round) settle(ctx context.Context) error {
 			}
 		}
 	}
+	maps.DeleteFunc(waits, func(_ int64, w wait) bool { return w.State == "" })
 	r.Waits = waits
 	r.Updated = failed
 	r.SettledAt = r.now
@@ -110,10 +112,8 @@ func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]w
 	var unread []*Stored
 	for i := range lines {
 		s := &lines[i]
-		w, waited := r.Waits[s.ID]
-		if waited {
-			waits[s.ID] = w
-		}
+		w := r.Waits[s.ID]
+		waits[s.ID] = w
 		revised := s.facts.Line.Credited || slices.Contains(r.Updated, s.Customer)
 		rests := w.State == s.state(policy) && w.Quiet == s.Settling && r.now.Before(w.Next) && !revised
 		if verdicts[i].State == settle.Unread && !rests || s.provisional && policy.Carry && !s.Carried.IsZero() && revised {
@@ -192,10 +192,7 @@ func (r *round) apply(ctx context.Context, p *planner, s *Stored, v *settle.Verd
 	note(&r.carried, made.Carried)
 	note(&r.free, made.Free)
 	note(&r.writtenOff, made.WrittenOff.Sub(made.Free))
-	found, err := list(ctx, r.DB, `WHERE id = $1`, s.ID)
-	if len(found) > 0 {
-		*s = found[0]
-	}
+	*s, err = reload(ctx, r.DB, s.ID)
 	return err
 }
 
@@ -235,7 +232,7 @@ UPDATE weir.invoice_lines
 func (r *round) leave(ctx context.Context, s *Stored, v settle.Verdict) (wait, error) {
 	w := wait{LastDay: v.LastDay, State: s.state(r.policy(s.Meter)), Quiet: v.State == settle.Waiting}
 	w.Next = cmp.Or(v.Until, r.now.Add((roundsPerSweep-1)*r.Interval))
-	if r.now.Before(v.LastDay) && v.LastDay.Before(w.Next) {
+	if (Span{Start: r.now, End: w.Next}).has(v.LastDay) {
 		w.Next = v.LastDay
 	}
 	deadline := w.Next.Add(roundsPerSweep * r.Interval).Truncate(time.Second)

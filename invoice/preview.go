@@ -30,17 +30,17 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 		return nil, err
 	}
 	credited, unread := p.refresh(ctx, []*Stored{s})
-	found, err := list(ctx, c.DB, `WHERE id = $1`, s.ID)
+	found, err := reload(ctx, c.DB, s.ID)
 	switch err := cmp.Or(unread, err); {
 	case err != nil:
 		return nil, err
-	case len(found) == 0:
+	case found.ID == 0:
 		return refused(s, "the usage has got its line"), nil
-	case !found[0].Unsettled:
-		return refused(&found[0], cmp.Or(found[0].Why, "the line is settled")), nil
+	case !found.Unsettled:
+		return refused(&found, cmp.Or(found.Why, "the line is settled")), nil
 	}
-	found[0].facts.Line.Credited = credited[s.Invoice]
-	return p.preview(ctx, &found[0])
+	found.facts.Line.Credited = credited[s.Invoice]
+	return p.preview(ctx, &found)
 }
 
 func refused(s *Stored, why string) *Settlement {
@@ -60,7 +60,6 @@ func (p *planner) preview(ctx context.Context, s *Stored) (*Settlement, error) {
 	plan.Amount = d.Carriable()
 	plan.until = open.Closes
 	obstacles := slices.Concat([]settle.Obstacle{d.Cause.Rule().Obstacle}, d.Obstacles, []settle.Obstacle{
-		settle.Bars.Refuse(settle.UnshownPrice).If(plan.Amount.IsZero() && !s.facts.Unowed.IsZero()),
 		settle.Bars.Refuse("the difference isn't accepted usage that missed the invoice").If(plan.Amount.IsZero()),
 		open.Obstacle,
 	})

@@ -207,10 +207,8 @@ func (r *round) compareAmong(ctx context.Context, news []Result, customers []str
 		r.unread = cmp.Or(r.unread, unread)
 		for i := range lines {
 			l := &lines[i]
-			if l.lacksTimely() && isNew[l.key()] {
+			if isNew[l.key()] && (l.before > 0 || l.Void || l.lacksTimely() || hasGap[l.Customer]) {
 				r.followEvents(ctx)
-			}
-			if isNew[l.key()] && (l.before > 0 || l.Void || hasGap[l.Customer]) {
 				r.Watched = append(r.Watched, l.Customer)
 			}
 		}
@@ -270,15 +268,13 @@ const listingsLeft = 90
 func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
 	search := r.planner()
 	search.subscriptions = map[string][]Subscription{}
-	var said payers
-	if sweep {
-		if said, err = r.config.payers(ctx); err != nil {
-			return err
-		}
-	}
 	if sweep && r.Unlisted > 0 {
 		r.Unlisted--
-	} else if sweep && (!r.ActiveAt.IsZero() || len(said) > 0) {
+	} else if sweep {
+		said, err := r.config.payers(ctx)
+		if err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
+			return err
+		}
 		share := &Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
 		subscriptions, unread := r.feed.Subscriptions(ctx, "", share)
 		r.budget.Used += share.Used

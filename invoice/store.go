@@ -38,7 +38,7 @@ type facts struct {
 	Guessed   bool            `json:",omitempty"` // an item of the line may have been sent to another meter
 	Repriced  bool            `json:",omitempty"` // a price has ended within it
 	Pricing   int             `json:",omitempty"` // unproven, or less if its usage may be carried
-	Unowed    decimal.Decimal `json:",omitzero"`  // the part of the dropped usage that had no price, or may have had none
+	Unowed    decimal.Decimal `json:",omitzero"`  // what an earlier release has found without a price
 	Withdrawn decimal.Decimal `json:",omitzero"`  // see settle.Debt
 	Swallowed decimal.Decimal `json:",omitzero"`  // see settle.Invoiced
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
@@ -115,10 +115,8 @@ func (c *Config) notePricing(ctx context.Context, r *Result, known settle.Span) 
 			r.facts.Repriced = true
 		}
 	}
-	for _, cause := range r.Causes {
-		if cause.Code == LessAtProvider && !(known.Has(r.Start) && known.Has(r.End.Add(-lag))) {
-			r.facts.Unowed = cause.Quantity.Neg()
-		}
+	if r.lacksTimely() && !(known.Has(r.Start) && known.Has(r.End.Add(-lag))) {
+		r.facts.Pricing = unproven
 	}
 	return err
 }

@@ -145,6 +145,12 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	return list(ctx, db, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
 }
 
+// reload returns a line as it is stored now, or the zero value if it is gone.
+func reload(ctx context.Context, db machine.DB, id int64) (Stored, error) {
+	found, err := list(ctx, db, `WHERE id = $1`, id)
+	return append(found, Stored{})[0], err
+}
+
 func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stored, error) {
 	rows := fetch.Rows(ctx, db, "list invoice lines", listSQL+where, args...)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {

@@ -93,15 +93,10 @@ func (c *surveyor) sweep(ctx context.Context) (early []string, err error) {
 // without takes the customers out of a survey who have a new or recorded gap that meets a condition, and returns them.
 func (s *survey) without(meets func(*settle.Gap) bool) (customers []string) {
 	for a, found := range s.accounts {
-		if slices.ContainsFunc(found.Gaps, meets) {
+		recorded := slices.ContainsFunc(found.Recorded, func(g settle.Gap) bool { return meets(&g) })
+		if recorded || slices.ContainsFunc(found.Gaps, meets) {
 			customers = append(customers, a.Customer)
-		}
-	}
-	for customer, stored := range s.stored {
-		recorded := func(r *Result) bool { return r.Invoice == "" && meets(new(r.gap())) }
-		if slices.ContainsFunc(stored, recorded) || slices.Contains(customers, customer) {
-			customers = append(customers, customer)
-			delete(s.stored, customer)
+			delete(s.stored, a.Customer)
 		}
 	}
 	maps.DeleteFunc(s.accounts, func(a account, _ *surveyed) bool { return slices.Contains(customers, a.Customer) })
@@ -117,6 +112,9 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 		records: known, since: d.usage,
 		accounts: map[account]*surveyed{}, early: map[string]bool{}, others: map[string]bool{},
 	}
+	for _, r := range s.lines() {
+		s.of(r.Customer, r.Meter)
+	}
 	var claims []*unlinedUsage
 	items := ledger.OfCustomers(slices.AppendSeq(slices.Clone(customers), maps.Keys(s.ids)))
 	s.forgotten, err = c.eachEntry(ctx, s.since, items, func(it *ledger.Entry) {
@@ -127,7 +125,7 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 			s.others[it.Customer] = true
 			return
 		}
-		a := s.of(it)
+		a := s.of(it.Customer, it.Meter)
 		if it.SubjectKind == CarryKind && strings.HasPrefix(it.SubjectRef, it.Customer+"//") {
 			a.carries = append(a.carries, it)
 		}
@@ -163,13 +161,15 @@ func (c *surveyor) excuse(it *ledger.Entry, p settle.Place, says bool) settle.Pl
 	return p
 }
 
-func (s *survey) of(it *ledger.Entry) *surveyed {
-	a := account{Customer: it.Customer, Meter: it.Meter}
+func (s *survey) of(customer, meter string) *surveyed {
+	a := account{Customer: customer, Meter: meter}
 	if s.accounts[a] == nil {
 		s.accounts[a] = &surveyed{Survey: s.survey(a), results: map[*settle.Gap]*Result{}, tenants: map[string]bool{}}
 	}
 	return s.accounts[a]
 }
+
+func (s *survey) lines() []*Result { return slices.Concat(slices.Collect(maps.Values(s.stored))...) }
 
 func (s *survey) usage(it *ledger.Entry) settle.Usage {
 	u := settle.Usage{At: it.At, Accepted: it.Accepted, Carried: it.SubjectKind == CarryKind}
@@ -182,7 +182,7 @@ func (s *survey) usage(it *ledger.Entry) settle.Usage {
 // add adds usage to its gap, if it has one.
 func (s *survey) add(u *unlinedUsage) {
 	it := u.Entry
-	a := s.of(it)
+	a := s.of(it.Customer, it.Meter)
 	if u.Due && u.Last {
 		s.early[it.Customer] = true
 	}
@@ -228,7 +228,7 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 		}
 	}
 	var names, parts []string
-	for _, before := range slices.Concat(slices.Collect(maps.Values(s.stored))...) {
+	for _, before := range s.lines() {
 		precedes := before.Start.Before(s.since.Truncate(time.Minute))
 		switch r := found[[2]string{before.Customer, before.Item}]; {
 		case before.Invoice != "":

@@ -70,6 +70,7 @@ func chosen(why string) Rule {
 }
 
 var rules = map[Cause]Rule{
+	Billed:       {rank: 7},
 	Current:      {rank: 6},
 	Pause:        unowed(Pause, 5, "it is from a pause, and free on purpose"),
 	Trial:        unowed(Trial, 4, "it is from a trial, and free on purpose"),

@@ -80,9 +80,7 @@ func Decide(a Account, p Policy, now time.Time) (verdicts []Verdict, made []Deci
 		if h.State == Unread {
 			h.made = Decision{}
 		}
-		if !h.made.Empty() {
-			d.Decisions = append(slices.Clip(d.Decisions), h.made)
-		}
+		d.Decisions = append(slices.Clip(d.Decisions), h.made)
 		verdicts = append(verdicts, h.Verdict)
 		made = append(made, h.made)
 	}
@@ -120,7 +118,7 @@ func (h *hearing) decide() (State, string) {
 		h.recall()
 	}
 	switch {
-	case h.owed.IsZero(), h.responsibleFor().IsZero():
+	case h.responsibleFor().IsZero():
 		return h.conclude(Asking, "")
 	case d.Credited:
 		return Asking, "the invoice has credit notes, which may have settled it"

@@ -23,6 +23,7 @@ type History struct {
 	Level         bool   // a line bills its latest usage, and not the sum
 	Subscriptions []Subscription
 	Lines         []Invoiced
+	Bare          []Invoiced // the invoice items that show no meter or quantity
 	Drafts        []Draft
 	Known         Span // no term that has ended in this time is missing
 }
@@ -54,7 +55,6 @@ type Invoiced struct {
 	Swallowed           decimal.Decimal // by how much its usage is below 0
 	Void                bool
 	Interim             bool // its period went on
-	Bare                bool // an invoice item that shows no meter or quantity
 }
 
 // Draft is an invoice that isn't finalized.
@@ -83,8 +83,15 @@ type Place struct {
 	flexible bool
 }
 
+type period struct {
+	subscription string
+	start        int64
+}
+
+func (p *Place) period() period { return period{subscription: p.Subscription, start: p.Period.Unix()} }
+
 func (p *Place) inPeriodOf(other *Place) bool {
-	return p.Subscription == other.Subscription && p.Period.Equal(other.Period) && !p.Period.IsZero()
+	return p.period() == other.period() && !p.Period.IsZero()
 }
 
 func (s *Subscription) lasts(at time.Time) bool {
@@ -92,13 +99,10 @@ func (s *Subscription) lasts(at time.Time) bool {
 }
 
 // hasLine reports whether a line that may be the subscription's meets a condition.
-func (h *History) hasLine(s *Subscription, meets func(*Invoiced) bool) bool {
-	for i := range h.Lines {
-		if l := &h.Lines[i]; cmp.Or(l.Subscription, s.ID) == cmp.Or(s.ID, l.Subscription) && meets(l) {
-			return true
-		}
-	}
-	return false
+func (s *Subscription) hasLine(lines []Invoiced, meets func(*Invoiced) bool) bool {
+	return slices.ContainsFunc(lines, func(l Invoiced) bool {
+		return cmp.Or(l.Subscription, s.ID) == cmp.Or(s.ID, l.Subscription) && meets(&l)
+	})
 }
 
 // Place returns the place of some usage. That a line is missing says nothing about its cause.
@@ -124,8 +128,6 @@ func (h *History) Place(u Usage, now time.Time) Place {
 			continue
 		}
 		switch p := h.placeIn(s, u, now); {
-		case p.Cause == Billed:
-			return p
 		case p.Cause.Rule().rank > found.Cause.Rule().rank:
 			found = p
 		case p.Cause.Rule().Owed && found.Cause.Rule().Owed: // it is no one subscription's
@@ -156,18 +158,19 @@ func (s *Subscription) around(meter string, at time.Time) (before, own Term) {
 
 // pricing is what a subscription's terms say about some time.
 type pricing struct {
-	Term         // the first that has ended since, if any
-	priced  bool // as far as weir knows
-	known   bool // no event is missing
-	removed bool // an earlier term had a price
-	cut     bool // the term has ended within that time's period
-	paused  bool
-	stops   time.Time // when the next pause began
+	Term        // the first that has ended since, if any
+	priced bool // as far as weir knows
+	known  bool // no event is missing
+	once   bool // a term or a line shows that it had a price then or earlier
+	cut    bool // the term has ended within that time's period
+	paused bool
+	stops  time.Time // when the next pause began
 }
 
 func (h *History) pricing(s *Subscription, at time.Time) pricing {
 	before, own := s.around(h.Meter, at)
-	p := pricing{Term: own, priced: len(s.Periods) > 0, removed: before.Price != ""}
+	p := pricing{Term: own, priced: len(s.Periods) > 0}
+	p.once = before.Price != "" || s.hasLine(h.Lines, func(l *Invoiced) bool { return !l.Start.After(at) })
 	fits := (before.Next != "") == p.priced
 	if own.Kind != "" {
 		p.priced = own.Price != ""
@@ -200,7 +203,7 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	open := p.Closes.IsZero()
 	invoiced := false
 	for _, l := range h.Lines {
-		if l.Subscription == s.ID && !l.Bare && (Span{Start: l.Period, End: l.Start}).Has(u.At) {
+		if l.Subscription == s.ID && (Span{Start: l.Period, End: l.Start}).Has(u.At) {
 			p.Period = l.Period
 			invoiced = invoiced || !l.End.Before(minute(p.Closes))
 		}
@@ -219,10 +222,10 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	switch {
 	case price.known && !price.priced:
 		p = Place{Cause: Unpriced, Closes: p.Closes}
-		if price.removed || h.hasLine(s, func(l *Invoiced) bool { return !l.Bare && !l.Start.After(u.At) }) {
+		if price.once {
 			p.Cause = Removed
 		}
-	case !price.known && price.Price == "" && !price.removed && h.neverPriced(s, u.At):
+	case !price.known && price.Price == "" && !price.once && h.neverPriced(s, u.At):
 		p.Cause = Unpriced
 		p.Due = open && s.Flexible
 	case price.paused:
@@ -248,10 +251,10 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	return p
 }
 
-// neverPriced reports whether neither an item nor a line suggests that the subscription had a price at a time.
+// neverPriced reports whether neither an item nor a later line suggests that the subscription had a price at a time.
 func (h *History) neverPriced(s *Subscription, at time.Time) bool {
 	return (len(s.Periods) == 0 || s.Added.After(at)) &&
-		!h.hasLine(s, func(l *Invoiced) bool { return !l.Bare && (s.Eventless || !l.Start.After(at)) })
+		!s.hasLine(h.Lines, func(*Invoiced) bool { return s.Eventless })
 }
 
 // awaitDrafts makes a place due while a draft may have its usage. It returns one that has stalled, if any.
@@ -272,23 +275,25 @@ func (h *History) awaitDrafts(s *Subscription, at time.Time, p *Place, now time.
 
 // cause returns why usage that may have had a price has no line. final means that its period ended the subscription.
 func (h *History) cause(s *Subscription, u Usage, price pricing, final bool) Cause {
-	has := func(meets func(*Invoiced) bool) bool { return h.hasLine(s, meets) }
+	has := func(meets func(*Invoiced) bool) bool { return s.hasLine(h.Lines, meets) }
 	adjoins := func(l *Invoiced) bool { return l.End.Equal(minute(u.At)) && l.End.Equal(minute(s.Ended)) }
-	itemized := s.Flexible && has(func(l *Invoiced) bool { return l.Bare && l.End.Equal(minute(price.End)) })
+	itemized := s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.End.Equal(minute(price.End)) })
 	switch {
 	case h.Level && has(func(l *Invoiced) bool { return adjoins(l) && l.Quantity.Equal(u.Amount) }):
 		return Billed
 	case has(adjoins):
 		return Unshown
+	case s.Eventless && !price.once && h.cameAfterInvoice(s, u): // a removed price looks like a line that was left out
+		return Late
 	case s.Eventless:
-		return h.omitted(s, u)
+		return Unrated
 	case !price.known, !price.cut && !final:
 		return Unknown
 	case itemized && Span{Start: s.Started, End: minute(price.End)}.Has(u.Accepted):
 		return InItem
 	case itemized:
 		return Unshown
-	case price.cut && s.Flexible && has(func(l *Invoiced) bool { return l.Bare && l.Fixed.After(u.At) }):
+	case price.cut && s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.Fixed.After(u.At) }):
 		return Itemized
 	case final && !has(func(l *Invoiced) bool { return l.End.After(u.At) && !l.Interim }):
 		return Uninvoiced
@@ -300,14 +305,9 @@ func (h *History) cause(s *Subscription, u Usage, price pricing, final bool) Cau
 	return Dropped
 }
 
-// omitted is cause for a provider that may leave out a line without usage. A price that was removed looks the same.
-func (h *History) omitted(s *Subscription, u Usage) Cause {
-	earlierLine := h.hasLine(s, func(l *Invoiced) bool { return !l.Start.After(u.At) })
-	closed := u.Accepted.Sub(u.At) > s.Length || h.hasLine(s, func(l *Invoiced) bool { return u.Accepted.After(l.Start) })
-	if closed && !earlierLine {
-		return Late
-	}
-	return Unrated
+func (h *History) cameAfterInvoice(s *Subscription, u Usage) bool {
+	return u.Accepted.Sub(u.At) > s.Length ||
+		s.hasLine(h.Lines, func(l *Invoiced) bool { return u.Accepted.After(l.Start) })
 }
 
 // Exempts reports whether a time is in a trial or a pause of any subscription, with or without a price.

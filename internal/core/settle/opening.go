@@ -24,10 +24,13 @@ func (h *History) Opening(now time.Time) (o Opening) {
 	var inside, uncollected bool
 	for i := range h.Subscriptions {
 		s := &h.Subscriptions[i]
+		if !s.Ended.IsZero() {
+			continue
+		}
 		for _, period := range s.Periods {
-			o.Subscribed = o.Subscribed || s.Ended.IsZero()
+			o.Subscribed = true
 			switch {
-			case !s.Ended.IsZero(), s.Trial.Has(now), s.Pause.Has(now):
+			case s.Trial.Has(now), s.Pause.Has(now):
 				continue
 			case !inside:
 				lines = 1
@@ -60,12 +63,12 @@ func (h *History) current(s *Subscription, period Span, now time.Time) Place {
 	since := before.End
 	price := before.Next
 	for _, l := range h.Lines {
-		if l.Subscription == s.ID && l.End.After(since) && !l.Bare && !l.Interim {
+		if l.Subscription == s.ID && l.End.After(since) && !l.Interim {
 			since = l.End
 			price = l.Price
 		}
 	}
-	start := later(later(period.Start, s.Added), since)
+	start := later(period.Start, s.Added, since)
 	term := Term{Subscription: s.ID, Meter: h.Meter, Price: price, Start: start, End: now, PeriodEnd: period.End}
 	return Place{Term: term, Cause: Current, Period: minute(period.Start), Closes: period.End}
 }

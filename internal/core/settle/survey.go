@@ -41,13 +41,6 @@ type Survey struct {
 	levels map[period]Usage // the latest
 }
 
-type period struct {
-	subscription string
-	start        int64
-}
-
-func (p *Place) period() period { return period{subscription: p.Subscription, start: p.Period.Unix()} }
-
 // recorded returns the innermost recorded gap that has a time and meets a condition, or the zero Gap.
 func (s *Survey) recorded(at time.Time, meets func(*Gap) bool) (found Gap) {
 	for i := range s.Recorded {
@@ -65,12 +58,12 @@ func (s *Survey) Place(u Usage) Place {
 		return p
 	}
 	if g := s.recorded(u.At, func(*Gap) bool { return true }); g.Cause != "" {
+		own := p.Subscription
 		p.Cause = g.Cause
-		if g.Price != "" {
-			p.Term = g.Term
-			p.Period = g.Period
-			p.Closes = g.Closes
-		}
+		p.Term = g.Term
+		p.Subscription = cmp.Or(g.Subscription, own)
+		p.Period = cmp.Or(g.Period, p.Period)
+		p.Closes = cmp.Or(g.Closes, p.Closes)
 	}
 	return p
 }

@@ -2,6 +2,7 @@ package settle
 
 import (
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -13,19 +14,9 @@ func (s Span) Has(t time.Time) bool { return !t.Before(s.Start) && t.Before(s.En
 
 func minute(t time.Time) time.Time { return t.UTC().Truncate(time.Minute) }
 
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
+func later(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}
+func earlier(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
 
 // Kind is the state of a subscription during a term.
 type Kind string

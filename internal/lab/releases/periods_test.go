@@ -36,13 +36,18 @@ func creditsWhatWasSent(t *testing.T, old, now build) {
 	s.invoiced(26)
 }
 
-// subscribe gives a customer a daily subscription to the meter, from s.hour on.
-func (s *site) subscribe(customer string) {
+// price returns a new daily price of one cent.
+func (s *site) price() string {
 	var price struct{ ID string }
-	s.stripe.SetTime(s.hour)
 	s.ask(&price, http.MethodPost, "/v1/prices",
 		"currency=usd&unit_amount=1&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens")
-	s.ask(&struct{}{}, http.MethodPost, "/v1/subscriptions", "customer="+customer+"&items[0][price]="+price.ID)
+	return price.ID
+}
+
+// subscribe gives a customer a daily subscription to the meter, from s.hour on.
+func (s *site) subscribe(customer string) {
+	s.stripe.SetTime(s.hour)
+	s.ask(&struct{}{}, http.MethodPost, "/v1/subscriptions", "customer="+customer+"&items[0][price]="+s.price())
 	s.stripe.SetTime(time.Now())
 }
 

@@ -62,6 +62,9 @@ func TestReleases(t *testing.T) {
 			if commit != first {
 				t.Run("names", func(t *testing.T) { countsBesideNames(t, old, now) })
 			}
+			if i > slices.Index(commits, second) {
+				t.Run("decisions", func(t *testing.T) { keepsDecisions(t, old, now) })
+			}
 			if i >= slices.Index(commits, fourth) {
 				t.Run("init", func(t *testing.T) { keepsWhatInitSetUp(t, old, now) })
 			}
