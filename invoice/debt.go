@@ -100,8 +100,8 @@ func (s *Stored) obstacles(void bool) []settle.Obstacle {
 		settle.Bars.Warn("the invoice is unbillable, so another system may have billed the usage").If(f.Line.Unbillable),
 		settle.Bars.Warn("weir didn't know a bound of this line in time, " +
 			"so some of the usage may belong to another period or to none").If(f.Crossed),
-		settle.Bars.Warn("its price has changed within the line, " +
-			"which may already bill the same maximum or unique keys").If(f.Repriced),
+		settle.Bars.Refuse("a maximum or a number of unique keys is billed once for each period, and the line may have " +
+			"the same: if the customer owes more, bill it by hand; then write it off").If(f.Gap.Peak && s.lacksTimely()),
 		settle.Doubts.Warn("weir has no record of the meter that some of this usage was sent to: " +
 			"if its feature was ever mapped to another meter, check that no invoice has billed it there").If(f.Guessed),
 		settle.Delays.Warn("an item that carries this usage isn't accepted, so taking it back may bill too little instead").

@@ -44,7 +44,7 @@ type facts struct {
 	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
 	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
 	Shares    []share         `json:",omitempty"` // see Result.uncarried
-	Gap       settle.Gap      `json:",omitzero"`  // of a line, only CarriedIn
+	Gap       settle.Gap      `json:",omitzero"`  // of a line, only CarriedIn, and Peak if it lacks timely usage
 	Missed    Span            `json:",omitzero"`  // when the usage was that a line may have missed
 	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
 }
@@ -118,6 +118,12 @@ func (c *Config) notePricing(ctx context.Context, r *Result, known settle.Span) 
 	if r.lacksTimely() && !(known.Has(r.Start) && known.Has(r.End.Add(-lag))) {
 		r.facts.Pricing = unproven
 	}
+	if err != nil || !r.lacksTimely() || r.model == nil {
+		return err
+	}
+	whole := &settle.Gap{Place: settle.Place{Cause: settle.Late, Period: r.Start, Closes: r.End}}
+	counts, err := c.counts(ctx, r.names(), r.Meter, []string{r.model.TenantKey}, []*settle.Gap{whole})
+	r.facts.Gap.Peak = counts != nil
 	return err
 }
 

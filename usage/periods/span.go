@@ -66,6 +66,7 @@ func (h history) after(s Subscription, fate string) []span {
 		case last == nil:
 			next.succeed(spans, s.At)
 		case it.Begins.After(last.Begins):
+			moveRenewal(spans, *last, earlier(last.Renews, it.Begins))
 			last.Ends = earlier(last.Ends, it.Begins)
 		case it.Price == last.Price:
 			moveRenewal(spans, *last, it.Ends)

@@ -48,12 +48,14 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 			use(4*time.Hour, tt.after)
 			d.sendAt(5 * time.Hour)
 			d.compareNow()
-			if tt.differs {
+			if tt.before > tt.after {
+				d.run("invoices", "carry").wants(exitOK, "cost in its own period: 5 cents")
+			} else if tt.differs {
 				d.run("invoices", "late").wants(exitFindings)
 				d.run("invoices", "carry").wants(exitFailed, "billed once for each period")
 			} else {
 				d.run("invoices", "late").wants(exitOK, "No difference")
-				d.run("invoices").wants(exitOK, "started again")
+				d.run("invoices").wants(exitOK)
 			}
 			d.carriesNothing()
 		})

@@ -34,7 +34,7 @@ func (d *invoicedDay) upgradeEdge(kind string) {
 // A classic upgrade drops 15 seats, and the new price bills 10.
 func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 0}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, write_off_up_to: 0}}}")
 	sub := d.subscribe(0, "c", "classic", "seats")
 	d.use(time.Hour, "c", "seats", 15)
 	d.sendAt(2 * time.Hour)
@@ -46,7 +46,7 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	d.compareNow()
 	d.invoiceProblem("invoice.differs cus_c 5")
 
-	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 5}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, write_off_up_to: 5}}}")
 	d.compareNow()
 	d.invoiceProblem("")
 	var got struct{ Months []invoice.Month }
@@ -56,10 +56,10 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	}
 }
 
-// A cancellation stops the renewal's draft from finalizing. No policy writes off what that draft can still bill.
+// A cancellation stops the renewal's draft from finalizing. Above the limit, that needs a person.
 func TestDraftThatACancellationLeaves(t *testing.T) {
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 9000}}}")
+	d.configure("usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 4000}}}")
 	sub := d.subscribe(0, "c", "flexible", "tokens")
 	d.use(time.Hour, "c", "tokens", 5000)
 	d.sendAt(2 * time.Hour)
