@@ -24,6 +24,9 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	for _, l := range w.lines() {
 		if l.meter.name == last && l.begins.Before(l.start) {
 			l.earlier = before.billed.quantity
+			if !w.allTimely(before.line) { // a level that may have reached that line is owed there
+				l.earlier += min(said.lacks(before.line), max(before.owed-l.earlier, 0))
+			}
 		}
 		o := outcome{line: l, owed: l.value(l.rows()), billed: &billed{customer: l.customer, end: l.end}}
 		o.blurred = w.blurred(l, l.opens) || w.blurred(l, l.closes) || l.shares() && before.blurred
@@ -79,6 +82,8 @@ func (p *plan) verdict(o, before outcome) string {
 		}
 		return ""
 	case o.floats && !slices.ContainsFunc(o.rows(), o.has):
+		return ""
+	case o.billed.quantity == 0 && p.staysBehind(o.line):
 		return ""
 	case o.blurred && o.report.doubts(): // weir says that it can't know by how much the line is wrong
 		return ""

@@ -22,7 +22,7 @@ type line struct {
 	signed        bool      // a negative total is billed
 	removed       bool      // its price was replaced
 	dropped       bool      // and Stripe makes no line of it
-	earlier       quantity  // of a last level: what the line of the period's earlier price bills
+	earlier       quantity  // of a last level: what the line of the period's earlier price bills, or is listed to lack
 }
 
 // bound is where a line starts or ends.

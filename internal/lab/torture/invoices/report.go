@@ -69,6 +69,17 @@ func (w *world) ask(ctx context.Context, result any, args ...string) error {
 	return nil
 }
 
+// lacks returns the usage of a line's time that relays have listed as unbilled.
+func (s statements) lacks(l *line) (q quantity) {
+	for _, r := range s.late {
+		within := r.End.After(l.start) && !r.End.After(l.end.Add(time.Minute))
+		if within && r.Customer == l.customer && r.Meter == l.meter.name {
+			q += max(r.Amount, 0)
+		}
+	}
+	return q
+}
+
 // about adds to a line's outcome what weir says about it.
 func (s statements) about(o *outcome) {
 	is := func(invoice, customer, meter string, end time.Time) bool {

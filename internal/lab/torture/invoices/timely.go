@@ -149,6 +149,12 @@ func (p *plan) restates(l *line) bool {
 	return !l.movesWithin() || !l.keepsTenant() || p.timely(&row{at: l.tenant.moved, recorded: l.tenant.moved}, l)
 }
 
+// staysBehind reports whether only a tenant's former customer may pay for a level, as no run follows the move in time.
+func (p *plan) staysBehind(l *line) bool {
+	arrives := l.meter.name == last && l.movesWithin() && l.keepsTenant()
+	return arrives && !p.restates(l) && !slices.ContainsFunc(l.rows(), l.bills)
+}
+
 func (l *line) movesWithin() bool {
 	return l.tenant.moved.After(l.start) && l.tenant.moved.Before(l.end)
 }
