@@ -44,6 +44,7 @@ type reading struct {
 	right       int64 // with all rows
 	least, most int64
 	possible    []int64
+	fall        int64 // the most by which late rows lower it for a while
 }
 
 // readings returns one for each invoiced line of a period.
@@ -67,8 +68,13 @@ func (p *plan) readings(c cycle, rows []row) (all []reading) {
 			without(func(r row) bool { return r.value > 0 }),
 			without(func(r row) bool { return r.value < 0 }) + l.advance(rows),
 		}
+		slices.SortStableFunc(late, func(a, b row) int { return a.recorded.Compare(b.recorded) })
+		var highest int64
 		for _, first := range late {
-			r.possible = append(r.possible, without(func(r row) bool { return !r.recorded.Before(first.recorded) }))
+			before := without(func(r row) bool { return !r.recorded.Before(first.recorded) })
+			r.possible = append(r.possible, before)
+			highest = max(highest, before)
+			r.fall = max(r.fall, highest-before)
 		}
 		r.least = max(slices.Min(r.possible), 0)
 		r.most = slices.Max(r.possible)
@@ -91,7 +97,7 @@ func (l *line) advance(rows []row) (total int64) {
 // excess returns how much of a period can be billed before it is corrected.
 func (p *plan) excess(c cycle, rows []row, insisted bool) (total int64) {
 	for _, r := range p.readings(c, rows) {
-		total += r.most - r.right
+		total += max(r.most-r.right, r.fall)
 	}
 	corrections := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.value > 0 })
 	for _, l := range c {
