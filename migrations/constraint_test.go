@@ -43,6 +43,10 @@ var rows = map[string]map[string]string{
 	"removals":         {"removed": "'{}'"},
 	"removed_items":    {"identity": "'i'", "exporter": "'stripe'"},
 	"payers":           {"tenant_key": "'t'", "exporter": "'stripe'", "noted_at": "'2026-03-01Z'", "since": "'2026-03-01Z'", "listed": "true"},
+	"followed_meters":  {"source": "'s'", "meter": "'m'", "mapping": "'{}'", "began": "now()", "mapped_from": "now()"},
+	"waiting_usage":    {"id": "1", "source": "'s'", "meter": "'m'", "reason": "'old'"},
+	"spans":            {"meter": "'m'", "key": "'k'"},
+	"customers_query":  {"query": "''", "completed": "''"},
 	"planned_meters":   {"meter": "'m'", "aggregate": "'sum'", "dimensions": "'{}'"},
 	"usage":            {"tenant_key": "'t'", "meter": "'m'"},
 	"usage_partitions": {"name": "'usage_7'"},
@@ -223,8 +227,12 @@ var violations = map[string][]string{
 
 	"removals_pkey": {twice(insert("removals", "id = 1"))},
 
-	"removed_items_pkey":  {twice(insert("removed_items"))},
-	"payers_pkey":         {twice(insert("payers"))},
+	"removed_items_pkey":   {twice(insert("removed_items"))},
+	"payers_pkey":          {twice(insert("payers"))},
+	"followed_meters_pkey": {twice(insert("followed_meters"))},
+	"waiting_usage_pkey":   {twice(insert("waiting_usage"))},
+	"spans_pkey":           {twice(insert("spans"))},
+
 	"planned_meters_pkey": {twice(insert("planned_meters"))},
 
 	"usage_tenant_key_has_1_to_255_bytes": {insert("usage", "tenant_key = ''"), insert("usage", "tenant_key = repeat('é', 128)")},

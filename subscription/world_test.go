@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// world is a database with the table public.orders of docs/subscriptions.md.
+// world is a database with the table public.orders of docs/tables.md.
 type world struct {
 	*testing.T
 	app   *pgxpool.Pool
@@ -51,7 +51,7 @@ const order = `INSERT INTO public.orders (account, labels) VALUES ('cus_1', 1);`
 // documented returns the blocks of SQL in a section of the page.
 func (w world) documented(heading string) (blocks []string) {
 	w.Helper()
-	page, err := os.ReadFile("../docs/subscriptions.md")
+	page, err := os.ReadFile("../docs/tables.md")
 	if err != nil {
 		w.Fatal(err)
 	}

@@ -38,7 +38,7 @@ type Database struct {
 
 // New migrates the database at url as its owner, and empties weir's tables. configFile is the path of weir.yaml.
 //
-// The present rows of attached tables don't count: empty your own tables before New, and load fixtures after it.
+// It applies usage.tables. Present rows don't count: empty your own tables before New, and load fixtures after it.
 func New(t testing.TB, url, configFile string) *Database {
 	t.Helper()
 	d := open(t, url, configFile)

@@ -30,6 +30,8 @@ config:
   http: {webhooks: "0.0.0.0:9466"}
   usage:
     meters: {tokens: {lane: eu, max_series: 2000000}}
+    tables: {requests: {tenant: account_id, at: created_at, meters: {tokens: {}}}}
+    customers_query: TABLE public.payers
     ingest: {listen: ":9467", token_file: /etc/weir/secrets/token}
   lanes:
     eu: {stripe: {key_file: /etc/weir/secrets/stripe-key, webhook_secret_file: /etc/weir/secrets/webhook}}
@@ -132,6 +134,14 @@ func TestWeirAcceptsTheConfiguration(t *testing.T) {
 	for _, values := range []string{least, documented(t), others} {
 		r := install(t, values)
 		weirIn(t, r, r.deployment.Spec.Template.Spec.Containers[0], "config", "check")
+	}
+}
+
+func TestMigrationGetsTheTables(t *testing.T) {
+	r := install(t, others)
+	shown := weirIn(t, r, r.job.Spec.Template.Spec.InitContainers[1], "migrate", "sql")
+	if !strings.Contains(shown, `"tenant": "account_id"`) || !strings.Contains(shown, "TABLE public.payers") {
+		t.Errorf("its settings are %s", r.job.Spec.Template.Annotations["weir/config"])
 	}
 }
 

@@ -12,26 +12,37 @@ import (
 
 var errCapped = errors.New("this request exceeds the free plan: subscribe to go on")
 
-// complete answers a prompt with its first half. Each word is a token, and the INSERT is all that billing needs.
+// complete streams a prompt's first half. Each word is a token, and the bill follows the request's row.
 func (a app) complete(w http.ResponseWriter, r *http.Request, account int64) error {
 	ctx := r.Context()
 	input := strings.Fields(r.FormValue("prompt"))
-	output := input[:len(input)/2]
+	var request int64
 	err := pgx.BeginFunc(ctx, a.db, func(tx pgx.Tx) error {
 		if err := checkCap(ctx, tx, account, len(input)); err != nil {
 			return err
 		}
-		_, err := tx.Exec(ctx, `
-			INSERT INTO requests (account_id, model, input_tokens, output_tokens) VALUES ($1, 'half', $2, $3)`,
-			account, len(input), len(output))
-		return err
+		return tx.QueryRow(ctx, `
+			INSERT INTO requests (account_id, model, input_tokens, output_tokens) VALUES ($1, 'half', $2, 0)
+			RETURNING id`, account, len(input)).Scan(&request)
 	})
 	if err != nil {
 		return err
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, err = fmt.Fprintln(w, strings.Join(output, " "))
+	sent := stream(w, input[:len(input)/2])
+	// A client that hangs up still pays for what was sent.
+	_, err = a.db.Exec(context.WithoutCancel(ctx), `UPDATE requests SET output_tokens = $2 WHERE id = $1`, request, sent)
 	return err
+}
+
+// stream sends one token at a time, and returns how many it has sent.
+func stream(w http.ResponseWriter, tokens []string) int {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	for sent, token := range tokens {
+		if _, err := fmt.Fprintln(w, token); err != nil || http.NewResponseController(w).Flush() != nil {
+			return sent
+		}
+	}
+	return len(tokens)
 }
 
 // checkCap returns errCapped if a free account can't have so many more tokens.

@@ -25,15 +25,11 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // your migrations make in place of pgtest's.
 func start(t *testing.T) (app, string) {
 	db := pgtest.Migrated(t)
-	for _, file := range []string{"schema.sql", "billing.sql"} {
-		sql, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for step := range strings.SplitSeq(string(sql), "\n\n") { // an index is built outside a transaction
-			db.Exec(t, step)
-		}
+	schema, err := os.ReadFile("schema.sql")
+	if err != nil {
+		t.Fatal(err)
 	}
+	db.Exec(t, string(schema))
 	return app{db: db.Pool()}, db.URL()
 }
 

@@ -1,9 +1,22 @@
 usage:
-  customers_from: public.weir_customers # who pays; a tenant without a customer is free
+  # Who pays. A tenant without a customer is free.
+  customers_query: |
+    SELECT t.id AS tenant_key,
+           nullif(t.stripe_customer_id, '') AS customer
+      FROM public.accounts t
   keep_windows: 400d # how long weir can explain a bill; it never deletes rows of your tables
+  # After a change, weir migrate up makes a database agree.
+  tables:
+    requests:
+      table: public.requests
+      tenant: account_id
+      at: created_at
+      meters:
+        input_tokens:
+          value: input_tokens
+        output_tokens:
+          value: output_tokens
   meters:
-    # To set up another database for these meters, run:
-    # weir init --table public.requests --tenant account_id --customer public.accounts.stripe_customer_id --at created_at --meter input_tokens --meter output_tokens --old-job no --apply
     input_tokens:
       every: 5m # send this often, so that a cancellation misses little
       carry_forward: true # bill usage that missed its invoice on the next one, at no higher cost

@@ -70,3 +70,12 @@ func unknownName(err error) int {
 	}
 	return max(int(pg.Position)-len("SELECT ")-1, -1)
 }
+
+// Qualify returns SQL on the rows of a table in a form that needs no search path.
+func Qualify(ctx context.Context, db Queryer, name, sql string) (string, error) {
+	t, err := look(ctx, db, name)
+	if err != nil {
+		return "", err
+	}
+	return t.qualify(ctx, sql)
+}

@@ -63,6 +63,13 @@ func (t table) viewSQL(ctx context.Context, o Options) (view, at string, err err
 		given["dimensions"] = "jsonb_build_object(" + strings.Join(dimensions, ", ") + ")"
 	}
 	defaults := map[string]string{"meter": quoted(o.Source), "value": "1", "dimensions": "'{}'::jsonb", "key": "NULL::text"}
+	keyless := given["key"] == "(NULL)" || given["key"] == "" && own["key"] == 0
+	for _, meter := range o.Unique {
+		named := o.Meters[meter] != "" || len(o.Meters) == 0 && meter == o.Source
+		if named && keyless && !slices.Contains(t.attached, o.Source) {
+			return "", "", fmt.Errorf("the meter %s counts unique keys: name them, as in --map key=user_id", meter)
+		}
+	}
 	var lines []string
 	for _, column := range columns {
 		if len(o.Meters) > 0 && (column == "meter" || column == "value") {

@@ -52,11 +52,22 @@ type Options struct {
 	TimeZone string
 	// AllowPublished adds weir_xact to a table even if a publication sends it to subscribers.
 	AllowPublished bool
+	// Unique names the meters that count keys. A new source is refused if it gives one of them no key.
+	Unique []string
 }
 
 // Attach is With for a source and a mapping alone.
 func Attach(ctx context.Context, db Queryer, name, source string, mapping map[string]string) (*Plan, error) {
 	return With(ctx, db, name, Options{Source: source, Mapping: mapping})
+}
+
+// Check returns an error if the options' SQL doesn't fit a table.
+func Check(ctx context.Context, db Queryer, name string, o Options) error {
+	t, err := look(ctx, db, name)
+	if err == nil {
+		_, _, err = t.viewSQL(ctx, o)
+	}
+	return err
 }
 
 // With returns the steps that make a table or view a source. If the source exists, they restore what it lacks, and its
@@ -78,12 +89,14 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	switch {
 	case !word.MatchString(source) || source == "usage":
 		return nil, fmt.Errorf("%s can't name a source: choose a name of up to 50 small letters, digits and _", source)
+	case t.followed:
+		return nil, fmt.Errorf("%s is in usage.tables, so its rows would count twice: add the meter there", t.name)
 	case t.citus:
 		return nil, fmt.Errorf("%s can't be attached, since Citus manages it and its rows are on other servers: call weir_citus.record_usage where you write them, as docs/citus.md shows", t.name)
 	case !slices.Contains([]string{"r", "p", "v"}, t.kind):
 		return nil, fmt.Errorf("%s is neither a table nor a view", t.name)
 	case t.kind == "v" && !t.column:
-		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, as docs/attach.md shows, or attach the table", t.name)
+		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, or attach the table", t.name)
 	case t.kind == "v" && !o.Since.IsZero():
 		return nil, fmt.Errorf("%s is a view, so --since can't mark its rows: set weir_xact to DEFAULT in the earlier rows of its table", t.name)
 	}

@@ -26,6 +26,7 @@ type table struct {
 	plain     string
 	kind      string   // as in pg_class.relkind
 	citus     bool     // Citus manages it
+	followed  bool     // it is in usage.tables
 	column    bool     // it has weir_xact,
 	filled    bool     // whose default is the transaction
 	lacks     []string // privileges of the role for attaching it
@@ -36,6 +37,7 @@ type table struct {
 const tableSQL = `
 SELECT format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), c.relname, c.relkind::text,
        EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgfoid = to_regproc('pg_catalog.citus_truncate_trigger')),
+       EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND starts_with(tgfoid::regproc::text, 'weir.table_')),
        a.attname IS NOT NULL,
        EXISTS (SELECT FROM pg_attrdef d WHERE d.adrelid = c.oid AND d.adnum = a.attnum AND pg_get_expr(d.adbin, d.adrelid) = 'pg_current_xact_id()'),
        array_remove(ARRAY[
@@ -59,7 +61,8 @@ SELECT format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), c.relname,
 func look(ctx context.Context, db Queryer, name string) (t table, err error) {
 	t.db = db
 	err = fetch.Rows(ctx, db, "look at "+name, tableSQL, name).
-		One(&t.name, &t.schema, &t.plain, &t.kind, &t.citus, &t.column, &t.filled, &t.lacks, &t.attached, &t.installed)
+		One(&t.name, &t.schema, &t.plain, &t.kind, &t.citus, &t.followed,
+			&t.column, &t.filled, &t.lacks, &t.attached, &t.installed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return t, fmt.Errorf("there is no table %s: write it with its schema, as in public.requests", name)
 	}

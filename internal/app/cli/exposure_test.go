@@ -24,6 +24,7 @@ type hosted struct {
 	t     *testing.T
 	db    *pgtest.DB
 	owner *cli
+	file  string // of the settings
 }
 
 const (
@@ -64,6 +65,7 @@ func newHosted(t *testing.T, defaults string) *hosted {
 	file := t.TempDir() + "/weir.yaml"
 	must(os.WriteFile(file, nil, 0o600))
 	env := append(way(t, h.url("@owner")), "WEIR_CONFIG="+file, "WEIR_LANES_STRIPE_URL=http://127.0.0.1:1")
+	h.file = file
 	h.owner = newCLI(t, env...)
 	return h
 }
@@ -207,9 +209,11 @@ func TestInstallingGrantsNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		defaults string
 		script   bool
+		byMark   bool
 	}{
 		"in public":   {defaults: defaultsInPublic},
 		"everywhere":  {defaults: defaultsEverywhere("@anon, @relay")},
+		"by mark":     {defaults: defaultsEverywhere("PUBLIC, @anon, @relay"), byMark: true},
 		"only tables": {defaults: `ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE ON TABLES TO @anon`},
 		"PUBLIC":      {defaults: defaultsEverywhere("PUBLIC")},
 		"printed SQL": {defaults: defaultsEverywhere("PUBLIC, @anon"), script: true},
@@ -217,6 +221,11 @@ func TestInstallingGrantsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHosted(t, c.defaults)
 			check := h.watch()
+			view := "weir.who_pays"
+			if c.byMark {
+				view = "public.weir_customers"
+				must(os.WriteFile(h.file, []byte(quotedCommand), 0o600))
+			}
 			if c.script {
 				h.verbatim(h.weir("migrate sql"))
 				check("migrate sql")
@@ -232,7 +241,7 @@ func TestInstallingGrantsNothing(t *testing.T) {
 			for _, sql := range []string{
 				subscribeOrders,
 				`SELECT weir.extend_usage()`,
-				`SELECT weir.drop_view('source_requests'); SELECT weir.restore_view('source_requests')`,
+				`SELECT weir.drop_view('source_calls'); SELECT weir.restore_view('source_calls')`,
 			} {
 				h.exec(sql)
 				check(sql)
@@ -242,14 +251,14 @@ func TestInstallingGrantsNothing(t *testing.T) {
 			h.verbatim(repairs)
 			h.weir(grantRoles)
 			check("the repairs")
-			h.closed("public.weir_customers", 3)
+			h.closed(view, 3)
 
 			h.exec(`GRANT ALL ON ALL TABLES IN SCHEMA public TO @anon, @app, @relay;
 				GRANT ALL ON weir.source_calls, weir.subscription_orders TO @relay;
 				INSERT INTO calls VALUES ('1', 'calls', 1, now()); INSERT INTO orders VALUES (1)`)
-			h.closed("public.weir_customers", 3)
+			h.closed(view, 3)
 			h.denied("@relay", `DELETE FROM weir.source_calls`, `DELETE FROM weir.subscription_orders`)
-			h.healthy("public.weir_customers")
+			h.healthy(view)
 		})
 	}
 }

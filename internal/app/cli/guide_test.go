@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -90,7 +91,7 @@ func TestTutorial(t *testing.T) {
 	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420")
 
 	const example = "/examples/saas/"
-	printed := []string{textOf(repository + example + "weir.yaml"), textOf(repository + example + "billing.sql")}
+	printed := []string{textOf(repository + example + "weir.yaml")}
 	for _, step := range steps {
 		if step.language == "text" {
 			printed = append(printed, strings.Split(step.text, "…")...)
@@ -121,4 +122,26 @@ func TestGuide(t *testing.T) {
 	r := newReader(t)
 	t.Log(r.follow(steps...))
 	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1734")
+}
+
+// With the guide's trigger, the latest level is the number of members, however their changes overlap.
+func TestGuideSeats(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Migrated(t)
+	db.Exec(t, tutorial(t)[0].text+blocks(t, repository+"/docs/guide/3-recording.md", "## Seats")[0].text)
+	var sessions sync.WaitGroup
+	for range 4 {
+		sessions.Go(func() {
+			for range 10 {
+				_, err := db.Pool().Exec(t.Context(), `INSERT INTO members (account_id) VALUES (1), (1), (1), (1);
+					UPDATE members SET account_id = 2 WHERE id = lastval();
+					INSERT INTO members (account_id) VALUES (1); DELETE FROM members WHERE id = lastval()`)
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	sessions.Wait()
+	finds(t, db, `SELECT DISTINCT ON (tenant_key) value::text FROM weir.usage ORDER BY tenant_key, at DESC`, "120 40")
 }

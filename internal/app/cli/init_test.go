@@ -26,7 +26,7 @@ func TestInitOnOtherSchemas(t *testing.T) {
 			steps[1+slices.IndexFunc(steps[1:], func(b block) bool { return b.language == "sql" })].text = rows
 			r := newReader(t)
 			r.db.Exec(t, `ALTER DATABASE `+r.db.Name()+` SET TimeZone = 'America/Denver'`)
-			const repeat = `cp weir.yaml first; eval "$(grep -o 'weir init .*' first)"
+			const repeat = `cp weir.yaml first; weir init --old-job no --apply
 				cmp first weir.yaml; weir doctor`
 			output := r.follow(append(steps, block{language: "sh", text: repeat})...)
 			t.Log(output)
@@ -50,7 +50,7 @@ func TestInitAgain(t *testing.T) {
 	sources := func(want string) {
 		t.Helper()
 		var got string
-		const sql = `SELECT string_agg(source, ' ' ORDER BY source) FROM weir.cursors`
+		const sql = `SELECT concat(string_agg(meter, ' ' ORDER BY meter)) FROM weir.followed_meters`
 		if err := db.Pool().QueryRow(t.Context(), sql).Scan(&got); err != nil || got != want {
 			t.Errorf("the sources are %q (%v), want %q", got, err, want)
 		}
@@ -63,32 +63,36 @@ func TestInitAgain(t *testing.T) {
 	c.run("init", "--old-job=no", "--apply", "--meter=n=count(*)").wants(exitFailed, "combines rows")
 	c.run("init", "--old-job=no", "--apply", "--meter=seats=1").wants(exitUsage, "always 1")
 	c.run("init", "--old-job=no", "--apply", "--tenant=model").wants(exitFailed, "--customer")
-	sources("usage")
+	sources("")
 	if textOf(file) != own || proposed.Customer != "public.accounts.stripe_customer_id" {
 		t.Errorf("got %+v, and the settings\n%s", proposed, textOf(file))
 	}
 
-	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens").wants(exitOK)
+	c.run("init", "--old-job=yes", "--apply", "--unprorated=no").wants(exitUsage, "waive, carry or ask")
+	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens", "--unprorated=carry").wants(exitOK)
 	first := textOf(file)
+	if !strings.Contains(first, "unprorated: carry") {
+		t.Errorf("the settings are\n%s", first)
+	}
 	c.run("init", "--old-job=yes", "--apply").wants(exitOK, "nothing was changed")
 	c.run("init", "--old-job=no", "--apply").wants(exitUsage, "cutover")
 	c.run("init", "--old-job=yes", "--apply", "--table=requests").wants(exitFailed, "guesses none")
 	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens=1").wants(exitUsage, "changes none")
-	sources("requests usage")
+	sources("input_tokens")
 	if textOf(file) != first || !strings.HasPrefix(first, own) || !strings.Contains(first, "shadow: true") {
 		t.Errorf("the settings are\n%s", textOf(file))
 	}
 
 	c.run("init", "--old-job=no", "--apply", "--meter=input_tokens", "--meter=#calls:=1").wants(exitOK)
-	sources("requests requests_calls usage")
+	sources("#calls: input_tokens")
 	c.run("init", "--old-job=yes", "--apply", "--meter=#calls:=1").wants(exitFailed, "cutover --back")
-	if !strings.HasPrefix(textOf(file), first) {
+	if strings.Replace(textOf(file), "        '#calls:':\n          value: 1\n", "", 1)[:len(first)] != first {
 		t.Errorf("the settings are\n%s", textOf(file))
 	}
 }
 
 // weir init finds a customer in JSON rather than among the tenant's own customers. The same command can be repeated,
-// and its view lets a column's type change.
+// and a migration that was written for an attachment still runs.
 func TestInitWithCustomersInJSON(t *testing.T) {
 	t.Parallel()
 	_, db := onDatabase(t)
@@ -106,9 +110,9 @@ func TestInitWithCustomersInJSON(t *testing.T) {
 	c.run(append(args, "--customer=accounts.attributes->>'stripe_customer_id'")...).wants(exitOK)
 
 	db.Exec(t, `SELECT weir.drop_view('source_messages'); ALTER TABLE accounts ALTER id TYPE bigint;
-		SELECT weir.restore_view('source_messages'); TABLE weir.source_messages`)
+		SELECT weir.restore_view('source_messages')`)
 	var customer string
-	err := db.Pool().QueryRow(t.Context(), `SELECT customer FROM public.weir_customers`).Scan(&customer)
+	err := db.Pool().QueryRow(t.Context(), `SELECT customer FROM weir.who_pays`).Scan(&customer)
 	if err != nil || customer != "cus_Q1" {
 		t.Errorf("got %q, %v", customer, err)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,6 +34,10 @@ func migrateUpCommand() *kit.Command {
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
 dropped it. Several processes may run this at once: one works, and the others wait.
 
+It then makes the database agree with usage.tables and usage.customers_query, so run it after your
+own migrations. Absent settings change nothing. If it would stop billing a meter, convert an
+attachment or replace a view, it applies neither setting, shows a preview and exits with 3.
+
 A schema from pg_dump --schema-only becomes a new installation, with its attached tables.
 weir.usage_so_far knows the configured meters from now on, even before a relay has run.
 
@@ -41,16 +46,28 @@ stops waiting so that it doesn't block them. It then retries for up to ten minut
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
-		On: kit.AllDatabases,
+		Confirm: action.Unsigned,
+		On:      kit.AllDatabases,
 		Run: func(ctx context.Context, a *kit.App) error {
+			answer := a.Action
 			return kit.Each[*Upgrade]{
 				Do: func(ctx context.Context, db *admin.Database) (*Upgrade, error) {
 					o := migrating(a, db.Settings.Label(), lockTimeout)
 					o.AllowPublished = allowPublished
-					return upgrade(ctx, db, o)
+					u, err := upgrade(ctx, db, o)
+					if err != nil || len(u.Lacks)+len(u.Unknown) > 0 {
+						return u, err
+					}
+					return u, u.applySettings(ctx, db, answer, lockTimeout)
 				},
-				Print:    printUpgrade,
-				Findings: func(u *Upgrade) int { return len(u.Lacks) },
+				Print: func(w kit.Text, u *Upgrade) {
+					printUpgrade(w, u)
+					if u.Token != "" {
+						a.Action.Token = u.Token
+						a.Offer(w, "The settings weren't applied. To do exactly this:")
+					}
+				},
+				Findings: func(u *Upgrade) int { return len(u.Lacks) + len(u.ToConfirm) },
 			}.Run(ctx, a)
 		},
 	}
@@ -122,6 +139,23 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 	return u, err
 }
 
+// applySettings applies usage.tables and usage.customers_query, or previews them if they need a confirmation.
+func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act action.Action, wait time.Duration) error {
+	s := db.Settings.Usage.Followed()
+	changes, err := s.ToConfirm(ctx, db)
+	if err := cmp.Or(err, s.RefuseSharedLevels(ctx, db, db.Settings.Event)); err != nil {
+		return err
+	}
+	act.Show(changes, s.SQL())
+	if len(changes) > 0 && (!act.Yes || act.Stale() != nil) {
+		u.ToConfirm = changes
+		u.Token = act.Token
+		return act.Stale()
+	}
+	u.Settings, err = s.Apply(ctx, db.Pool, len(changes) > 0, wait)
+	return err
+}
+
 // firstRelease is the latest migration of release 0.1.0.
 const firstRelease = 2
 
@@ -138,6 +172,10 @@ type Upgrade struct {
 	Notes       []string             `json:"notes,omitempty"` // what the operator has to do next
 	Publication bool                 `json:"publication_recreated"`
 	Unknown     []int64              `json:"unknown"` // migrations of a newer weir
+
+	Settings  []string `json:"settings,omitempty"`   // those that were applied
+	ToConfirm []string `json:"to_confirm,omitempty"` // what applying them would end or replace
+	Token     string   `json:"token,omitempty"`
 }
 
 func printUpgrade(w kit.Text, u *Upgrade) {
@@ -160,6 +198,12 @@ func printUpgrade(w kit.Text, u *Upgrade) {
 		}
 	case len(u.Applied) == 0 && !u.Publication:
 		w.Say("The schema is up to date.")
+	}
+	for _, setting := range u.Settings {
+		w.Say("Applied %s.", setting)
+	}
+	for _, change := range u.ToConfirm {
+		w.Say("TO CONFIRM: %s", change)
 	}
 }
 

@@ -21,15 +21,19 @@ An installation is one statement, and runs inside or outside a transaction. An u
 indexes concurrently, so that producers keep running: have your tool run it statement by
 statement, without a transaction. If it can't, or the tables are small, add --single-transaction.
 
+Two more statements apply usage.tables and usage.customers_query, if those are set. After changing
+them, print them again with --from and the present version.
+
 A statement fails if it doesn't get a lock soon. Unlike weir migrate up, it doesn't try again.`,
 		Example: `  weir migrate sql > db/migrations/0042_weir.sql
   weir migrate sql --from 62`,
-		On: kit.NoDatabase,
+		On: kit.SettingsOnly,
 		Run: func(_ context.Context, a *kit.App) error {
 			sql, err := script.SQL()
 			if err != nil {
 				return action.Inputf("--from: %w", err)
 			}
+			sql += a.Settings.Usage.Followed().SQL()
 			_, err = fmt.Fprint(a.Result(map[string]string{"sql": sql}), sql)
 			return err
 		},

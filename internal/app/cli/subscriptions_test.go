@@ -16,11 +16,11 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// docs/subscriptions.md leads from a table to a bill as its steps stand there, with the roles of docs/roles.md.
+// docs/tables.md leads from a table to a bill as its steps stand there, with the roles of docs/roles.md.
 func TestSubscriptionSteps(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := repository + "/docs/subscriptions.md"
+	page := repository + "/docs/tables.md"
 	server := pgtest.Installed(t, nil)
 	owner, err := url.Parse(server.URL("postgres"))
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -116,8 +117,12 @@ type Usage struct {
 	KeepWindows time.Duration `yaml:"keep_windows"`
 	// The meters, by their names in weir.usage.
 	Meters map[string]count.Meter `yaml:"meters"`
-	// View or table of the application that says who pays, as in public.weir_customers. It has the columns tenant_key
-	// and customer, and may have paying, meters and exporter. Relays copy it into weir.customers.
+	// The application's tables that feed the meters, by names of your choice.
+	Tables map[string]follow.Table `yaml:"tables"`
+	// SQL query that says who pays. It has the columns tenant_key and customer, and may have paying, meters, exporter
+	// and name. weir migrate up stores it, and relays copy its rows into weir.customers.
+	CustomersQuery string `yaml:"customers_query"`
+	// View or table of the application to read instead of usage.customers_query, with the same columns.
 	CustomersFrom string `yaml:"customers_from"`
 	// How long weir remembers events that were recorded with an id, so that each counts once. It refuses older ones. Each event
 	// takes about 200 bytes.
@@ -133,6 +138,19 @@ type Unbilled struct {
 	Unprorated string `yaml:"unprorated"`
 	// The same for the usage of a subscription that was cancelled without a last invoice.
 	Uninvoiced string `yaml:"uninvoiced"`
+}
+
+// Followed returns the settings that weir migrate up applies.
+func (u Usage) Followed() follow.Settings {
+	return follow.Settings{Tables: u.Tables, Customers: u.CustomersQuery, Meters: u.Meters}
+}
+
+// CustomersView returns the view that says who pays, or "".
+func (u Usage) CustomersView() string {
+	if u.CustomersQuery != "" {
+		return follow.CustomersView
+	}
+	return u.CustomersFrom
 }
 
 // Reconcile says how weir confirms accepted items by Stripe's own sums.

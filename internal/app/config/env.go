@@ -43,7 +43,8 @@ var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]*$`)
 // contain any character; nor have those of subscriptions, which only a file can name.
 func variables(path string) []string {
 	parts := strings.Split(path, ".")
-	if strings.HasPrefix(path, "usage.meters.") || strings.HasPrefix(path, "inbox.consumers.") || parts[0] == "subscriptions" {
+	if strings.HasPrefix(path, "usage.meters.") || strings.HasPrefix(path, "usage.tables.") ||
+		strings.HasPrefix(path, "inbox.consumers.") || parts[0] == "subscriptions" {
 		return nil
 	}
 	if parts[0] != "lanes" {

@@ -81,7 +81,7 @@ func (c *Config) resolve() {
 			*address = ""
 		}
 	}
-	if c.Usage.CustomersFrom != "" { // a tenant that the view lacks is unknown
+	if c.Usage.CustomersView() != "" { // a tenant that the view lacks is unknown
 		for name, m := range c.Usage.Meters {
 			m.Customers = "table"
 			c.Usage.Meters[name] = m

@@ -120,6 +120,9 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 	if path == "lanes" && len(given) == 0 {
 		given = map[string]*yaml.Node{provider.Default.Type: nil}
 	}
+	if path == "usage.tables" && given != nil { // {} removes all tables, and no setting none
+		m.Set(reflect.MakeMap(m.Type()))
+	}
 	if path == "databases" {
 		o.labels = slices.SortedFunc(maps.Keys(given), func(a, b string) int {
 			return cmp.Or(given[a].Line-given[b].Line, given[a].Column-given[b].Column, strings.Compare(a, b))

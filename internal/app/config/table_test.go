@@ -19,7 +19,7 @@ import (
 type Row struct{ Path, Variable, Default, Meaning string }
 
 // group finds the part of a setting's path that is the heading of its table.
-var group = regexp.MustCompile(`^(lanes\.<lane>\.\w+|lanes\.<lane>|usage\.meters\.<meter>|usage\.ingest|http\.console|\w+)(\.|$)`)
+var group = regexp.MustCompile(`^(lanes\.<lane>\.\w+|lanes\.<lane>|usage\.meters\.<meter>|usage\.tables\.<name>|usage\.ingest|http\.console|\w+)(\.|$)`)
 
 // Table is the output of weir config reference, and the manual's list of settings.
 func Table(rows []Row) string {
@@ -51,7 +51,7 @@ func code(s string) string {
 
 // Rows lists all settings, as they are if nobody sets them.
 func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
-	text := "databases: {label0: {}}\ninbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
+	text := "databases: {label0: {}}\ninbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}, tables: {<name>: {meters: {<meter>: {}}}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
 	for i, lane := range types {
 		text += fmt.Sprintf("  lane%d: {type: %q, %q: %s}\n", i, lane.Name, lane.Name, example(reflect.TypeOf(lane.Settings()).Elem()))
 	}

@@ -42,10 +42,10 @@ func (w *work) followPayers(counter *count.Counter) {
 
 // newMirror returns nil without usage.customers_from.
 func newMirror(c *config.Config, db periods.DB) *payers.Mirror {
-	if c.Usage.CustomersFrom == "" {
+	if c.Usage.CustomersView() == "" {
 		return nil
 	}
-	mirror := &payers.Mirror{DB: db, View: c.Usage.CustomersFrom}
+	mirror := &payers.Mirror{DB: db, View: c.Usage.CustomersView()}
 	for _, m := range c.Usage.Meters {
 		if !slices.Contains(mirror.Lanes, m.Lane) {
 			mirror.Lanes = append(mirror.Lanes, m.Lane)

@@ -33,12 +33,12 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			err = subscription.Rehearse(ctx, d.db, name)
 		}
 		if pgerr.Kind(err) != "" {
-			d.add(check, Fail, "compare its view and the grants with docs/subscriptions.md", "%s: %s", name, pgerr.Text(err))
+			d.add(check, Fail, "compare its view and the grants with docs/tables.md", "%s: %s", name, pgerr.Text(err))
 			continue
 		}
 		switch {
 		case err != nil && err.Error() != s.Problem:
-			d.add(check, Fail, "see docs/subscriptions.md", "%s: %v", name, err)
+			d.add(check, Fail, "see docs/tables.md", "%s: %v", name, err)
 		case s.Problem != "" || s.Held > 0: // the check health reports these
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -23,8 +25,29 @@ func (d *Doctor) usage(ctx context.Context) {
 		return
 	}
 	d.series()
+	d.tables(ctx)
 	if d.Config.Several() {
 		d.tenants(ctx)
+	}
+}
+
+// tables compares the database with usage.tables and usage.customers_query.
+func (d *Doctor) tables(ctx context.Context) {
+	const check = "tables"
+	s := d.Config.Usage.Followed()
+	if s.Absent() && d.Config.Usage.CustomersFrom == "" {
+		return
+	}
+	differences, err := s.Differences(ctx, d.db)
+	if d.failed(check, err) {
+		return
+	}
+	for _, setting := range differences {
+		d.add(check, Fail, follow.MigrateUp, "the database differs from %s", setting)
+	}
+	if unfed, err := s.Unfed(ctx, d.db); !d.failed(check, err) && len(unfed) > 0 {
+		d.add(check, Note, "add each to usage.tables, unless you record it in another way",
+			"these meters have no table, and no usage so far: %s", config.Some(unfed))
 	}
 }
 

@@ -3,6 +3,7 @@ package explain
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -19,7 +20,7 @@ SELECT array_agg(DISTINCT payload ->> 'customer'), count(*) > 0, false
 
 // find sets what the name is, its customers, and their invoice lines.
 func (r *reader) find(ctx context.Context) error {
-	name := r.q.Name
+	name := r.Name
 	var mu sync.Mutex
 	var tenant, customer bool
 	ask := func(step, sql string, name any) error {
@@ -63,10 +64,49 @@ func (r *reader) find(ctx context.Context) error {
 	case !tenant && failed != nil:
 		return fmt.Errorf("%q isn't in the databases that could be read: %w", name, failed)
 	case !tenant:
-		return fmt.Errorf("%w named %q", ErrNotFound, name)
+		return r.findByName(ctx)
 	}
 	r.Kind, r.Tenants = "tenant", []string{name}
 	return r.readLines(ctx, linesOfCustomersSQL, r.Customers)
+}
+
+const (
+	namesSQL  = `SELECT tenant_key, tenant_name FROM weir.customers WHERE tenant_key = ANY ($1) AND tenant_name <> ''`
+	byNameSQL = `
+SELECT tenant_key, tenant_name FROM weir.customers
+ WHERE hashtext(lower(tenant_name)) = hashtext(lower($1)) AND lower(tenant_name) = lower($1) AND tenant_key <> $1
+ LIMIT 20`
+)
+
+// named returns the names of some tenants, by their keys.
+func (r *reader) named(ctx context.Context, sql string, which any) (map[string]string, error) {
+	var mu sync.Mutex
+	names := map[string]string{}
+	return names, r.sources.each(ctx, func(ctx context.Context, d *source) error {
+		var key, name string
+		return fetch.Rows(ctx, d.Pool, "read the tenants' names", sql, which).Each([]any{&key, &name}, func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			names[key] = name
+			return nil
+		})
+	})
+}
+
+// findByName is find for what people call a tenant.
+func (r *reader) findByName(ctx context.Context) error {
+	names, err := r.named(ctx, byNameSQL, r.Name)
+	keys := slices.Sorted(maps.Keys(names))
+	switch {
+	case err != nil:
+		return err
+	case len(keys) == 0 || r.Name != r.q.Name:
+		return fmt.Errorf("%w named %q", ErrNotFound, r.Name)
+	case len(keys) > 1:
+		return fmt.Errorf("%w: several tenants are named %q: ask for one of %q", ErrQuery, r.Name, keys)
+	}
+	r.Name = keys[0]
+	return r.find(ctx)
 }
 
 // readLines reads the stored invoice lines. If one of several databases fails, the report goes on without them.

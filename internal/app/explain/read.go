@@ -67,7 +67,8 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 		}
 	}
 	r.frame()
-	return r.Report, ctx.Err()
+	r.Names, err = r.named(ctx, namesSQL, r.Tenants)
+	return r.Report, cmp.Or(err, ctx.Err())
 }
 
 // tenantsSQL returns the tenants of the customers $1, their first and latest items, and what was cancelled since

@@ -35,12 +35,13 @@ var ErrQuery = errors.New("this can't be explained")
 
 // Report is the answer to a Query. Quantities are exact decimals, and times are in UTC.
 type Report struct {
-	Name      string    `json:"name"`
-	Kind      string    `json:"kind"` // what the name is: tenant, customer or invoice
-	Customers []string  `json:"customers"`
-	Tenants   []string  `json:"tenants"`
-	At        time.Time `json:"at,omitzero"` // zero for a whole invoice
-	Bills     []*Bill   `json:"bills"`
+	Name      string            `json:"name"`
+	Kind      string            `json:"kind"` // what the name is: tenant, customer or invoice
+	Customers []string          `json:"customers"`
+	Tenants   []string          `json:"tenants"`
+	Names     map[string]string `json:"names,omitempty"` // of the tenants that have one
+	At        time.Time         `json:"at,omitzero"`     // zero for a whole invoice
+	Bills     []*Bill           `json:"bills"`
 	// Earlier and Later are values of Query.At for the neighbouring periods; zero if there are none.
 	Earlier  time.Time `json:"earlier,omitzero"`
 	Later    time.Time `json:"later,omitzero"`

@@ -22,6 +22,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"Combinations of dimensions", checkCombinations},
 		{"Raw usage", checkUsage},
 		{"The application's tables", checkTables},
+		{"Followed tables", checkFollowed},
 		{"Billing periods", checkPeriods},
 		{"Subscriptions", checkSubscriptions},
 		{"Accepted items", checkUnconfirmable},

@@ -17,7 +17,7 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 	}
 	for _, s := range all {
 		if s.Problem != "" {
-			in.Add("subscription.failing", health.Bad, "see docs/subscriptions.md", "subscription %s: %s", s.Name, s.Problem)
+			in.Add("subscription.failing", health.Bad, "see docs/tables.md", "subscription %s: %s", s.Name, s.Problem)
 		}
 		if s.Held > 0 {
 			found := in.Add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",

@@ -70,7 +70,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 			in.Add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 		}
 	}
-	if view := in.Settings.Usage.CustomersFrom; view != "" {
+	if view := in.Settings.Usage.CustomersView(); view != "" {
 		return in.addAll(payers.Problems(ctx, in.DB, view))
 	}
 	return nil

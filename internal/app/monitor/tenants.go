@@ -9,6 +9,7 @@ import (
 // Tenant is one that has counted usage or a row in weir.customers.
 type Tenant struct {
 	Key       string
+	Name      string // by usage.customers_query, or ""
 	Customers []string
 	// Unsettled is the number of its customers' invoice lines that wait for a person, as far as this database knows.
 	Unsettled int
@@ -29,7 +30,7 @@ WITH RECURSIVE counted (source, key, n) AS (
      ORDER BY 1
      LIMIT $2::integer
 )
-SELECT key, customers,
+SELECT key, coalesce((SELECT min(tenant_name) FROM weir.customers WHERE tenant_key = key), '') AS name, customers,
        (SELECT count(*) FROM weir.invoice_lines l WHERE l.unsettled AND l.customer = ANY (customers || key)) AS unsettled
   FROM page, LATERAL (SELECT array_agg(DISTINCT customer COLLATE "C") AS customers
                         FROM weir.customers WHERE tenant_key = key AND customer <> '') c

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
@@ -109,7 +110,7 @@ func (m *Mirror) Copy(ctx context.Context) error {
 	if err != nil {
 		found.Error = pgerr.Text(err)
 	}
-	if pgerr.Is(err, "42501") {
+	if pgerr.Is(err, "42501") && m.View != follow.CustomersView {
 		found.Grant, _ = fetch.Value[string](ctx, m.DB, "read the role", // the error alone will do
 			`SELECT format('GRANT SELECT ON %s TO %I', $1::text, current_user)`, m.View)
 	}
@@ -130,17 +131,18 @@ const columnsSQL = `
 SELECT coalesce(v::text, ''), ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = v AND attnum > 0)
   FROM to_regclass($1) v`
 
-// saidSQL takes the expressions for paying, meters and the lanes, and the view's name.
+// saidSQL takes the expressions for paying, meters and the lanes, the view, and the expression for name.
 const saidSQL = `
 WITH said AS (
     SELECT v.tenant_key::text COLLATE "C" AS tenant_key, l.lane COLLATE "C" AS exporter,
            nullif(v.customer::text COLLATE "default", '') AS customer,
-           %[1]s::boolean AS paying, %[2]s::text[] COLLATE "default" AS meters
+           %[1]s::boolean AS paying, %[2]s::text[] COLLATE "default" AS meters,
+           left(%[5]s::text COLLATE "default", 200) AS name
       FROM %[4]s v, unnest(CASE WHEN %[3]s IS NULL THEN $1::text[] ELSE ARRAY[%[3]s::text] END) l (lane)
 )`
 
 var errNoView = errors.New("there is no such view with the columns tenant_key and customer " +
-	"(if weir init has made it, run the command that weir.yaml quotes)")
+	"(if a migration tool has dropped it, put its query into usage.customers_query, with any edits of yours)")
 
 // rowsSQL returns the beginning of a statement that has the view's rows.
 func rowsSQL(ctx context.Context, db machine.DB, view string) (string, error) {
@@ -158,5 +160,6 @@ func rowsSQL(ctx context.Context, db machine.DB, view string) (string, error) {
 		}
 		return "NULL"
 	}
-	return fmt.Sprintf(saidSQL, optional("paying"), optional("meters"), optional("exporter"), quoted), nil
+	return fmt.Sprintf(saidSQL, optional("paying"), optional("meters"), optional("exporter"), quoted,
+		optional("name")), nil
 }

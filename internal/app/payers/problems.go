@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -26,6 +27,9 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem
 	switch {
 	case found.Error != "":
 		fix := "correct the view or usage.customers_from"
+		if view == follow.CustomersView {
+			fix = "correct usage.customers_query, and run `weir migrate up` and `weir migrate roles`"
+		}
 		if found.Grant != "" {
 			fix = "run `" + found.Grant + "` and `weir migrate roles`"
 		}

@@ -19,7 +19,7 @@ var (
 	groupName     = regexp.MustCompile(
 		`(account|org|organi[sz]ation|team|tenant|workspace|company|customer)s?(_id|_key)?$`)
 	personName  = regexp.MustCompile(`(user|owner|client|subscriber)s?(_id)?$`)
-	removedName = regexp.MustCompile(`^(deleted_at|date_purged)$`)
+	removedName = regexp.MustCompile(`^(deleted_at|discarded_at|date_purged)$`)
 	latestName  = regexp.MustCompile(`^(created|inserted)`)
 )
 
@@ -215,12 +215,25 @@ func (r route) tenantSQL() string {
 	return sql
 }
 
-// viewSQL returns a query with one row for each tenant. Django stores an empty text for no customer.
+// viewSQL returns a query with one row for each tenant. One that is marked as deleted no longer pays.
 func (r route) viewSQL() string {
-	const view = "SELECT t.%s AS tenant_key,\n       %s AS customer\n  FROM %s t"
+	key := r.key()
+	more := ""
+	if removed := key.table.find("timestamp", removedName); removed != nil {
+		more = ",\n       CASE WHEN t." + removed.SQL + " IS NOT NULL THEN false END AS paying"
+	}
+	if key.table.column("name") != nil && !personName.MatchString(key.table.noun()) {
+		more += ",\n       t.name"
+	}
+	const view = "SELECT t.%s AS tenant_key,\n       %s AS customer%s\n  FROM %s t"
+	return fmt.Sprintf(view, key.SQL, r.customerSQL(), more, key.table.SQL)
+}
+
+// customerSQL returns the customer of the tenant t. Django stores an empty text for none.
+func (r route) customerSQL() string {
 	key := r.key()
 	if r.link == nil {
-		return fmt.Sprintf(view, key.SQL, "nullif(t."+r.customer.SQL+", '')", key.table.SQL)
+		return "nullif(t." + r.customer.SQL + ", '')"
 	}
 	payers := r.customer.table
 	var where string
@@ -243,6 +256,5 @@ func (r route) viewSQL() string {
 		latest := cmp.Or(payers.find("timestamp", latestName), payers.key(), r.customer)
 		where += "\n         ORDER BY c." + latest.SQL + " DESC NULLS LAST, 1 LIMIT 1"
 	}
-	customer := fmt.Sprintf("(SELECT c.%s FROM %s c\n         WHERE %s)", r.customer.SQL, payers.SQL, where)
-	return fmt.Sprintf(view, key.SQL, customer, key.table.SQL)
+	return fmt.Sprintf("(SELECT c.%s FROM %s c\n         WHERE %s)", r.customer.SQL, payers.SQL, where)
 }

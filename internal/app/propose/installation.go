@@ -13,7 +13,7 @@ import (
 // Installation is what a database has of weir.
 type Installation struct {
 	Attached []string // the SQL of the attached tables
-	HasView  bool     // it has OwnView
+	ViewSQL  string   // the query of OwnView, or ""
 
 	migrated bool
 	readers  string // the other roles that may read weir.customers
@@ -26,7 +26,7 @@ SELECT to_regclass('weir.cutovers') IS NOT NULL,
                JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
               WHERE attname = 'weir_xact' AND pg_get_expr(adbin, adrelid) = 'pg_current_xact_id()'
                 AND EXISTS (SELECT FROM pg_views WHERE schemaname = 'weir' AND starts_with(viewname, 'source_'))),
-       to_regclass($1) IS NOT NULL,
+       coalesce(pg_get_viewdef(to_regclass($1), true), ''),
        (SELECT coalesce(string_agg(DISTINCT grantee::regrole::text, ', '), '')
           FROM pg_class, aclexplode(relacl)
          WHERE oid = to_regclass('weir.customers') AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner))`
@@ -34,7 +34,7 @@ SELECT to_regclass('weir.cutovers') IS NOT NULL,
 // ReadInstallation also works before weir's schema exists.
 func ReadInstallation(ctx context.Context, db fetch.DB) (in Installation, err error) {
 	err = fetch.Rows(ctx, db, "look for weir's schema", installationSQL, OwnView).
-		One(&in.migrated, &in.Attached, &in.HasView, &in.readers)
+		One(&in.migrated, &in.Attached, &in.ViewSQL, &in.readers)
 	return in, err
 }
 
@@ -58,7 +58,7 @@ SELECT * FROM (
 
 // CreateViewSQL returns the statements that create OwnView, or "".
 func (in Installation) CreateViewSQL(p *Proposal) string {
-	if in.HasView || p.viewSQL == "" {
+	if !p.ByMark || in.ViewSQL != "" || p.viewSQL == "" {
 		return ""
 	}
 	sql := fmt.Sprintf(createViewSQL, OwnView, p.viewSQL)

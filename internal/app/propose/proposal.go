@@ -1,5 +1,5 @@
-// Package propose guesses from an application's tables what is to be billed to whom, and writes the settings and the
-// view of customers for that. It goes by names, foreign keys and a sample of the rows. weir init shows its proposal.
+// Package propose guesses from an application's tables what is to be billed to whom, and writes the settings for that.
+// It goes by names, foreign keys and a sample of the rows. weir init shows its proposal.
 package propose
 
 import (
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -17,20 +18,27 @@ import (
 
 // Answers are the flags of weir init. A proposal fills in those that are empty.
 type Answers struct {
-	Table     string  `json:"table"`
-	Source    string  `json:"name,omitempty"`
-	Meters    []Meter `json:"meters"`
-	Aggregate string  `json:"aggregate,omitempty"`
-	Tenant    string  `json:"tenant"`
-	Customer  string  `json:"customer,omitempty"`
-	View      string  `json:"customers_from,omitempty"`
-	At        string  `json:"at"`
-	TimeZone  string  `json:"time_zone,omitempty"`
-	Where     string  `json:"where,omitempty"`
-	Final     string  `json:"final,omitempty"`
-	Since     string  `json:"since,omitempty"`
-	WriteOff  string  `json:"write_off_up_to,omitempty"`
-	OldJob    string  `json:"old_job"`
+	Table      string  `json:"table"`
+	Source     string  `json:"name,omitempty"`
+	Meters     []Meter `json:"meters"`
+	Aggregate  string  `json:"aggregate,omitempty"`
+	Tenant     string  `json:"tenant"`
+	Customer   string  `json:"customer,omitempty"`
+	View       string  `json:"customers_from,omitempty"`
+	At         string  `json:"at"`
+	Until      string  `json:"until,omitempty"`
+	Rows       string  `json:"rows,omitempty"`
+	TimeZone   string  `json:"time_zone,omitempty"`
+	Where      string  `json:"where,omitempty"`
+	Final      string  `json:"final,omitempty"`
+	Since      string  `json:"since,omitempty"`
+	WriteOff   string  `json:"write_off_up_to,omitempty"`
+	Unprorated string  `json:"unprorated,omitempty"`
+	Uninvoiced string  `json:"uninvoiced,omitempty"`
+	OldJob     string  `json:"old_job"`
+
+	Convert bool `json:"-"`
+	ByMark  bool `json:"-"` // the installation attaches its tables, as release 0.4.0 did
 }
 
 // Proposal is what weir init would do, or has done.
@@ -41,15 +49,17 @@ type Proposal struct {
 	SQL      string   `json:"sql"`
 	Applied  bool     `json:"applied"`
 
-	TableSQL  string `json:"-"`
-	TenantSQL string `json:"-"`
+	TableSQL  string       `json:"-"`
+	TenantSQL string       `json:"-"`
+	Entry     string       `json:"-"` // the name of Followed in usage.tables
+	Followed  follow.Table `json:"-"`
 
 	catalog catalog
 	table   *table
-	viewSQL string // the query of OwnView; "" if it isn't needed
+	viewSQL string // the query that says who pays; "" if it isn't needed
 }
 
-// OwnView is the view of customers that weir init creates.
+// OwnView is the view of customers that weir init creates beside an attachment by mark.
 const OwnView = "public.weir_customers"
 
 const forLevels = "To bill how many seats or files there are, record each new number: see docs/guide/3-recording.md"
@@ -87,6 +97,7 @@ func New(ctx context.Context, db fetch.DB, given Answers, existing []string) (*P
 		return nil, err
 	}
 	p.TableSQL = p.table.SQL
+	p.findShape()
 	return p, errors.Join(p.findTenant(ctx, c, customers), p.findMeters(ctx, c, existing), p.findTime(c))
 }
 
@@ -151,7 +162,6 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 		p.TenantSQL = r.tenantSQL()
 		if len(r.path) > 0 {
 			p.viewSQL = r.viewSQL()
-			p.Note("If a paid plan includes this usage, say so in %s: see docs/guide/4-customers.md.", OwnView)
 		}
 		delete(customers, r.customer)
 		if other := c.route(ctx, from, customers); other.customer != nil {
@@ -165,23 +175,47 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 	return nil
 }
 
-func (p *Proposal) findMeters(ctx context.Context, c catalog, existing []string) error {
-	if p.table.keepsTotals() {
-		p.Note("%s seems to keep running totals, but weir counts a row once. If so, name another --table, "+
-			"or record usage as docs/guide/3-recording.md shows.", p.Table)
+// findShape guesses whether the rows are counters, or have a start and an end.
+func (p *Proposal) findShape() {
+	t := p.table
+	open := !p.ByMark && p.Rows+p.At+p.Until+p.Since+p.Aggregate == ""
+	start := t.find("timestamp", startName)
+	end := t.find("timestamp", endName)
+	switch {
+	case t.keepsTotals() && open:
+		p.Rows = "counters"
+	case t.keepsTotals() && p.Rows == "":
+		p.Note("%s seems to keep running totals. If so, write --rows counters instead of --at.", p.Table)
+	case start == nil || end == nil || p.Until != "":
+	case open && len(p.Meters)+len(t.quantities()) == 0 && !eventTable.MatchString(t.noun()):
+		p.Until = end.Name
+	default:
+		p.Note("A row is billed in one period. To divide its hours at a renewal, write --until %s --meter hours=1.",
+			end.Name)
 	}
+	if p.Until == "" {
+		return
+	}
+	if start = cmp.Or(start, t.find("timestamp", creationTime)); start != nil {
+		p.At = cmp.Or(p.At, start.Name)
+	}
+	if len(p.Meters) == 0 {
+		p.Meters = []Meter{{Name: singular(t.noun()) + "_hours", Value: "1"}}
+	}
+}
+
+func (p *Proposal) findMeters(ctx context.Context, c catalog, existing []string) error {
 	if billable := p.table.find("boolean", billableName); billable != nil {
 		p.Where = cmp.Or(p.Where, billable.SQL)
 	}
 	if outcome := p.table.find("", outcomeName); outcome != nil && p.Where == "" {
-		p.Note("Rows count whatever their %s is. To leave some out, use --where, or --final if it is set later.",
-			outcome.Name)
+		p.Note("Rows count whatever their %s is. To leave some out, use --where.", outcome.Name)
 	}
 	for i, m := range p.Meters {
 		if col := p.table.column(m.Value); col != nil {
 			p.Meters[i].Value = col.SQL
 		}
-		if aggregate := p.AggregateOf(m); aggregate != "sum" && m.Value == "1" {
+		if aggregate := p.AggregateOf(m); aggregate != "sum" && p.Until == "" && m.Value == "1" {
 			return action.Inputf("the %s of rows with the value 1 is always 1. %s", aggregate, forLevels)
 		}
 	}
@@ -211,19 +245,9 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog, existing []string)
 	return nil
 }
 
-// frameworks are known by the table in which they keep their state.
-var frameworks = []struct {
-	name, table string
-	utc         bool // it writes timestamps in UTC, whatever the server's zone is
-}{
-	{name: "Rails", table: "ar_internal_metadata", utc: true},
-	{name: "Prisma", table: "_prisma_migrations", utc: true},
-	{name: "Alembic", table: "alembic_version"},
-}
-
 func (p *Proposal) findTime(c catalog) error {
 	at := p.table.column(p.At)
-	if p.At == "" {
+	if p.At == "" && !strings.HasSuffix(p.Rows, "counters") {
 		if at = p.table.time(); at == nil {
 			return fmt.Errorf("no column of %s says when a row was used: give its SQL with --at. %s", p.Table, forLevels)
 		}
@@ -237,15 +261,9 @@ func (p *Proposal) findTime(c catalog) error {
 		p.Final = cmp.Or(p.Final, final)
 	}
 	zoneless := at != nil && at.Kind == "timestamp"
-	for _, f := range frameworks {
-		if c.table(f.table) == nil {
-			continue
-		}
-		p.Note("Tell %s about the new column weir_xact before your next migration: docs/tables.md#%s shows how.",
-			f.name, strings.ToLower(f.name))
-		if f.utc && zoneless {
-			p.TimeZone = cmp.Or(p.TimeZone, "UTC")
-		}
+	// Rails and Prisma write timestamps in UTC, whatever the server's zone is.
+	if zoneless && cmp.Or(c.table("ar_internal_metadata"), c.table("_prisma_migrations")) != nil {
+		p.TimeZone = cmp.Or(p.TimeZone, "UTC")
 	}
 	if zoneless && p.TimeZone == "" {
 		p.Note("%s has no zone, and is read as UTC. --time-zone names another.", at.Name)
@@ -276,7 +294,8 @@ func (a Answers) RowFlags() (args []string) {
 func (a Answers) pairs() (pairs []string) {
 	args := slices.Concat(
 		Flags("--table", a.Table, "--tenant", a.Tenant, "--customer", a.Customer, "--customers-from", a.View),
-		Flags("--at", a.At), a.RowFlags(),
+		Flags("--at", a.At, "--until", a.Until, "--rows", a.Rows), a.RowFlags(),
+		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced),
 		Flags("--aggregate", a.Aggregate, "--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
 	for pair := range slices.Chunk(args, 2) {
 		pairs = append(pairs, pair[0]+" "+sanitize.Argument(sanitize.Line(strings.ReplaceAll(pair[1], "\n", " "))))
@@ -287,11 +306,15 @@ func (a Answers) pairs() (pairs []string) {
 // Open reports whether the answers leave everything about the tables to a guess.
 func (a Answers) Open() bool {
 	a.OldJob = ""
-	return len(a.pairs()) == 0
+	return len(a.pairs()) == 0 && !a.Convert
 }
 
 // Command returns the command line that gives all the answers.
 func (a Answers) Command() string {
 	a.OldJob = cmp.Or(a.OldJob, "no")
-	return "weir init " + strings.Join(a.pairs(), " ") + " --apply"
+	command := "weir init " + strings.Join(a.pairs(), " ") + " --apply"
+	if a.Convert {
+		command += " --convert"
+	}
+	return command
 }

@@ -5,16 +5,19 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// MergeSettings returns the text of the configuration file, with what it lacks for the proposal. It changes no setting.
-func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, lane string) (string, error) {
+// MergeSettings returns the text of the configuration file, with what it lacks for the proposal. It changes no setting,
+// except that a conversion replaces OwnView with viewSQL, its query.
+func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, lane, viewSQL string) (string, error) {
 	var file yaml.Node
 	if err := yaml.Unmarshal([]byte(old), &file); err != nil {
 		return "", fmt.Errorf("%s: %w", now.File(), err)
@@ -26,11 +29,25 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	}
 	usage := entry(file.Content[0], "usage", "")
 	if len(now.Usage.Meters) == 0 {
-		if view := p.CustomersView(); view != "" {
+		if view := p.CustomersView(); view == follow.CustomersView {
+			entry(usage, "customers_query", "Who pays. A tenant without a customer is free.")
+			set(usage, "customers_query", p.viewSQL+"\n", "")
+		} else if view != "" {
 			set(usage, "customers_from", view, "who pays; a tenant without a customer is free")
 		}
 		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
 	}
+	choices := Flags("unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced)
+	for pair := range slices.Chunk(choices, 2) {
+		unbilled := entry(usage, "unbilled", "What becomes of usage that you have Stripe drop: waive, carry or ask.")
+		set(unbilled, pair[0], pair[1], "")
+	}
+	from := slices.IndexFunc(usage.Content, func(n *yaml.Node) bool { return n.Value == "customers_from" })
+	if p.Convert && from >= 0 && now.Usage.CustomersFrom == OwnView && viewSQL != "" {
+		usage.Content[from].Value = "customers_query"
+		usage.Content[from+1].SetString(strings.Trim(viewSQL, " ;") + "\n")
+	}
+	followed := !p.ByMark && p.addTable(usage)
 	meters := entry(usage, "meters", "")
 	added := 0
 	for _, m := range p.Meters {
@@ -38,7 +55,7 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 			continue
 		}
 		var above string
-		if added++; added == 1 {
+		if added++; added == 1 && p.ByMark {
 			above = "To set up another database for these meters, run:\n" + p.Command()
 		}
 		own := entry(meters, m.Name, above)
@@ -49,7 +66,7 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 			}
 		}
 	}
-	if added == 0 {
+	if added == 0 && !followed {
 		return old, nil
 	}
 	encoder := yaml.NewEncoder(&out)
@@ -60,10 +77,13 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 
 // CustomersView returns the view that says who pays, or "" if the rows name their customers.
 func (p *Proposal) CustomersView() string {
-	if p.viewSQL != "" {
+	switch {
+	case p.viewSQL == "":
+		return p.View
+	case p.ByMark:
 		return OwnView
 	}
-	return p.View
+	return follow.CustomersView
 }
 
 // describe gives a new meter the settings with which an ordinary day needs nobody.
@@ -77,6 +97,8 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 	aggregate := p.AggregateOf(m)
 	if aggregate != "sum" {
 		set(own, "aggregate", aggregate, "")
+	}
+	if aggregate == "max" || aggregate == "last" {
 		set(own, "repeat", "true", "bill the level in a period without a new row too")
 	}
 	if aggregate != "max" {
@@ -88,6 +110,9 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 
 // AggregateOf returns what a new meter bills.
 func (p *Proposal) AggregateOf(m Meter) string {
+	if p.Until != "" {
+		return "time_weighted"
+	}
 	if strings.HasSuffix(m.Name, "seats") {
 		return cmp.Or(p.Aggregate, "max")
 	}

@@ -27,7 +27,8 @@ var (
 	unnamedQuantity = regexp.MustCompile(`^(quantity|qty|amount|value|count|units|usage)$`)
 	meterName       = regexp.MustCompile(`^((meter|metric|feature|event|usage|resource)(_name|_type|_key)?|kind|type)$`)
 
-	endName      = regexp.MustCompile(`^(ended|finished|completed)(_at|_on)?$|^end_time$`)
+	endName      = regexp.MustCompile(`^(ended|finished|completed|stopped)(_at|_on)?$|^end_time$`)
+	startName    = regexp.MustCompile(`^start(ed|s)?(_at|_on|_time)?$`)
 	eventTime    = regexp.MustCompile(`^(occurred|happened|used|recorded|requested|event)_|^(timestamp|time|ts|at)$`)
 	creationTime = regexp.MustCompile(`creat|insert|start|sent`)
 	otherTime    = regexp.MustCompile(`delet|purg|archiv|revok|cancel|expir|updat|modif`)
@@ -42,7 +43,7 @@ var (
 // usageScore says how much a table looks like one with a row for each use. Below 1, it doesn't.
 func (t *table) usageScore(r route) (score float64) {
 	name := t.noun()
-	if t.time() == nil || groupName.MatchString(name) || personName.MatchString(name) {
+	if t.time() == nil && !t.keepsTotals() || groupName.MatchString(name) || personName.MatchString(name) {
 		return 0
 	}
 	if usageTable.MatchString(name) {
@@ -64,10 +65,10 @@ func (t *table) usageScore(r route) (score float64) {
 	return score + math.Log10(1+t.Rows)/10
 }
 
-// keepsTotals reports whether the application seems to add to a table's rows, where weir needs new ones.
+// keepsTotals reports whether the application seems to add to a table's rows.
 func (t *table) keepsTotals() bool {
 	return totalsName.MatchString(words(t.Name)) ||
-		t.find("", periodName) != nil && t.find("timestamp", updateName) != nil
+		t.find("", periodName) != nil && (t.time() == nil || t.find("timestamp", updateName) != nil)
 }
 
 // time returns the column that says when a row's usage happened, or nil.

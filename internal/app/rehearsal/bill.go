@@ -48,6 +48,15 @@ func Billed(ctx context.Context, db *admin.Database) (*Bill, error) {
 	slices.SortStableFunc(b.Lines, func(a, b Line) int {
 		return cmp.Or(cmp.Compare(a.Customer, b.Customer), cmp.Compare(a.Meter, b.Meter))
 	})
+	problems, err := db.Settings.Usage.Followed().Problems(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range problems {
+		if p.Unbilled || len(b.Lines) == 0 { // Rails disables all triggers while it loads fixtures
+			b.lacks("%s: %s", p.Text, p.Fix)
+		}
+	}
 	progress, err := count.ReadProgress(ctx, db)
 	for _, s := range progress.Sources {
 		if s.Problem != "" {

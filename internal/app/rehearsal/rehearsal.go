@@ -68,7 +68,8 @@ SELECT exporter
  WHERE subject_kind = 'window' AND state IN ('accepted', 'confirmed') AND exporter <> ALL ($1::text[])
  LIMIT 1`
 
-// Reset migrates the database and empties weir's tables. It then has the meters of the settings, if those name any.
+// Reset migrates the database and empties weir's tables.
+// It then has the meters and tables of the settings, if those name any.
 func Reset(ctx context.Context, db *admin.Database) error {
 	err := migrate(ctx, db)
 	if err != nil {
@@ -78,6 +79,9 @@ func Reset(ctx context.Context, db *admin.Database) error {
 	if len(db.Settings.Usage.Meters) > 0 {
 		statements = append(statements, `DELETE FROM weir.meters`, `DELETE FROM weir.cutovers`)
 	}
+	if db.Settings.Usage.Tables != nil { // billing begins anew
+		statements = append(statements, `DELETE FROM weir.followed_meters`)
+	}
 	const attempts = 5 // a running relay takes its locks in another order
 	for range attempts {
 		if err = transact(ctx, db, statements...); !pgerr.Is(err, "40P01") {
@@ -86,6 +90,9 @@ func Reset(ctx context.Context, db *admin.Database) error {
 	}
 	if err != nil {
 		return fmt.Errorf("empty weir's tables: %w", err)
+	}
+	if _, err := db.Settings.Usage.Followed().Apply(ctx, db.Pool, true, migrations.DefaultLockTimeout); err != nil {
+		return err
 	}
 	return daemon.Enqueue(ctx, db.Pool, db.Settings, db.Logger)
 }

@@ -15,7 +15,7 @@ WITH here AS (
     SELECT classid, objid FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = to_regnamespace('weir')
      UNION
     SELECT 'pg_type'::regclass, oid FROM pg_type WHERE typnamespace = to_regnamespace('weir')
-), triggers AS ( -- that weir.guard has made
+), triggers AS ( -- that weir.guard and weir.configure have made
     SELECT t.oid, t.tgname, t.tgrelid, t.tgparentid
       FROM pg_trigger t
       JOIN pg_class c ON c.oid = t.tgrelid AND c.relnamespace <> to_regnamespace('weir')

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
@@ -35,6 +36,11 @@ const setUpSQL = `
 CREATE TABLE public.outbox (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, ref text UNIQUE, payload jsonb);
 CREATE TABLE public.requests (id text PRIMARY KEY, tenant_key text DEFAULT 'acme', meter text DEFAULT 'tokens',
                               value numeric DEFAULT 1, at timestamptz DEFAULT now());
+CREATE TABLE public.teams AS SELECT 'acme' AS name;
+CREATE TABLE public.events (id text PRIMARY KEY, tenant text, n int DEFAULT 1, at timestamptz DEFAULT now(),
+                            ended timestamptz);
+CREATE TABLE public.counters (LIKE public.events INCLUDING ALL);
+CREATE TABLE public.runs (LIKE public.events INCLUDING ALL);
 CREATE TABLE public.orders (id text PRIMARY KEY, weir_orders xid8 DEFAULT pg_current_xact_id());
 CREATE VIEW weir.subscription_orders AS
 SELECT id AS key, weir_orders AS xact, 'acme' AS tenant_key, id AS subject_ref, 'test' AS mode, '1' AS mapping_version,
@@ -75,6 +81,16 @@ func newHost(t *testing.T) *host {
 	h.app, err = pgxpool.NewWithConfig(ctx, config)
 	must(t, err)
 	t.Cleanup(h.app.Close)
+	const tenant = "coalesce(tenant, (TABLE public.teams))"
+	_, err = follow.Settings{
+		Meters: map[string]count.Meter{"tokens": {Aggregate: "sum"}, "hours": {Aggregate: "time_weighted"}},
+		Tables: map[string]follow.Table{
+			"events":   {Tenant: tenant, At: "at", Meters: map[string]follow.Meter{"tokens": {Value: "10 / n"}}},
+			"counters": {Tenant: tenant, Rows: "counters", Meters: map[string]follow.Meter{"tokens": {Value: "n"}}},
+			"runs":     {Tenant: tenant, At: "at", Until: "ended", Meters: map[string]follow.Meter{"hours": {Value: "n"}}},
+		},
+	}.Apply(ctx, h.relay, false, migrations.DefaultLockTimeout)
+	must(t, err)
 	h.cutters = []*count.Cutter{{DB: h.relay, Source: "requests"}, {DB: h.relay}}
 	return h
 }

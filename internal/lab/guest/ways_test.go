@@ -50,6 +50,11 @@ var ways = []struct {
 		return err
 	}},
 	{"attached table", statement(`INSERT INTO public.requests (id) VALUES ($1)`)},
+	{"followed events", changes("events", "n = 2", "tenant = 'other'")},
+	{"followed events that are set aside", changes("events", "n = 0", "n = 2")},
+	{"followed events that are invalid", changes("events", "at = '1990-01-01'", "at = now()")},
+	{"followed counters", changes("counters", "n = 2", "n = 0")},
+	{"followed rows with an end", changes("runs", "n = 2", "ended = now() + '1h'")},
 	{"subscribed table", statement(`INSERT INTO public.orders (id) VALUES ($1)`)},
 	{"inbox", statement(`SELECT weir.receive('billing', $1, 'content')`)},
 }
@@ -58,6 +63,19 @@ func statement(sql string) writer {
 	return func(ctx context.Context, tx pgx.Tx, ref string) error {
 		_, err := tx.Exec(ctx, sql, ref)
 		return err
+	}
+}
+
+// changes inserts a row and changes it. An upsert takes no predicate lock, so any conflict is weir's.
+func changes(table string, sets ...string) writer {
+	return func(ctx context.Context, tx pgx.Tx, ref string) error {
+		for _, set := range append([]string{"n = 1"}, sets...) {
+			sql := `INSERT INTO public.` + table + ` VALUES ($1) ON CONFLICT (id) DO UPDATE SET ` + set
+			if _, err := tx.Exec(ctx, sql, ref); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 }
 

@@ -13,6 +13,9 @@ DECLARE
            AND relkind = 'v' AND pg_has_role(relowner, 'USAGE')
          ORDER BY relname <> 'weir_customers');
 BEGIN
+    IF view IN (SELECT 'source_' || source FROM weir.followed_meters EXCEPT SELECT v.view FROM weir.views v) THEN
+        RETURN; -- the application's migration is older than the table's conversion
+    END IF;
     UPDATE weir.views v
        SET saved = concat((SELECT string_agg(concat(
                           format('CREATE VIEW %1$s %2$s AS %3$s ALTER VIEW %1$s OWNER TO %4$s;', c.oid::regclass,

@@ -7,6 +7,9 @@ AS $function$
 DECLARE
     statements text := (SELECT saved FROM weir.views v WHERE v.view = restore_view.view);
 BEGIN
+    IF view IN (SELECT 'source_' || source FROM weir.followed_meters EXCEPT SELECT v.view FROM weir.views v) THEN
+        RETURN; -- the application's migration is older than the table's conversion
+    END IF;
     IF statements IS NULL THEN
         RAISE EXCEPTION 'weir.restore_view: weir.drop_view hasn''t dropped weir.%', view USING ERRCODE = 'undefined_object';
     END IF;

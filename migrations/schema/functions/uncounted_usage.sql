@@ -29,10 +29,11 @@ DECLARE
     part     jsonb;
     groups   jsonb := '[]';
 BEGIN
-    FOR source IN SELECT CASE c.source WHEN 'usage' THEN 'usage' ELSE 'source_' || c.source END AS relation, c.snapshot, c.copied,
+    FOR source IN SELECT CASE c.source WHEN 'usage' THEN 'usage' ELSE 'source_' || c.source END AS relation, c.snapshot, c.cut_at,
+                         c.copied OR pg_snapshot_xmax(c.snapshot) > pg_snapshot_xmax(present) AS copied,
                          CASE c.source WHEN 'usage' THEN 'ORDER BY cmin::text::bigint, ctid' END AS sorted
                     FROM weir.cursors c LOOP
-        IF source.copied OR pg_snapshot_xmax(source.snapshot) > pg_snapshot_xmax(present) THEN
+        IF source.copied AND source.relation <> 'usage' THEN
             RAISE EXCEPTION 'weir can''t tell which rows of weir.% are counted, since their transaction ids aren''t this server''s', source.relation
                 USING ERRCODE = 'object_not_in_prerequisite_state', HINT = 'Run weir doctor.';
         END IF;
@@ -40,7 +41,8 @@ BEGIN
         -- may have millions that the index would lead to: it is then among the oldest.
         SELECT concat_ws(' OR ', 'false',
                (SELECT string_agg(format('xact >= %L AND xact < %L', lower(r), upper(r)), ' OR ')
-                  FROM unnest(int8multirange(int8range(pg_snapshot_xmax(source.snapshot)::text::bigint, pg_snapshot_xmax(present)::text::bigint))
+                  FROM unnest(int8multirange(int8range(least(pg_snapshot_xmax(source.snapshot), pg_snapshot_xmax(present))::text::bigint,
+                                                       pg_snapshot_xmax(present)::text::bigint))
                               - (SELECT coalesce(range_agg(int8range(x::text::bigint, x::text::bigint, '[]')), '{}')
                                    FROM (SELECT x FROM pg_snapshot_xip(present) x WHERE x >= pg_snapshot_xmax(source.snapshot) LIMIT 3) oldest)) r),
                (SELECT format('xact = ANY (%L)', array_agg(x))
@@ -49,6 +51,10 @@ BEGIN
                         SELECT x FROM pg_current_xact_id_if_assigned() x WHERE x IS NOT NULL) ended
                 HAVING count(*) > 0))
           INTO recent;
+        IF source.copied THEN -- The rows that were written here are newer than the original's last pass.
+            recent := format('inserted_at > %L OR NOT pg_visible_in_snapshot(xact, %L)',
+                             to_json(source.cut_at) #>> '{}', source.snapshot);
+        END IF;
         CONTINUE WHEN recent = 'false';
         BEGIN
             EXECUTE format(query, source.sorted, source.relation, recent) INTO part USING tenant, meter_name, during, aggregate;

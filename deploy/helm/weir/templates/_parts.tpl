@@ -70,6 +70,19 @@ databases:
 {{- end }}
 {{- end }}
 
+{{/* The settings of the migration. They leave out the lanes, whose secrets it doesn't have. */}}
+{{- define "weir.migrated" -}}
+{{- include "weir.databases" . }}
+{{- $usage := .Values.config.usage | default dict }}
+{{- with pick $usage "tables" "customers_query" "customers_from" }}
+{{- $meters := dict }}
+{{- range $name, $meter := $usage.meters }}
+{{- $_ := set $meters $name (pick ($meter | default dict) "aggregate" "dimensions" "unit") }}
+{{- end }}
+usage: {{ set . "meters" $meters | toJson }}
+{{- end }}
+{{- end }}
+
 {{/* The variables that hold the connection strings. It gets the values, the Secret, and the names of its optional keys. */}}
 {{- define "weir.urls" -}}
 {{- range $database := .Values.databases | default (list dict) }}
@@ -131,12 +144,12 @@ securityContext:
 {{ include "weir.container" . }}
 env:
   {{- include "weir.urls" (dict "Values" .Values "secret" .Values.migrate.secret "optional" list) | trim | nindent 2 }}
-  {{- if .Values.databases }}
+  {{- if include "weir.migrated" . }}
   - {name: WEIR_CONFIG, value: /etc/weir/config/weir.yaml}
   {{- end }}
 volumeMounts:
   - {name: secrets, mountPath: /etc/weir/secrets, readOnly: true}
-  {{- if .Values.databases }}
+  {{- if include "weir.migrated" . }}
   - {name: labels, mountPath: /etc/weir/config, readOnly: true}
   {{- end }}
 {{- end }}

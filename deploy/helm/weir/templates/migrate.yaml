@@ -16,8 +16,8 @@ spec:
       labels:
         {{- include "weir.labels" . | nindent 8 }}
         app.kubernetes.io/component: migrate
-      {{- /* Before the first install there is no ConfigMap, so the pod carries the list of databases itself. */}}
-      {{- $list := empty .Values.databases | ternary dict (dict "weir/config" (include "weir.databases" .)) }}
+      {{- /* Before the first install there is no ConfigMap, so the pod carries its settings itself. */}}
+      {{- $list := empty (include "weir.migrated" .) | ternary dict (dict "weir/config" (include "weir.migrated" .)) }}
       annotations: {{ merge $list .Values.podAnnotations | toJson }}
     spec:
       {{- include "weir.pod" . | nindent 6 }}
@@ -36,7 +36,7 @@ spec:
       volumes:
         - name: secrets
           secret: {secretName: {{ quote .Values.migrate.secret }}, defaultMode: 288} # 0440
-        {{- if .Values.databases }}
+        {{- if include "weir.migrated" . }}
         - name: labels
           downwardAPI:
             items: [{path: weir.yaml, fieldRef: {fieldPath: "metadata.annotations['weir/config']"}}]

@@ -28,8 +28,8 @@ func resetCommand() *kit.Command {
 		Long: `Migrate a test database, and delete all usage, items, customers and limits from weir's tables.
 Run it as the schema's owner. It also makes a copy usable that your test framework has made.
 
-Your own tables stay as they are, and attached ones stay attached. Their present rows don't
-count, so empty them before this command, and load fixtures after it.` + onlyTests,
+It applies usage.tables, also after your framework has reloaded its schema. The present rows of
+your tables don't count, so empty them before this command, and load fixtures after it.` + onlyTests,
 		Run: func(ctx context.Context, a *kit.App) error {
 			if err := rehearsal.Reset(ctx, a.DB); err != nil {
 				return err

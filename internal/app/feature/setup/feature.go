@@ -1,7 +1,7 @@
 // Package setup is weir init. It guesses from an application's tables what is to be billed to whom, and has the other
 // commands set that up:
 //
-//	catalog ─▶ proposal ─▶ weir.yaml, the view of customers, migrate up, usage attach, usage meters
+//	catalog ─▶ proposal ─▶ weir.yaml, migrate up, usage meters
 //
 // Every guess is the value of a flag, so the command that a proposal prints repeats it on any copy of the schema. Each
 // step leaves alone what exists, so after a failure the same command goes on.

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/propose"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 func initCommand() *kit.Command {
@@ -25,14 +26,14 @@ func initCommand() *kit.Command {
 		Use:   "init",
 		Short: "Set weir up for the tables that your application has",
 		Long: `Find your table of usage, its meters and your customers, and set weir up for them. The command
-shows its guesses, the settings and the SQL. It changes nothing until you agree, or add --apply.
-A flag replaces each guess.
+shows its guesses and the settings. It changes nothing until you agree, or add --apply. A flag
+replaces each guess.
 
-It then writes weir.yaml, creates a view that says who pays, and runs weir migrate up, weir usage
-attach and weir usage meters. Run it as the role that owns your tables.
+It then writes weir.yaml, and runs weir migrate up and weir usage meters. Run it as the role that
+owns your tables. Other databases need only that file and weir migrate up.
 
-Running it again changes nothing. To add a meter, repeat the command that weir.yaml quotes with one
-more --meter, and restart the relays.`,
+Running it again changes nothing. To add a meter, edit the file or give --meter, and restart the
+relays. Where tables are attached by mark, it goes on attaching until you add --convert.`,
 		Example: `  weir init
   weir init --table requests --meter 'tokens=input_tokens + output_tokens' --old-job no --apply`,
 		On: kit.NoDatabase,
@@ -46,7 +47,7 @@ more --meter, and restart the relays.`,
 		Run: func(ctx context.Context, a *kit.App) error { return run(ctx, a, given, apply) },
 	}
 	c.StringVar(&given.Table, "table", "", "`table` that gets a row for each use")
-	c.StringVar(&given.Source, "name", "", "`name` of the source, if the table was attached under its own before")
+	c.StringVar(&given.Source, "name", "", "`name` of the entry in usage.tables (default: the table's)")
 	c.StringArrayVar(&meters, "meter", nil,
 		"`name=SQL` of a meter and its value, or a column's name for both; repeatable")
 	c.StringVar(&given.Aggregate, "aggregate", "",
@@ -56,12 +57,18 @@ more --meter, and restart the relays.`,
 		"`table.column` with the provider's id of each customer; may end in ->>'key'")
 	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
 	c.StringVar(&given.At, "at", "", "`column` or SQL of a row's time")
+	c.StringVar(&given.Until, "until", "", "`column` or SQL of a row's end, to bill the hours from --at until then")
+	c.StringVar(&given.Rows, "rows", "", "`what` the rows are: events, counters or restarting_counters")
+	c.BoolVar(&given.Convert, "convert", false, "write the settings that replace an attachment by mark")
 	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a timestamp that has none, such as America/Los_Angeles")
 	c.StringVar(&given.Where, "where", "", "count only the rows that meet this `condition`")
-	c.StringVar(&given.Final, "final", "", "count a row when this `condition` first holds, if rows are completed later")
+	c.StringVar(&given.Final, "final", "", "`condition` that a row meets once it is complete; it is added to --where")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
 		"`quantity` to waive if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
+	c.StringVar(&given.Unprorated, "unprorated", "",
+		"`choice` for usage that a change without proration drops: waive, carry or ask")
+	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "the same `choice` for a cancellation without an invoice")
 	c.StringVar(&given.OldJob, "old-job", "",
 		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
 	c.BoolVar(&apply, "apply", false, "do it without asking; needs --old-job")
@@ -71,11 +78,16 @@ more --meter, and restart the relays.`,
 var quantity = regexp.MustCompile(`^(\d+(\.\d+)?)?$`)
 
 func check(a propose.Answers) error {
+	choices := []string{"", "waive", "carry", "ask"}
 	switch {
+	case !slices.Contains(choices, a.Unprorated), !slices.Contains(choices, a.Uninvoiced):
+		return action.Inputf("--unprorated and --uninvoiced: write waive, carry or ask")
 	case !slices.Contains([]string{"", "yes", "no"}, a.OldJob):
 		return action.Inputf("--old-job: write yes or no")
 	case !slices.Contains([]string{"", "sum", "max", "last"}, a.Aggregate):
 		return action.Inputf("--aggregate: write sum, max or last")
+	case !slices.Contains([]string{"", "events", "counters", "restarting_counters"}, a.Rows):
+		return action.Inputf("--rows: write events, counters or restarting_counters")
 	case !quantity.MatchString(a.WriteOff):
 		return action.Inputf("--write-off-up-to: write a quantity, such as 1000")
 	case a.View != "" && a.Customer != "":
@@ -89,9 +101,10 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	if err != nil {
 		return err
 	}
-	if len(s.Attached) > 0 && s.configured() && given.Open() {
-		return s.stay(given.OldJob)
+	if len(s.Attached)+len(s.settings.Usage.Tables) > 0 && s.configured() && given.Open() {
+		return s.stay(ctx, given.OldJob, apply)
 	}
+	given.ByMark = s.byMark() && !given.Convert
 	ask := questions(a)
 	if given.OldJob == "" && ask != nil {
 		given.OldJob = ask(ctx, "Does a job report your usage to "+s.provider+" today?")
@@ -99,9 +112,22 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	if given.OldJob == "" && apply {
 		return action.Inputf("if a job reports this usage today, both would bill it: add --old-job yes or --old-job no")
 	}
+	stripe := s.provider == provider.Stripe.Name
+	choose := func(choice *string, change string) {
+		if *choice == "" && ask != nil && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
+			answer := ask(ctx, "If you "+change+", do you mean to waive the usage so far?")
+			*choice = map[string]string{"yes": "waive", "no": "carry"}[answer]
+		}
+	}
+	choose(&given.Unprorated, "change a price without proration")
+	choose(&given.Uninvoiced, "cancel a subscription without an invoice")
 	p, err := s.plan(ctx, given)
 	if err != nil {
 		return err
+	}
+	if p.CustomersView() != "" && (ask == nil || apply || ask(ctx, "Is this usage free in any paid plan?") != "no") {
+		p.Note("weir reports a paid plan without a price for these meters, until the query that says who pays " +
+			"marks it as flat: see docs/guide/4-customers.md.")
 	}
 	w := a.Stdout
 	if a.JSON {
@@ -153,7 +179,9 @@ func questions(a *kit.App) func(context.Context, string) string {
 
 // show prints a proposal. The guesses come last, where they stay on the screen.
 func (s *site) show(w kit.Text, p *propose.Proposal) {
-	fmt.Fprintf(w, "-- The SQL, besides weir's own schema:\n%s\n", p.SQL)
+	if p.ByMark {
+		fmt.Fprintf(w, "-- The SQL, besides weir's own schema:\n%s\n", p.SQL)
+	}
 	if p.Settings != s.text {
 		fmt.Fprintf(w, "# %s:\n%s\n", s.file, s.settings.Redact(p.Settings))
 	}
@@ -161,13 +189,17 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 	if p.Since != "" {
 		rows = "each row of " + p.Table + " since " + p.Since
 	}
+	if p.At == "" {
+		rows = "what the counters of " + p.Table + " gain"
+	}
 	conditions := propose.Flags("where", p.Where, "once", p.Final)
 	t := w.Table()
 	t.Row("Usage", strings.Join(append([]string{rows}, conditions...), " "))
 	for _, m := range p.Meters {
 		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.AggregateOf(m), m.Value))
 	}
-	t.Row("Time", strings.Join(append([]string{p.At}, propose.Flags("in", p.TimeZone)...), " "))
+	times := append([]string{cmp.Or(p.At, "that of the change")}, propose.Flags("until", p.Until, "in", p.TimeZone)...)
+	t.Row("Time", strings.Join(times, " "))
 	t.Row("Tenant", p.TenantSQL)
 	t.Row("Customer", cmp.Or(p.Customer, p.View))
 	for _, note := range p.Notes {

@@ -6,16 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/propose"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // site is what there is before weir init.
@@ -47,7 +51,7 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 	s.text = string(text)
 	billing := a.DB.BillingLanes("")
 	if len(billing) != 1 {
-		return nil, action.Inputf("weir init needs exactly one lane that bills: use weir usage attach instead")
+		return nil, action.Inputf("weir init needs exactly one lane that bills: write usage.tables by hand")
 	}
 	s.lane = billing[0]
 	s.provider = a.Settings.Provider(s.lane)
@@ -57,34 +61,62 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 
 func (s *site) configured() bool { return len(s.settings.Usage.Meters) > 0 }
 
-var errSetUp = action.Inputf("these meters are set up already, and weir init changes none: to start again, run " +
-	"weir usage detach and remove them from the settings; to end shadow mode, run weir usage cutover")
+// byMark reports whether the installation attaches its tables, as the weir init of release 0.4.0 did.
+func (s *site) byMark() bool {
+	return s.settings.Usage.Tables == nil && (len(s.Attached) > 0 || strings.Contains(s.text, "# weir init --table"))
+}
+
+var errSetUp = action.Inputf("these meters are set up already, and weir init changes none: edit usage.tables and run " +
+	"weir migrate up (an attachment by mark needs --convert first); to end shadow mode, run weir usage cutover")
 
 // keepMeters notes which meters stay as they are. If all do, it refuses answers that would have no effect.
 func (s *site) keepMeters(p *propose.Proposal) error {
 	var kept []string
 	for _, m := range p.Meters {
-		if _, exists := s.settings.Usage.Meters[m.Name]; exists {
+		_, exists := s.settings.Usage.Meters[m.Name]
+		_, followed := s.settings.Usage.Tables[p.Entry].Meters[m.Name]
+		if followed || exists && p.ByMark && slices.Contains(s.Attached, p.TableSQL) {
 			kept = append(kept, m.Name)
 		}
 	}
-	if len(kept) == 0 || !slices.Contains(s.Attached, p.TableSQL) {
-		return nil
-	}
-	if len(kept) == len(p.Meters) && !strings.Contains(s.text, p.Command()) {
+	if len(kept) == len(p.Meters) && !s.has(p) {
 		return errSetUp
 	}
-	p.Note("Meters that the table has already stay as they are, whatever is shown for %s.", config.Some(kept))
+	if _, exists := s.settings.Usage.Tables[p.Entry]; exists || len(kept) > 0 {
+		p.Note("What is set up for %s stays as it is, whatever is shown here. Only new meters are added.", p.Table)
+	}
 	return nil
 }
 
+// has reports whether the settings say what a proposal does.
+func (s *site) has(p *propose.Proposal) bool {
+	old, exists := s.settings.Usage.Tables[p.Entry]
+	old.Meters = maps.Clone(old.Meters)
+	maps.DeleteFunc(old.Meters, func(name string, _ follow.Meter) bool { return p.Followed.Meters[name].Value == "" })
+	return exists && reflect.DeepEqual(old, p.Followed) && s.answered(p.OldJob) ||
+		strings.Contains(s.text, strings.TrimSuffix(p.Command(), " --convert"))
+}
+
+// answered reports whether a meter was set up with this answer to --old-job.
+func (s *site) answered(oldJob string) bool {
+	for _, m := range s.settings.Usage.Meters {
+		if m.Shadow == (oldJob == "yes") {
+			return true
+		}
+	}
+	return oldJob == ""
+}
+
 // stay ends a repeated run that names nothing to set up.
-func (s *site) stay(oldJob string) error {
-	if oldJob != "" && !strings.Contains(s.text, "--old-job "+oldJob) {
+func (s *site) stay(ctx context.Context, oldJob string, apply bool) error {
+	if !s.answered(oldJob) {
 		return errSetUp
 	}
-	s.app.Result(propose.Proposal{Settings: s.text}).
-		Say("weir is set up already, so nothing was changed. weir doctor checks it, and --meter adds a meter.")
+	w := s.app.Result(propose.Proposal{Settings: s.text})
+	w.Say("weir is set up already, so nothing was changed in %s. --meter adds a meter.", s.file)
+	if apply && !s.byMark() {
+		return s.app.Call(ctx, w, "migrate", "up")
+	}
 	return nil
 }
 
@@ -105,14 +137,21 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	if len(existing) > 0 && slices.ContainsFunc(p.Meters, isNew) {
 		p.Note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
 	}
+	if p.ByMark && p.Rows+p.Until != "" {
+		return nil, action.Inputf("an attachment by mark has no --rows or --until: add --convert")
+	} else if !p.ByMark {
+		if err := s.follow(ctx, p); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.admit(ctx, p, len(given.Meters) == 0); err != nil {
 		return nil, err
 	}
 	if err := s.keepMeters(p); err != nil {
 		return nil, err
 	}
-	if p.Settings, err = p.MergeSettings(ctx, s.settings, s.text, s.lane); err != nil {
-		return nil, err
+	if p.Settings, err = p.MergeSettings(ctx, s.settings, s.text, s.lane, s.ViewSQL); err != nil || !p.ByMark {
+		return p, err
 	}
 	var sql strings.Builder
 	sql.WriteString(s.CreateViewSQL(p))
@@ -124,17 +163,32 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	return p, err
 }
 
+// follow gives a proposal its entry of usage.tables, and refuses one that would make the settings invalid.
+func (s *site) follow(ctx context.Context, p *propose.Proposal) error {
+	if err := p.Follow(ctx, s.app.DB, s.settings.Usage.Tables); err != nil {
+		return err
+	}
+	next := follow.Settings{Tables: map[string]follow.Table{p.Entry: p.Followed}, Meters: map[string]count.Meter{}}
+	for _, m := range p.Meters {
+		meter := count.DefaultMeter()
+		meter.Aggregate = cmp.Or(s.settings.Usage.Meters[m.Name].Aggregate, p.AggregateOf(m))
+		next.Meters[m.Name] = meter
+	}
+	p.SQL = "-- weir migrate sql prints the SQL for these settings.\n"
+	return cmp.Or(count.ValidateMeters(next.Meters), next.Validate())
+}
+
 // admit refuses a proposal that doesn't fit what is set up.
 func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) error {
-	switch view := s.settings.Usage.CustomersFrom; {
-	case s.configured() && guessed && !strings.Contains(s.text, p.Command()):
-		return fmt.Errorf("%s has meters already, so weir guesses none: run the command that it quotes, "+
-			"or name each with --meter", s.file)
+	switch view := s.settings.Usage.CustomersView(); {
+	case s.configured() && guessed && !s.has(p):
+		return fmt.Errorf("%s has meters already, so weir guesses none: name each with --meter", s.file)
+	case view == propose.OwnView && p.CustomersView() == follow.CustomersView: // it was made from the same answers
 	case (s.configured() || view != "") && view != p.CustomersView():
 		return fmt.Errorf("%s says in another way who pays: add --customers-from with its view and --tenant, "+
-			"or use weir usage attach", s.file)
+			"or edit usage.tables", s.file)
 	}
-	if s.HasView && p.View == "" && p.CustomersView() != "" {
+	if p.ByMark && s.ViewSQL != "" && p.View == "" && p.CustomersView() != "" {
 		p.Note("%s exists, and stays as it is. It must name the same tenants.", propose.OwnView)
 	}
 	if p.OldJob != "yes" {
@@ -171,11 +225,17 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 		}
 		w.Say("Wrote %s.", s.file)
 	}
+	if !p.ByMark && (s.ViewSQL != "" && (p.Convert || !s.configured()) || slices.Contains(s.Attached, p.TableSQL)) {
+		w.Say("Next: copy any edits of your views weir.source_… into it. weir migrate up then previews the conversion.")
+		return nil
+	}
 	if err := a.Call(ctx, w, "migrate", "up"); err != nil {
 		return err
 	}
-	if err := a.Call(ctx, io.Discard, "usage", "attach", p.TableSQL, "--apply"); err != nil {
-		return err
+	if p.ByMark {
+		if err := a.Call(ctx, io.Discard, "usage", "attach", p.TableSQL, "--apply"); err != nil {
+			return err
+		}
 	}
 	p.Applied = true
 	w.Say("New rows of %s count from now on.", p.Table)

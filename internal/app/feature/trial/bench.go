@@ -17,7 +17,7 @@ func benchCommand() *kit.Command {
 	o := &bench.Options{}
 	c := kit.Group("bench", "Measure latency, throughput and cost against a baseline on this machine",
 		benchLatency(o), benchDrain(o), benchCost(o), benchPoison(o), benchHotKey(o), benchIdle(o), benchMemory(o),
-		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o))
+		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o), benchTables(o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
@@ -47,6 +47,17 @@ Then measure it on a busy server, compared with the time of the bulk that makes 
 	c.DurationVar(&l.Slice, "slice", 5*time.Second, "duration of one measurement")
 	c.IntVar(&l.Busy, "busy", 3_000_000, "number of `rows` that the application inserts beside the items; 0 leaves it out")
 	c.IntVar(&l.Backlog, "backlog", 150_000, "number of `items` in the backlog on which a relay starts; 0 leaves it out")
+	return c
+}
+
+func benchTables(o *bench.Options) *kit.Command {
+	c, t := measurement(o, bench.MeasureTriggers, &kit.Command{
+		Use:   "tables",
+		Short: "Measure what writing a followed table costs against a bare table",
+	})
+	c.PositiveVar(&t.Statements, "items", 100, "number of one-row `statements` in each measurement")
+	c.PositiveVar(&t.Bulk, "bulk", 3000, "number of `rows` in each bulk statement")
+	c.PositiveVar(&t.Rounds, "rounds", 25, "number of rounds")
 	return c
 }
 

@@ -25,7 +25,8 @@ func attachCommand() *kit.Command {
 		Use:   "attach TABLE",
 		Short: "Count the new rows of a table of your own",
 		Long: `Count the new rows of a table of your own as usage, or those of a view. It prints the SQL that does
-it: keep it among your migrations, or run it with --apply.
+it: keep it among your migrations, or run it with --apply. For a new table, prefer weir init and
+usage.tables, which also bill changed rows.
 
 The table gets a column weir_xact, whose default is the transaction that writes the row, an index on
 it, and triggers that record the rows that weir would miss. The view weir.source_NAME says what a row
@@ -75,6 +76,11 @@ fails, the same command goes on from there.`,
 			return nil
 		},
 		Run: func(ctx context.Context, a *kit.App) error {
+			for name, m := range a.Settings.Usage.Meters {
+				if m.Aggregate == "unique" {
+					o.Unique = append(o.Unique, name)
+				}
+			}
 			p, err := attach.With(ctx, a.DB, a.Args[0], o)
 			if err != nil {
 				return err
@@ -111,6 +117,9 @@ What is counted is still billed. Relays have to count the last rows before the t
 		Example: `  weir usage detach api_requests --apply`,
 		Args:    cobra.ExactArgs(1),
 		Run: func(ctx context.Context, a *kit.App) error {
+			if _, followed := a.Settings.Usage.Tables[a.Args[0]]; followed {
+				return action.Inputf("%s is in usage.tables: remove it there, and run weir migrate up", a.Args[0])
+			}
 			p, err := attach.Detach(ctx, a.DB, a.Args[0], loseUncounted)
 			if err != nil {
 				return err

@@ -7,11 +7,12 @@ import (
 
 // Feature returns its commands and pages.
 func Feature() kit.Feature {
-	return kit.Feature{Pages: pages, Templates: templates, Desks: []kit.Desk{heldDesk(), escapedDesk()}, Commands: kit.Commands{
+	desks := []kit.Desk{heldDesk(), waitingDesk(), escapedDesk()}
+	return kit.Feature{Pages: pages, Templates: templates, Desks: desks, Commands: kit.Commands{
 		kit.Usage: {
 			statusCommand(), auditCommand(), seriesCommand(), explainCommand(), metersCommand(), modeCommand(),
 			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(),
-			adoptCommand(), moveCommand(), shardCommand(),
+			settleCommand(), adoptCommand(), moveCommand(), shardCommand(),
 		},
 	}}
 }

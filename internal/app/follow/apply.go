@@ -1,0 +1,144 @@
+package follow
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Absent reports whether the settings leave a database as it is.
+func (s Settings) Absent() bool { return s.Tables == nil && s.Customers == "" }
+
+// document returns the argument of weir.configure.
+func (s Settings) document() string {
+	var d struct {
+		Tables    map[string]map[string]mapping `json:"tables,omitzero"`
+		Customers string                        `json:"customers,omitempty"`
+	}
+	d.Customers = strings.TrimRight(s.Customers, "; \r\n")
+	if s.Tables != nil {
+		d.Tables = map[string]map[string]mapping{}
+	}
+	for name, t := range s.Tables {
+		d.Tables[name] = map[string]mapping{}
+		for meter := range t.Meters {
+			d.Tables[name][meter] = s.mapping(name, meter)
+		}
+	}
+	text, _ := json.MarshalIndent(d, "", "  ") // it has only texts, and times that were parsed
+	return string(text)
+}
+
+const scriptSQL = `
+-- Applies usage.tables and usage.customers_query. The tables' writers wait until this transaction ends.
+DO $weir$
+DECLARE
+    theirs pg_catalog.text := pg_catalog.current_setting('lock_timeout');
+BEGIN
+SET LOCAL lock_timeout = '500ms';
+PERFORM weir.configure($json$%s$json$, confirmed => false);
+DELETE FROM weir.planned_meters;
+INSERT INTO weir.planned_meters
+SELECT * FROM pg_catalog.jsonb_populate_recordset(NULL::weir.planned_meters, $json$%s$json$);
+PERFORM pg_catalog.set_config('lock_timeout', theirs, true);
+END
+$weir$;
+
+SELECT weir.catch_up();
+`
+
+// SQL returns what Apply runs, for another migration tool.
+func (s Settings) SQL() string {
+	if s.Absent() {
+		return ""
+	}
+	inert := strings.NewReplacer("$", `\u0024`).Replace
+	return fmt.Sprintf(scriptSQL, inert(s.document()), inert(string(count.Describe(s.Meters, nil))))
+}
+
+// ToConfirm returns a sentence for each thing that Apply would end or replace.
+func (s Settings) ToConfirm(ctx context.Context, db fetch.DB) ([]string, error) {
+	if s.Absent() {
+		return nil, nil
+	}
+	const sql = `SELECT change FROM weir.to_confirm($1::text::jsonb)`
+	return fetch.Values[string](ctx, db, "compare the settings", sql, s.document())
+}
+
+// Apply makes the database agree, and names the settings that it has applied. Unless confirmed, it refuses what
+// ToConfirm lists. The application waits behind it for at most lockTimeout at a time.
+func (s Settings) Apply(
+	ctx context.Context, db *connect.Pool, confirmed bool, lockTimeout time.Duration,
+) (applied []string, err error) {
+	if s.Absent() {
+		return nil, nil
+	}
+	const sql = `SELECT weir.configure($1::text::jsonb, $2)`
+	if applied, err = patiently(ctx, db, lockTimeout, sql, s.document(), confirmed); err == nil {
+		_, err = patiently(ctx, db, lockTimeout, `SELECT weir.catch_up()::text`)
+	}
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "P0001" {
+		err = errors.New(pg.Message) // it is a whole sentence
+	}
+	return applied, err
+}
+
+const (
+	limitsSQL = `SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', '0', true)`
+	patience  = 10 * time.Minute
+)
+
+// patiently repeats a query until it gets its locks.
+func patiently(
+	ctx context.Context, db *connect.Pool, lockTimeout time.Duration, sql string, args ...any,
+) (found []string, err error) {
+	until := time.Now().Add(patience)
+	err = wait.Until(ctx, time.Second, func() (bool, error) {
+		err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
+			if _, err = tx.Exec(ctx, limitsSQL, fmt.Sprint(max(lockTimeout.Milliseconds(), 1))); err == nil {
+				found, err = fetch.Values[string](ctx, tx, "apply usage.tables", sql, args...)
+			}
+			return err
+		})
+		if pgerr.Is(err, "55P03", "40P01") && time.Now().Before(until) { // lock_not_available, deadlock_detected
+			return false, nil
+		}
+		return true, err
+	})
+	return found, err
+}
+
+// RefuseSharedLevels returns an error if two meters with the aggregate last would overwrite each other at the provider,
+// unless the database has both already. event returns a meter's name there.
+func (s Settings) RefuseSharedLevels(ctx context.Context, db fetch.DB, event func(meter string) string) error {
+	const sql = `SELECT count(DISTINCT meter) = 2 FROM weir.meters WHERE meter IN ($1, $2) AND aggregate = 'last'`
+	for a, one := range s.Meters {
+		for b, other := range s.Meters {
+			levels := one.Aggregate == "last" && other.Aggregate == "last"
+			if a >= b || !levels || one.Lane != other.Lane || event(a) != event(b) {
+				continue
+			}
+			stored, err := fetch.Value[bool](ctx, db, "read the meters", sql, a, b)
+			if err != nil {
+				return err
+			}
+			if !stored {
+				return fmt.Errorf("the meters %s and %s both send their last value to %s, which would bill only one "+
+					"of them: give each its own event", a, b, event(a))
+			}
+		}
+	}
+	return nil
+}

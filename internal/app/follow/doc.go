@@ -1,0 +1,25 @@
+// Package follow makes a database agree with usage.tables and usage.customers_query, and reports where it doesn't.
+//
+//	settings ──weir.configure──▶ triggers ──weir.record_changes──▶ weir.usage
+//	                                                 └──▶ weir.waiting_usage ──weir.catch_up, or a person──┘
+//
+// SQL functions do the work, so another migration tool can apply the same settings. docs/following.md has the rules.
+//
+// # Invariants
+//
+//   - A change is recorded or set aside in its own transaction. A trigger fails no write, and takes no transaction id.
+//   - No object depends on a column of the application's, and only the triggers are in its schemas.
+//   - The key of a sum's usage names its row, so weir.catch_up can compare a table with weir.usage without a lock.
+//   - What may have been billed before is never billed without a person.
+//
+// # What weir can't tell
+//
+//   - A lookup gives the same tenant for a row's old and new version. If a chat moves to another account, its
+//     messages stay billed to the first, and their later changes go to the second.
+//   - A row that is deleted and inserted again is new usage. So is one that regains its tenant, if the filter needs one.
+//   - The change of an old row is measured by today's mapping.
+//   - After a time without triggers, weir finds only events that are as recent as weir.usage and the mapping.
+//   - A running row that is ended or deleted with weir.moving goes on being billed.
+//
+// SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
+package follow

@@ -1,0 +1,239 @@
+package follow
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/effort"
+	"github.com/weir-relay/weir/migrations"
+)
+
+const (
+	counters = `tenant: account, rows: counters, meters: {sum: {value: n}}`
+	spans    = `tenant: account, at: at, until: ended, where: ok, meters: {time_weighted: {value: n}}`
+)
+
+// Each line of a script is SQL, new settings or a person's decision, and after an arrow what is then billed.
+var scripts = map[string]struct{ tables, entry, lines string }{
+	"changes": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, NULL) → a 100
+		UPDATE jobs SET n = 1100 → a 2200
+		UPDATE jobs SET ok = false WHERE id = 2 → a 1100
+		UPDATE jobs SET account = 'b' → b 1100
+		UPDATE jobs SET account = NULL → b 1100
+		UPDATE jobs SET account = 'b' → b 1100
+		SET LOCAL weir.moving = on; UPDATE jobs SET n = 1; INSERT INTO jobs VALUES (3, 3) → b 1100
+		DELETE FROM jobs; TRUNCATE jobs → b 1100`},
+	"earlier and invoiced rows": {tables: plain + `INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '50d')`, lines: `
+		UPDATE jobs SET n = 2 →
+		INSERT INTO jobs VALUES (2, 10, 'a', now() - interval '40d') → a 10
+		UPDATE jobs SET account = 'b' → a 10
+		follow tenant: account, at: at, meters: {sum: {value: n, since: 2020-01-01T00:00:00Z}} → a 10, b 2`},
+	"since, a second time": {lines: `
+		INSERT INTO jobs VALUES (1, 5) → a 5
+		follow tenant: account, at: at, meters: {count: {}} → a 5
+		UPDATE jobs SET id = 2 → a 5
+		follow tenant: account, at: at, meters: {sum: {value: n, since: 2020-01-01T00:00:00Z}} → a 5 !missed`},
+	"invalid rows": {lines: `
+		INSERT INTO jobs VALUES (1, 1, NULL, now()), (2, 2, 'a', '1990-01-01'), (3, 4, 'a', now()) → a 4 !invalid
+		INSERT INTO jobs VALUES (4, 8, '', 'infinity'), (5, 16, repeat('x', 9000), NULL) → a 4 !invalid
+		UPDATE jobs SET account = 'a', at = now() → a 31
+		ALTER TABLE jobs ALTER n TYPE float8; UPDATE jobs SET n = 'NaN' WHERE id = 1 → a 30 !invalid
+		UPDATE jobs SET n = 2 WHERE id = 1 → a 32`},
+	"many old events": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 999), 1, 'a', now() - interval '2d' → a 999
+		INSERT INTO jobs VALUES (1000, 1, 'a', now() - interval '2d'), (0, 1, 'b', now()) → a 1000, b 1
+		UPDATE jobs SET prompt = '' → a 1000, b 1
+		UPDATE jobs SET n = 2 → a 1000, b 2 !old
+		bill old → a 2000, b 2
+		UPDATE jobs SET account = NULL → a 2000, b 2`},
+	"migrations": {entry: `tenant: account, at: at, meters: {sum: {value: 100 / n}, count: {}}`, lines: `
+		INSERT INTO jobs VALUES (1, 1), (2, 0), (3, 2) → a count 3, a 150 !unreadable
+		dismiss unreadable → a count 3, a 150
+		ALTER TABLE jobs ALTER n TYPE bigint; INSERT INTO jobs VALUES (4, 100) → a count 4, a 151
+		ALTER TABLE jobs DROP n CASCADE, ADD m int; INSERT INTO jobs (id, m) VALUES (5, 9) → a count 5, a 151 !unreadable
+		ALTER TABLE jobs RENAME account TO "Who's"; UPDATE jobs SET m = 19 WHERE id = 5 → a count 5, a 151 !unreadable
+		DELETE FROM jobs → a count 5, a 151 !unreadable
+		follow tenant: '"Who''s"', at: at, meters: {sum: {value: "m -- 100% $body$"}, count: {}} → a count 5, a 170`},
+	"a corrected row": {entry: `tenant: account, at: at, meters: {sum: {value: 100 / n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 0) → !unreadable
+		UPDATE jobs SET n = 2 → a 50
+		UPDATE jobs SET n = 0 → a 50 !unreadable
+		UPDATE jobs SET n = 1 → a 100`},
+	"a sum of columns": {entry: `tenant: account, at: at, meters: {sum: {value: id + n}}`, lines: `
+		INSERT INTO jobs VALUES (7, NULL) → a 7
+		UPDATE jobs SET n = 100 → a 107`},
+	"lookups": {tables: plain + `CREATE TABLE chats (id text, team text); INSERT INTO chats VALUES ('a', 'b')`,
+		entry: `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, meters: {sum: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 5); DELETE FROM chats; UPDATE jobs SET account = NULL → b 5
+		INSERT INTO jobs VALUES (2, 7); INSERT INTO chats VALUES ('a', 'c') → b 5 !invalid
+		follow → b 5, c 7`},
+	"gaps": {lines: `
+		INSERT INTO jobs VALUES (1, 1), (2, 2), (3, 4); DELETE FROM jobs WHERE id = 3 → a 7
+		ALTER TABLE jobs DISABLE TRIGGER ALL; ALTER TABLE jobs ENABLE TRIGGER ALL → a 7 !unrecorded
+		follow → a 7
+		ALTER TABLE jobs RENAME TO was; CREATE TABLE jobs (LIKE was INCLUDING ALL) → a 7 !unrecorded
+		INSERT INTO jobs TABLE was; INSERT INTO jobs VALUES (4, 8); UPDATE jobs SET ok = id > 1 → a 7 !unrecorded
+		follow → a 7 !missed
+		bill missed → a 14
+		INSERT INTO was VALUES (9, 9) → a 14
+		SET LOCAL session_replication_role = replica; INSERT INTO jobs VALUES (5, 16) → a 14 !loaded
+		bill loaded → a 30
+		SET LOCAL check_function_bodies = false; INSERT INTO jobs VALUES (6, 32) → a 30 !loaded`},
+	"partitions": {tables: partitioned, lines: `
+		INSERT INTO jobs VALUES (1, 1); INSERT INTO high VALUES (2, 2) → a 3
+		UPDATE jobs SET id = -id; UPDATE low SET n = n + 10 → a 23
+		MERGE INTO jobs USING (VALUES (-1)) v (i) ON id = i WHEN MATCHED THEN UPDATE SET id = 1, n = 12 → a 24
+		CREATE TABLE later PARTITION OF jobs DEFAULT; INSERT INTO later VALUES (2000000, 100) → a 124
+		ALTER TABLE jobs ALTER n TYPE bigint; UPDATE low SET n = n + 1 → a 125
+		ALTER TABLE jobs DETACH PARTITION later; UPDATE later SET n = 0 → a 125`},
+	"counters": {tables: plain + `INSERT INTO jobs VALUES (1, 500, 'a', '2001-01-01')`, entry: counters, lines: `
+		INSERT INTO jobs VALUES (1, 2), (2, 3) ON CONFLICT (id) DO UPDATE SET n = jobs.n + excluded.n → a 5
+		UPDATE jobs SET account = 'b', n = n + 1 → a 5, b 2
+		UPDATE jobs SET n = 0 → a 5, b 2 !reset
+		dismiss reset → a 5, b 2
+		follow tenant: account, rows: restarting_counters, meters: {sum: {value: n}} → a 5, b 2
+		UPDATE jobs SET n = 4; UPDATE jobs SET n = 0; UPDATE jobs SET n = 1 → a 5, b 12
+		DROP TRIGGER weir_jobs_update ON jobs → a 5, b 12 !unrecorded
+		follow → a 5, b 12 !unknown`},
+	"peaks and keys": {entry: `tenant: account, at: at, where: ok, meters: {max: {value: n}, unique: {key: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 8), (2, 8), (3, NULL) → a max 8, a unique 1
+		UPDATE jobs SET n = 3 → a max 8, a unique 2
+		UPDATE jobs SET ok = false → a max 8, a unique 2`},
+	"levels": {entry: `tenant: account, at: at, meters: {last: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 8) → a last 8
+		UPDATE jobs SET n = 3 → a last 8 !level
+		bill level → a last 3`},
+	"spans": {entry: spans, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '72h'), (2, 1, 'a', NULL) → a 72
+		UPDATE jobs SET ended = at + '10h' → a 10
+		UPDATE jobs SET ended = at + '30h' → a 30
+		UPDATE jobs SET ended = at + '40h' → a 40
+		UPDATE jobs SET ok = false →
+		UPDATE jobs SET ok = true, n = 2 → a 80
+		UPDATE jobs SET at = now() - interval '5h', ended = NULL WHERE id = 1 → a 90
+		UPDATE jobs SET n = 3, id = -id → a 90
+		UPDATE jobs SET ended = now() - interval '1h' WHERE id = -1 → a 88
+		UPDATE jobs SET ok = false → a 80
+		INSERT INTO jobs VALUES (3, 1, 'b', now() - interval '2h'); UPDATE jobs SET account = NULL → a 80, b 2
+		DELETE FROM jobs → a 80, b 2
+		INSERT INTO jobs VALUES (3, 1, 'b', now() - interval '1h'); TRUNCATE jobs → a 80, b 3`},
+	"spans that run already": {tables: plain + `INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '9h')`,
+		entry: spans, lines: `
+		SELECT 1 / count(*) FROM weir.usage WHERE value = 1 →
+		ALTER TABLE jobs DISABLE TRIGGER ALL; DELETE FROM jobs → !unrecorded
+		INSERT INTO jobs VALUES (2, 1, 'a', now(), now() + '1 min') → !unrecorded
+		follow → !missed`},
+	"spans and migrations": {entry: spans, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '9h'), (2, 1, 'b', now() - interval '5h') → a 9, b 5
+		ALTER TABLE jobs RENAME n TO m; UPDATE jobs SET ended = at + '2h' WHERE id = 1 → a 9, b 5 !unreadable
+		INSERT INTO jobs VALUES (3, 1, 'c', now() - interval '3h'); DELETE FROM jobs WHERE id > 1 → a 9, b 5 !unreadable
+		follow tenant: account, at: at, until: ended, meters: {time_weighted: {value: m}} → a 2, b 5, c 3`},
+}
+
+func TestRules(t *testing.T) {
+	for name, script := range scripts {
+		t.Run(name, func(t *testing.T) {
+			a := newApp(t, cmp.Or(script.tables, plain))
+			entry := cmp.Or(script.entry, events)
+			a.follow(entry)
+			for line := range strings.Lines(strings.TrimSpace(script.lines)) {
+				step, want, _ := strings.Cut(strings.TrimSpace(line), " →")
+				t.Log(step)
+				switch verb, rest, _ := strings.Cut(step, " "); verb {
+				case "follow":
+					entry = cmp.Or(rest, entry)
+					a.follow(entry)
+				case "bill", "dismiss":
+					_, err := Settle(t.Context(), a.owner, "jobs", rest, time.Now(), verb == "bill")
+					a.must(err)
+				default:
+					a.exec(step)
+				}
+				a.bills(want)
+				a.is(`SELECT w::text FROM weir.waiting_usage w WHERE w::text ~ 'secret'`, "")
+			}
+			a.is(`SELECT key FROM weir.usage WHERE meter = 'time_weighted' GROUP BY key HAVING min(value) > 0`, "")
+		})
+	}
+}
+
+func TestSpanIsDividedAtARenewal(t *testing.T) {
+	a := newApp(t, plain+`INSERT INTO weir.edges (tenant_key, at)
+		SELECT 'a', date_trunc('hour', now()) + d * interval '24h' FROM unnest('{-20,-2,20}'::int[]) d`)
+	a.follow(spans)
+	a.exec(`INSERT INTO jobs SELECT 1, 1, 'a', h - interval '96h', h - interval '24h' FROM date_trunc('hour', now()) h`)
+	a.is(`SELECT total::text FROM unnest('{72h,0}'::interval[]) ago,
+		weir.usage_so_far('a', 'time_weighted', now() - ago)`, "48, 24")
+}
+
+// A lookup that row security would filter sets the usage aside, and fails no write.
+func TestRowSecurity(t *testing.T) {
+	a := newApp(t, plain+`CREATE TABLE chats AS SELECT 'a' AS team; ALTER TABLE chats ENABLE ROW LEVEL SECURITY`)
+	const entry = `tenant: TABLE public.chats, at: at, meters: {sum: {value: n}}`
+	a.follow(entry)
+	a.exec(`GRANT ALL ON SCHEMA weir TO pg_monitor; GRANT ALL ON ALL TABLES IN SCHEMA weir, public TO pg_monitor;
+		GRANT ALL ON ALL FUNCTIONS IN SCHEMA weir TO pg_monitor; ALTER FUNCTION weir.table_jobs OWNER TO pg_monitor;
+		INSERT INTO jobs VALUES (1, 5)`)
+	a.bills("!unreadable")
+	a.follow(entry)
+	a.bills("a 5")
+}
+
+// A copy's transaction ids mean nothing, but the application's caps still work there.
+func TestUsageSoFarOnADump(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(events)
+	a.exec(`INSERT INTO jobs VALUES (1, 1)`)
+	a.cut("")
+	a.exec(`UPDATE weir.cursors SET snapshot = '4000000000:4000000000:', written_at = written_at`)
+	a.exec(`INSERT INTO jobs VALUES (2, 2)`)
+	a.is(`SELECT copied::text FROM weir.cursors`, "true")
+	a.bills("a 3")
+}
+
+// A statement is read in portions, of 200,000 rows with two meters.
+func TestLargeStatement(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(`tenant: account, at: at, where: id % 1000 = 0, meters: {sum: {value: n}, count: {}}`)
+	thousands := effort.Pick(2, 201)
+	a.exec(fmt.Sprintf(`INSERT INTO jobs SELECT generate_series(1, %d000), 1; UPDATE jobs SET n = 3`, thousands))
+	a.bills(fmt.Sprintf("a count %d, a %d", thousands, 3*thousands))
+}
+
+func TestDowngradeLeavesNoTrigger(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(events)
+	for installed := true; installed; {
+		a.must(migrations.Down(t.Context(), a.db.URL()))
+		a.must(a.session.QueryRow(t.Context(), `SELECT to_regclass('weir.spans') IS NOT NULL`).Scan(&installed))
+	}
+	a.is(`SELECT tgname::text FROM pg_trigger WHERE tgrelid = 'jobs'::regclass`, "")
+}
+
+func TestWrongSettings(t *testing.T) {
+	a := newApp(t, plain+`CREATE VIEW shown AS TABLE jobs`)
+	for entry, want := range map[string]string{
+		`tenant: account, at: at, meters: {unique: {}}`:          "unique.key",
+		`tenant: account, at: at, meters: {tokens: {}}`:          "usage.meters",
+		`tenant: account, at: updated_at, meters: {count: {}}`:   "counters",
+		`tenant: account, at: at, meters: {sum: {value: m}}`:     `usage.tables.jobs: column "m"`,
+		`tenant: account, at: at, meters: {sum: {value: at}}`:    "numeric",
+		`tenant: TABLE shown, at: at, meters: {sum: {value: n}}`: "schema",
+		events + `, until: ended`:                                "time_weighted",
+		events + `, time_zone: Mars/Olympus`:                     "Mars",
+		events + `, table: public.shown`:                         "limits",
+	} {
+		a.set(entry)
+		err := a.settings.Validate()
+		if err == nil {
+			_, err = a.settings.Apply(t.Context(), a.owner, false, time.Second)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", entry, err, want)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package propose
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/usage/attach"
+)
+
+// Follow sets Entry and Followed, after checking the answers against the table. An entry that exists keeps its name.
+func (p *Proposal) Follow(ctx context.Context, db attach.Queryer, existing map[string]follow.Table) (err error) {
+	for name, t := range existing {
+		if t.Relation(name) == p.TableSQL {
+			p.Entry = max(p.Entry, name)
+		}
+	}
+	p.Entry = cmp.Or(p.Source, p.Entry, attach.SourceName(p.table.Name))
+	old, exists := existing[p.Entry]
+	if exists && old.Relation(p.Entry) != p.TableSQL {
+		return action.Inputf("usage.tables.%s is another table: choose a name with --name", p.Entry)
+	}
+	since, err := time.Parse(time.RFC3339, p.Since)
+	if err != nil {
+		since, err = time.Parse(time.DateOnly, cmp.Or(p.Since, "0001-01-01"))
+	}
+	if err != nil {
+		return action.Inputf("--since %s: write a date in UTC, or a time such as 2026-03-01T00:00:00Z", p.Since)
+	}
+	where := cmp.Or(p.Final, p.Where)
+	if p.Final != "" && p.Where != "" && !strings.HasSuffix(p.Final, " IS NOT NULL AND ("+p.Where+")") {
+		where = "(" + p.Final + ") AND (" + p.Where + ")"
+	}
+	sql := func(given string) string {
+		if col := p.table.column(given); col != nil {
+			return col.SQL
+		}
+		if given != "" && err == nil {
+			given, err = attach.Qualify(ctx, db, p.TableSQL, given)
+		}
+		_, alias, _ := strings.Cut(p.TableSQL, ".") // a trigger's rows have no schema
+		return strings.ReplaceAll(given, p.TableSQL+".", alias+".")
+	}
+	p.Followed = follow.Table{Table: p.TableSQL, Rows: p.Rows, Tenant: sql(p.TenantSQL), At: sql(p.At),
+		Until: sql(p.Until), TimeZone: p.TimeZone, Where: sql(where), Meters: map[string]follow.Meter{}}
+	o := attach.Options{Meters: map[string]string{}, Where: where, TimeZone: cmp.Or(p.TimeZone, old.TimeZone),
+		Mapping: map[string]string{"tenant_key": p.TenantSQL, "at": cmp.Or(p.At, "now()"), "dimensions": "'{}'::jsonb"}}
+	for _, m := range p.Meters {
+		p.Followed.Meters[m.Name] = follow.Meter{Value: sql(m.Value), Since: since}
+		o.Meters[m.Name] = m.Value
+	}
+	return cmp.Or(attach.Check(ctx, db, p.TableSQL, o), err)
+}
+
+// addTable adds what usage.tables lacks, and reports whether there was anything.
+func (p *Proposal) addTable(usage *yaml.Node) (added bool) {
+	t := p.Followed
+	own := entry(entry(usage, "tables", "After a change, weir migrate up makes a database agree."), p.Entry, "")
+	if own.IsZero() {
+		for pair := range slices.Chunk(Flags("table", t.Table, "rows", t.Rows, "tenant", t.Tenant, "at", t.At,
+			"until", t.Until, "time_zone", t.TimeZone, "where", t.Where), 2) {
+			set(own, pair[0], pair[1], "")
+		}
+	}
+	for _, m := range p.Meters {
+		if node := entry(entry(own, "meters", ""), m.Name, ""); node.IsZero() {
+			added = true
+			set(node, "value", t.Meters[m.Name].Value, "")
+			if p.Since != "" {
+				set(node, "since", t.Meters[m.Name].Since.Format(time.RFC3339Nano), "")
+			}
+		}
+	}
+	return added
+}

@@ -1,0 +1,143 @@
+-- Creates the function that records a followed table's usage, and its triggers. The mapping stands in it as static SQL,
+-- so that Postgres keeps its plans but knows of no dependency on a column.
+--
+-- Postgres lists the old and the new rows of a statement in the same order. A statement that names a partition fires no
+-- statement trigger of the parent, so an inherited row trigger takes over while no statement on the parent runs.
+-- It also takes over for a MERGE, whose transition tables mistake a row that moves to another partition. To row
+-- triggers, such a move is the DELETE of a row that was about to be updated, and then an INSERT.
+CREATE OR REPLACE FUNCTION weir.create_triggers(name text, relation regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    meters  weir.followed_meters[] := ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name ORDER BY meter);
+    portion int := 400000 / cardinality(meters); -- rows, so that a statement of any size fits into memory
+    rows    text := format('(TABLE %%s_rows OFFSET weir_done LIMIT %s)', portion);
+    called  text := format('weir.%I()', 'table_' || name);
+    depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
+    body    text := format($body$
+#variable_conflict use_column
+DECLARE
+    weir_old  weir.reading[];
+    weir_new  weir.reading[];
+    weir_done bigint := 0;
+    weir_read int;
+    weir_hold text;
+    weir_kept text;
+    weir_was  jsonb[];
+    weir_data jsonb[];
+BEGIN
+    IF TG_NARGS > 0 THEN -- the table is partitioned
+        IF TG_LEVEL = 'STATEMENT' THEN
+            GET DIAGNOSTICS weir_hold = PG_CONTEXT;
+            IF %2$s = 0 AND (TG_WHEN = 'AFTER'
+                OR concat(current_query(), weir_hold) ~* 'merge[[:space:]]+into|^[[:space:]]*execute') THEN
+                RETURN NULL;
+            END IF;
+            PERFORM set_config('weir.in_' || %1$L, (%2$s + TG_ARGV[0]::int)::text, true);
+        ELSIF TG_OP = 'DELETE' THEN
+            PERFORM set_config('weir.moved_' || %1$L, to_json(OLD)::text, true);
+            RETURN NULL;
+        ELSIF current_setting('weir.moved_' || %1$L, true) <> '' THEN
+            OLD := json_populate_record(NEW, current_setting('weir.moved_' || %1$L)::json);
+            TG_OP := 'UPDATE';
+            PERFORM set_config('weir.moved_' || %1$L, '', true);
+        END IF;
+    END IF;
+    IF TG_WHEN = 'BEFORE' OR lower(current_setting('weir.moving', true)) IN ('on', 'true', '1') THEN
+        RETURN NULL;
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        PERFORM weir.end_spans(%1$L, NULL, NULL);
+        RETURN NULL;
+    END IF;%8$s
+    LOOP
+        BEGIN -- THIS BLOCK ONLY READS, so it takes no subtransaction's id.
+            IF TG_LEVEL = 'ROW' THEN
+                weir_old := CASE TG_OP WHEN 'UPDATE' THEN ARRAY(%3$s) END;
+                weir_new := ARRAY(%4$s);
+            ELSIF TG_OP = 'INSERT' THEN
+                weir_new := ARRAY(%6$s);
+            ELSIF TG_OP = 'UPDATE' THEN
+                SELECT ARRAY(%5$s), ARRAY(%6$s) INTO weir_old, weir_new;
+                EXIT WHEN weir_old = weir_new AND cardinality(weir_new) < %7$s;
+            ELSE
+                weir_old := ARRAY(%5$s);
+            END IF;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            -- Of texts and documents, only those are kept that the mapping names, or did before they were renamed.
+            SELECT string_agg(DISTINCT quote_ident(attname), ', ') INTO weir_kept
+              FROM weir.followed_meters, pg_attribute
+              JOIN pg_type t ON t.oid = atttypid
+             WHERE source = %1$L AND attrelid = coalesce(pg_partition_root(TG_RELID), TG_RELID) AND attnum > 0
+               AND (typcategory IN ('N', 'D', 'T', 'B', 'E') OR typname = 'uuid' OR columns ? attname
+                    OR attrelid = relation AND jsonb_path_query_array(columns, '$.*') @> to_jsonb(attnum));
+            weir_kept := concat(weir_kept);
+        END;
+        -- The script of pg_dump turns check_function_bodies off.
+        weir_hold := CASE WHEN current_setting('session_replication_role') = 'replica'
+                            OR current_setting('check_function_bodies') = 'off' THEN 'loaded' END;
+        IF weir_kept IS NULL THEN
+            weir_read := weir.record_changes(%1$L, weir_old, weir_new, clock_timestamp(), weir_hold);
+        ELSE
+            EXECUTE (SELECT 'SELECT ' || string_agg(CASE TG_OP WHEN lacking THEN 'NULL::jsonb[]' ELSE
+                            format('ARRAY(SELECT to_jsonb(r.*) FROM (SELECT %%s FROM %%s t OFFSET $3 LIMIT %7$s) r)',
+                                   weir_kept, CASE TG_LEVEL WHEN 'ROW' THEN one ELSE many END) END, ', ')
+                       FROM (VALUES ('INSERT', '(SELECT ($1).*)', 'old_rows'),
+                                    ('DELETE', '(SELECT ($2).*)', 'new_rows')) s (lacking, one, many))
+               INTO weir_was, weir_data USING OLD, NEW, weir_done;
+            PERFORM weir.record_rows(m, coalesce(pg_partition_root(TG_RELID), TG_RELID), weir_was, weir_data,
+                                     clock_timestamp(), weir_hold)
+               FROM weir.followed_meters m WHERE source = %1$L;
+            weir_read := cardinality(coalesce(weir_data, weir_was));
+        END IF;
+        EXIT WHEN weir_read < %7$s OR TG_LEVEL = 'ROW';
+        weir_done := weir_done + %7$s;
+    END LOOP;
+    RETURN NULL;
+END
+$body$, name, depth, weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
+        weir.readings_sql(meters, format(rows, 'old')), weir.readings_sql(meters, format(rows, 'new')), portion,
+        weir.shortcut_sql(meters));
+    spans   boolean := meters[1].mapping ->> 'kind' = 'span';
+    tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
+    place   text := 'concat(OLD.tableoid, OLD.ctid)';
+    step    text;
+BEGIN
+    IF EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN
+        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- another table has taken the place of that one
+    END IF;
+    EXECUTE format('CREATE OR REPLACE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+                    SET search_path = pg_catalog, pg_temp SET row_security = off SET jit = off
+                    SET plan_cache_mode = force_generic_plan SET standard_conforming_strings = on SET TimeZone = %L
+                    AS %L; REVOKE ALL ON FUNCTION %1$s FROM PUBLIC', called, meters[1].mapping ->> 'zone', body);
+    FOR step IN
+        SELECT format('REVOKE ALL ON FUNCTION %s FROM %s', called, grantee::regrole)
+          FROM pg_proc, aclexplode(proacl)
+         WHERE oid = called::regprocedure AND grantee <> proowner
+         UNION ALL -- whoever adds a partition needs it
+        SELECT format('GRANT EXECUTE ON FUNCTION %s TO %s', called, relowner::regrole)
+          FROM pg_class WHERE oid = relation AND relkind = 'p'
+         UNION ALL
+        SELECT format('CREATE OR REPLACE TRIGGER %1$I %2$s ON %3$s %4$s EXECUTE FUNCTION weir.%5$I(%6$s);
+                       ALTER TABLE %3$s ENABLE ALWAYS TRIGGER %1$I', 'weir_' || name || job, event, oid::regclass, rest,
+                      'table_' || name, CASE relkind WHEN 'p' THEN quote_literal(change) END)
+          FROM pg_class, LATERAL (VALUES
+               ('_insert', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', -1, true),
+               ('_update', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', -1, true),
+               ('_delete', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 0, spans),
+               ('_empty', 'AFTER TRUNCATE', '', 0, spans),
+               ('_parent', 'BEFORE INSERT OR UPDATE', '', 1, relkind = 'p'),
+               ('_row', 'AFTER INSERT OR UPDATE', format('FOR EACH ROW WHEN (%s = 0)', depth), 0, relkind = 'p'),
+               ('_place', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (set_config(''weir.place'', %s, true) IS NULL)',
+                                                  place), 0, relkind = 'p'),
+               ('_move', 'AFTER DELETE',
+                format('FOR EACH ROW WHEN (%s = 0 AND current_setting(''weir.place'', true) = %s)', depth, place),
+                0, relkind = 'p')) t (job, event, rest, change, wanted)
+         WHERE wanted AND oid = relation
+    LOOP
+        EXECUTE step;
+    END LOOP;
+    UPDATE weir.followed_meters SET digest = md5(body) WHERE source = name;
+END
+$function$;

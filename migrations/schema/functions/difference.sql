@@ -1,0 +1,54 @@
+-- Returns the usage that the change of a row from o to n bills. These are the rules for events and counters.
+-- It has its caller's search path, since setting one would slow down each write.
+CREATE OR REPLACE FUNCTION weir.difference(o weir.reading, n weir.reading, moment timestamp with time zone)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    moved boolean; -- the usage belongs to another tenant, time or series now
+BEGIN
+    IF n.tenant_key IS NULL AND o.tenant_key IS NOT NULL THEN -- anonymised
+        n.tenant_key := o.tenant_key;
+        n.value := greatest(o.value, n.value);
+    END IF;
+    IF o.value IS NOT NULL AND NOT weir.recordable(o) THEN
+        DELETE FROM weir.waiting_usage
+         WHERE id = (SELECT id FROM weir.waiting_usage
+                      WHERE usage ->> 'key' = o.key COLLATE "C" AND meter = o.meter
+                        AND usage -> 'value' = to_jsonb(o.value) AND reason = 'invalid'
+                      LIMIT 1 FOR UPDATE SKIP LOCKED);
+        IF FOUND OR o.tenant_key IS NOT NULL THEN -- it was never billed
+            o := NULL;
+        END IF;
+    END IF;
+    IF o.at < o.began THEN
+        RETURN NULL;
+    END IF;
+    moved := o.tenant_key IS NOT NULL
+         AND (o.tenant_key, o.at, o.dimensions) IS DISTINCT FROM (n.tenant_key, n.at, n.dimensions);
+    IF n.kind LIKE '%counters' THEN
+        moved := false;
+        IF o.value > 0 AND coalesce(n.value, 0) = 0 THEN
+            IF n.kind <> 'counters' THEN
+                RETURN NULL;
+            END IF;
+            n.reason := 'reset';
+        END IF;
+    ELSIF moved AND o.value IS NOT NULL AND weir.recordable(n) THEN -- what is invoiced stays where it is
+        moved := (SELECT ends FROM weir.period(o.tenant_key, o.meter, o.at)) > moment;
+    END IF;
+
+    IF n.kind IN ('max', 'unique', 'last', 'time_weighted') THEN
+        IF n.kind IN ('last', 'time_weighted') AND o.value <> n.value AND NOT moved THEN
+            n.reason := 'level';
+            n.at := moment;
+        END IF;
+        RETURN CASE WHEN moved OR (o.value, o.key) IS DISTINCT FROM (n.value, n.key) THEN ARRAY[n] END;
+    ELSIF moved OR abs(n.value) >= 1e29 THEN
+        o.value := -o.value;
+        RETURN ARRAY[o, n];
+    END IF;
+    n.value := coalesce(n.value, 0) - coalesce(o.value, 0);
+    RETURN ARRAY[n];
+END
+$function$;

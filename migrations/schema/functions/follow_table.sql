@@ -1,0 +1,90 @@
+-- Applies one entry of usage.tables, and reports whether that has changed anything. Only then it locks the table.
+CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    shared   jsonb := jsonb_path_query_first(mappings, '$.*');
+    target   regclass := shared ->> 'table';
+    spans    boolean := shared ->> 'kind' = 'span';
+    attached boolean := EXISTS (SELECT FROM weir.views WHERE mark = 'weir_xact' AND target = ANY (tables));
+    changed  boolean := attached;
+    keys     text;
+    given    record;
+    was      weir.followed_meters;
+    m        weir.followed_meters;
+    since    timestamptz;
+BEGIN
+    PERFORM set_config('TimeZone', shared ->> 'zone', true);
+    -- A text in the primary key may be an address or a secret.
+    SELECT string_agg(format(CASE WHEN attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]) THEN '%I'
+                                  ELSE 'md5(to_json(%I)::text)' END, attname), ', ' ORDER BY array_position(indkey, attnum))
+      INTO keys
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND indisprimary;
+    IF EXISTS (SELECT FROM pg_class
+                WHERE oid = target AND (relispartition OR relkind = 'r' AND oid IN (SELECT inhparent FROM pg_inherits))
+                   OR oid = ANY (target || ARRAY(SELECT relid FROM pg_partition_tree(target)))
+                      AND (relkind NOT IN ('r', 'p') OR oid IN (SELECT srrelid FROM pg_subscription_rel)))
+       OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = target AND tgfoid = to_regproc('citus_truncate_trigger')) THEN
+        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/following.md', target;
+    ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
+        RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
+    END IF;
+
+    FOR given IN SELECT * FROM jsonb_each(mappings) LOOP
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (name, given.key) RETURNING * INTO was;
+        m := was;
+        m.source := name;
+        m.meter := given.key;
+        m.mapping := given.value;
+        m.relation := target;
+        m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
+                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', shared ->> 'at')));
+        SELECT jsonb_object_agg(attname, attnum) INTO m.columns
+          FROM pg_attribute, jsonb_each_text(m.mapping - '{table,kind,zone}'::text[] || jsonb_build_object('id', keys))
+         WHERE attrelid = target AND attnum > 0
+           AND value ~* format('(?<!\w)%s(?!\w)', regexp_replace(attname, '\W', '\\\&+', 'g'));
+        EXECUTE weir.readings_sql(ARRAY[m], format('(TABLE %s LIMIT 0)', target));
+        IF (m.mapping, m.row_key) IS DISTINCT FROM (was.mapping, was.row_key) OR NOT weir.is_followed(m) THEN
+            changed := true;
+            since := CASE WHEN NOT attached AND m.mapping -> 'since' IS DISTINCT FROM was.mapping -> 'since'
+                          THEN m.mapping ->> 'since' END;
+            IF since < coalesce(was.began, 'infinity') THEN
+                m.began := since;
+                m.unread := range_merge(tstzrange(since, was.began), coalesce(was.unread, 'empty'));
+                m.trusted_at := CASE WHEN was.unread IS NULL
+                    AND NOT EXISTS (SELECT FROM weir.windows WHERE meter = m.meter AND last_at <@ m.unread)
+                    AND NOT EXISTS (SELECT FROM weir.usage WHERE meter = m.meter AND at <@ m.unread) THEN now() END;
+            END IF;
+            EXECUTE format('LOCK %s IN %s EXCLUSIVE MODE', target,
+                           CASE WHEN attached THEN 'ACCESS' ELSE 'SHARE ROW' END);
+            IF m.began IS NULL THEN -- after the newest row, if that is quick to find
+                EXECUTE format(E'SELECT CASE WHEN count(*) = 50000 THEN $1 ELSE least($1, coalesce(max(coalesce(%s,
+                                 (%s\n)::timestamptz)) + ''1 us'', ''-infinity'')) END FROM (TABLE %s LIMIT $2) %I',
+                               shared ->> 'until', shared ->> 'at', target, (parse_ident(shared ->> 'table'))[2])
+                   INTO m.began
+                  USING clock_timestamp(), CASE WHEN shared ->> 'kind' LIKE '%counters' THEN 0 ELSE 50000 END;
+            END IF;
+            IF spans OR was.digest IS NOT NULL AND NOT weir.is_followed(was) THEN
+                m.unread := tstzrange(least(lower(m.unread), m.mapped_from), NULL);
+                m.trusted_at := CASE WHEN spans AND since IS NOT NULL THEN m.trusted_at
+                                     WHEN was.began IS NULL THEN now() END;
+            END IF;
+            m.mapped_from := CASE WHEN was.began IS NULL THEN m.began
+                                  WHEN m.mapping = was.mapping THEN m.mapped_from ELSE clock_timestamp() END;
+        END IF;
+        INSERT INTO weir.followed_meters SELECT m.*;
+    END LOOP;
+    IF attached THEN
+        PERFORM weir.convert_attachment(name, target);
+    END IF;
+    IF changed THEN
+        PERFORM weir.create_triggers(name, target);
+    END IF;
+    RETURN changed;
+END
+$function$;

@@ -1,0 +1,56 @@
+-- Is weir.record_changes for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
+-- them by halving.
+CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, hold text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    half   int := cardinality(coalesce(news, olds)) / 2;
+    query  text;
+    before weir.reading[];
+    after  weir.reading[];
+    single boolean := half = 0; -- the cause may be in the only row
+    waited weir.waiting_usage;
+BEGIN
+    BEGIN
+        SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[m],
+               format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (%s))',
+                      string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
+          INTO query
+          FROM pg_attribute
+         WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname;
+        EXECUTE query INTO before USING olds;
+        EXECUTE query INTO after USING news;
+    EXCEPTION WHEN OTHERS OR assert_failure THEN
+        query := NULL;
+        IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
+            half := 0;
+            single := false;
+        END IF;
+    END;
+    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL THEN -- a change of a row that waits may correct it
+        DELETE FROM weir.waiting_usage
+         WHERE id = (SELECT id FROM weir.waiting_usage
+                      WHERE (source, meter, reason, data) = (m.source, m.meter, 'unreadable', olds[1])
+                      LIMIT 1 FOR UPDATE SKIP LOCKED)
+        RETURNING * INTO waited;
+    END IF;
+    IF waited.id IS NOT NULL THEN
+        PERFORM weir.record_rows(m, relation, CASE WHEN waited.was IS NOT NULL THEN ARRAY[waited.was] END, news, moment,
+                                 coalesce(waited.usage ->> 'reason', hold));
+    ELSIF query IS NOT NULL THEN
+        PERFORM weir.record_changes(m.source, before, after, moment, hold);
+    ELSIF half > 0 THEN
+        PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, hold),
+                weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, hold);
+    ELSE
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
+        SELECT m.source, m.meter, 'unreadable', jsonb_build_object('reason', hold), o, n, moment,
+               (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
+                  FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
+          FROM unnest(olds, news) r (o, n)
+         WHERE o IS DISTINCT FROM n;
+    END IF;
+END
+$function$;

@@ -1,0 +1,68 @@
+-- Bills a row with a start and an end as it is now. These are the rules for such rows.
+CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, deleted boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    known weir.spans;
+    o     weir.reading;
+    piece weir.reading;
+    kept  weir.reading[];
+    steps weir.reading[]; -- the levels to record
+    cut   timestamptz;    -- the new reading holds from here on
+BEGIN
+    -- Unlike a SELECT, this takes no predicate lock.
+    INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
+        ON CONFLICT (meter, key) DO UPDATE SET seen = s.seen RETURNING * INTO known;
+    IF moment < now() AND moment < known.seen_at THEN -- the change has waited, and a later one is recorded
+        RETURN;
+    END IF;
+    o := jsonb_populate_record(o, known.seen);
+    IF deleted THEN
+        n := o;
+        n.until := least(o.until, moment);
+    END IF;
+    cut := CASE
+        WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
+        THEN least(o.until, n.until)
+        WHEN n.at >= o.until THEN n.at -- started again
+        WHEN o.value IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
+        WHEN o.until > moment THEN least(moment, n.until)
+        WHEN o.tenant_key <> n.tenant_key
+        THEN least((SELECT begins FROM weir.period(o.tenant_key, o.meter, moment)), n.until)
+        ELSE '-infinity' END;
+    FOR piece IN SELECT * FROM jsonb_populate_recordset(NULL::weir.reading, known.pieces) LOOP
+        IF piece.until = cut AND cut < n.until AND piece.at > greatest(cut - interval '1 day', n.at) THEN
+            cut := piece.at; -- an end that moves on every minute makes one piece a day
+        END IF;
+        IF piece.until > cut THEN
+            piece.until := greatest(piece.at, cut);
+            steps := steps || piece;
+            steps[cardinality(steps)].at := NULL; -- its start is recorded
+        END IF;
+        IF piece.at < piece.until AND (n.at >= o.until) IS NOT TRUE THEN -- no later change concerns an earlier run
+            kept := kept || piece;
+        END IF;
+    END LOOP;
+    piece := n;
+    piece.at := greatest(n.at, n.began, cut);
+    piece.key := left(n.key, 60) || '#' || left(md5(gen_random_uuid()::text), 12);
+    IF piece.at < n.until AND n.value <> 0 THEN
+        steps := steps || piece;
+        kept := kept || piece;
+    END IF;
+    INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+    SELECT tenant_key, meter, level, since, dimensions, key
+      FROM unnest(steps), LATERAL (VALUES (value, at), (0, until)) l (level, since)
+     WHERE since < '2200-01-01Z';
+    IF deleted THEN
+        DELETE FROM weir.spans WHERE (meter, key) = (known.meter, known.key);
+    ELSE
+        INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
+            ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), seen_at = moment, pieces = to_jsonb(kept);
+    END IF;
+END
+$function$;

@@ -1,0 +1,16 @@
+-- The setting usage.tables, as weir.configure has applied it: a row for each meter of each table.
+CREATE TABLE weir.followed_meters (
+    source      text COLLATE "C" NOT NULL,
+    meter       text COLLATE "C" NOT NULL,
+    mapping     jsonb NOT NULL,
+    began       timestamptz NOT NULL,                                        -- earlier events aren't billed
+    mapped_from timestamptz NOT NULL,                                        -- later events were recorded by this mapping
+    unread      tstzrange,                                                   -- the events that weir.catch_up has yet to compare with the recorded usage
+    trusted_at  timestamptz,                                                 -- when it was certain that none of those was billed; NULL: a person decides
+    row_key     text,                                                        -- SQL that names a row
+    relation    oid,                                                         -- the table, until a dump renumbers it
+    columns     jsonb,                                                       -- the numbers of those that the mapping names, by their names
+    digest      text,                                                        -- of the triggers' function
+
+    CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
+);
