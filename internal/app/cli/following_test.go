@@ -129,7 +129,8 @@ func TestFrameworksNeedNoPatch(t *testing.T) {
 			if file == "drizzle.sh" && effort.Pick(true, false) {
 				t.Skip("runs only with WEIR_TEST_FULL")
 			}
-			if out, err := exec.CommandContext(t.Context(), "bash", "-c", p.run+" "+p.probe).CombinedOutput(); err != nil {
+			probe := exec.CommandContext(t.Context(), "bash", "-c", p.run+" "+p.probe)
+			if out, err := probe.CombinedOutput(); err != nil {
 				t.Skipf("needs packages of Debian, which .ci/producers installs: %s", out)
 			}
 			db := pgtest.Migrated(t)

@@ -33,7 +33,7 @@ var checks = map[string]string{
 	"subscription": "subscriptions", "retention": "retention", "account": "accounts", "thresholds": "thresholds",
 	"periods": "periods", "usage": "usage", "held": "usage", "lost": "audits", "counts": "audits", "unverified": "verification", "unchecked": "health",
 	"twice": "bills", "doubt": "bills", "reason": "bills", "queue": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
-	"relays": "relays", "gap": "not verified",
+	"relays": "relays", "gap": "not verified", "tables": "tables",
 }
 
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.

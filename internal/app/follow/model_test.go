@@ -139,7 +139,8 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 						sql := "BEGIN ISOLATION LEVEL " + string(level) + "; LOCK jobs IN ACCESS SHARE MODE;"
 						sql += next.write(r, base) + "SAVEPOINT s;" +
 							next.clone().write(r, base) + "ROLLBACK TO s;" + next.write(r, base) + end
-						_, err := conn.Exec(t.Context(), strings.ReplaceAll(sql, "$column", fmt.Sprint("n", version.Load())))
+						sql = strings.ReplaceAll(sql, "$column", fmt.Sprint("n", version.Load()))
+						_, err := conn.Exec(t.Context(), sql)
 						if pgerr.Is(err, "42703") && !strings.Contains(pgerr.Text(err), "weir") { // its own column
 							_, err = conn.Exec(t.Context(), "ROLLBACK")
 						} else if end == "COMMIT" {
@@ -201,7 +202,8 @@ func (a *app) underLoad(steps ...func()) {
 		conn := a.connect()
 		writers.Go(func() {
 			for id := 10 + first; !ended.Load(); id += 2 {
-				const sql = `INSERT INTO jobs VALUES (%d, 3); UPDATE jobs SET n = n + 1 WHERE id IN (%[1]d - 2, %[1]d - 8)`
+				const sql = `INSERT INTO jobs VALUES (%d, 3);
+					UPDATE jobs SET n = n + 1 WHERE id IN (%[1]d - 2, %[1]d - 8)`
 				if _, err := conn.Exec(a.Context(), fmt.Sprintf(sql, id)); err != nil {
 					a.Error(err)
 				}

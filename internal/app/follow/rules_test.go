@@ -67,7 +67,8 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (7, NULL) → a 7
 		UPDATE jobs SET n = 100 → a 107`},
 	"lookups": {tables: plain + `CREATE TABLE chats (id text, team text); INSERT INTO chats VALUES ('a', 'b')`,
-		entry: `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, meters: {sum: {value: n}}`, lines: `
+		entry: `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, meters: {sum: {value: n}}`,
+		lines: `
 		INSERT INTO jobs VALUES (1, 5); DELETE FROM chats; UPDATE jobs SET account = NULL → b 5
 		INSERT INTO jobs VALUES (2, 7); INSERT INTO chats VALUES ('a', 'c') → b 5 !invalid
 		follow → b 5, c 7`},
