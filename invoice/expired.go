@@ -14,15 +14,6 @@ import (
 // An item can be too old for the provider, but a debt has no timestamp. So the policy abandons such an item, which
 // stays owed, and settles it like other usage that has missed its line.
 
-// hurrySQL makes a round due if the expired items aren't those that the last one has left, unless one is under way.
-const hurrySQL = `
-UPDATE weir.reconcilers
-   SET invoices_next_at = now()
- WHERE exporter = $1 AND invoices_next_at > now() + $2::interval AND invoices_problem IS NULL
-   AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o USING (id)
-         WHERE d.exporter = $1 AND o.mode = $3 AND ` + ledger.ExpiredSQL + `)
-       <> coalesce(invoices_progress #>> '{expired,0}', '0')::numeric`
-
 // takeExpired abandons the expired items that the policy can settle, and returns their customers. Others are only
 // looked at again in a sweep.
 func (r *round) takeExpired(ctx context.Context, sweep bool) (customers []string, err error) {

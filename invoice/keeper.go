@@ -10,6 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -142,3 +143,12 @@ func words(err error) string {
 	}
 	return err.Error()
 }
+
+// hurrySQL makes a round due if the expired items aren't those that the last one has left, unless one is under way.
+const hurrySQL = `
+UPDATE weir.reconcilers
+   SET invoices_next_at = now()
+ WHERE exporter = $1 AND invoices_next_at > now() + $2::interval AND invoices_problem IS NULL
+   AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o USING (id)
+         WHERE d.exporter = $1 AND o.mode = $3 AND ` + ledger.ExpiredSQL + `)
+       <> coalesce(invoices_progress #>> '{expired,0}', '0')::numeric`

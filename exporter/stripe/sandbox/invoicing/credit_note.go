@@ -1,18 +1,8 @@
 package invoicing
 
 import (
-	"time"
-
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 )
-
-// CreditNote takes an amount off a finalized invoice, whose lines stay as they are.
-type CreditNote struct {
-	ID, Invoice, Customer, Currency string
-	Amount                          int64 // in cents
-	AfterPayment                    bool
-	Created                         time.Time
-}
 
 // AddCreditNote credits cents of an open or paid invoice. An open one that has nothing left to pay becomes paid.
 func (b *Books) AddCreditNote(in *Invoice, cents int64) (*CreditNote, *ledger.Problem) {

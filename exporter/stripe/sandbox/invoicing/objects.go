@@ -151,3 +151,20 @@ func refuse(param, format string, args ...any) *ledger.Problem {
 func Unsupported(param, what string) *ledger.Problem {
 	return refuse(param, "The sandbox doesn't imitate %s.", what)
 }
+
+// PendingUpdate is a change of a subscription that waits for the payment of its invoice.
+// See docs.stripe.com/billing/subscriptions/pending-updates.
+type PendingUpdate struct {
+	Expires time.Time    // its invoice is voided then
+	After   Subscription // as the change would leave it
+
+	invoice *Invoice
+}
+
+// CreditNote takes an amount off a finalized invoice, whose lines stay as they are.
+type CreditNote struct {
+	ID, Invoice, Customer, Currency string
+	Amount                          int64 // in cents
+	AfterPayment                    bool
+	Created                         time.Time
+}

@@ -2,19 +2,9 @@ package invoicing
 
 import (
 	"slices"
-	"time"
 
 	"github.com/shopspring/decimal"
 )
-
-// PendingUpdate is a change of a subscription that waits for the payment of its invoice.
-// See docs.stripe.com/billing/subscriptions/pending-updates.
-type PendingUpdate struct {
-	Expires time.Time    // its invoice is voided then
-	After   Subscription // as the change would leave it
-
-	invoice *Invoice
-}
 
 // postpone undoes a change whose invoice is declined, and leaves the invoice open. No other invoice bills its usage.
 func (b *Books) postpone(s *Subscription, before Subscription, in *Invoice) {

@@ -32,19 +32,6 @@ type line struct {
 	finalized time.Time // and shows the result
 }
 
-// fate is what the provider does with a line's usage.
-type fate string
-
-const (
-	invoiced   fate = "invoiced"
-	dropped    fate = "dropped"    // by a price change in classic mode
-	unprorated fate = "unprorated" // left by a flexible change without proration
-	uninvoiced fate = "uninvoiced" // left by a cancellation without an invoice
-)
-
-// waivable reports whether the seller may have meant to waive the usage.
-func (f fate) waivable() bool { return f == unprorated || f == uninvoiced }
-
 // allBills returns one for each customer and each meter that it uses.
 func (p *plan) allBills() (all []*bill) {
 	for _, a := range p.accounts {

@@ -254,3 +254,16 @@ func (d dice) below(limit time.Duration) time.Duration {
 }
 
 func pick[T any](d dice, among ...T) T { return among[d.IntN(len(among))] }
+
+// fate is what the provider does with a line's usage.
+type fate string
+
+const (
+	invoiced   fate = "invoiced"
+	dropped    fate = "dropped"    // by a price change in classic mode
+	unprorated fate = "unprorated" // left by a flexible change without proration
+	uninvoiced fate = "uninvoiced" // left by a cancellation without an invoice
+)
+
+// waivable reports whether the seller may have meant to waive the usage.
+func (f fate) waivable() bool { return f == unprorated || f == uninvoiced }
