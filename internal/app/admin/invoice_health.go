@@ -99,7 +99,7 @@ var sharedFaults = map[invoice.Code]lineFault{
 		fix:  "To have Stripe bill such usage, cancel with `invoice_now=true`. Set `usage.unbilled.uninvoiced`" + orByCustomer,
 	},
 	refund: {
-		what: "is billed too much, and no open line can give it back",
+		what: "is billed too much, and weir can't give it back on another line",
 		fix:  "`weir invoices late` lists the amounts. Refund each, and run `weir invoices write-off --billed-by-hand %[1]s`.",
 	},
 }
@@ -134,7 +134,8 @@ func (b wrongBill) problem() health.Problem {
 	}
 	if b.fault == otherDifference && b.note != "" && b.lacks.IsPositive() {
 		fault.fix = "To waive the amount, run `weir invoices write-off %[1]s`. " +
-			"If the customer owes it, `weir invoices carry %[1]s` shows what it would cost now; or bill it by hand first."
+			"If the customer owes it, `weir invoices carry %[1]s` shows whether it can be carried, and what it would " +
+			"cost now; or bill it by hand first."
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For %s, %s of `%s` %s.",

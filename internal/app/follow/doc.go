@@ -12,14 +12,5 @@
 //   - The key of a sum's usage names its row, so weir.catch_up can compare a table with weir.usage without a lock.
 //   - What may have been billed before is never billed without a person.
 //
-// # What weir can't tell
-//
-//   - A lookup gives the same tenant for a row's old and new version. If a chat moves to another account, its
-//     messages stay billed to the first, and their later changes go to the second.
-//   - A row that is deleted and inserted again is new usage. So is one that regains its tenant, if the filter needs one.
-//   - The change of an old row is measured by today's mapping.
-//   - After a time without triggers, weir finds only events that are as recent as weir.usage and the mapping.
-//   - A running row that is ended or deleted with weir.moving goes on being billed.
-//
 // SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
 package follow

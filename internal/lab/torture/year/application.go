@@ -40,9 +40,14 @@ func (w *world) install(ctx context.Context, url string) error {
 	if err := w.configure(ctx, url); err != nil {
 		return err
 	}
-	_, _, err := w.command(ctx, "usage", "attach", "public.requests", "--name", attached, "--apply",
-		"--map", "tenant_key=tenant", "--map", "value=tokens", "--map", "at=created_at",
-		"--map", "dimensions.api_key=api_key", "--database-url", w.server.URL())
+	args := []string{"migrate", "up"}
+	if !w.view {
+		args = []string{
+			"usage", "attach", "public.requests", "--name", attached, "--apply", "--map", "tenant_key=tenant",
+			"--map", "value=tokens", "--map", "at=created_at", "--map", "dimensions.api_key=api_key",
+		}
+	}
+	_, _, err := w.command(ctx, append(args, "--database-url", w.server.URL())...)
 	return err
 }
 

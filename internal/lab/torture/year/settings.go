@@ -32,6 +32,9 @@ var samples = map[string][]string{
 	last:    {"projects=value"},
 }
 
+// followed takes the place of the table history, which only gives weir init its samples.
+const followed = `requests: {tenant: tenant, at: created_at, meters: {` + attached + `: {value: tokens}}}`
+
 // propose returns the settings that weir init would write for each aggregate. No seed changes them.
 func (w *world) propose(ctx context.Context) (files []string, _ error) {
 	for aggregate, meters := range samples {
@@ -88,8 +91,14 @@ lanes:
 func (w *world) adapt(u usageSettings) (err error) {
 	maps.Copy(u.Unbilled, w.choices)
 	w.choices = u.Unbilled
-	if !w.view {
+	var tables yaml.Node
+	if err := yaml.Unmarshal([]byte(followed), &tables); err != nil {
+		return err
+	}
+	u.Others["tables"] = *tables.Content[0]
+	if !w.view { // as an earlier release was set up
 		delete(u.Others, "customers_from")
+		delete(u.Others, "tables")
 	}
 	scalar := func(text string) yaml.Node { return yaml.Node{Kind: yaml.ScalarNode, Value: text} }
 	for _, m := range w.meters {
