@@ -10,15 +10,15 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 )
 
-// carriesNothing confirms whatever weir invoices carry offers, and checks that it has enqueued nothing.
-func (d *invoicedDay) carriesNothing() {
+// carries confirms what weir invoices carry offers, and checks the values of all carries.
+func (d *invoicedDay) carries(want string) {
 	d.t.Helper()
 	var preview struct{ Token string }
 	if out := d.run("invoices", "carry", "--json"); out.code == exitOK {
 		out.json(&preview)
 		d.run("invoices", "carry", "--yes", "--token", preview.Token, "--reason", "a test", "--actor", "ann")
 	}
-	d.has("", `SELECT coalesce(string_agg(payload ->> 'value', ' '), '') FROM weir.outbox WHERE subject_kind = 'carry'`)
+	d.has(want, `SELECT coalesce(string_agg(payload ->> 'value', ' '), '') FROM weir.outbox WHERE subject_kind = 'carry'`)
 }
 
 // In classic mode Stripe drops the usage before a change of price, and a maximum starts again.
@@ -48,8 +48,10 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 			use(4*time.Hour, tt.after)
 			d.sendAt(5 * time.Hour)
 			d.compareNow()
-			if tt.before > tt.after {
+			if tt.before > tt.after { // the period's peak exceeds its line, and only that excess is owed
 				d.run("invoices", "carry").wants(exitOK, "cost in its own period: 5 cents")
+				d.carries("5")
+				return
 			} else if tt.differs {
 				d.run("invoices", "late").wants(exitFindings)
 				d.run("invoices", "carry").wants(exitFailed, "billed once for each period")
@@ -57,7 +59,7 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 				d.run("invoices", "late").wants(exitOK, "No difference")
 				d.run("invoices").wants(exitOK)
 			}
-			d.carriesNothing()
+			d.carries("")
 		})
 	}
 }
@@ -102,7 +104,7 @@ func TestMaximumLoweredAfterAPriceChange(t *testing.T) {
 			if out := d.run("invoices", "late").stdout; !slices.Equal(unbilled, tt.unbilled) || strings.Contains(out, "invoices carry") {
 				t.Errorf("want %v, and no advice to carry:\n%s", tt.unbilled, out)
 			}
-			d.carriesNothing()
+			d.carries("")
 		})
 	}
 }

@@ -32,6 +32,11 @@ func (l Line) Adds(debt decimal.Decimal) decimal.Decimal {
 	return l.net(base.Add(debt)).Sub(paid)
 }
 
+// worth returns what all debts of a line would have added together.
+func (l Line) worth(total decimal.Decimal) decimal.Decimal {
+	return l.net(l.Quantity.Add(total)).Sub(l.net(l.Quantity))
+}
+
 func (l Line) net(quantity decimal.Decimal) decimal.Decimal {
 	cost := l.Cost(quantity).Mul(one.Sub(l.Off))
 	if l.Allowance.IsPositive() {

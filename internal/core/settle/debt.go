@@ -1,6 +1,7 @@
 package settle
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -158,7 +159,12 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
 	onTop := own
 	onTop.Quantity = own.Quantity.Add(d.Beside)
-	if len(own.Tiers) > 1 && onTop.Adds(amount).LessThan(own.Adds(amount)) {
+	dearerFor := func(total decimal.Decimal) int { return onTop.worth(total).Cmp(own.worth(total)) }
+	var dearer int
+	if amount.IsNegative() { // a correction goes by the line that has priced its usage
+		dearer = dearerFor(own.Decided) + dearerFor(own.Decided.Add(amount))
+	}
+	if len(own.Tiers) > 1 && cmp.Or(dearer, onTop.Adds(amount).Cmp(own.Adds(amount))) < 0 {
 		return onTop
 	}
 	return own
