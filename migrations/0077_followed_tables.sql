@@ -62,6 +62,8 @@ DROP INDEX CONCURRENTLY IF EXISTS weir.customers_name_idx;
 CREATE INDEX CONCURRENTLY customers_name_idx ON weir.customers (hashtext(lower(tenant_name))) WHERE tenant_name IS NOT NULL;
 
 -- +goose StatementBegin
+CREATE INDEX IF NOT EXISTS waiting_usage_data_idx ON weir.waiting_usage USING hash (data);
+
 CREATE INDEX IF NOT EXISTS waiting_usage_key_idx ON weir.waiting_usage USING hash ((usage ->> 'key') COLLATE "C");
 
 -- Makes the database agree with usage.tables and usage.customers_query, and returns the settings that it has applied.
@@ -1033,7 +1035,9 @@ BEGIN
             single := false;
         END IF;
     END;
-    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL THEN -- a change of a row that waits may correct it
+    -- A change of a row that waits may correct it. SERIALIZABLE writers leave that to weir.catch_up: they would conflict.
+    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL
+       AND (moment < now() OR current_setting('transaction_isolation') <> 'serializable') THEN
         DELETE FROM weir.waiting_usage
          WHERE id = (SELECT id FROM weir.waiting_usage
                       WHERE (source, meter, reason, data) = (m.source, m.meter, 'unreadable', olds[1])
@@ -1334,6 +1338,8 @@ DROP ROUTINE IF EXISTS weir.convert_attachment(text,regclass);
 DROP ROUTINE IF EXISTS weir.configure(jsonb,boolean);
 
 DROP INDEX IF EXISTS weir.waiting_usage_key_idx;
+
+DROP INDEX IF EXISTS weir.waiting_usage_data_idx;
 -- +goose StatementEnd
 
 DROP INDEX CONCURRENTLY IF EXISTS weir.customers_name_idx;

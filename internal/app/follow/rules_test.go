@@ -62,7 +62,8 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (1, 0) → !unreadable
 		UPDATE jobs SET n = 2 → a 50
 		UPDATE jobs SET n = 0 → a 50 !unreadable
-		UPDATE jobs SET n = 1 → a 100`},
+		SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; UPDATE jobs SET n = 1 → a 50 !unreadable
+		follow → a 100`},
 	"a sum of columns": {entry: `tenant: account, at: at, meters: {sum: {value: id + n}}`, lines: `
 		INSERT INTO jobs VALUES (7, NULL) → a 7
 		UPDATE jobs SET n = 100 → a 107`},

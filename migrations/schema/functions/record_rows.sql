@@ -29,7 +29,9 @@ BEGIN
             single := false;
         END IF;
     END;
-    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL THEN -- a change of a row that waits may correct it
+    -- A change of a row that waits may correct it. SERIALIZABLE writers leave that to weir.catch_up: they would conflict.
+    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL
+       AND (moment < now() OR current_setting('transaction_isolation') <> 'serializable') THEN
         DELETE FROM weir.waiting_usage
          WHERE id = (SELECT id FROM weir.waiting_usage
                       WHERE (source, meter, reason, data) = (m.source, m.meter, 'unreadable', olds[1])

@@ -13,4 +13,6 @@ CREATE TABLE weir.waiting_usage (
     CONSTRAINT waiting_usage_pkey PRIMARY KEY (id)
 );
 
+CREATE INDEX waiting_usage_data_idx ON weir.waiting_usage USING hash (data);
+
 CREATE INDEX waiting_usage_key_idx ON weir.waiting_usage USING hash ((usage ->> 'key') COLLATE "C");
