@@ -14,7 +14,8 @@ import (
 
 // levelsSQL returns the level that a database's windows give a line: the sum of the levels of the tenants that the
 // customer has at its end, less what the period's earlier lines bill. A tenant counts if it has a window in the period,
-// or if the meter repeats its level. What has missed a line that a new price ends is owed by the next line.
+// or if the meter repeats its level. What has missed a line that a new price ends is owed by the next line, and what
+// that line has too much is only given back if the period's last level doesn't reach it.
 const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
     SELECT *, max(at) OVER line AS closes, bool_or(kind = 'price' AND NOT opens) OVER line AS repriced
       FROM bounds b
@@ -25,7 +26,8 @@ const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
 ), levels AS MATERIALIZED (
     SELECT l.*, v.*, (v.w).last_at >= CASE WHEN l.kind = 'price' THEN p.begins ELSE l.at END AS own,
            (SELECT greatest(l.at, max(at)) FROM weir.edges -- A line may show its whole period.
-             WHERE tenant_key = l.tenant_key AND at < l.ends AND learnt ? l.meter) AS priced
+             WHERE tenant_key = l.tenant_key AND at < l.ends AND learnt ? l.meter) AS priced,
+           (SELECT sum(level) FROM weir.last_levels(l.tenant_key, l.meter, p.ends, p.ends) WHERE l.repriced) AS final
       FROM levelled l, weir.period(l.tenant_key, l.meter, l.at) p, LATERAL (
            SELECT sum(level) AS level, (array_agg(latest) FILTER (WHERE newest))[1] AS w,
                   -- Retention may have removed a series' level of that time.
@@ -52,7 +54,7 @@ const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
             SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins))
 )
 SELECT min(tenant_key), address, max(mapping_version), max(greatest(at, (w).last_at)), n, meter, max((w).last_at), true,
-       least(sum(level),
+       least(greatest(sum(level), sum(final)),
              CASE WHEN bool_or(repriced) THEN weir.billed_level(array_agg(tenant_key), meter, address, max(closes)) END)
        - weir.billed_level(array_agg(tenant_key), meter, address, max(priced))
   FROM addressed

@@ -164,7 +164,7 @@ func (h *hearing) responsibleFor() decimal.Decimal {
 func (h *hearing) ripe() bool {
 	d := h.debt
 	switch {
-	case d.Cause != Dropped, h.owed.IsNegative():
+	case d.Cause != Dropped && (d.Cause != Unknown || d.Kind == ""), h.owed.IsNegative():
 	case h.account.Known.Before(d.End.Add(EventLag)) && h.now.Before(d.End.Add(day)):
 		h.Until = h.now
 	case d.Peak && h.now.Before(d.Closes.Add(-day)):

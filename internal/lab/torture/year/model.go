@@ -177,6 +177,11 @@ func (p *plan) units(c cycle, rows []row) (least, most int64) {
 		least = max(least, min(r.least, r.right))
 		most = max(most, r.right)
 	}
+	for i, l := range c {
+		if l.fate == uninvoiced && l.meter.aggregate == last { // the last invoice would have had this line
+			most = max(most, c[:i+1].value(rows))
+		}
+	}
 	return least, most
 }
 
