@@ -57,7 +57,7 @@ func playSeeds(t *testing.T, o invoices.Options, seeds ...uint64) {
 var invoiceMutants = []mutant{
 	{
 		name:   "a level is that of the latest series alone",
-		edits:  []edit{{"usage/count/sql/emit.sql", "SELECT sum(total) AS level", "SELECT (array_agg(total ORDER BY last_at DESC))[1] AS level"}},
+		trim:   []edit{{"migrations/schema/functions/tenant_levels.sql", "sum(level)", "sum(level * newest::int)"}},
 		notice: []string{"last"},
 	},
 	{
@@ -75,7 +75,7 @@ var invoiceMutants = []mutant{
 	},
 	{
 		name:   "a price change restarts the period of every meter",
-		trim:   []edit{{"migrations/schema/functions/period.sql", " AND e.kind = 'period'", ""}},
+		trim:   []edit{{"migrations/schema/functions/period.sql", "<> 'price'", "<> ''"}},
 		notice: []string{"max", "unique"},
 	},
 	{
