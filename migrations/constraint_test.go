@@ -45,6 +45,7 @@ var rows = map[string]map[string]string{
 	"payers":           {"tenant_key": "'t'", "exporter": "'stripe'", "noted_at": "'2026-03-01Z'", "since": "'2026-03-01Z'", "listed": "true"},
 	"followed_meters":  {"source": "'s'", "meter": "'m'", "mapping": "'{}'", "began": "now()", "mapped_from": "now()"},
 	"waiting_usage":    {"id": "1", "source": "'s'", "meter": "'m'", "reason": "'old'"},
+	"terms":            {"exporter": "'stripe'", "subscription": "'s'", "event": "'e'", "meter": "''", "price": "''", "customer": "'c'", "kind": "'paused'", "ends": "now()"},
 	"spans":            {"meter": "'m'", "key": "'k'"},
 	"customers_query":  {"query": "''", "completed": "''"},
 	"planned_meters":   {"meter": "'m'", "aggregate": "'sum'", "dimensions": "'{}'"},
@@ -231,6 +232,7 @@ var violations = map[string][]string{
 	"payers_pkey":          {twice(insert("payers"))},
 	"followed_meters_pkey": {twice(insert("followed_meters"))},
 	"waiting_usage_pkey":   {twice(insert("waiting_usage"))},
+	"terms_pkey":           {twice(insert("terms"))},
 	"spans_pkey":           {twice(insert("spans"))},
 
 	"planned_meters_pkey": {twice(insert("planned_meters"))},

@@ -57,7 +57,7 @@ func playSeeds(t *testing.T, o invoices.Options, seeds ...uint64) {
 var invoiceMutants = []mutant{
 	{
 		name:   "a level is that of the latest series alone",
-		trim:   []edit{{"migrations/schema/functions/tenant_levels.sql", "sum(level)", "sum(level * newest::int)"}},
+		trim:   []edit{{"migrations/schema/functions/tenant_levels.sql", "sum(level) AS", "sum(level * newest::int) AS"}},
 		notice: []string{"last"},
 	},
 	{
