@@ -18,6 +18,7 @@ const (
 	updated  = "customer.subscription.updated"
 	paused   = "customer.subscription.paused"
 	resumed  = "customer.subscription.resumed"
+	deleted  = "customer.subscription.deleted" // a debt may wait for its line
 	voided   = "invoice.voided"
 	credited = "credit_note.created"
 )
@@ -39,7 +40,7 @@ type updateJSON struct {
 // Updates tells package invoice which terms have ended and which invoices have changed, a page at a time.
 func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b *invoice.Budget,
 ) (all []settle.Update, next string, err error) {
-	query := url.Values{"types[]": {updated, paused, resumed, voided, credited}, "created[gte]": {unix(since)}}
+	query := url.Values{"types[]": {updated, paused, resumed, deleted, voided, credited}, "created[gte]": {unix(since)}}
 	var list listJSON[updateJSON]
 	err = r.get(ctx, b, "event_read", "/v1/events", pageAfter(page, query), &list)
 	if page != "" && api.Unknown(err) {
