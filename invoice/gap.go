@@ -56,7 +56,8 @@ func (r *Result) judgeUnlined(g *settle.Gap) {
 	if !g.Covered.IsZero() {
 		r.Notes = []string{fmt.Sprintf("the rest of its billing period bills or corrects %s of %s", g.Covered, g.Total)}
 	}
-	if g.Owed().IsZero() {
+	credit := g.LostCredit().Neg()
+	if g.Owed().IsZero() && credit.IsZero() {
 		return
 	}
 	r.Status = Differs
@@ -71,9 +72,12 @@ func (r *Result) judgeUnlined(g *settle.Gap) {
 	if rule.Refuses && first.Code == NoLine {
 		first.Why = "on no line, and " + rule.Why
 	}
+	if !credit.IsZero() {
+		first.Why += fmt.Sprintf("; that is %s of usage, less a credit of %s that is still due", g.Owed().Add(credit), credit)
+	}
 	for _, c := range causes[1:] {
 		first.Quantity = first.Quantity.Sub(c.Quantity)
 	}
 	slices.SortFunc(causes[1:], func(a, b Cause) int { return cmp.Compare(a.Code, b.Code) })
-	r.Causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Quantity.IsZero() })
+	r.Causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Quantity.IsZero() && credit.IsZero() })
 }

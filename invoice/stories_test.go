@@ -2,6 +2,7 @@ package invoice_test
 
 import (
 	"cmp"
+	"fmt"
 	"testing"
 	"time"
 
@@ -122,6 +123,18 @@ func TestSettledInCents(t *testing.T) {
 			r.use("12", hour)
 			r.send("3", 2*hour, present)
 		}},
+		"a credit on a line that is waived with as much usage": {
+			books: books{Waived: 500, Asked: -500},
+			story: func(r *rig, sub object) {
+				const at = day + 2*hour
+				const credit = `{"customer": %q, "meter": "tokens", "value": "-500", "timestamp": %d}`
+				item := r.claim(r.insert(invoice.CarryKind, fmt.Sprintf(credit, r.customer, r.zero.Add(at).Unix())), at)
+				r.deliver(item, at)
+				r.accept(item, at)
+				r.use("500", at+hour)
+				r.cancelNow(sub, at+4*hour, "")
+			},
+		},
 		"a credit, and then a credit note": {story: credited, cents: 13_000, books: books{Asked: -5000}},
 		"the same without events": {cents: 13_000, books: books{Asked: -5000}, story: func(r *rig, sub object) {
 			credited(r, sub)

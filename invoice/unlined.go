@@ -222,7 +222,7 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 			if g.Peak && g.Owed().IsPositive() && (Span{Start: g.Closes.Add(-2 * day), End: g.Closes}).has(s.now) {
 				s.early[r.Customer] = true // its carry must shrink with each seat or key that returns
 			}
-			if !g.Total.IsZero() {
+			if !g.Total.IsZero() || !g.LostCredit().IsZero() {
 				found[[2]string{r.Customer, r.Item}] = r
 			}
 		}

@@ -112,20 +112,15 @@ func (d *Debt) balance() (b balance) {
 	return b
 }
 
-// stuck adds to Stuck a credit that was carried to a line which is waived. The customer is still owed that.
-func (d *Debt) stuck() decimal.Decimal {
-	if d.CarriedIn.IsNegative() && d.Cause.Rule().Effect == Bars {
-		return d.Stuck.Add(d.CarriedIn)
-	}
-	return d.Stuck
-}
+// stuck returns the part that only a person can settle.
+func (d *Debt) stuck() decimal.Decimal { return d.Stuck.Add(d.LostCredit()) }
 
 // settled returns how much is decided of the part that isn't stuck.
 func (d *Debt) settled(b balance) decimal.Decimal { return d.Amount.Sub(d.stuck()).Sub(b.owed) }
 
 // within returns what is undecided of a part of the debt. Decisions count against that part first.
 func (d *Debt) within(part decimal.Decimal, b balance) decimal.Decimal {
-	part = part.Add(d.Stuck).Sub(d.stuck())
+	part = part.Sub(d.LostCredit())
 	return common(common(part.Sub(d.settled(b)), b.owed), b.owed.Add(b.stuck))
 }
 
@@ -138,7 +133,7 @@ func (d *Debt) WriteOff(intent Intent) Decision {
 	b := d.balance()
 	stuck := b.stuck.Sub(b.lapsed)
 	if b.owed.IsPositive() {
-		stuck = stuck.Sub(common(b.stuck, d.stuck().Sub(d.Stuck)))
+		stuck = stuck.Sub(common(b.stuck, d.LostCredit()))
 	}
 	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent}
 }

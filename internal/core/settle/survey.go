@@ -31,6 +31,14 @@ type Gap struct {
 // Owed returns what the gap adds to its period's aggregate.
 func (g *Gap) Owed() decimal.Decimal { return g.Total.Sub(g.Covered) }
 
+// LostCredit returns a credit that was carried to a line which is waived, or 0. The customer is still owed that.
+func (g *Gap) LostCredit() decimal.Decimal {
+	if g.CarriedIn.IsNegative() && g.Cause.Rule().Effect == Bars {
+		return g.CarriedIn
+	}
+	return decimal.Zero
+}
+
 // Survey adds up an account's usage by gap. It keeps no item.
 type Survey struct {
 	History
@@ -183,15 +191,28 @@ func (s *Survey) Balance(counts []Count) {
 				other.Covered = other.Covered.Sub(g.offset(correction.Neg()))
 			}
 		}
+		s.remember(gaps)
 		for _, g := range gaps {
-			if s.Now.Sub(g.Closes) > windowsStay {
-				before := s.recorded(g.Used.Start, func(r *Gap) bool { return r.Peak || s.Level })
-				g.Peak = g.Peak || before.Peak
-				g.offset(common(before.Covered, before.Covered.Sub(g.Covered)))
-			}
 			g.Beside = invoiced
 			invoiced = invoiced.Add(g.Owed())
 		}
+	}
+}
+
+// remember keeps as much of a period's peak or level covered as was recorded, once its windows may be gone.
+func (s *Survey) remember(gaps []*Gap) {
+	var forgotten decimal.Decimal
+	before := make([]Gap, len(gaps))
+	for i, g := range gaps {
+		if s.Now.Sub(g.Closes) > windowsStay {
+			before[i] = s.recorded(g.Used.Start, func(r *Gap) bool { return r.Peak || s.Level })
+			forgotten = forgotten.Add(before[i].Covered).Sub(g.Covered)
+		}
+	}
+	for i, g := range gaps {
+		g.Peak = g.Peak || before[i].Peak
+		lacks := common(before[i].Covered, before[i].Covered.Sub(g.Covered))
+		forgotten = forgotten.Sub(g.offset(common(lacks, forgotten)))
 	}
 }
 
