@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"encoding/json"
 	"time"
 )
 
@@ -26,6 +27,9 @@ type progress struct {
 	Revised   []string            `json:"revised,omitempty"`  // invoices that are to be read again
 	Expired   []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
 	Waits     map[int64]wait      `json:"waits,omitempty"`    // by line
+
+	// OldPrices is kept as it is, for a relay of release 0.4.0 that runs beside this one or after it.
+	OldPrices json.RawMessage `json:"price_history,omitempty"`
 }
 
 // predates reports whether a period that has ended at some time was invoiced under an earlier release.
