@@ -76,6 +76,8 @@ func (b *book) invoiced(t *tally) *Invoice {
 		steps.addFor(BeforeWeir, "the period ended before weir had any usage of this customer", open)
 	case b.foreign(t):
 		steps.add(SomebodyElse, open)
+	case l.Status == invoice.Equal && b.levelled() && !b.partial && b.mayBeRepriced():
+		steps.addFor(Late, "the level came as the price changed, so the period's next line takes it into account", open)
 	case l.Status == invoice.NotCompared:
 		steps.addFor(NotCompared, l.Why, open)
 	default:
@@ -108,6 +110,13 @@ func (b *book) mayHaveArrived(amount, doubtful decimal.Decimal) bool {
 }
 
 func (b *book) levelled() bool { return b.aggregate() == "last" }
+
+// mayBeRepriced reports whether no line with the same price follows this one.
+func (b *book) mayBeRepriced() bool {
+	return !slices.ContainsFunc(b.lines, func(next *line) bool {
+		return next.Start.Equal(b.line.End) && next.Price == b.line.Price
+	})
+}
 
 // mayBeTheLevel reports whether the line has the level of an item that may have arrived, and isn't accepted.
 func (b *book) mayBeTheLevel(i *items) bool {
