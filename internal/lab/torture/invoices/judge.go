@@ -21,7 +21,8 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	result.Totals = w.totals
 	wrong := w.judgeThresholds(&result)
 	var before outcome
-	for _, l := range w.lines() {
+	lines := w.lines()
+	for n, l := range lines {
 		if l.meter.name == last && l.begins.Before(l.start) {
 			l.earlier = before.billed.quantity
 			if !w.allTimely(before.line) { // a level that may have reached that line is owed there
@@ -38,6 +39,10 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 			o.billed = finalized[i]
 			finalized = slices.Delete(finalized, i, i+1)
 			result.count(w.plan, o)
+			if next := lines[min(n+1, len(lines)-1)]; l.meter.name == last && l.removed && next.start.Equal(l.end) {
+				// The next line leaves out what this one bills, so no refund may take the period below its last level.
+				o.owed = max(o.owed, min(o.billed.quantity, next.level(next.rows())))
+			}
 		}
 		said.about(&o)
 		o.floats = (l.removed && l.repeated(l.rows()) || l.meter.repeat && l.movesWithin()) && !w.repeats(l) || before.floats && before.removed
