@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -16,6 +17,8 @@ type columns struct {
 	given    map[string]string // by folded name; "" is ignored
 	selector *selector         // may be nil
 	lenient  bool              // unknown names are ignored
+	parents  map[string]bool   // the folded names of the objects into which a flag's path leads
+	lowered  map[string]string // the names whose key is taken to be in lower case, by that key
 }
 
 // maxName limits the length of a key, also in messages.
@@ -26,7 +29,8 @@ func newColumns(s schema, d Dialect) (*columns, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &columns{schema: s, given: map[string]string{}, selector: selector, lenient: d.IgnoreOthers}
+	c := &columns{schema: s, given: map[string]string{}, selector: selector, lenient: d.IgnoreOthers,
+		parents: map[string]bool{}, lowered: map[string]string{}}
 	for _, pair := range d.Columns {
 		at := strings.LastIndex(pair, "=")
 		if at < 0 || !c.has(pair[at+1:]) {
@@ -37,7 +41,35 @@ func newColumns(s schema, d Dialect) (*columns, error) {
 	for _, name := range d.Ignore {
 		c.given[fold(name)] = ""
 	}
+	paths := slices.Collect(maps.Keys(c.given))
+	if selector != nil {
+		paths = slices.AppendSeq(paths, maps.Values(selector.wanted))
+	}
+	for _, path := range paths {
+		for i := range path {
+			if path[i] == '.' {
+				c.parents[fold(path[:i])] = true
+			}
+		}
+	}
 	return c, nil
+}
+
+// opens reports whether a flag names a path below name, as payload.value is below payload.
+func (c *columns) opens(name string) bool { return len(c.parents) > 0 && c.parents[fold(name)] }
+
+// inherited returns the key of a path that no flag names, if one ignores an object above it or maps that to the
+// schema's object.
+func (c *columns) inherited(path string) (string, error) {
+	for at := strings.LastIndex(path, "."); at > 0; at = strings.LastIndex(path[:at], ".") {
+		switch key, ok := c.given[fold(path[:at])]; {
+		case ok && key == "":
+			return "", nil
+		case key == c.object:
+			return key + path[at:], nil
+		}
+	}
+	return "", errUnknown
 }
 
 // has reports whether name is a key of the schema or of its object.
@@ -74,15 +106,22 @@ func (c *columns) resolve(name, what string) (string, error) {
 		if c.selector.reads(name) {
 			return "", nil
 		}
-		return "", errUnknown
+		return c.inherited(name)
 	case inner == "":
 		return "", fmt.Errorf("the %s %q is incomplete: write the key behind the dot", what, name)
 	case len(known) == 1:
 		return c.object + "." + known[0], nil
-	case inner != lower: // a program may have changed the case of all of the name
-		return "", doubt("the %s %q may mean the key %q or %q: say which, as in --column %q", what, name, lower, inner, name+"="+c.object+"."+lower)
+	case inner == lower:
+	case len(known) == 0 && c.lower && len(c.lowered) < maxColumns: // a program has changed the case of all of the name
+		c.lowered[lower] = name
+	default:
+		return "", c.caseDoubt(name, lower, inner)
 	}
-	return c.object + "." + inner, nil
+	return c.object + "." + lower, nil
+}
+
+func (s schema) caseDoubt(name, lower, other string) error {
+	return doubt("%q may mean the key %q or %q: say which, as in --column %q", name, lower, other, name+"="+s.object+"."+lower)
 }
 
 // errUnknown says that the schema has no such key or column.

@@ -28,10 +28,8 @@ type csvRows struct {
 	cells   []cell   // one for each column that is read
 	places  []int    // of these columns
 	unnamed []int    // the places of columns without a name, which must be empty
+	nested  []int    // the places of columns that hold JSON, into which a flag's path leads
 }
-
-// maxColumns limits the columns of one record.
-const maxColumns = 1000
 
 // errEncoding marks a row of CSV that isn't UTF-8.
 var errEncoding = errors.New("is not valid UTF-8")
@@ -162,5 +160,16 @@ func (r *csvRows) fill(fields []string) ([]cell, error) {
 			r.cells[i].text = strings.Trim(fields[place], " ")
 		}
 	}
-	return r.cells, nil
+	if r.nested == nil {
+		return r.cells, nil
+	}
+	o := objects{columns: r.columns, cells: slices.Clone(r.cells)}
+	for _, place := range r.nested {
+		if text := strings.TrimSpace(fields[place]); text != "" && !isMarker(text) {
+			if err := o.add(r.header[place], text, true); err != nil {
+				return nil, fmt.Errorf("%s: %w", r.header[place], err)
+			}
+		}
+	}
+	return o.cells, o.unknown(o.strange, "key")
 }

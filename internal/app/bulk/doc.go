@@ -27,7 +27,7 @@
 //   - In JSON and between commas, 1.734 has a decimal point. Between other separators it needs a second value or the
 //     flag.
 //   - weir refuses a value such as 1.23457E+11, which a spreadsheet has rounded. 1.5E+3 and 1e6 are exact.
-//   - DIMENSIONS.MODEL is the dimension model if a meter in the settings has it. Otherwise it needs --column.
+//   - DIMENSIONS.MODEL is the dimension model, or as a meter in the settings spells it.
 //   - weir skips empty rows and repeated headers, and removes spaces around the cells of CSV. It refuses an event_id or
 //     a source with such spaces, since the event may be recorded with them.
 //   - A second header with other columns makes the file ambiguous. With an encoding such as windows-1252, lines in
@@ -66,6 +66,8 @@
 //     ids are missing.
 //   - If they were saved under another name, such as dec (1).csv, weir records nothing, and lists the names that have
 //     equal events. Pass the old one as --name.
+//
+// With --restate, removed and changed lines become differences instead: see restatement.
 //
 // In the last three cases, --append confirms that the lines which aren't recorded are new events. It doesn't if the
 // file both lacks events of its name and has events of another name, since the name is probably wrong.

@@ -25,6 +25,10 @@ type Enqueue struct {
 
 func (*Enqueue) plan(context.Context, *File[outbox.Item], *connect.Pool, *Origin) error { return nil }
 
+func (*Enqueue) correct(context.Context, func(context.Context) (pgx.Tx, error), *Summary) error {
+	return nil
+}
+
 func (e *Enqueue) check(r *Record[outbox.Item]) error {
 	Complete(&r.Item, e.Defaults)
 	return e.Sendable(r.Item)

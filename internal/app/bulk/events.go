@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 
 // Events is the kind of input whose records are raw usage.
 var Events = Kind[usage.Event]{
-	schema: schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions",
+	schema: schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions", lower: true,
 		advice: " or --meter NAME=COLUMN, give a missing one with --tenant or --meter NAME, and add --ignore-others"},
 	build: buildEvent,
 }
@@ -76,6 +77,8 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 			s.spans.Add(&e)
 		}
 		s.noteValue(e.Meter, valued)
+	case first == nil && !valued && s.lacksValues():
+		first = errors.New("has no value, nor has any other line: correct the path in --column FROM=value")
 	case first == nil && !valued && slices.Contains(s.Valued, e.Meter):
 		first = errors.New("value is missing, although other lines of the meter have one: write a number, also if it is 1")
 	}
@@ -92,6 +95,14 @@ func (s *spelling) noteValue(meter string, valued bool) {
 	case seen && first != valued && !slices.Contains(s.Valued, meter):
 		s.Valued = append(s.Valued, strings.Clone(meter))
 	}
+}
+
+// lacksValues reports whether a flag names the path of the value, and no line has one.
+func (s *spelling) lacksValues() bool {
+	named := slices.ContainsFunc(s.Columns, func(pair string) bool {
+		return strings.HasSuffix(pair, "=value") && strings.Contains(pair, ".")
+	})
+	return named && s.Valued == nil && !slices.Contains(slices.Collect(maps.Values(s.valued)), true)
 }
 
 // tenantKey refuses an integer that a program has saved as a float: it would be another tenant.

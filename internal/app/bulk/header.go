@@ -62,7 +62,7 @@ func headerBy(delimiter string, head []byte, c *columns, line int) header {
 
 func (c *columns) knows(name string) bool {
 	_, err := c.resolve(name, "column")
-	return err == nil
+	return err == nil || c.opens(name)
 }
 
 func countFunc(fields []string, counts func(string) bool) (n int) {
@@ -122,6 +122,10 @@ func (r *csvRows) name(names []string, c *columns) error {
 		unnamed := strings.TrimSpace(name) == ""
 		if unnamed {
 			name = fmt.Sprint("#", i+1)
+		}
+		if c.opens(name) {
+			r.nested = append(r.nested, i)
+			continue
 		}
 		if c.selector.reads(name) {
 			if c.clash(selected(name), r.cells) != nil {

@@ -10,11 +10,15 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -30,7 +34,13 @@ type Import struct {
 	Append   bool   // lines that aren't recorded are new, even if recorded lines are either missing or equal to them
 	Backfill bool   // lines that are too old to be recognised are new
 
+	Restate     bool      // the file replaces the earlier ones of its name: see restatement
+	RestateFrom time.Time // likewise, but earlier usage stays as it is, and earlier lines are left out
+
 	Billable func(usage.Event) error // returns why an event isn't valid, or must not be recorded
+	Rules    map[string]*usage.Rules // of the meters in the settings
+
+	restatement *restatement // nil unless the file restates
 
 	ledger *ledger.Ledger
 	batch  ledger.Batch
@@ -44,10 +54,13 @@ const (
 	recorded finding = iota + 1 // as it is
 	changed                     // its id is recorded with other content
 	lapsed                      // a forgotten import of this name may have recorded it
+	restated                    // earlier events and their differences add up to it
+	early                       // it is from before RestateFrom
 )
 
-func (im *Import) mark(r *Record[usage.Event], f finding) {
-	im.found = append(append(im.found, make([]finding, r.index-len(im.found))...), f)
+func (im *Import) mark(index int, f finding) {
+	im.found = append(im.found, make([]finding, max(index+1-len(im.found), 0))...)
+	im.found[index] = f
 }
 
 func (im *Import) finding(r *Record[usage.Event]) finding {
@@ -75,6 +88,10 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	if len(im.Name) > maxImportName {
 		return inputError("the name has %d bytes, at most %d fit: choose another with --name", len(im.Name), maxImportName)
 	}
+	restates := im.Restate || !im.RestateFrom.IsZero()
+	if restates && f.refused != nil {
+		return inputError("a file of refused lines restates nothing: correct the export itself, and restate that")
+	}
 	if origin.Name, origin.From = im.Name, from; db == nil {
 		return nil
 	}
@@ -83,20 +100,51 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	if err != nil {
 		return err
 	}
+	if err := checkCase(ctx, db, f.columns); err != nil {
+		return err
+	}
 	origin.Refuser = cmp.Or(origin.Refuser, im.ledger.Run())
+	if restates {
+		im.restatement = &restatement{ledger: im.ledger, from: im.RestateFrom, rules: im.Rules, billable: im.Billable,
+			ids: map[eventID]identified{}, positions: map[positionKey]*position{}}
+	}
 	u := unknown{earliest: math.MaxInt64}
-	if !im.ledger.Empty() {
+	if !im.ledger.Empty() || restates {
 		if err := im.compare(ctx, f, db, &u); err != nil {
 			return fmt.Errorf("compare with earlier imports: %w", err)
 		}
 	}
 	u.missing, u.gap, origin.From = im.ledger.Missing(u.earliest)
+	if restates {
+		if err := im.restatement.plan(ctx, db, &u); err != nil {
+			return err
+		}
+		for _, index := range im.restatement.settled {
+			im.mark(index, restated)
+		}
+	}
 	if !im.Append || u.missing > 0 {
 		if u.twins, u.names, err = im.ledger.Find(ctx, db, &u.noted); err != nil {
 			return fmt.Errorf("compare with recorded usage: %w", err)
 		}
 	}
 	return im.verdict(&u, f.refused != nil)
+}
+
+// checkCase returns a Doubt if a meter that the settings lack may spell a dimension otherwise than in lower case.
+func checkCase(ctx context.Context, db *connect.Pool, c *columns) error {
+	for lower, name := range sorted.Map(c.lowered) {
+		other, err := ledger.OtherSpelling(ctx, db, lower)
+		if pgerr.Is(err, "42501") { // the role may not read the meters
+			_, other, _ = strings.Cut(name, ".")
+		} else if err != nil {
+			return err
+		}
+		if other != "" {
+			return c.caseDoubt(name, lower, other)
+		}
+	}
+	return nil
 }
 
 // errUnbillable marks a valid event that can't be billed now. It may have been recorded when it could.
@@ -119,7 +167,11 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 			if r.Item.ID != "" && r.Err != nil {
 				u.ids++
 			}
-			return r.Err != nil && !errors.Is(r.Err, errUnbillable)
+			unread := r.Err != nil && !errors.Is(r.Err, errUnbillable)
+			if unread && im.restatement != nil {
+				im.restatement.unread = append(im.restatement.unread, r.Line)
+			}
+			return unread
 		})
 		batch := &im.batch
 		batch.Reset()
@@ -134,18 +186,36 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		if err != nil {
 			return err
 		}
+		var differences [][]ledger.Trace
+		if im.restatement != nil {
+			if differences, err = im.ledger.Differences(ctx, db, batch); err != nil {
+				return err
+			}
+		}
 		for i, content := range contents {
 			r := &records[i]
 			known := r.Item.ID != "" && byID[i] != nil
-			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content, r.refused)
+			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content, ledger.SignOf(r.Item.Value), r.refused)
 			if r.Err == nil && (known || r.Item.ID != "" && im.ledger.Lapsed(&r.Item)) {
 				u.ids++
 			}
+			if im.restatement != nil && !r.Item.At.Before(im.RestateFrom) {
+				var earlier []ledger.Trace
+				if known {
+					earlier = append(differences[i], ledger.Trace{Content: *byID[i]})
+				}
+				im.restatement.note(r, content, same, earlier)
+			}
 			switch {
+			case r.Item.At.Before(im.RestateFrom):
+				im.mark(r.index, early)
+				if !same {
+					continue
+				}
 			case same:
-				im.mark(r, recorded)
+				im.mark(r.index, recorded)
 			case known:
-				im.mark(r, changed)
+				im.mark(r.index, changed)
 				continue
 			case r.Err != nil:
 				continue
@@ -155,7 +225,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 					u.earliest = min(u.earliest, r.Item.At.UnixMicro())
 				}
 				if im.ledger.Lapsed(&r.Item) {
-					im.mark(r, lapsed)
+					im.mark(r.index, lapsed)
 				} else if im.ledger.Untraceable(&r.Item) {
 					u.untraceable = append(u.untraceable[:min(len(u.untraceable), shown)], r.Line)
 				}
@@ -167,7 +237,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 }
 
 func (im *Import) check(r *Record[usage.Event]) error {
-	if im.finding(r) == recorded {
+	if f := im.finding(r); f == recorded || f == restated || f == early {
 		return nil
 	}
 	if err := identifiable(r.Item, im.Name); err != nil {
@@ -179,6 +249,36 @@ func (im *Import) check(r *Record[usage.Event]) error {
 	return im.Billable(r.Item)
 }
 
+// correct records all differences in one transaction. They come first, so that a crash leaves nothing counted twice.
+func (im *Import) correct(ctx context.Context, begin func(context.Context) (pgx.Tx, error), sum *Summary) error {
+	if im.restatement == nil || im.restatement.differences == nil {
+		return nil
+	}
+	const firstPlace = 9e9 // beyond the records of any file
+	im.batch.Reset()
+	for i, e := range im.restatement.differences {
+		im.batch.Add(e, firstPlace+i, 0)
+		if e.Value[0] == '-' {
+			sum.Lowered++
+		} else {
+			sum.Raised++
+		}
+	}
+	tx, err := begin(ctx)
+	if err != nil {
+		return fmt.Errorf("begin: %w", err)
+	}
+	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // after Commit there is nothing to roll back
+	refused, err := im.ledger.Record(ctx, tx, &im.batch)
+	if err == nil && len(refused) > 0 {
+		err = errors.New("another import has restated these events meanwhile: wait until it has ended, and import again")
+	}
+	if err != nil {
+		return fmt.Errorf("record the differences: %w", err)
+	}
+	return tx.Commit(ctx)
+}
+
 func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Event]) ([]outcome, error) {
 	done := make([]outcome, len(records))
 	batch := &im.batch
@@ -186,10 +286,12 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 	var sent []int
 	for i := range records {
 		switch r := &records[i]; im.finding(r) {
-		case recorded:
+		case recorded, restated:
 			done[i].existing = true
+		case early:
+			done[i].early = true
 		case changed:
-			done[i] = outcome{existing: true, refused: usage.Different.String()}
+			done[i] = outcome{existing: true, refused: usage.Different.String() + ", as --restate does for sums"}
 		case lapsed:
 			done[i].refused = "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
 				"import only the lines that you know to be missing, with another --name and --backfill"

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/weir-relay/weir/internal/base/strict"
@@ -46,6 +47,16 @@ func (o *objects) add(name, value string, isString bool) error {
 		}
 	}
 	key, err := o.resolve(name, "key")
+	nested := strings.HasPrefix(value, "{")
+	switch opened := o.opens(name); {
+	case nested && opened, nested && !isString && !o.lenient && errors.Is(err, errUnknown): // so that the error names paths
+		var members strict.Members
+		return members.Each([]byte(strings.TrimSpace(value)), func(inner, value string, isString bool) error {
+			return o.add(name+"."+inner, value, isString)
+		})
+	case opened && !isString && value == "null":
+		return nil
+	}
 	if err != nil && !o.lenient && !isString && wrapped.MatchString(value) {
 		return fmt.Errorf("the key %.40q holds a list of objects: if these are the %ss, take the list out, as jq '.data' does for the key data; "+
 			"otherwise add --ignore %.40[1]q", name, o.noun)

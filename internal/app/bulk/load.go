@@ -19,6 +19,8 @@ import (
 type Target[T any] interface {
 	// plan compares the file with the database, which may be nil, and completes the origin of refused lines.
 	plan(context.Context, *File[T], *connect.Pool, *Origin) error
+	// correct changes what is loaded already, before any record is put.
+	correct(context.Context, func(context.Context) (pgx.Tx, error), *Summary) error
 	// check completes a record, and returns why it must not be loaded. It runs while put does.
 	check(*Record[T]) error
 	// put returns an outcome for each record.
@@ -28,6 +30,7 @@ type Target[T any] interface {
 // outcome is what became of a record. The zero value says that it is inserted.
 type outcome struct {
 	existing bool   // the database has had an item with its identity
+	early    bool   // it is left out for its time
 	refused  string // why the record isn't in the database
 }
 
@@ -48,6 +51,9 @@ type Summary struct {
 	Mismatched int64 `json:"mismatched"`
 	Bad        int64 `json:"bad"`
 	Skipped    int64 `json:"skipped,omitempty"` // lines of which the Selection makes no event
+	Early      int64 `json:"early,omitempty"`   // records from before Import.RestateFrom
+	Raised     int64 `json:"raised,omitempty"`  // positive differences that a restatement has recorded
+	Lowered    int64 `json:"lowered,omitempty"` // negative ones
 
 	UpTo int `json:"-"` // the last committed line
 }
@@ -70,6 +76,9 @@ func Load[T any](ctx context.Context, f *File[T], target Target[T], db *connect.
 		l.begin = tx.Begin
 	default:
 		l.begin = db.Begin
+	}
+	if err := target.correct(ctx, l.begin, &l.Summary); err != nil {
+		return Summary{}, err
 	}
 	err := f.batches(ctx, o.Progress, o.Batch, target.check, func(batch []Record[T]) error {
 		l.Read += int64(len(batch))
@@ -96,6 +105,8 @@ type loader[T any] struct {
 // count counts a record, and reports it if it is refused.
 func (l *loader[T]) count(r Record[T], o outcome) {
 	switch {
+	case o.early:
+		l.Early++
 	case o.existing && o.refused != "":
 		l.Mismatched++
 	case o.existing:

@@ -40,6 +40,7 @@ type schema struct {
 	keys   []string
 	object string   // a key whose own keys may be columns, as in payload.customer
 	inner  []string // keys of the object whose case is known
+	lower  bool     // its other keys are in lower case, unless the Target knows better
 	advice string   // ends the error about several unknown columns
 
 	clean func([]byte) []byte // changes a JSON object before it is parsed; may be nil
@@ -55,6 +56,9 @@ type row struct {
 	refused int    // as in Record
 	meter   string // likewise
 }
+
+// maxColumns limits the columns of one record.
+const maxColumns = 1000
 
 // rows yields the rows of an input, then io.EOF. Any other error ends the input.
 type rows func() (row, error)

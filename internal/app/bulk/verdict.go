@@ -29,7 +29,7 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	const (
 		corrected = "weir can't tell a corrected line from a new one.\n"
 		choices   = "If this is another file than the earlier one, give it a --name of its own. If it is the same, and these lines are new events, add --append.\n" +
-			"To correct a recorded event, leave its line as it was, and add a line with the difference"
+			"If it is a newer export of the same usage, add --restate, which records only the differences"
 	)
 	rename := ""
 	if len(u.names) > 0 {

@@ -113,7 +113,9 @@ func TestUsageImportOfADimensionInCapitals(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	c.stdin = "TENANT_KEY,METER,AT,DIMENSIONS.MODEL\nt,m," + time.Now().Format(time.RFC3339) + ",large"
-	c.run("usage", "import", "--name", "n").wants(exitFindings, "--column", "Nothing was recorded.")
+	c.run("usage", "import", "--name", "n", "--dry-run").wants(exitOK, "1 recorded")
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, dimensions, payload) VALUES ('o', 'sum', 'test', '{Model}', '{"meter": "o"}')`)
+	c.run("usage", "import", "--name", "n").wants(exitFindings, `"model" or "Model"`, "--column", "Nothing was recorded.")
 	configure(t, c, `usage: {meters: {m: {dimensions: [model]}, n: {dimensions: [model]}}}`)
 	c.run("usage", "import", "--name", "n").wants(exitOK, "1 recorded")
 	if got, want := usageRows(t, db), `1 {"model": "large"}`; got != want {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/usage"
 )
@@ -77,6 +78,13 @@ func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) (cont
 	return contents, err
 }
 
+const spellingSQL = `SELECT coalesce(min(d), '') FROM weir.meters, unnest(dimensions) d WHERE lower(d) = $1 AND d <> $1`
+
+// OtherSpelling returns a dimension of some meter that differs from one in lower case only by its case, or "".
+func OtherSpelling(ctx context.Context, db *connect.Pool, lower string) (string, error) {
+	return fetch.Value[string](ctx, db, "read the meters", spellingSQL, lower)
+}
+
 // Existing is the reason why an event isn't recorded if it is there already.
 const Existing usage.Reason = "existing"
 
@@ -96,6 +104,7 @@ func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refus
 	for i, id := range b.ids {
 		if id == "" {
 			b.sources[i], b.ids[i] = source, prefix+strconv.FormatInt(1e10+int64(b.places[i]), 10)[1:] // ten digits
+			b.ids[i] += string(SignOf(b.values[i]))
 			if run = prefix[:runDigits]; b.refused[i] != 0 {
 				b.ids[i] += fmt.Sprintf(refusedAs, l.Refuser, b.refused[i])
 			}

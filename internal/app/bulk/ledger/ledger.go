@@ -2,7 +2,7 @@
 //
 // A line without an id of its own is identified by its content: what counts is how often a content is recorded under
 // the name. Its row in weir.usage_events has the source import/NAME, and an event_id that only has to be unique: the
-// number of the import and the line's place in the file. For a line of a file of refused lines, the number of the import
+// number of the import, the line's place in the file, and its value's sign, which the hash of a content ignores. For a line of a file of refused lines, the number of the import
 // that first refused it and its line there follow. Rows with the event_id "line N" count in the same way.
 // Each import also notes the span of its times, which outlasts its events: that is where a line can have a twin.
 //
@@ -40,7 +40,7 @@ type Ledger struct {
 	File
 	run     int64   // the number of this import: microseconds since 1970, and higher than any other of the name
 	seen    string  // the highest event_id
-	entries []entry // by content; among equal ones, those that are taken come first
+	entries []entry // by content and sign; among equal ones, those that are taken come first
 
 	corrected map[int][]int64 // the contents that are recorded for each line that Refuser has refused
 	revised   []Gap           // such lines that the file has with other content
@@ -55,7 +55,24 @@ type entry struct {
 	run     int64 // 0 for "line N"
 	line    int32 // unless it is an Event
 	kind    Kind
+	sign    Sign
 	taken   bool // a line of the file has this content
+}
+
+// Sign is that of a value: '+' or '-', or 0 if the event_id doesn't tell.
+type Sign byte
+
+// SignOf returns the sign of a valid value.
+func SignOf(value string) Sign {
+	digits, _, _ := strings.Cut(strings.ToLower(value), "e")
+	if strings.HasPrefix(digits, "-") && strings.ContainsAny(digits, "123456789") {
+		return '-'
+	}
+	return '+'
+}
+
+func (e entry) compare(content int64, sign Sign) int {
+	return cmp.Or(cmp.Compare(e.content, content), cmp.Compare(e.sign, sign))
 }
 
 // Kind says how an event without an id was recorded.
@@ -104,7 +121,7 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.content, b.content), cmp.Compare(a.run, b.run)) })
+	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Or(a.compare(b.content, b.sign), cmp.Compare(a.run, b.run)) })
 	return l, nil
 }
 
@@ -118,6 +135,9 @@ func (l *Ledger) line(id string, content int64) {
 	} else {
 		e.run, _ = strconv.ParseInt(id[:min(len(id), runDigits)], 10, 64)
 		l.seen, l.run = max(l.seen, id), max(l.run, e.run+1)
+		if at := strings.IndexAny(id, "+-"); at >= 0 {
+			e.sign = Sign(id[at])
+		}
 		if at := strings.IndexByte(id, ' '); at >= 0 {
 			e.kind = Correction
 			fmt.Sscanf(id[at:], refusedAs, &refuser, &e.line) //nolint:errcheck // without them it is compared by content
@@ -147,7 +167,7 @@ func (l *Ledger) Empty() bool {
 
 // Take reports whether an event with this content is recorded that no earlier call has taken. In a file of refused
 // lines, refused is the line that Refuser has refused: the corrections of its other lines are other events.
-func (l *Ledger) Take(content int64, refused int) bool {
+func (l *Ledger) Take(content int64, sign Sign, refused int) bool {
 	if contents, ok := l.corrected[refused]; ok {
 		at := slices.Index(contents, content)
 		if at < 0 {
@@ -157,10 +177,15 @@ func (l *Ledger) Take(content int64, refused int) bool {
 		l.corrected[refused] = slices.Delete(contents, at, at+1)
 		return true
 	}
+	return l.take(content, sign) || l.take(content, 0)
+}
+
+func (l *Ledger) take(content int64, sign Sign) bool {
 	at := sort.Search(len(l.entries), func(i int) bool {
-		return l.entries[i].content > content || l.entries[i].content == content && !l.entries[i].taken
+		order := l.entries[i].compare(content, sign)
+		return order > 0 || order == 0 && !l.entries[i].taken
 	})
-	if at == len(l.entries) || l.entries[at].content != content {
+	if at == len(l.entries) || l.entries[at].compare(content, sign) != 0 {
 		return false
 	}
 	l.entries[at].taken = true

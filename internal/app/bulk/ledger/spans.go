@@ -75,12 +75,14 @@ type history struct {
 	removed Span     // covers those of other names whose events are forgotten, and whose rows are gone
 	others  []string // the other names that have events without ids
 
-	IDs int // the most lines with ids in one that has the file's name, and other ids than the file
+	Named bool // an import, of any times, has the file's name
+	IDs   int  // the most lines with ids in one that has the file's name, and other ids than the file
 }
 
 // earlier adds a row of weir.imported_events() that stands for an import.
 func (l *Ledger) earlier(state, name, id string) {
 	own, file := name == l.Name && name != "", l.Spans[lines].join(l.Spans[ids].Span)
+	l.Named = l.Named || own
 	var class string
 	var s Span
 	var count int

@@ -29,15 +29,20 @@ time, at.
 Running the same file again, after a crash or by mistake, changes nothing. An event is recognised
 by its source and event_id, or if it has no event_id, by its content and the file's name. So give
 each file a name of its own, and keep it when you add, remove or correct lines. A file whose lines
-are recorded under another name is refused.`,
+are recorded under another name is refused.
+
+If you download an export again and its numbers have changed, add --restate. weir then records
+the differences, and takes back the lines that are gone.`,
 		Example: `  weir usage import events.ndjson
   weir usage import events.csv --errors bad.ndjson
   weir usage import calls.csv --meter input=tokens_in --meter output=tokens_out --where status=ok
+  weir usage import 'daily (1).csv' --name daily --restate
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir usage import - --name march`,
 		Args: cobra.MaximumNArgs(1),
 		On:   kit.SettingsOnly,
 		Run: func(ctx context.Context, a *kit.App) error {
 			rules, now := lanes.Rules(a.Settings), time.Now()
+			target.Rules = rules
 			target.Billable = func(e raw.Event) error { return e.Billable(rules[e.Meter], now) }
 			return loadFile(ctx, a, o, bulk.EventsOf(rules), &target)
 		},
@@ -52,5 +57,7 @@ are recorded under another name is refused.`,
 	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
 	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
 	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
+	c.BoolVar(&target.Restate, "restate", false, "the file replaces the earlier ones of its name: record only the differences")
+	c.InstantVar(&target.RestateFrom, "restate-from", "like --restate, but only for usage from this `time` on")
 	return c
 }

@@ -45,7 +45,7 @@ func (o *loading) flags(c *kit.Command, words wording) {
 	c.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy, mdy or ymd (default: detected)")
 	c.StringVar(&o.Zone, "zone", "", "time `zone` of times that name none, such as UTC or Europe/Berlin")
 	c.StringArrayVar(&o.Null, "null", nil, "`text` that stands for a missing value, such as NULL, or '' for none; repeatable")
-	c.StringArrayVar(&o.Columns, "column", nil, "read a column or key under another name, as `FROM=TO`; repeatable")
+	c.StringArrayVar(&o.Columns, "column", nil, "read a column, key or path such as payload.value under another name, as `FROM=TO`; repeatable")
 	c.StringArrayVar(&o.Ignore, "ignore", nil, "leave out this `column` or key; repeatable")
 	c.StringVar(&o.errors, "errors", "", "write the refused lines to this `file`, which you can correct and load")
 	c.BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and load nothing")

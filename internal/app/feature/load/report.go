@@ -56,7 +56,13 @@ func (o loading) summary(w kit.Text, s bulk.Summary, compared bool) {
 	if s.Skipped > 0 {
 		read += ", " + units.Plural(s.Skipped, "line") + " left out by --where or empty cells"
 	}
+	if s.Early > 0 {
+		read += fmt.Sprintf(", %d of them left out by --restate-from", s.Early)
+	}
 	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
+	if s.Raised+s.Lowered > 0 {
+		result += fmt.Sprintf(". Differences to the earlier export: %d raised, %d lowered or taken back", s.Raised, s.Lowered)
+	}
 	if !o.dryRun {
 		w.Say("%s: %s", read, result)
 		return
