@@ -149,8 +149,10 @@ func tallies(results []Result) (all []*tally) {
 // count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
 func (c *comparison) count(ctx context.Context, items ledger.Selection, report *Report) (time.Time, error) {
 	var starts []time.Time
+	var lines []*Result
 	named := map[string][]*tally{}
 	for _, t := range c.tallies {
+		lines = append(lines, t.Result)
 		for _, name := range t.names() {
 			named[name] = append(named[name], t)
 		}
@@ -161,7 +163,7 @@ func (c *comparison) count(ctx context.Context, items ledger.Selection, report *
 	if starts == nil {
 		return time.Time{}, nil
 	}
-	return c.eachEntry(ctx, ledger.Earlier(starts...), items, func(e *ledger.Entry) {
+	return c.eachRun(ctx, ledger.Earlier(starts...), items, lineRuns(lines, false), func(e *ledger.Entry) {
 		if e.Kind == ledger.Unreadable && !e.Abandoned && !markUnreadable(e, named) {
 			report.Unreadable++
 		}

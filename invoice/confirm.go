@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	proofsAtOnce = 150     // lines
-	itemsAtOnce  = 100_000 // that are held in memory, unless one line has more
+	proofsAtOnce = 150    // lines
+	itemsAtOnce  = 60_000 // that are held in memory, unless one line has more
 )
 
 // dueProofsSQL returns lines whose items are due to be confirmed, and the unsettled lines of their customers.
@@ -49,7 +49,7 @@ func (c *Config) confirm(ctx context.Context, by *reconcile.Reconciler, deadline
 		return false, err
 	}
 	var refused machine.RowErrors
-	for limit := proofsAtOnce; ; {
+	for limit := 6; ; {
 		rows := fetch.Rows(ctx, c.DB, "read invoice lines", dueProofsSQL, c.Lane, c.Records.Mode(), now, limit)
 		proofs, err := fetch.Collect(rows, func(row pgx.CollectableRow) (*proof, error) {
 			p := &proof{}
@@ -60,13 +60,16 @@ func (c *Config) confirm(ctx context.Context, by *reconcile.Reconciler, deadline
 		if err != nil || len(proofs) == 0 {
 			return false, refused.Or(err)
 		}
-		fits, err := c.readProofs(ctx, proofs, limit > 1)
+		held, err := c.readProofs(ctx, proofs, limit > 1)
 		if err != nil {
 			return false, err
 		}
-		if !fits {
+		if held > itemsAtOnce && limit > 1 {
 			limit = max(1, limit/4)
 			continue
+		}
+		if held < itemsAtOnce/3 {
+			limit = min(2*limit, proofsAtOnce)
 		}
 		if err := refused.Keep(c.applyProofs(ctx, by, proofs, now)); err != nil {
 			return false, err
@@ -77,13 +80,15 @@ func (c *Config) confirm(ctx context.Context, by *reconcile.Reconciler, deadline
 	}
 }
 
-// readProofs gives lines their items. If it is bounded, it returns false for too many. No item waits for one line
-// while another that has it is unsettled.
-func (c *Config) readProofs(ctx context.Context, proofs []*proof, bounded bool) (fits bool, err error) {
+// readProofs gives lines their items, and counts those that wait. If it is bounded, it gives up above itemsAtOnce. No
+// item waits for one line while another that has it is unsettled.
+func (c *Config) readProofs(ctx context.Context, proofs []*proof, bounded bool) (held int, err error) {
 	named := map[[2]string][]*proof{} // by customer and meter
 	var names []string
 	var starts []time.Time
+	var lines []*Result
 	for _, p := range proofs {
+		lines = append(lines, &p.Result)
 		for _, name := range p.names() {
 			key := [2]string{name, p.Meter}
 			named[key] = append(named[key], p)
@@ -93,11 +98,9 @@ func (c *Config) readProofs(ctx context.Context, proofs []*proof, bounded bool) 
 			starts = append(starts, p.Start)
 		}
 	}
-	held := 0
-	fits = true
 	items := ledger.OfCustomers(ledger.Names(names))
-	forgotten, err := c.eachEntry(ctx, ledger.Earlier(starts...), items, func(e *ledger.Entry) {
-		if e.Kind != ledger.Used || e.Lacking != "" || !fits {
+	forgotten, err := c.eachRun(ctx, ledger.Earlier(starts...), items, lineRuns(lines, true), func(e *ledger.Entry) {
+		if e.Kind != ledger.Used || e.Lacking != "" || bounded && held > itemsAtOnce {
 			return
 		}
 		lines := named[[2]string{e.Customer, e.Meter}]
@@ -115,12 +118,11 @@ func (c *Config) readProofs(ctx context.Context, proofs []*proof, bounded bool) 
 			}
 			p.disputed = p.disputed || disputed
 		}
-		fits = !bounded || held <= itemsAtOnce
 	})
 	for _, p := range proofs {
 		p.unclear = p.unclear || !p.Start.After(forgotten)
 	}
-	return fits, err
+	return held, err
 }
 
 func (c *Config) applyProofs(ctx context.Context, by *reconcile.Reconciler, proofs []*proof, now time.Time) error {

@@ -19,8 +19,8 @@
 //
 //   - Periods are matched by the minute. Usage in the minute of a bound counts for the later period, so that each item
 //     counts once. If the provider cuts elsewhere, both lines differ, and say so.
-//   - The items are read in one snapshot of each database, after the invoices. A round holds the lines of 100
-//     customers at a time, and their items as totals.
+//   - The items are read in one snapshot of each database, after the invoices. A round holds the lines of at most
+//     100 customers at a time, and their items as totals.
 //   - Of several databases, the first keeps the results and enqueues what is carried. Their items are merged by identity, so
 //     that one which two of them have counts once. Without any of them, nothing is stored.
 //   - A line is not compared if weir's number may be incomplete, or if the line may lack usage on purpose.
@@ -33,8 +33,11 @@
 // # Failures
 //
 // If the provider refuses a request, or the requests are used up, the report has what was read until then, and says why
-// it is incomplete; a Keeper continues there in its next round. An error of the database ends the comparison. After a
-// crash, another Keeper repeats the round once its turn has expired.
+// it is incomplete; a Keeper continues there in its next round. An error of the database ends the comparison.
+//
+// A round saves its progress after each portion of customers, or less often if that is large, and pauses after five
+// minutes. The next one reads the new items and invoices, and then continues there: at once, or after a crash when the
+// turn has expired. Nothing is settled before all lines that are due are compared.
 //
 // # weir's number
 //
@@ -166,7 +169,7 @@
 //     confirmation.
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
 //     events. With a standing policy, events are read in each round, and a change of price takes two more. With few
-//     requests left, the subscriptions are listed less often.
+//     requests left, the subscriptions are listed less often. A sweep that is interrupted lists them again.
 //   - A key that may not read invoices is tried once in six hours.
 //
 // A line is compared again from what is stored, without a request. A round reads the items of the customers that have a
@@ -175,7 +178,9 @@
 // customer whose usage without a line is recent or unsettled. Usage that is on no line on purpose is added up over the
 // last 80 days.
 //
-// With several databases, a round holds one connection to each, and each sorts the items that it returns.
+// The database adds up the items that were accepted in time. A round fetches the others: those that are late, unsent,
+// negative, in the minute of a bound or on no line, and once those that a line confirms. With several databases it
+// fetches all, holds one connection to each, and each sorts the items that it returns.
 //
 // weir invoices without --customer or --invoice reads all items of the lane. That command's requests are deducted from
 // the allowance if its role may write weir.reconcilers.

@@ -12,19 +12,29 @@ import (
 // returns the time up to which items may have been removed.
 func (c *Config) eachEntry(ctx context.Context, since time.Time, items ledger.Selection,
 	do func(*ledger.Entry)) (time.Time, error) {
-	q := ledger.Query{Items: items, Since: since, Remembers: 23 * time.Hour, Keep: reconcile.Defaults().Keep}
+	return c.eachRun(ctx, since, items, nil, do)
+}
+
+// eachRun is eachEntry for a reader that takes runs.
+func (c *Config) eachRun(ctx context.Context, since time.Time, items ledger.Selection, runs *ledger.Runs,
+	do func(*ledger.Entry)) (time.Time, error) {
+	q := ledger.Query{Items: items, Since: since, Runs: runs, Remembers: 23 * time.Hour, Keep: reconcile.Defaults().Keep}
 	if a, tells := c.Provider.(Accounts); tells {
 		q.Remembers = a.Remembers()
 	}
 	return c.ledger().Read(ctx, q, do)
 }
 
-// eventOf returns an entry for a total. Only a level needs its time, and keeping the latest values takes a search.
-func eventOf(e *ledger.Entry, f reconcile.Formula) ledger.Event {
-	if f != reconcile.Last {
-		return ledger.Event{Value: e.Value}
+// totalOf returns all that an entry stands for. Only a level needs its time, and keeping the latest values takes a search.
+func totalOf(e *ledger.Entry, f reconcile.Formula) ledger.Total {
+	event := ledger.Event{Value: e.Value}
+	if f == reconcile.Last {
+		event.At = e.At
+		event.Rank = e.Rank()
 	}
-	return ledger.Event{Value: e.Value, At: e.At, Rank: e.Rank()}
+	total := e.Rest()
+	total.Add(event)
+	return total
 }
 
 // The reasons for which the policy abandons an item. They are stored, and tell the two cases apart.

@@ -39,10 +39,12 @@ type Keeper struct {
 	// Unprorated and Uninvoiced say what the standing policy does with usage that a change without proration, or a
 	// cancellation without an invoice, has left unbilled: "waive", "carry" or "ask". "": it writes off within its limit.
 	Unprorated, Uninvoiced string
+
+	worksFor time.Duration // before it pauses; 0 for half the lease
 }
 
 const (
-	// lease limits a round. Another relay takes over after that.
+	// lease limits a round, which pauses after half of it. Another relay takes over after that.
 	lease = 10 * time.Minute
 	// roundsPerSweep is how many intervals lie between two sweeps, which look at all customers.
 	roundsPerSweep = 24
@@ -91,12 +93,13 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		from := r.now.Add(-lookBack)
 		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
 	}
-	if r.SettledAt.IsZero() {
+	if r.resumed = r.Stage != starting; r.SettledAt.IsZero() && !r.resumed {
 		r.Upgraded = r.ReadAt
 	}
 	working, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
-	halfway := time.Now().Add(lease / 2)
+	halfway := time.Now().Add(cmp.Or(k.worksFor, lease/2))
+	r.saving = saving{turn: taken, deadline: halfway, saved: time.Now()}
 	err = cmp.Or(r.run(working), ctx.Err())
 	var more bool
 	var unconfirmed error // it doesn't cost the round its progress
@@ -107,14 +110,16 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		unconfirmed = nil
 	}
 
-	spent := k.Reads.Spend(ctx, r.budget.Used)
-	if ctx.Err() != nil { // the next relay begins again at once
+	spent := r.spend(ctx)
+	if ctx.Err() != nil { // the next relay continues at once
 		return Outcome{}, cmp.Or(err, taken.End(ctx, 0, ""))
 	}
-	out := Outcome{Ran: true, Carried: r.carried, Problem: cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)}
+	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
+	if errors.Is(err, errPaused) {
+		return out, cmp.Or(spent, machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, "")))
+	}
+	out.Problem = cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)
 	allotment := r.Position.allotment(r.feed, r.now)
-	out.WrittenOff = r.writtenOff
-	out.Free = r.free
 	var saved []byte
 	if err == nil {
 		saved, err = json.Marshal(&r.progress)

@@ -3,9 +3,7 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -54,21 +52,7 @@ func (r *round) settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	waits := map[int64]wait{}
-	var failed []string
-	for _, a := range due {
-		if err := r.settleAccount(ctx, a, waits); err != nil {
-			failed = append(failed, a.Customer)
-			if !errors.Is(err, ErrChanged) {
-				r.unread = cmp.Or(r.unread, err)
-			}
-		}
-	}
-	maps.DeleteFunc(waits, func(_ int64, w wait) bool { return w.State == "" })
-	r.Waits = waits
-	r.Updated = failed
-	r.SettledAt = r.now
-	return nil
+	return r.eachAccount(ctx, due, r.settleAccount)
 }
 
 // load returns an account, and the stored line of each debt.

@@ -28,9 +28,28 @@ type progress struct {
 	Expired   []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
 	Waits     map[int64]wait      `json:"waits,omitempty"`    // by line
 
+	// These say where a round was interrupted. If they are dropped, the next sweep does their work.
+	Stage      stage     `json:"stage,omitempty"`
+	SweepBegan time.Time `json:"sweep_began,omitzero"` // of one that hasn't compared all lines, or lacks new invoices
+	Unseen     []string  `json:"unseen,omitempty"`     // customers whose items are older than the first round
+	Due        []string  `json:"due,omitempty"`        // customers whose lines are to be compared again
+	Unsurveyed []string  `json:"unsurveyed,omitempty"` // customers whom the sweep has yet to search for usage without a line
+	Listings   int       `json:"listings,omitempty"`   // of subscriptions, begun since one has ended
+	Unasked    []string  `json:"unasked,omitempty"`    // watched ones whom the round has yet to search
+	Settling   *settling `json:"settling,omitempty"`
+
 	// OldPrices is kept as it is, for a relay of release 0.4.0 that runs beside this one or after it.
 	OldPrices json.RawMessage `json:"price_history,omitempty"`
 }
+
+// stage is how far a round has come. One that continues it repeats only the reading of new items and invoices.
+type stage int
+
+const (
+	starting  stage = iota
+	comparing       // all customers who are due are listed
+	searching       // so are those who may have usage without a line
+)
 
 // predates reports whether a period that has ended at some time was invoiced under an earlier release.
 func (p *progress) predates(end time.Time) bool { return end.Add(time.Hour).Before(p.Upgraded) }
@@ -39,7 +58,7 @@ const (
 	day = 24 * time.Hour
 	// recent is for how long after its end a settled line is compared again.
 	recent = 2 * lookBack
-	// customersAtOnce is how many customers' lines and gaps a round holds in memory.
+	// customersAtOnce is how many customers' lines and gaps a round holds in memory, at most.
 	customersAtOnce = 100
 )
 

@@ -47,7 +47,7 @@ func (p *proof) add(e *ledger.Entry) {
 		return
 	}
 	p.unclear = p.unclear || !e.Arrived()
-	p.sent.Add(eventOf(e, p.facts.Formula))
+	p.sent.Plus(totalOf(e, p.facts.Formula))
 }
 
 // shows reports whether the line may stand for some usage, whether or not it shows that divided.

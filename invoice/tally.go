@@ -93,7 +93,7 @@ func (t *tally) add(it *ledger.Entry) {
 		return
 	case it.At.Before(t.Start):
 		if !t.InvoiceStart.IsZero() && !it.At.Before(t.InvoiceStart) && !it.Abandoned && cancel == nil {
-			t.before++
+			t.before += 1 + int(it.Rest().Events)
 		}
 		return
 	case !it.At.Before(t.End.Add(time.Minute)), t.Sharp && !it.At.Before(t.End), it.Abandoned && it.Attempted.IsZero():
@@ -112,9 +112,9 @@ func (t *tally) add(it *ledger.Entry) {
 	t.note(k.usage, it)
 	t.note(k.cut, it)
 	c := t.cells[k]
-	c.Add(eventOf(it, t.formula))
+	c.Plus(totalOf(it, t.formula))
 	t.cells[k] = c
-	t.size = t.size.Add(it.Value.Abs())
+	t.size = t.size.Add(it.Value.Abs()).Add(it.Rest().Sum)
 	t.fractions = t.fractions || !it.Value.IsInteger()
 	if (it.Arrived() || expired(it)) && cancel == nil && k.cut.code != AtEnd {
 		t.addOverlap(it, k.usage)
@@ -187,7 +187,7 @@ func (t *tally) addOverlap(it *ledger.Entry, own group) {
 		if (Span{Start: o.earlier.Start, End: o.earlier.End}).has(it.At) {
 			fates := [2]group{own, fate(it, &o.earlier.Line)}
 			cell := o.cells[fates]
-			cell.Add(eventOf(it, t.formula))
+			cell.Plus(totalOf(it, t.formula))
 			o.cells[fates] = cell
 			return
 		}

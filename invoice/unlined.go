@@ -50,8 +50,10 @@ type depth struct {
 
 // unlined stores the usage without a line of some customers. It returns those for whom it is too early to tell.
 func (c *surveyor) unlined(ctx context.Context, customers []string, first ...depth) (early []string, err error) {
-	if c.said, err = c.payers(ctx); err != nil {
-		return nil, err
+	if c.said == nil {
+		if c.said, err = c.payers(ctx); err != nil {
+			return nil, err
+		}
 	}
 	for _, d := range append(first, depth{usage: c.From, needsMore: func(*settle.Gap) bool { return false }}) {
 		var rest []string
@@ -72,8 +74,8 @@ func (c *surveyor) unlined(ctx context.Context, customers []string, first ...dep
 	return ledger.Names(early), nil
 }
 
-// sweep is unlined for all customers. It reads old lines only of those with a gap, and old usage only for a debt.
-func (c *surveyor) sweep(ctx context.Context) (early []string, err error) {
+// everybody returns the customers with recent usage or lines.
+func (c *surveyor) everybody(ctx context.Context) ([]string, error) {
 	since := ledger.Later(c.now.Add(-recent), c.From)
 	names, err := c.ledger().Customers(ctx, since)
 	stored, unread := c.customers(ctx, since)
@@ -84,8 +86,14 @@ func (c *surveyor) sweep(ctx context.Context) (early []string, err error) {
 	for _, name := range names {
 		stored = append(stored, cmp.Or(ids[name], name))
 	}
+	return ledger.Names(stored), nil
+}
+
+// sweep is unlined, but reads old lines only of the customers with a gap, and old usage only for a debt.
+func (c *surveyor) sweep(ctx context.Context, customers []string) (early []string, err error) {
+	since := ledger.Later(c.now.Add(-recent), c.From)
 	owed := func(g *settle.Gap) bool { return g.Cause.Rule().Owed }
-	return c.unlined(ctx, ledger.Names(stored),
+	return c.unlined(ctx, customers,
 		depth{lines: since, usage: since, needsMore: func(*settle.Gap) bool { return true }},
 		depth{usage: since, needsMore: owed})
 }
@@ -117,7 +125,7 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 	}
 	var claims []*unlinedUsage
 	items := ledger.OfCustomers(slices.AppendSeq(slices.Clone(customers), maps.Keys(s.ids)))
-	s.forgotten, err = c.eachEntry(ctx, s.since, items, func(it *ledger.Entry) {
+	s.forgotten, err = c.eachRun(ctx, s.since, items, s.runs(customers), func(it *ledger.Entry) {
 		it.Customer = cmp.Or(s.ids[it.Customer], it.Customer)
 		if s.meters[it.Meter].Formula == "" {
 			return

@@ -88,6 +88,15 @@ func (p *Position) follow(names []string, now time.Time) (ids []string) {
 
 // News implements Feed. It also returns the other recent lines of a customer who has a new or changed one.
 func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budget) (lines []Line, err error) {
+	err = v.Follow(ctx, p, now, b, func(more []Line) error {
+		lines = append(lines, more...)
+		return nil
+	})
+	return lines, err
+}
+
+// Follow implements follower.
+func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) (err error) {
 	v.position = p
 	due, failures, read := v.due(now, b), 0, false
 	for _, id := range due[:min(len(due), visitsAtOnce)] {
@@ -101,12 +110,15 @@ func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budge
 		}
 		a, failed := v.Account(ctx, id, since, b)
 		if failed == nil {
-			lines, read = append(lines, p.note(id, a, now)...), true
+			read = true
+			if err := take(p.note(id, a, now)); err != nil {
+				return err
+			}
 			continue
 		}
 		was.Due, err = now, cmp.Or(err, failed) // the others come first next time
 		if errors.Is(failed, ErrBudget) || errors.Is(failed, ErrPermission) {
-			return lines, failed
+			return failed
 		} else if failures++; failures == failuresAtOnce {
 			break
 		}
@@ -117,7 +129,7 @@ func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budge
 	case len(due) > visitsAtOnce:
 		err = cmp.Or(err, errMore)
 	}
-	return lines, err
+	return err
 }
 
 // due returns the customers to visit, those first whose invoices have waited longest. It forgets those who have left.

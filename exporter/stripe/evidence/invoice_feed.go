@@ -27,8 +27,19 @@ const (
 	failuresAtOnce = 10 // after so many, the cause is hardly one invoice's
 )
 
-// News implements invoice.Feed. Stripe lists invoices by their creation only, so drafts are followed by id.
+// News implements invoice.Feed.
 func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget) (lines []invoice.Line, err error) {
+	err = r.Follow(ctx, p, now, b, func(more []invoice.Line) error {
+		lines = append(lines, more...)
+		return nil
+	})
+	return lines, err
+}
+
+// Follow is News, but passes on the lines of each invoice once p has it as done. Stripe lists invoices by their
+// creation only, so drafts are followed by id.
+func (r *invoices) Follow(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget,
+	pass func([]invoice.Line) error) (err error) {
 	if len(p.Prices) < pricesKept {
 		maps.Copy(r.prices, p.Prices)
 	}
@@ -59,11 +70,11 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 	unseen := p.Since // list may go back further, for drafts
 	take := func(in *invoiceJSON) error {
 		if _, done := p.Done[in.ID]; done {
-			return nil
+			return pass(nil)
 		}
 		if in.Status == string(sdk.InvoiceStatusDraft) || in.mayExpire(now) {
 			p.Drafts[in.ID] = in.draft(now)
-			return nil
+			return pass(nil)
 		}
 		if err := r.complete(ctx, b, in); err != nil {
 			return postpone(in.ID, in.draft(now), err)
@@ -76,13 +87,19 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 		if _, followed := p.Drafts[in.ID]; in.Paid > 0 && (followed || in.Created >= unseen.Unix()) {
 			p.Paid[created.Format(time.DateOnly)]++
 		}
-		lines = append(lines, metered...)
 		p.Done[in.ID] = created
 		delete(p.Drafts, in.ID)
-		return nil
+		return pass(metered)
 	}
+	interrupted := p.After != "" && now.Sub(p.Began) > listLag // it lacks the invoices since
 	if err := r.list(ctx, p, now, b, take); err != nil {
-		return lines, err
+		return err
+	}
+	if interrupted {
+		unseen = p.Since
+		if err := r.list(ctx, p, now, b, take); err != nil {
+			return err
+		}
 	}
 	for _, id := range dueDrafts(p, now) {
 		var in invoiceJSON
@@ -96,10 +113,10 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 			err = take(&in)
 		}
 		if err != nil {
-			return lines, err
+			return err
 		}
 	}
-	return lines, cmp.Or(failures...)
+	return cmp.Or(failures...)
 }
 
 // list calls take for the invoices that were created since p, or continues such a listing.

@@ -38,7 +38,7 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 			}
 			all = append(all, expectations(s))
 			if customer != "" {
-				r.subscriptions[s.ID] = s
+				r.keep(s.ID, s)
 			}
 		}
 		if !page.HasMore || len(page.Data) == 0 {

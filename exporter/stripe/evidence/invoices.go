@@ -242,8 +242,18 @@ func (r *invoices) subscription(ctx context.Context, b *invoice.Budget, id strin
 	if err := r.get(ctx, b, "subscription_read", sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, s); err != nil {
 		return nil, err
 	}
-	r.subscriptions[id] = s
+	r.keep(id, s)
 	return s, nil
+}
+
+// subscriptionsKept bounds the memory of a reader, which needs each only for the lines of one portion of customers.
+const subscriptionsKept = 500
+
+func (r *invoices) keep(id string, s *sdk.Subscription) {
+	if len(r.subscriptions) >= subscriptionsKept {
+		clear(r.subscriptions)
+	}
+	r.subscriptions[id] = s
 }
 
 var errDeletedPrice = errors.New("its price is deleted, and its subscription no longer shows it")

@@ -63,6 +63,7 @@ type Entry struct {
 	Void   bool   // what it cancels is rejected, or was cancelled before; only Ledger.Changes sets it
 	Cancel *Entry // the entry that cancels it, or nil; only Ledger.Read sets it
 	Copied bool   // another database has an item with its identity; likewise
+	Run    *Run   // if it stands for other items too, which only happens with Runs
 
 	pass    int             // which of the database's statements has found it
 	surplus decimal.Decimal // see Surpluses
@@ -70,6 +71,14 @@ type Entry struct {
 
 // Arrived reports whether the provider has accepted the item, and hasn't taken that back.
 func (e *Entry) Arrived() bool { return !e.Accepted.IsZero() && e.State != machine.Rejected }
+
+// Rest returns the total of the other items that the entry stands for.
+func (e *Entry) Rest() Total {
+	if e.Run == nil {
+		return Total{}
+	}
+	return e.Run.Rest
+}
 
 // Rank orders entries as they were enqueued. A window without an item would get the latest one.
 func (e *Entry) Rank() int64 {

@@ -104,7 +104,7 @@ func TestTwinsCountOnce(t *testing.T) {
 	a.use("unreadable", "many")
 
 	var got []string
-	q := Query{Items: OfAnyCustomer, Since: hour}
+	q := Query{Items: OfAll, Since: hour}
 	_, err := all.Read(t.Context(), q, func(e *Entry) {
 		got = append(got, fmt.Sprintf("%s %s %s %s %t", e.SubjectRef, e.Database, e.Value, e.State, e.Cancel != nil))
 	})

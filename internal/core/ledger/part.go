@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Records tell what the items of a lane count for.
+// Records tell what the items of a lane count for. The value and the time of usage are those of its payload.
 type Records interface {
 	Mode() string
 	Usage(*machine.Item) (Usage, bool)
@@ -55,9 +55,7 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 	var row Entry
 	var attempted, accepted, since, cleared pgtype.Timestamptz
 	var identity []byte
-	args := pgx.NamedArgs{"lane": p.Lane, "mode": p.Records.Mode()}
-	maps.Copy(args, s.args)
-	return fetch.Rows(ctx, p.DB, "read "+s.name, s.sql(), args).Each([]any{
+	return fetch.Rows(ctx, p.DB, "read "+s.name, s.sql(), p.arguments(s)).Each([]any{
 		&row.ID, &row.State, &row.Token, &attempted, &accepted, &cleared, &row.Abandoned, &row.GivenUp,
 		&since, &row.Refused, &row.Duplicate,
 		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,
@@ -75,6 +73,12 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 		do(&e)
 		return nil
 	})
+}
+
+func (p Part) arguments(s Selection) pgx.NamedArgs {
+	args := pgx.NamedArgs{"lane": p.Lane, "mode": p.Records.Mode()}
+	maps.Copy(args, s.args)
+	return args
 }
 
 // Count returns what an item counts for. It need not be stored.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,12 +13,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 )
 
-// Query says what Ledger.Read reads. All fields are required.
+// Query says what Ledger.Read reads. All fields but Runs are required.
 type Query struct {
-	Items     Selection     // OfCustomers, OfAnyCustomer or OfAll
+	Items     Selection     // OfCustomers or OfAll
 	Since     time.Time     // earlier usage may be left out
 	Remembers time.Duration // how long the provider surely takes an identity only once
 	Keep      time.Duration // how long weir.buckets keeps an hour
+	Runs      *Runs         // several databases have none, since their items are merged by identity
 }
 
 // byIdentitySQL brings the copies of an item together when the databases' items are merged. The expression keeps the
@@ -80,15 +82,24 @@ func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool) error 
 	if err != nil {
 		return err
 	}
+	cancelled := [][]byte{}
 	for pass, items := range []Selection{cancellations, q.Items} {
 		if items = items.Since(q.Since); ordered {
 			items.from += byIdentitySQL
 		}
-		err := p.Each(ctx, items, func(e *Entry) {
+		send := func(e *Entry) {
+			if e.Kind == Cancellation {
+				cancelled = append(cancelled, e.Cancels[:])
+			}
 			e.pass = pass
 			e.surplus = surpluses[e.ID]
 			s.entries <- e
-		})
+		}
+		if pass == 0 || ordered || q.Runs == nil {
+			err = p.Each(ctx, items, send)
+		} else {
+			err = p.eachRun(ctx, items, q.Runs, cancelled, slices.AppendSeq([]int64{}, maps.Keys(surpluses)), send)
+		}
 		if err != nil {
 			return err
 		}

@@ -153,11 +153,6 @@ WITH RECURSIVE customers (hash) AS (
      WHERE c.hash IS NOT NULL)
 SELECT hash FROM customers`
 
-// OfAnyCustomer selects the usage of all customers. It needs Since.
-var OfAnyCustomer = Selection{name: "items", from: byCustomerSQL + `
-   AND o.subject_kind <> 'adjustment'
-   AND ` + CustomerSQL + ` = ANY (ARRAY(` + hashesSQL + `))`}
-
 const customersSQL = `
 SELECT latest.name
   FROM (` + hashesSQL + `) c, LATERAL (
@@ -189,9 +184,10 @@ var Expired = Selection{name: "expired items", from: laneSQL + ` AND o.mode = @m
 // OfAll also selects the usage that names no customer. It needs Since, and reads all items, so no timer may use it.
 var OfAll = Selection{name: "items", from: laneSQL + earlySQL + ` AND o.subject_kind <> 'adjustment'`}
 
-// After selects the items with a higher id.
-func After(id int64) Selection {
-	return Selection{name: "new items", from: laneSQL}.with(`AND d.id > @id AND o.id > @id`, "id", id)
+// Between selects the items with an id above one, and up to another.
+func Between(after, last int64) Selection {
+	return Selection{name: "new items", from: laneSQL}.
+		with(`AND d.id > @after AND o.id > @after`, "after", after).with(`AND d.id <= @last AND o.id <= @last`, "last", last)
 }
 
 // ahead is more than usage may lie in the future when a provider accepts it.

@@ -127,6 +127,11 @@ func (t Task) Take(ctx context.Context, progress any) (Turn, error) {
 	return turn, err
 }
 
+// Save is End for a turn that goes on.
+func (t Turn) Save(ctx context.Context, also string, args ...any) error {
+	return t.End(ctx, t.fence.Sub(t.Now), also, args...)
+}
+
 // End makes the task due after a rest, counted from the start of the turn, even if ctx has ended. It does nothing if
 // another relay has taken over. also continues the list of assignments, and its arguments begin at $4.
 func (t Turn) End(ctx context.Context, rest time.Duration, also string, args ...any) error {

@@ -1,0 +1,76 @@
+package invoice
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// Most items were accepted in time, and lie well within a period. Only their total matters, so the database adds them
+// up. Each reader says here where it tells items apart.
+
+// lineRuns returns runs whose items have the same fate for each line, and are on the same side of each bound. A level
+// needs all values of its latest time.
+func lineRuns(lines []*Result, confirmed bool) *ledger.Runs {
+	spans := map[string][]ledger.Span{}
+	levels := map[string]bool{}
+	for _, l := range lines {
+		levels[l.Meter] = levels[l.Meter] || l.facts.Formula == reconcile.Last
+		timely := ledger.Earlier(l.Drafted, l.Fixed).Add(-lag)
+		for _, name := range l.names() {
+			spans[name] = append(spans[name],
+				cutAt(l.InvoiceStart),
+				ledger.Span{Start: l.Start, End: l.Start.Add(time.Minute)},
+				ledger.Span{Start: l.Start, End: l.End, AcceptedBy: timely, Confirmed: confirmed},
+				ledger.Span{Start: l.End, End: l.End.Add(time.Minute)})
+		}
+	}
+	return &ledger.Runs{Spans: spans, Suffices: func(e *ledger.Entry) bool { return !e.Run.Tied || !levels[e.Meter] }}
+}
+
+func cutAt(t time.Time) ledger.Span { return ledger.Span{Start: t, End: t} }
+
+// runs returns the runs that add to no gap, since a line has them or their period goes on.
+func (s *survey) runs(customers []string) *ledger.Runs {
+	spans := map[string][]ledger.Span{}
+	for _, customer := range customers {
+		known := s.Events.known()
+		times := []time.Time{s.since, known.Start, known.End}
+		for _, r := range s.stored[customer] {
+			l := r.invoiced()
+			times = append(times, l.Start, l.End)
+		}
+		for _, sub := range s.subscriptions[customer] {
+			times = append(times, sub.Started, sub.Pause.Start, sub.Pause.End)
+			for _, it := range sub.Items {
+				times = append(times, it.Added, it.Period.Start.Truncate(time.Minute))
+			}
+			for _, t := range s.terms[sub.ID] {
+				times = append(times, t.Start, t.End.Truncate(time.Minute))
+			}
+		}
+		for _, name := range append([]string{customer}, s.aliases[customer]...) {
+			for _, t := range times {
+				spans[name] = append(spans[name], cutAt(t))
+			}
+		}
+	}
+	return &ledger.Runs{Spans: spans, Suffices: func(e *ledger.Entry) bool {
+		customer := cmp.Or(s.ids[e.Customer], e.Customer)
+		if s.meters[e.Meter].Formula == "" || !slices.Contains(customers, customer) || e.Run.Last.Before(s.since) {
+			return true
+		}
+		h := s.survey(account{Customer: customer, Meter: e.Meter})
+		first := h.Place(settle.Usage{At: e.Run.First, Accepted: s.now})
+		last := h.Place(settle.Usage{At: e.Run.Last, Accepted: s.now})
+		billed := slices.ContainsFunc(h.Lines, func(l settle.Invoiced) bool {
+			return l.Has(e.Run.First) && l.Has(e.Run.Last) && !l.Void && !l.Interim
+		})
+		current := first.Cause == settle.Current && last.Cause == settle.Current && first.Subscription == last.Subscription
+		return (billed || current) && !(h.Level && e.Run.Tied)
+	}}
+}
