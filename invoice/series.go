@@ -3,6 +3,7 @@ package invoice
 import (
 	"cmp"
 	"encoding/json"
+	"path"
 
 	"github.com/shopspring/decimal"
 
@@ -55,6 +56,14 @@ func latestFirst(a, b share) int {
 
 // CarryKind is the subject_kind of the items that carry usage forward.
 const CarryKind = ledger.Carry
+
+// carriedFrom returns a name for the line whose usage an entry carries, or "". See carrySQL.
+func carriedFrom(e *ledger.Entry) string {
+	if e.SubjectKind != CarryKind {
+		return ""
+	}
+	return path.Dir(path.Dir(e.SubjectRef))
+}
 
 // unitsOf returns what an entry adds to a line.
 func unitsOf(e *ledger.Entry, f reconcile.Formula) decimal.Decimal {

@@ -180,7 +180,7 @@ func (s *survey) of(customer, meter string) *surveyed {
 func (s *survey) lines() []*Result { return slices.Concat(slices.Collect(maps.Values(s.stored))...) }
 
 func (s *survey) usage(it *ledger.Entry) settle.Usage {
-	u := settle.Usage{At: it.At, Accepted: it.Accepted, Carried: it.SubjectKind == CarryKind}
+	u := settle.Usage{At: it.At, Accepted: it.Accepted, From: carriedFrom(it)}
 	if !it.Abandoned {
 		u.Amount = unitsOf(it, s.meters[it.Meter].Formula)
 	}

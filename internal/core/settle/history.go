@@ -67,7 +67,7 @@ type Draft struct {
 type Usage struct {
 	At, Accepted time.Time // Accepted is zero if it wasn't
 	Amount       decimal.Decimal
-	Carried      bool // from another line
+	From         string // names the debt from which it was carried, or is ""
 }
 
 // Place is where usage stands among a customer's invoices.

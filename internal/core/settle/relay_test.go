@@ -44,12 +44,12 @@ func (r *row) open() int64 {
 
 func units(n int64) decimal.Decimal { return decimal.NewFromInt(n) }
 
-func (w *world) send(at time.Time, amount int64, carried bool) {
+func (w *world) send(at time.Time, amount int64, from string) {
 	if w.Aggregate == "count" && amount > 1 {
-		w.send(at, amount-1, carried)
+		w.send(at, amount-1, from)
 		amount = 1
 	}
-	w.items = append(w.items, settle.Usage{At: at, Accepted: w.now, Amount: units(amount), Carried: carried})
+	w.items = append(w.items, settle.Usage{At: at, Accepted: w.now, Amount: units(amount), From: from})
 	w.provider.send(fmt.Sprint(len(w.items)), at, amount)
 }
 
@@ -59,7 +59,7 @@ func (w *world) count() {
 		w.windows = map[*part]window{}
 	}
 	for _, u := range w.stray {
-		w.send(u.at, 1, false)
+		w.send(u.at, 1, "")
 	}
 	w.stray = nil
 	for _, p := range w.parts {
@@ -74,15 +74,15 @@ func (w *world) count() {
 		next.dated = next.dated.Add(time.Second)
 		for _, u := range p.used[was.rows:] {
 			if w.adds() {
-				w.send(u.at, u.value, false)
+				w.send(u.at, u.value, "")
 			} else if u.at.After(next.dated) {
 				next.dated = u.at
 			}
 		}
 		if w.Aggregate == "last" {
-			w.send(next.dated, next.sent, false)
+			w.send(next.dated, next.sent, "")
 		} else if !w.adds() {
-			w.send(next.dated, next.sent-was.sent, false)
+			w.send(next.dated, next.sent-was.sent, "")
 		}
 		w.windows[p] = next
 	}
@@ -133,7 +133,7 @@ func (w *world) sent(in settle.Span) (total, carried int64, credited bool) {
 		case !in.Has(it.At):
 		case w.Aggregate != "last":
 			total += it.Amount.IntPart()
-			if it.Carried {
+			if it.From != "" {
 				carried += it.Amount.IntPart()
 				credited = credited || it.Amount.IsNegative()
 			}
@@ -194,6 +194,7 @@ func (w *world) compare() *settle.Survey {
 			r.Amount = decimal.Zero
 			r.Missed = decimal.Zero
 			r.CarriedIn = decimal.Zero
+			r.Credits = decimal.Zero
 		}
 	}
 	for _, it := range w.items {
@@ -276,7 +277,7 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 		decided = true
 		r.Decisions = append(r.Decisions, made[i])
 		if !made[i].Carried.IsZero() {
-			w.send(w.now, made[i].Carried.IntPart(), true)
+			w.send(w.now, made[i].Carried.IntPart(), r.Name)
 		}
 		more := made[i].WrittenOff.Sub(made[i].Free).IntPart()
 		if verdicts[i].Reversed == "" {
@@ -298,7 +299,7 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 
 // ask notes why a person is needed. Any other reason is a false alarm.
 func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
-	unbilled := r.open() - min(r.CarriedIn.IntPart(), 0)
+	unbilled := r.open() - r.Credits.IntPart()
 	for _, other := range w.rows {
 		for _, made := range other.Decisions {
 			if other.Period.Equal(r.Period) && made.Intent == settle.Waived {

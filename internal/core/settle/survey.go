@@ -18,6 +18,8 @@ type Gap struct {
 	Total   decimal.Decimal `json:"-"`
 	// CarriedIn is the part of Total that has come from other lines.
 	CarriedIn decimal.Decimal `json:"carried_in,omitzero"`
+	// Credits is the part of that which came from debts that the customer is owed. No other carry offsets it.
+	Credits decimal.Decimal `json:"credits,omitzero"`
 	// Covered is the part of Total that isn't owed, since the rest of its period bills or corrects it.
 	Covered decimal.Decimal `json:"covered,omitzero"`
 	// Beside is what the period's lines bill, and its earlier gaps owe.
@@ -25,18 +27,31 @@ type Gap struct {
 	// Peak means that it has a maximum or unique keys, so that later usage may cover it.
 	Peak bool `json:"peak,omitempty"`
 
-	latest time.Time
+	latest  time.Time
+	carried map[string]decimal.Decimal // by Usage.From
 }
 
 // Owed returns what the gap adds to its period's aggregate.
 func (g *Gap) Owed() decimal.Decimal { return g.Total.Sub(g.Covered) }
 
-// LostCredit returns a credit that was carried to a line which is waived, or 0. The customer is still owed that.
+// LostCredit returns the credits that were carried to a line which is waived, or 0. The customer is still owed them.
 func (g *Gap) LostCredit() decimal.Decimal {
-	if g.CarriedIn.IsNegative() && g.Cause.Rule().Effect == Bars {
-		return g.CarriedIn
+	if g.Cause.Rule().Effect == Bars {
+		return g.Credits
 	}
 	return decimal.Zero
+}
+
+// carryIn notes an item that has carried a debt to the gap, or has taken that back.
+func (g *Gap) carryIn(u Usage) {
+	if g.carried == nil {
+		g.carried = map[string]decimal.Decimal{}
+	}
+	before := g.carried[u.From]
+	after := before.Add(u.Amount)
+	g.carried[u.From] = after
+	g.CarriedIn = g.CarriedIn.Add(u.Amount)
+	g.Credits = g.Credits.Sub(decimal.Min(before, decimal.Zero)).Add(decimal.Min(after, decimal.Zero))
 }
 
 // Survey adds up an account's usage by gap. It keeps no item.
@@ -103,8 +118,8 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 		g.Cause = g.Cause.and(p.Cause)
 	}
 	g.Used = Span{Start: earlier(g.Used.Start, minute(u.At)), End: later(g.Used.End, minute(u.At).Add(time.Minute))}
-	if u.Carried {
-		g.CarriedIn = g.CarriedIn.Add(u.Amount)
+	if u.From != "" {
+		g.carryIn(u)
 	}
 	if !s.Level {
 		g.Total = g.Total.Add(u.Amount)
@@ -187,7 +202,7 @@ func (s *Survey) Balance(counts []Count) {
 		for _, g := range slices.Backward(gaps) {
 			swallowed = swallowed.Sub(g.offset(swallowed))
 			for _, other := range gaps {
-				correction := other.Owed().Sub(decimal.Min(other.CarriedIn, decimal.Zero))
+				correction := other.Owed().Sub(other.Credits)
 				other.Covered = other.Covered.Sub(g.offset(correction.Neg()))
 			}
 		}
@@ -216,9 +231,9 @@ func (s *Survey) remember(gaps []*Gap) {
 	}
 }
 
-// offset covers up to an amount of what a gap owes, and returns how much.
+// offset covers up to an amount of what a gap owes apart from credits, and returns how much.
 func (g *Gap) offset(amount decimal.Decimal) decimal.Decimal {
-	amount = common(decimal.Max(amount, decimal.Zero), g.Owed())
+	amount = common(decimal.Max(amount, decimal.Zero), g.Owed().Sub(g.Credits))
 	g.Covered = g.Covered.Add(amount)
 	return amount
 }
