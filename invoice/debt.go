@@ -14,7 +14,7 @@ var (
 	// faultless has the causes that arise because a line closes or is dropped while usage is under way.
 	faultless = []Code{
 		Late, JustBefore, DuringGrace, NoLine, MissedLevel, AtStart, AtEnd, Unsent, Regenerated,
-		customerGone, tooOld, onDraft, onVoid,
+		customerGone, tooOld, onDraft, onVoid, lostCredit,
 	}
 	// stuck has the causes of items that wait for a person. They say nothing against the line's other usage.
 	stuck = []Code{Quarantined, Rejected, Uncertain, Abandoned, Held}

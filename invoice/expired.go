@@ -60,7 +60,7 @@ func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, i
 		by := machine.Operator{Actor: policyActor, Reason: expiredLater}
 		switch place := history.Place(settle.Usage{At: it.At, Accepted: p.now}); {
 		case place.Cause == settle.Pause, place.Cause == settle.Trial:
-		case history.Level:
+		case history.Level && place.Cause == settle.Current: // no carry can stand in for it
 			continue
 		case place.Cause == settle.Current:
 			by.Reason = expiredInTime

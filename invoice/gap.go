@@ -37,6 +37,14 @@ func (r *Result) addUnlined(it *ledger.Entry) {
 	}
 }
 
+// creditOf returns the empty result for the credits among a gap's items.
+func (r *Result) creditOf(g *settle.Gap) *Result {
+	credit := &Result{Line: r.Line, Meter: r.Meter, Causes: []Cause{{}}}
+	credit.Item = r.Meter + "/" + g.Name
+	credit.facts = facts{Meter: r.Meter, Formula: r.facts.Formula, Model: r.facts.Model, ModelIn: r.facts.ModelIn}
+	return credit
+}
+
 // judgeUnlined sets the result of a gap that has all its items.
 func (r *Result) judgeUnlined(g *settle.Gap) {
 	rule := g.Cause.Rule()
@@ -56,8 +64,7 @@ func (r *Result) judgeUnlined(g *settle.Gap) {
 	if !g.Covered.IsZero() {
 		r.Notes = []string{fmt.Sprintf("the rest of its billing period bills or corrects %s of %s", g.Covered, g.Total)}
 	}
-	credit := g.LostCredit().Neg()
-	if g.Owed().IsZero() && credit.IsZero() {
+	if g.Owed().IsZero() {
 		return
 	}
 	r.Status = Differs
@@ -72,12 +79,9 @@ func (r *Result) judgeUnlined(g *settle.Gap) {
 	if rule.Refuses && first.Code == NoLine {
 		first.Why = "on no line, and " + rule.Why
 	}
-	if !credit.IsZero() {
-		first.Why += fmt.Sprintf("; that is %s of usage, less a credit of %s that is still due", g.Owed().Add(credit), credit)
-	}
 	for _, c := range causes[1:] {
 		first.Quantity = first.Quantity.Sub(c.Quantity)
 	}
 	slices.SortFunc(causes[1:], func(a, b Cause) int { return cmp.Compare(a.Code, b.Code) })
-	r.Causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Quantity.IsZero() && credit.IsZero() })
+	r.Causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Quantity.IsZero() })
 }

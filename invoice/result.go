@@ -184,6 +184,7 @@ const (
 	billedTwice    Code = "billed_twice"
 	onDraft        Code = "draft"
 	onVoid         Code = "void"
+	lostCredit     Code = "credit"
 	tooOld         Code = "expired"
 	noPrice        Code = "no_price"
 	noSubscription Code = "no_subscription"
@@ -210,6 +211,7 @@ var meanings = map[Code]string{
 	customerGone:   "refused, since the customer was deleted",
 	onDraft:        "on an invoice that remains a draft",
 	onVoid:         "of an invoice that is void",
+	lostCredit:     "a credit that was carried to a line which no invoice bills",
 	tooOld:         "too old for the provider to take it with its own time",
 	noPrice:        "on no line: the application says that the customer pays, but the subscription had no price for it",
 	noSubscription: "on no line: the application says that the customer pays, but there was no subscription",
@@ -266,7 +268,7 @@ func (r *Result) lacks() (sum decimal.Decimal) {
 
 // missed has the causes whose usage the provider has accepted, and bills nowhere. Usage of any other cause may still be
 // sent with another time, or is on a neighbouring invoice.
-var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine, tooOld, onVoid}
+var missed = []Code{Late, JustBefore, DuringGrace, LessAtProvider, NoLine, tooOld, onVoid, lostCredit}
 
 // group is a reason for which items may be on a line although weir doesn't count them, or the reverse. The zero value
 // is no such reason.

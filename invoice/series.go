@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"path"
+	"strings"
 
 	"github.com/shopspring/decimal"
 
@@ -57,12 +58,12 @@ func latestFirst(a, b share) int {
 // CarryKind is the subject_kind of the items that carry usage forward.
 const CarryKind = ledger.Carry
 
-// carriedFrom returns a name for the line whose usage an entry carries, or "". See carrySQL.
+// carriedFrom names the line or gap whose usage an entry carries, or is "". See carrySQL.
 func carriedFrom(e *ledger.Entry) string {
 	if e.SubjectKind != CarryKind {
 		return ""
 	}
-	return path.Dir(path.Dir(e.SubjectRef))
+	return strings.TrimPrefix(path.Dir(path.Dir(e.SubjectRef)), path.Join(e.Customer, e.Meter)+"/")
 }
 
 // unitsOf returns what an entry adds to a line.

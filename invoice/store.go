@@ -138,19 +138,18 @@ func (f *facts) fresh() Result {
 // storeSQL leaves what was decided as it is, and adds what other databases have decided. The items' $15 carries of $14
 // count unless the line knows of a later one. $16 is added to the write-off, unless that is no longer $17. A result outlives the
 // items that retention removes ($13), and a comparison whose lines ($19) lack its twins. A difference that the
-// policy governs ($18) needs no person for a day. A lost credit ($20) is refunded by hand.
+// policy governs ($18) needs no person for a day.
 const storeSQL = `
 INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried, carries, written_off,
-                                     policy_until, by_hand)
+                                     policy_until)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, $12::numeric, $14::numeric, $15, $16::numeric,
-        CASE WHEN $18 THEN now() + interval '1 day' END, $20)
+        CASE WHEN $18 THEN now() + interval '1 day' END)
     ON CONFLICT (exporter, mode, customer, invoice, part) DO UPDATE
    SET (meter, period_start, period_end, status, result, facts, lacks, compared_at) =
        (excluded.meter, excluded.period_start, excluded.period_end, excluded.status, excluded.result, excluded.facts, excluded.lacks, now()),
        carried = CASE WHEN excluded.carries >= l.carries THEN excluded.carried ELSE l.carried END,
        carries = greatest(l.carries, excluded.carries),
        written_off = l.written_off + excluded.written_off,
-       by_hand = l.by_hand OR $20,
        prove_at = now(),
        policy_until = CASE WHEN l.unsettled AND $18 THEN l.policy_until ELSE excluded.policy_until END
  WHERE ((l.result, l.facts) <> (excluded.result, excluded.facts) OR excluded.carries >= l.carries AND (l.carried, l.carries) <> (excluded.carried, excluded.carries))
@@ -216,8 +215,7 @@ func (c *Config) store(ctx context.Context, lines []Result, read *events) (err e
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
 			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
-			c.hasPolicy(r.Meter) && !r.hasFault() || r.facts.Dividing && r.hasCause(AcrossBound), keys[r.Customer],
-			!r.facts.Gap.LostCredit().IsZero())
+			c.hasPolicy(r.Meter) && !r.hasFault() || r.facts.Dividing && r.hasCause(AcrossBound), keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}

@@ -33,10 +33,9 @@ const settlingSQL = `(` + openSQL + ` AND policy_until > now()) IS TRUE`
 
 // openSQL holds for a line that waits for a decision. The column unsettled assumes that a correction cancels what was
 // written off before what was carried. Free usage comes first in its period, so there it is the other way round. What
-// was billed by hand must be given back, and so must a credit that waived usage has cancelled out.
+// was billed by hand must be given back.
 const openSQL = `(unsettled OR lacks = carried AND carried > 0 AND free > 0 AND written_off > 0
-                  OR by_hand AND lacks = carried
-                     AND (written_off > 0 AND status <> 'not_compared' OR decisions IS NULL AND status = 'differs'))`
+                  OR by_hand AND lacks = carried AND written_off > 0 AND status <> 'not_compared')`
 
 // aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
 const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`

@@ -229,6 +229,13 @@ func TestSettledInCents(t *testing.T) {
 				r.use("40", 37*day)
 			},
 		},
+		"a level that is corrected after 44 days": {
+			meter: "seats", interval: "month", age: 45 * day, cents: 47, books: books{Waived: 8},
+			story: func(r *rig, _ object) {
+				r.use("47", 11*day)
+				r.expire("55", 12*day)
+			},
+		},
 		"the seller waives":  {choice: "waive", story: unprorated("90000"), books: books{Waived: 90_000}},
 		"the seller carries": {choice: "carry", story: unprorated("90000"), cents: 90_000},
 		"the seller asks":    {choice: "ask", story: unprorated("9"), books: books{Asked: 9}},

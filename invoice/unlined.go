@@ -222,7 +222,11 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 			return err
 		}
 		a.Balance(counts)
-		for g, r := range a.results {
+		for _, g := range a.Gaps {
+			r := a.results[g]
+			if g.Of != nil {
+				r = a.results[g.Of].creditOf(g)
+			}
 			r.judgeUnlined(g)
 			for _, it := range a.carries {
 				r.noteCarry(it)
@@ -230,7 +234,7 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 			if g.Peak && g.Owed().IsPositive() && (Span{Start: g.Closes.Add(-2 * day), End: g.Closes}).has(s.now) {
 				s.early[r.Customer] = true // its carry must shrink with each seat or key that returns
 			}
-			if !g.Total.IsZero() || !g.LostCredit().IsZero() {
+			if !g.Total.IsZero() {
 				found[[2]string{r.Customer, r.Item}] = r
 			}
 		}

@@ -20,6 +20,7 @@ const (
 	Unprorated Cause = "unprorated"
 	Uninvoiced Cause = "uninvoiced"
 
+	Credit         Cause = "credit" // it was carried to a term that no invoice bills
 	Drafted        Cause = "draft"
 	Voided         Cause = "void"
 	Mixed          Cause = "mixed"
@@ -84,6 +85,7 @@ var rules = map[Cause]Rule{
 	Unprorated: chosen("its price was removed or changed without proration"),
 	Uninvoiced: chosen("its subscription ended without invoicing it"),
 
+	Credit:   owed(string(Credit), Doubts.Warn(RefundDue+": a credit was carried to a line that no invoice bills")),
 	Drafted:  owed(string(Drafted), Bars.Refuse("its invoice remains a draft, and may yet be finalized")),
 	Voided:   owed(string(Voided), Bars.Warn("its invoice is void, by hand or since an update wasn't paid")).priced(),
 	Mixed:    owed(noLine, Bars.Warn("weir can't tell which price each part of it had")),

@@ -103,38 +103,30 @@ func (d *Debt) balance() (b balance) {
 			b.unclear = b.unclear.Add(rest)
 		}
 	}
-	unstuck := stuck.Sub(common(stuck, d.stuck()))
+	unstuck := stuck.Sub(common(stuck, d.Stuck))
 	b.lapsed = common(unstuck, d.Withdrawn.Sub(withdrawn))
 	b.unclear = b.unclear.Add(unstuck).Sub(b.lapsed)
-	b.stuck = d.stuck().Sub(stuck).Add(unstuck)
+	b.stuck = d.Stuck.Sub(stuck).Add(unstuck)
 	b.owed = b.owed.Add(b.lapsed).Sub(b.stuck)
 	b.corrected = most.Sub(b.waived)
 	return b
 }
 
-// stuck returns the part that only a person can settle.
-func (d *Debt) stuck() decimal.Decimal { return d.Stuck.Add(d.LostCredit()) }
-
 // settled returns how much is decided of the part that isn't stuck.
-func (d *Debt) settled(b balance) decimal.Decimal { return d.Amount.Sub(d.stuck()).Sub(b.owed) }
+func (d *Debt) settled(b balance) decimal.Decimal { return d.Amount.Sub(d.Stuck).Sub(b.owed) }
 
 // within returns what is undecided of a part of the debt. Decisions count against that part first.
 func (d *Debt) within(part decimal.Decimal, b balance) decimal.Decimal {
-	part = part.Sub(d.LostCredit())
 	return common(common(part.Sub(d.settled(b)), b.owed), b.owed.Add(b.stuck))
 }
 
 // Carriable returns what a person may carry, unless an obstacle refuses it.
 func (d *Debt) Carriable() decimal.Decimal { return d.within(d.Missed, d.balance()) }
 
-// WriteOff returns a person's decision about all that is undecided. A credit within it takes a second one, so that it
-// isn't waived unseen.
+// WriteOff returns a person's decision about all that is undecided.
 func (d *Debt) WriteOff(intent Intent) Decision {
 	b := d.balance()
 	stuck := b.stuck.Sub(b.lapsed)
-	if b.owed.IsPositive() {
-		stuck = stuck.Sub(common(b.stuck, d.LostCredit()))
-	}
 	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent}
 }
 
@@ -147,6 +139,9 @@ func (d *Debt) OwnCost(amount decimal.Decimal) decimal.Decimal {
 func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 	own := d.Own.Line
 	own.Decided = d.settled(b)
+	if paid, corrects := d.carryLine(amount, own); corrects {
+		return paid
+	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
 		_, dearest := own.reach(decimal.Zero, one)
 		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: dearest}}}, Off: own.Off}
@@ -163,6 +158,27 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 		return onTop
 	}
 	return own
+}
+
+// carryLine returns the rate at which the policy has carried the usage that an amount corrects. The customer gets back
+// what was paid, if what stays carried then costs no more than on its own line.
+func (d *Debt) carryLine(amount decimal.Decimal, own Line) (Line, bool) {
+	var carried, cost decimal.Decimal
+	for _, made := range d.Decisions {
+		if !made.Empty() && (made.Intent != Waived || !made.Amends.IsZero()) {
+			return own, false
+		}
+		carried = carried.Add(made.Carried)
+		cost = cost.Add(made.Cost.Decimal)
+	}
+	stays := carried.Add(amount)
+	if !amount.IsNegative() || stays.IsNegative() || !cost.IsPositive() {
+		return own, false
+	}
+	rate, _ := cost.QuoRem(carried, 12)
+	paid := Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: rate}}}}
+	cheaper := paid.Adds(amount).GreaterThan(own.Adds(amount))
+	return paid, cheaper && stays.Mul(rate).LessThanOrEqual(own.worth(own.Decided.Add(amount)))
 }
 
 // carriedIn adds up the decisions by which the policy, or anybody, has carried usage at some time.

@@ -211,8 +211,8 @@ func (h *hearing) makeAmends() {
 		to := &h.account.Debts[i]
 		carried := h.debt.carriedIn(to.Used, false)
 		rest := to.Invoiced.Add(to.Amount).Sub(carried.Carried)
-		if carried.Floor.GreaterThan(decimal.Max(rest, decimal.Zero)) && !to.CarriedIn.IsZero() && !to.Void &&
-			to.stuck().Equal(to.Stuck) {
+		refunded := carried.Carried.IsNegative() && to.Cause.Rule().Effect == Bars // see separateCredits
+		if carried.Floor.GreaterThan(decimal.Max(rest, decimal.Zero)) && !to.CarriedIn.IsZero() && !to.Void && !refunded {
 			due = due.Add(carried.Carried.Abs())
 		}
 	}
@@ -368,7 +368,8 @@ func (h *hearing) waivable() bool {
 	for i := range h.account.Debts {
 		other := &h.account.Debts[i]
 		if other != h.debt && other.inPeriodOf(&h.debt.Place) && h.policy.Choices[other.Cause] != Waive {
-			total = total.Add(common(other.balance().waived, other.Amount))
+			b := other.balance()
+			total = total.Add(common(b.waived, b.waived.Add(b.owed))) // its corrections are waived too
 		}
 	}
 	return total.LessThanOrEqual(h.policy.Limit.Decimal)

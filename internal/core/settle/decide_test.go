@@ -22,3 +22,23 @@ func TestCorrectionOfFreeUsageIsNoRefund(t *testing.T) {
 		t.Errorf("got %+v and %+v, want one free unit less", verdicts[0], made[0])
 	}
 }
+
+// A dropped peak at 2 cents was carried at 1 cent. The period's own peak then rose by 34, which are billed twice.
+func TestCorrectionOfACarryIsCreditedAtItsRate(t *testing.T) {
+	at := func(cents int64) Quote {
+		return Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: decimal.NewFromInt(cents)}}}}}
+	}
+	carried := decimal.NewFromInt(396)
+	owed := decimal.NewFromInt(362)
+	now := time.Now()
+	debt := Debt{
+		Gap: Gap{Place: Place{Cause: Dropped}}, Amount: owed, Missed: owed, Own: new(at(2)),
+		Decisions: []Decision{{At: now.Add(-day), Carried: carried, Cost: decimal.NewNullDecimal(carried), Intent: Waived}},
+	}
+	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day / 2)}, Quote: at(1)}
+	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
+	verdicts, made := Decide(Account{Debts: []Debt{debt}, Open: open}, policy, now)
+	if verdicts[0].State != Settled || !made[0].Carried.Equal(owed.Sub(carried)) {
+		t.Errorf("got %+v and %+v, want a credit of 34", verdicts[0], made[0])
+	}
+}

@@ -194,7 +194,6 @@ func (w *world) compare() *settle.Survey {
 			r.Amount = decimal.Zero
 			r.Missed = decimal.Zero
 			r.CarriedIn = decimal.Zero
-			r.Credits = decimal.Zero
 		}
 	}
 	for _, it := range w.items {
@@ -299,7 +298,7 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 
 // ask notes why a person is needed. Any other reason is a false alarm.
 func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
-	unbilled := r.open() - r.Credits.IntPart()
+	unbilled := r.open()
 	for _, other := range w.rows {
 		for _, made := range other.Decisions {
 			if other.Period.Equal(r.Period) && made.Intent == settle.Waived {

@@ -114,6 +114,22 @@ func TestStories(t *testing.T) {
 	}
 }
 
+// These stories are rarer than one in a hundred thousand.
+func TestRareStories(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"a credit and a larger carry on a waived line":  2144457,
+		"a credit beside usage that is taken back":      2200927,
+		"the same on a waived line":                     2358045,
+		"late keys in a decided term":                   2596381,
+		"a late level while the next invoice is due":    2609871,
+		"a correction makes room within the same limit": 2930211,
+	} {
+		if w := play(draw(seed)); w.wrong != "" {
+			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
+		}
+	}
+}
+
 // world is a story being played.
 type world struct {
 	story

@@ -18,14 +18,14 @@ type Gap struct {
 	Total   decimal.Decimal `json:"-"`
 	// CarriedIn is the part of Total that has come from other lines.
 	CarriedIn decimal.Decimal `json:"carried_in,omitzero"`
-	// Credits is the part of that which came from debts that the customer is owed. No other carry offsets it.
-	Credits decimal.Decimal `json:"credits,omitzero"`
 	// Covered is the part of Total that isn't owed, since the rest of its period bills or corrects it.
 	Covered decimal.Decimal `json:"covered,omitzero"`
 	// Beside is what the period's lines bill, and its earlier gaps owe.
 	Beside decimal.Decimal `json:"beside,omitzero"`
 	// Peak means that it has a maximum or unique keys, so that later usage may cover it.
 	Peak bool `json:"peak,omitempty"`
+	// Of is the gap that has the items of one with the cause Credit.
+	Of *Gap `json:"-"`
 
 	latest  time.Time
 	carried map[string]decimal.Decimal // by Usage.From
@@ -34,25 +34,8 @@ type Gap struct {
 // Owed returns what the gap adds to its period's aggregate.
 func (g *Gap) Owed() decimal.Decimal { return g.Total.Sub(g.Covered) }
 
-// LostCredit returns the credits that were carried to a line which is waived, or 0. The customer is still owed them.
-func (g *Gap) LostCredit() decimal.Decimal {
-	if g.Cause.Rule().Effect == Bars {
-		return g.Credits
-	}
-	return decimal.Zero
-}
-
-// carryIn notes an item that has carried a debt to the gap, or has taken that back.
-func (g *Gap) carryIn(u Usage) {
-	if g.carried == nil {
-		g.carried = map[string]decimal.Decimal{}
-	}
-	before := g.carried[u.From]
-	after := before.Add(u.Amount)
-	g.carried[u.From] = after
-	g.CarriedIn = g.CarriedIn.Add(u.Amount)
-	g.Credits = g.Credits.Sub(decimal.Min(before, decimal.Zero)).Add(decimal.Min(after, decimal.Zero))
-}
+// apart reports whether the gap has only some of the items of its time.
+func (g *Gap) apart() bool { return g.Cause == Expired || g.Cause == Credit }
 
 // Survey adds up an account's usage by gap. It keeps no item.
 type Survey struct {
@@ -67,7 +50,7 @@ type Survey struct {
 // recorded returns the innermost recorded gap that has a time and meets a condition, or the zero Gap.
 func (s *Survey) recorded(at time.Time, meets func(*Gap) bool) (found Gap) {
 	for i := range s.Recorded {
-		if g := &s.Recorded[i]; g.Used.Has(at) && g.Used.Start.After(found.Used.Start) && g.Cause != Expired && meets(g) {
+		if g := &s.Recorded[i]; g.Used.Has(at) && g.Used.Start.After(found.Used.Start) && !g.apart() && meets(g) {
 			found = *g
 		}
 	}
@@ -103,10 +86,10 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 	}
 	rule := p.Cause.Rule()
 	listed := func(g *Gap) bool { return g.Cause.Rule().Owed && rule.Owed }
-	if rule.Gap == "" || p.Due && s.recorded(u.At, listed).Name == "" {
+	if rule.Gap == "" || p.Due && s.holder(u.At, &p, listed) == "" {
 		return nil
 	}
-	name := s.recorded(u.At, func(g *Gap) bool { return g.Decided && rule.Owed && p.Cause != Expired }).Name
+	name := s.holder(u.At, &p, func(g *Gap) bool { return g.Decided && rule.Owed && p.Cause != Expired })
 	name = cmp.Or(name, fmt.Sprintf("%s/%d", rule.Gap, max(s.boundBefore(u.At, p.Cause).Unix(), 0)))
 	i := slices.IndexFunc(s.Gaps, func(g *Gap) bool { return g.Name == name })
 	if i < 0 {
@@ -118,9 +101,7 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 		g.Cause = g.Cause.and(p.Cause)
 	}
 	g.Used = Span{Start: earlier(g.Used.Start, minute(u.At)), End: later(g.Used.End, minute(u.At).Add(time.Minute))}
-	if u.From != "" {
-		g.carryIn(u)
-	}
+	s.carryIn(g, u)
 	if !s.Level {
 		g.Total = g.Total.Add(u.Amount)
 	} else if !u.At.Before(g.latest) {
@@ -128,6 +109,17 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 		g.latest = u.At
 	}
 	return g
+}
+
+// holder names the recorded gap that meets a condition, and has the time of some usage or else its term. It may be "".
+func (s *Survey) holder(at time.Time, p *Place, meets func(*Gap) bool) string {
+	name := s.recorded(at, meets).Name
+	for i := range s.Recorded {
+		if g := &s.Recorded[i]; meets(g) && g.Cause == p.Cause && g.inPeriodOf(p) && g.End.Equal(p.End) {
+			name = cmp.Or(name, g.Name)
+		}
+	}
+	return name
 }
 
 // boundBefore returns the time after which a new gap is named: the end of the latest line, or for a debt of any term.
@@ -174,9 +166,10 @@ type Count struct {
 const windowsStay = 35 * day
 
 // Balance makes each billing period owe the aggregate of its usage once, however many terms divide it. It sorts the
-// gaps, and sets Covered, Beside and Peak.
+// gaps, sets Covered, Beside and Peak, and adds a gap for each credit that a waiver would take along.
 func (s *Survey) Balance(counts []Count) {
-	slices.SortFunc(s.Gaps, func(a, b *Gap) int { return a.Used.Start.Compare(b.Used.Start) })
+	s.separateCredits()
+	slices.SortStableFunc(s.Gaps, func(a, b *Gap) int { return a.Used.Start.Compare(b.Used.Start) })
 	periods := map[period][]*Gap{}
 	for _, g := range s.Gaps {
 		if g.Cause.Rule().Owed && !g.Period.IsZero() {
@@ -202,7 +195,7 @@ func (s *Survey) Balance(counts []Count) {
 		for _, g := range slices.Backward(gaps) {
 			swallowed = swallowed.Sub(g.offset(swallowed))
 			for _, other := range gaps {
-				correction := other.Owed().Sub(other.Credits)
+				correction := other.Owed().Sub(other.credits())
 				other.Covered = other.Covered.Sub(g.offset(correction.Neg()))
 			}
 		}
@@ -233,7 +226,7 @@ func (s *Survey) remember(gaps []*Gap) {
 
 // offset covers up to an amount of what a gap owes apart from credits, and returns how much.
 func (g *Gap) offset(amount decimal.Decimal) decimal.Decimal {
-	amount = common(decimal.Max(amount, decimal.Zero), g.Owed().Sub(g.Credits))
+	amount = common(decimal.Max(amount, decimal.Zero), g.Owed().Sub(g.credits()))
 	g.Covered = g.Covered.Add(amount)
 	return amount
 }
