@@ -178,7 +178,7 @@ chaos: build need-tests ## Check the README's promises through failovers, restor
 	$(GO) run ./internal/lab/torture/cmd -chaos -program $(WEIR_BIN) -start $(START) -seeds $(SEEDS)
 
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
-	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 30m -v ./internal/lab/torture
+	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 100m -v ./internal/lab/torture
 
 scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
 	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/app/console $(TESTFLAGS)

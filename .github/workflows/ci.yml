@@ -11,7 +11,7 @@ permissions:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 90 }}
     container: # Debian, as root: the scripts install what they need
       image: golang:1.26-bookworm
       options: --init --shm-size 1g --cap-add SYS_PTRACE # a test reads the environment of its Postgres
@@ -33,6 +33,23 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: {persist-credentials: false}
       - run: chown -R root . && make torture SEEDS=20
+
+  nightly:
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [scenarios, fuzz FUZZTIME=1m]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: golang:1.26-bookworm
+      options: --init --shm-size 1g --cap-add SYS_ADMIN --security-opt apparmor=unconfined # a scenario mounts a small disk
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with: {fetch-depth: 0, persist-credentials: false}
+      - run: chown -R root . && .ci/postgres libfaketime # without it, scenarios are skipped
+      - run: make ${{ matrix.target }}
 
   newest: # the first job has no micromamba, with which .ci/run would get this version
     runs-on: ubuntu-24.04
