@@ -27,7 +27,7 @@ func Now(ctx context.Context, db DB) (at time.Time, err error) {
 	return fetch.Value[time.Time](ctx, db, "the database's clock", `SELECT clock_timestamp()`)
 }
 
-// ClockError reports that the database's clock differs from another by more than ClockMost.
+// ClockError reports that the database's clock differs too much from another.
 type ClockError struct {
 	Ahead time.Duration // negative if it is behind
 	Of    string        // whose clock the other one is

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,6 +64,18 @@ func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 	}
 }
 
+// peaksAhead is how far the database's clock may be ahead of a provider that bills max or unique. Within it, package
+// count can tell whether an item was sent before a change of price or after it: see sent.sql there.
+const peaksAhead = 10 * time.Second
+
+// billsPeaks reports whether a lane has a meter of max or unique.
+func (r *Relay) billsPeaks(lane string) bool {
+	type meter struct{ Exporter, Aggregate string }
+	var meters []meter
+	_ = json.Unmarshal(r.config.Meters, &meters) // a relay that counts no usage has none
+	return slices.Contains(meters, meter{lane, "max"}) || slices.Contains(meters, meter{lane, "unique"})
+}
+
 // compareClocks compares the database's clock with the providers', or with this machine's if none of those is known.
 // ahead is how far it is ahead of this machine's.
 func (r *Relay) compareClocks(ahead time.Duration) {
@@ -76,6 +89,11 @@ func (r *Relay) compareClocks(ahead time.Duration) {
 			wrong = &machine.ClockError{Ahead: ahead - theirs, Of: "the provider's of lane " + l.name}
 			if wrong.Ahead.Abs() > machine.ClockMost {
 				break
+			}
+			if wrong.Ahead > peaksAhead && r.billsPeaks(l.name) {
+				err := fmt.Errorf("max and unique may be billed twice at a change of price: %w", wrong)
+				r.trouble.failed(r.log, "", StepClock, "the clocks differ", err)
+				return
 			}
 		}
 	}

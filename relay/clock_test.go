@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // dated is a provider whose clock is known.
@@ -35,6 +36,37 @@ func TestClocksThatDiffer(t *testing.T) {
 	})
 	p.ahead.Store(int64(3 * time.Second))
 	pgtest.Eventually(t, patience, func() bool { return len(r.Status().Troubles) == 0 })
+}
+
+// A peak needs a closer clock than a sum, and only in one direction.
+func TestClockOfPeaks(t *testing.T) {
+	db := pgtest.Migrated(t)
+	p := &dated{provider: newProvider()}
+	for _, c := range []struct {
+		lane, aggregate string
+		ahead           time.Duration
+		wrong           bool
+	}{
+		{"stripe", "max", 11 * time.Second, true},
+		{"stripe", "unique", 11 * time.Second, true},
+		{"stripe", "max", 9 * time.Second, false},
+		{"stripe", "max", -time.Minute, false},
+		{"stripe", "sum", time.Minute, false},
+		{"other", "max", time.Minute, false},
+	} {
+		r, err := New(Config{
+			Pool:   db.Pool(),
+			Lanes:  []LaneConfig{{Name: "stripe", Exporter: p}},
+			Meters: count.Describe(map[string]count.Meter{"seats": {Lane: c.lane, Aggregate: c.aggregate}}, nil),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.compareClocks(c.ahead)
+		if got := r.trouble.fails("", StepClock); got != c.wrong {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
 }
 
 // An item that was enqueued while the clock was ahead is new, and not of an age below zero.
