@@ -10,8 +10,7 @@
 // # Invariants
 //
 //   - Deliver returns one outcome for each item, in the order of the items.
-//   - Accepted needs the provider's own confirmation. Rejected means that the provider would refuse the same item
-//     again.
+//   - Accepted needs the provider's own confirmation.
 //   - An item's identifier always goes with the same payload.
 //   - Only the exporter repeats a request, no library beneath it. machine.Unsent, and Quarantined for an item without
 //     an earlier attempt, give the attempt and the horizon back. They need proof that the provider took nothing of the
@@ -21,38 +20,22 @@
 //
 // # Writing an exporter
 //
-// An exporter's package has these files:
-//
-//   - The file doc.go has what the destination promises, what Accepted proves there, how long it remembers an
-//     identifier.
-//   - The file settings.go has Type(), and the lane's Settings: fields, defaults and checks.
-//   - The file exporter.go has the Exporter: Deliver and Limits.
-//   - The file classify.go has one table: what each response means. A response that isn't in it is retried, never a
-//     refusal.
-//   - The file conformance_test.go has the suite that all exporters pass.
+// In an exporter's package, doc.go says what Accepted proves at the destination, and how long that remembers an
+// identifier. settings.go has Type() and the lane's Settings, exporter.go the Exporter, classify.go the table of
+// responses, and conformance_test.go runs the suite of package exportertest.
 //
 // Connect in the first Deliver and after a failure, not in New. Call Reveal on a Secret for each connection, so that a
-// new password needs no restart. exporter.go and type.go describe the optional interfaces, such as Keyed for a
-// destination that takes one call at a time for each key, Checked for weir doctor, and Broker if a relay should run
-// those checks too.
+// new password needs no restart. exporter.go and type.go describe the optional interfaces.
 //
 // In a lane with an order, a batch has at most one item of each line, so an exporter needs no code for order. To get
 // whole runs, implement Ordered. Do that only if the destination can't take an item after it has refused the one
-// before, as Kafka's numbered records ensure. NATS, RabbitMQ and HTTP endpoints can.
+// before, as Kafka's numbered records ensure. That rules out NATS, RabbitMQ and HTTP.
 //
-// If the receiver would take a repeated item for a new one, set Limits.Once. The relay then doesn't send an item again
-// after a crash.
+// If the receiver would take a repeated item for a new one, set Limits.Once. Kind says which outcome to return: a
+// duplicate is Accepted, and an answer about a whole batch never rejects more than one item. The Cost of a Retry is
+// Waived if the refusal isn't the item's fault.
 //
-//   - Return Accepted if the destination said so, or said that it has the identifier already.
-//   - Return Rejected if it would refuse the same item again. An answer about a whole batch never rejects more than one
-//     item.
-//   - Return Quarantined if a person can change something, so that the same item goes through.
-//   - Return Uncertain if the item may have arrived, and a repetition isn't safe.
-//   - Return Retry in all other cases. Its Cost is Unsent only if nothing of the item can have left, and Waived if a
-//     refusal isn't the item's fault.
-//
-// Only the exporter repeats a request. Switch off what the client library repeats by itself, and whatever it would
-// still send after Deliver has returned.
+// Switch off what the client library repeats by itself, and whatever it would still send after Deliver has returned.
 //
 // # Adding it to weir
 //
@@ -64,12 +47,7 @@
 //   - Write a page in docs/destinations: what to configure, what arrives, what each response means, and how a consumer
 //     applies each effect once.
 //
-// exportertest runs the exporter against its destination, and slows, cuts and stops the connection between them; its
-// package comment has an example. Start the real destination if it runs on a developer's machine. If it tells its
-// clients other addresses, as Kafka and NATS do, replace the client's dialer, so that all connections lead to the
-// suite's proxy. Test the rows of classify.go in a table test.
-//
-// Last, add the destination to starters in internal/lab/fanout. That test kills relays and restarts brokers, and checks
+// Also add the destination to starters in internal/lab/fanout. That test kills relays and restarts brokers, and checks
 // that each consumer applies each item once.
 //
 // # A topic for each kind

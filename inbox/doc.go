@@ -32,8 +32,8 @@
 //
 // # Privileges
 //
-// First needs USAGE on schema weir, and INSERT on the columns consumer and message_id of weir.inbox; Receive needs
-// EXECUTE on weir.receive instead. Functions that read need SELECT on the table, and those that forget also DELETE.
+// Besides USAGE on schema weir, First needs INSERT on the columns consumer and message_id of weir.inbox, and Receive
+// EXECUTE on weir.receive. Functions that read need SELECT, and those that forget also DELETE.
 //
 // # Content and privileges
 //
@@ -41,9 +41,6 @@
 // content of its repeats, as Stripe's webhooks do, use inbox.First, or insert consumer and message_id with ON CONFLICT
 // DO NOTHING. Those records have no digest of the content, so every later message counts as a repeat.
 //
-// The role weir_consumer may call weir.receive and insert two columns, and nothing else. So it can't read, age or
-// remove a record. It can record a message under another consumer's name, and that consumer then skips the message:
-// consumers that don't trust each other need databases of their own.
-//
-// Pruning needs SELECT and DELETE on the table, as the relay's role has them.
+// The role weir_consumer can't read or remove a record. It can record a message under another consumer's name, and that
+// consumer then skips the message: consumers that don't trust each other need databases of their own.
 package inbox

@@ -47,15 +47,5 @@
 // repeated: it finds its row settled and changes nothing. If a statement fails, its items stay as they were.
 // A relay may renew the lease of an item whose outcome the database refuses.
 //
-// # An item's history
-//
-//   - By default, an item that is accepted at its first attempt has only its time and the provider's reference. The
-//     lane's history changes that.
-//   - A killed relay's attempt has no outcome. If the relay only hung, its late outcome is added, but doesn't change
-//     the item.
-//   - An item keeps its first 10 and its latest 40 attempts. Retention removes those of settled items.
-//   - A crash leaves no gap. But if weir.attempts is locked or can't be written, the relay logs a warning and keeps
-//     delivering; weir show ID then names the missing attempts that counted towards policy.max_attempts.
-//   - Handing an item back unsent, as at a shutdown, isn't an attempt. If a provider refuses an item after accepting
-//     it, the history has the reason but no time.
+// history.go says what weir.attempts records of an item.
 package machine

@@ -10,6 +10,13 @@ import (
 )
 
 // History says which attempts a lane records in weir.attempts. The database records takeovers in any case.
+//
+//   - A killed relay's attempt has no outcome. If the relay only hung, its late outcome is added, but doesn't change
+//     the item.
+//   - A crash leaves no gap. But if weir.attempts can't be written, the relay logs a warning and keeps delivering; weir
+//     show then names the missing attempts that counted towards policy.max_attempts.
+//   - Handing an item back unsent, as at a shutdown, isn't an attempt. If a provider refuses an item after accepting
+//     it, the history has the reason but no time.
 type History string
 
 const (

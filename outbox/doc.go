@@ -11,9 +11,8 @@
 //		},
 //	})
 //
-// Seven texts identify an item (see Item). The provider deduplicates on their hash. So enqueueing the same fact again,
-// after a crash or from a second process, changes nothing. The database is authoritative for what is in the outbox;
-// this package keeps no state.
+// Seven texts identify an item (see Item), and the provider deduplicates on their hash. The database is authoritative
+// for what is in the outbox; this package keeps no state.
 //
 //	BEGIN ── the producer's own writes ── Enqueue ── COMMIT ──> the relay sends
 //	                                         └────── ROLLBACK ──> nothing was ever there
@@ -51,9 +50,6 @@
 // one gives it another type. While no relay runs, items of other lanes enter unchecked. The relay checks each before it
 // sends it, but allows more than 50 dimensions if they are short. In every lane, a payload has at most 1 MiB.
 //
-//   - A producer can read payloads only with the grants for weir.enqueue(). Without them it can still test a guess,
-//     since enqueuing an item again with another payload is an error.
-//   - Nobody needs UPDATE on weir.outbox: a trigger refuses it even to the owner. The database also refuses to delete
-//     only one of an item's two rows.
-//   - The relay's role may act on items, since its console does. Only weir replace ID --mode test needs more.
+//   - A producer without SELECT can still test a guess at a payload, since enqueuing another one is an error.
+//   - Triggers refuse an UPDATE of weir.outbox even to the owner, and a DELETE of only one of an item's two rows.
 package outbox

@@ -16,6 +16,10 @@ import (
 // Each round compares a few series as CompareReporters does. The allowance has no room for all customers, so it samples. A job
 // that goes on reporting does so for whoever has usage: every other request is for one of the busiest series. The rest take
 // turns, in an order that favours nobody. An hour with two reporters becomes a drift, and is settled as those are.
+//
+// In shadow mode, each round compares one customer that has windows or a row in weir.customers. It compares ten for
+// three hours after a cutover, and then one for 35 days, or 70 for max and unique. A job that goes on reporting
+// everything is noticed within two rounds; one that reports a few customers, at their turn or on the invoice.
 
 const (
 	watchFor   = 35 * 24 * time.Hour // after a cutover: a monthly job has run by then. It doubles for meters that wait for a period

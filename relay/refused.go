@@ -11,6 +11,11 @@ import (
 
 // This file keeps rows that the database refuses from stopping a lane. The rows of a claim or settle that has failed go
 // into a sieve, and no ordinary claim takes an item that is in one.
+//
+// The cause may be a constraint, a trigger or a lock. A statement that hangs for 3 to 5 seconds counts as failed. Only
+// this item waits, and weir doctor names it with the cause. The relay keeps a refused outcome in memory and renews the
+// item's lease. If it stops, the item is sent once more with the same identifier. With unwrittenMost refused outcomes,
+// the lane stops claiming.
 
 // claimPart claims a part of the sieve.
 func (l *lane) claimPart(ctx context.Context, store *machine.Store, p *part[schedule.Wake]) (claimed, error) {

@@ -10,6 +10,19 @@ import (
 
 // This file leads a claim's runs (see machine.Runs) through the calls. An item that follows another is sent when that
 // one is accepted, or in one batch with it if the exporter keeps order. In every other case it is handed back.
+//
+// With per_key and per_source, a relay claims a run: the first open item of a key and those that follow it, as many as
+// it can send in a quarter of a second, and at most 1,000, or 8 while calls fail. An item that may have been sent
+// before goes alone. There are no runs with stop_the_line or "repeat: false", or while relays differ in what they can
+// send.
+//
+//   - The rest of a run goes back without using an attempt if an item isn't accepted, if the run has lasted a second or
+//     its lease is about to end, or if the relay stops.
+//   - If the response to a batch is lost, only the first item of each run uses an attempt, but the horizon begins for
+//     all.
+//   - If the relay is killed, each unsettled item of the run uses an attempt, and its horizon begins, even if it wasn't
+//     sent.
+//   - If an earlier item commits late, or is released, a run may go on beside that item for up to a second.
 
 // runsAllowed returns how far the next claim may reach into its lines. A row that the database refuses would fail the
 // claim of all before it, so there are no runs while there may be one.

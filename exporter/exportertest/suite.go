@@ -13,7 +13,8 @@
 //	}
 //
 // The exporter reaches the destination through a proxy of the suite, which delays, cuts, swallows and refuses what goes
-// through it.
+// through it. If the destination tells its clients other addresses, as Kafka and NATS do, replace the client's dialer,
+// so that all connections lead to the proxy.
 //
 // # What the suite holds an exporter to
 //

@@ -8,8 +8,8 @@
 // min.insync.replicas: with 1, a failover may lose accepted items.
 //
 // The brokers remember no identifier. Within one attempt, the idempotent producer repeats a record without a second
-// effect. If weir sends an item again, it is a second record, so consumers must ignore an identifier that they have seen;
-// package inbox does that. For consumers that can't, Settings.Repeat switches repetition off: such items become uncertain.
+// effect. If weir sends an item again, it is a second record, so consumers must ignore an identifier that they have
+// seen; package inbox does that. Otherwise see Settings.Repeat.
 //
 // # Invariants
 //
@@ -23,16 +23,9 @@
 //
 // # Responses
 //
-//   - After MESSAGE_TOO_LARGE or INVALID_RECORD, the item is rejected.
-//   - After SASL_AUTHENTICATION_FAILED or TOPIC_AUTHORIZATION_FAILED, the item waits until you have corrected user,
-//     password or the permissions: the lane pauses.
-//   - After NOT_ENOUGH_REPLICAS or KAFKA_STORAGE_ERROR, the item waits without using up attempts, until the lane's
-//     horizon. With "repeat: false", it becomes uncertain.
-//   - After POLICY_VIOLATION or THROTTLING_QUOTA_EXCEEDED, the item waits, and the lane with it.
-//
-// In a lane with an order, the items of a run leave together while they have the same record key. If the brokers refuse
-// one, none behind it is written before that item is settled. Runs of several keys may share a batch, so a failure can
-// also use an attempt of other keys' items.
+// classify.go says what each response means. In a lane with an order, the items of a run leave together while they have
+// the same record key. If the brokers refuse one, none behind it is written before that item is settled. Runs of
+// several keys may share a batch, so a failure can also use an attempt of other keys' items.
 //
 // Kafka lanes ask the brokers about the topics before each batch. If the brokers don't say what weir may do, an item
 // for a forbidden topic uses up its attempts, and becomes uncertain.

@@ -4,7 +4,9 @@
 //	          │                 ▲          │
 //	     quarantined            └─ halves ─┘ if a call with several events is refused
 //
-// The payload is that of package stripe, and is read by the same rules: producers and raw usage work with either.
+// The payload is that of package stripe, and is read by the same rules: producers and raw usage work with either. The
+// lane maps no features, cancels no events and looks up no originals: event.go quarantines such items, and those more
+// than 33 days and 23 hours old or 23 hours ahead. classify.go says what each response means.
 //
 // # What Metronome promises
 //
@@ -25,49 +27,22 @@
 //   - Metronome may have stored some events of a call that it refuses, so none of them is Unsent afterwards.
 //   - An item of which an earlier attempt may have arrived is never rejected or quarantined, but uncertain.
 //
-// # Quarantine
-//
-// The relay quarantines an item whose payload is invalid; the producer gets no error. These are the other reasons:
-//
-//   - The reason is timestamp_window if the item is more than 33 days and 23 hours old, or more than 23 hours ahead.
-//   - The reason is no_meter if the item names only a feature: the lane has no mapping.
-//   - The reason is meter_formula if the item is of raw usage, and its billable metric would bill it wrongly.
-//   - The reason is meter_unknown if the item is of raw usage, and no billable metric takes it. A metric counts only
-//     the events that arrive after its creation.
-//   - The reason is account_mismatch if the item has a destination_account.
-//   - The reason is dimensions_invalid if the item has a dimension called value.
-//   - The reason is cancel_unsupported if the item cancels an event. Enqueue a negative value instead.
-//   - The reason is original_unchecked if the item names an original, but lacks "original_state": "billed": the lane
-//     doesn't look that up.
-//
-// # Responses
-//
-//   - After 400, 413 or 422, the item is rejected, if it was alone in the call. weir halves a larger call until it has
-//     found the bad events.
-//   - After 429, the item waits as long as asked, and the lane with it.
-//   - After 401 or 403, the item waits until you have corrected token: the lane pauses.
-//   - After any other response, a web page, or no response, the item is sent again, up to policy.max_attempts and the
-//     lane's horizon. Then it becomes uncertain.
-//
 // # Sums and searches
 //
-// Relays refuse to start if all billable metrics of a meter have the wrong aggregation or key. If only one
-// with SQL matches, they send the items and confirm none. Metronome's list doesn't say which metric a product bills, so
-// only an invoice proves that.
+// Relays refuse to start if all billable metrics of a meter have the wrong aggregation or key. If only one with SQL
+// matches, they send the items and confirm none. Metronome's list doesn't say which metric a product bills, so only an
+// invoice proves that.
 //
 //   - weir compares with a metric that takes the SUM or LATEST of value, or for your own items the COUNT. If all such
-//     metrics filter, it adds up their sums, unless their filters overlap. Where that doesn't work, as with SQL, create
-//     a metric without filters: it needs no product, and helps only from then on.
-//   - An hour is unclear if its customer is unknown or archived, or if no metric matches. Once you have added the
-//     missing alias, the next comparison confirms it.
+//     metrics filter, it adds up their sums, unless their filters overlap.
+//   - An hour is unclear if its customer is unknown or archived, or no metric matches.
 //   - Usage under a customer's id and under each of its aliases adds up to one sum. If such an hour differs, weir shows
 //     both totals at each name: settle it once.
-//   - A comparison of 100 hours takes a request for the customer, and one for each page of sums. All count towards the
-//     read allowance. Metronome publishes no limit for them.
+//   - A comparison of 100 hours takes a request for the customer, and one for each page of sums. Metronome publishes no
+//     limit for them.
 //
-// weir recover searches Metronome for the events of uncertain items. It accepts an item whose event is there with the
-// same content, and sends one again that isn't there. The search reaches back 34 days and has a low rate limit; the
-// sums decide what it leaves open.
+// weir recover searches for the events of uncertain items. The search reaches back 34 days and has a low rate limit;
+// the sums decide what it leaves open.
 //
 // Metronome doesn't say that an event was a repeat, so after a failover recent items are in doubt until the sums
 // confirm them. weir searches for their events too, and confirms none that Metronome has with other dimensions, or for

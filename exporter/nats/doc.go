@@ -18,30 +18,6 @@
 //   - Nothing is sent before the stream's window has been read, nor if that was more than recheck ago.
 //   - An acknowledgement counts only if it is from the stream that the settings name.
 //
-// # Responses
-//
-//   - If the message is too large, or larger than the stream's max_bytes, the item is rejected.
-//   - If the subject that the item's kind or tenant selects is forbidden, or isn't among the stream's, the item is
-//     quarantined, and the lane goes on.
-//   - If the stream is full, and its Discard is new, the item waits, and the lane with it.
-//   - If the stream is full for the item's subject, the item waits without using up attempts, and the lane goes on.
-//   - If the user or another permission is refused, the subject belongs to another stream, or the stream is sealed, the
-//     item waits until you have corrected that: the lane pauses.
-//
-// # Settings that lose messages
-//
-// weir doctor reports these, and so does a relay at its start and every hour:
-//
-//   - The stream lacks a subject of the lane, is sealed, or holds counters, so items don't arrive.
-//   - With no_ack, every item becomes uncertain.
-//   - With interest retention without a consumer for a subject, items are acknowledged and dropped.
-//   - With "storage: memory", a restart empties the stream.
-//   - With "persist_mode: async", a crash of the server loses accepted items.
-//   - With max_msgs or max_bytes with "discard: old", a full stream drops its oldest messages, and after a restart
-//     forgets their identifiers.
-//   - With max_msgs_per_subject without discard_new_per_subject, the same holds for each subject, even with "discard:
-//     new".
-//   - With max_age below a day, messages are dropped, read or not.
-//   - With allow_rollup_hdrs, another publisher can erase the stream.
-//   - With fewer than three replicas, a lost disk loses items.
+// classify.go says what each response means. weir doctor, and a relay at its start and every hour, report the stream's
+// settings that lose messages: see losses.go.
 package nats

@@ -7,9 +7,8 @@
 // Accepted means that SQS has named a message id for the item. The queue keeps the message until a consumer deletes it, or
 // until its retention period ends.
 //
-// A FIFO queue ignores an identifier that it has seen in the last five minutes, and a standard queue ignores none. weir may
-// repeat an item for much longer, so consumers must ignore an identifier that they have seen; package inbox does that. For
-// consumers that can't, Settings.Repeat switches repetition off: such items become uncertain.
+// A FIFO queue remembers an identifier for only five minutes, so consumers must ignore an identifier that they have
+// seen; package inbox does that. Otherwise see Settings.Repeat.
 //
 // # Invariants
 //
@@ -22,14 +21,9 @@
 //
 // # Responses
 //
-//   - An item is rejected for InvalidMessageContents or InvalidParameterValue, or if it exceeds 1 MiB with its
-//     attributes.
-//   - The lane waits while it is throttled, and pauses if its credentials, its access or the queue's KMS key are
-//     refused.
-//   - After QueueDoesNotExist, the item waits until the queue is created.
-//
-// ContentBasedDeduplication doesn't matter, since weir's deduplication id takes precedence. Set MaximumMessageSize high
-// enough for your payloads and their attributes.
+// classify.go says what each response means. A message has at most 1 MiB with its attributes. ContentBasedDeduplication
+// doesn't matter, since weir's deduplication id takes precedence. Set MaximumMessageSize high enough for your payloads
+// and their attributes.
 //
 // Requests go to the host of queue_url, which may be a VPC endpoint or another server with SQS's JSON protocol. If the
 // host names no region, set AWS_REGION. AWS_CA_BUNDLE and HTTPS_PROXY apply; AWS_ENDPOINT_URL and the SDK's settings

@@ -14,37 +14,26 @@
 //
 // Producers write a JSON object into weir.outbox.payload. For usage:
 //
-//	| field          | type                     | need | meaning                                               |
-//	|----------------|--------------------------|------|-------------------------------------------------------|
-//	| customer       | string, 1–100 characters | yes  | Stripe's customer, as in cus_…                        |
-//	| meter          | string, 1–100 characters | one  | the meter's event_name                                |
-//	| feature        | string, 1–100 characters | of   | a name that Config.Mapping turns into a meter;        |
-//	|                |                          | them | ignored if there is a meter                           |
-//	| value          | number, also in a string | yes  | the usage, at most 15 digits and 12 decimals; a       |
-//	|                |                          |      | negative one corrects                                 |
-//	| timestamp      | RFC 3339, or integer     | yes  | when the usage happened; an integer is Unix seconds   |
-//	| dimensions     | object of strings        | no   | further payload keys for Stripe, at most 50           |
-//	| period_start   | as timestamp             | no   | when the usage's period began, for a feature's        |
-//	|                |                          |      | cutover; defaults to the timestamp                    |
-//	| attribution    | string                   | no   | "unresolved": nobody knows whose usage it is          |
-//	| original       | string                   | no   | the identifier of the event that this one corrects    |
-//	| original_state | string                   | no   | "billed", or why that event wasn't                    |
-//	| any other      | any                      | no   | for people; not sent                                  |
+//   - customer (required): Stripe's customer, as in cus_…. This and other names have 1 to 100 characters.
+//   - meter: the meter's event_name. Or else feature: a name that Config.Mapping turns into a meter.
+//   - value (required): a number, also in a string, of at most 15 digits and 12 decimals. A negative one corrects.
+//   - timestamp (required): when the usage happened, in RFC 3339 or as an integer of Unix seconds.
+//   - dimensions: an object of at most 50 strings, which become further payload keys for Stripe.
+//   - period_start: when the usage's period began, for a feature's cutover. Defaults to the timestamp.
+//   - attribution: "unresolved" if nobody knows whose usage it is.
+//   - original: the identifier of the event that this one corrects.
+//   - original_state: "billed", or why that event wasn't.
 //
-// Field names match exactly; null counts as absent. The value is never a float: it is read as a decimal and sent as a
-// plain one, without exponent or trailing zeros. The timestamp is always sent, without its fraction of a second, so
-// that usage lands in the period in which it happened and not in the one in which it arrived.
+// Other fields aren't sent. Field names match exactly; null counts as absent. The value is never a float: it is read as
+// a decimal and sent as a plain one, without exponent or trailing zeros. The timestamp is always sent, without its
+// fraction of a second, so that usage lands in the period in which it happened and not in the one in which it arrived.
 //
 // An item with the subject_kind "adjustment" cancels an event instead:
 //
-//	| field          | type                     | need | meaning                                               |
-//	|----------------|--------------------------|------|-------------------------------------------------------|
-//	| cancel         | string, 1–100 characters | yes  | the identifier of the event                           |
-//	| meter, feature | as above                 | one  | the event's meter                                     |
-//	| received_at    | as timestamp             | no   | when Stripe got the event; needed for events that     |
-//	|                |                          |      | aren't items of this outbox                           |
-//	| original_state | as above                 | no   | "billed" vouches for an original that retention has   |
-//	|                |                          |      | removed                                               |
+//   - cancel (required): the identifier of the event.
+//   - meter or feature: the event's.
+//   - received_at: when Stripe got the event. Needed for events that aren't items of this outbox.
+//   - original_state: "billed" vouches for an original that retention has removed.
 //
 // # Corrections
 //
@@ -53,53 +42,36 @@
 // Config.Originals knows it: while it is open or uncertain they are postponed, and if it was never billed they are
 // quarantined (original_ineligible).
 //
-// The 24 hours count from the original's first attempt by the database's clock, since a lost response may have been the
-// one that mattered. weir uses only 23 of them. After that, the cancellation is quarantined (adjustment_window), never
-// dropped: abandon it, and enqueue a negative value.
+// The 24 hours count from the original's first attempt, since a lost response may have been the one that mattered.
 //
 // # Why items are quarantined
 //
-// Before they are sent:
+// weir queue explains each reason, and names its fix. Before an item is sent, the cause is in:
 //
-//	| reason                                       | fix                                                               |
-//	|----------------------------------------------|-------------------------------------------------------------------|
-//	| attribution_unresolved, original_ineligible  | none: the producer enqueues another item once it knows better     |
-//	| payload_invalid, no_…, …_invalid             | none: a payload never changes; abandon, and enqueue another       |
-//	| feature_unmapped                             | map the feature                                                   |
-//	| mapping_changed                              | list the item's mapping_version in Mapping.AcceptedVersions       |
-//	| feature_buffered, period_buffered            | correct the feature's cutover, if nobody else reported the usage  |
-//	| mode_mismatch, account_mismatch, no_account  | correct the lane's key or account, if the lane is wrong           |
-//	| invalid_value, dimensions_invalid            | correct the feature's format or dimensions, if they are wrong     |
-//	| dimension_limit                              | replace the item without its dimensions, or use another meter     |
-//	| timestamp_window                             | none: Stripe takes usage of the past 35 days; weir waits at most  |
-//	|                                              | a day for usage of the future                                     |
-//	| adjustment_window, no_received_at            | none: enqueue a negative value                                    |
-//	| meter_unknown, meter_inactive                | create or reactivate the meter, in Stripe                         |
-//	| meter_preaggregated, meter_keys              | use another meter; correct the configured payload keys            |
-//	| meter_formula                                | for a window, replace the meter in Stripe; a negative value can   |
-//	|                                              | only correct a meter that sums                                    |
+//   - the payload: payload_invalid, no_…, …_invalid, invalid_value, attribution_unresolved, original_ineligible;
+//   - its time: timestamp_window, adjustment_window. Usage of the next 24 hours waits instead, since producers often
+//     stamp a window with its end;
+//   - the mapping: feature_unmapped, mapping_changed, feature_buffered, period_buffered;
+//   - the lane's key: mode_mismatch, account_mismatch;
+//   - the meter: meter_unknown, meter_inactive, meter_preaggregated, meter_keys, meter_formula, dimension_limit.
 //
-// After Stripe has refused them: meter_inactive, customer_not_found, no_customer, no_value, adjustment_window,
-// original_not_found, or Stripe's own code.
+// Stripe's refusals add customer_not_found, original_not_found, and Stripe's own codes.
 //
-// A requeued item is read again, with the mapping, the meters and the clock of that moment. It keeps its
-// mapping_version, which decides as before (mapping_changed). If the payload names a meter, the mapping version doesn't
-// matter. An item that may have reached Stripe stays with the meter of its first attempt: see machine.Mapping.
-//
-// Usage of the next 24 hours waits until Stripe takes it: producers often stamp a window with its end, and clocks
-// differ.
+// A requeued item is read again, with the mapping, the meters and the clock of that moment. Its mapping_version matters
+// only if the payload names no meter. An item that may have reached Stripe stays with the meter of its first attempt
+// (see machine.Mapping), so a cancellation or correction from before a change of the mapping must name that meter. For
+// an item that an earlier release has sent, weir assumes the first mapping that it stored.
 //
 // # Meters
 //
-// Account.Inspect reads the account's meters. A problem with a meter quarantines only its own items; a problem with the
-// account pauses the lane, and quarantines nothing. Evidence against an item is at most a minute old. Without an
-// inspection, or a key that may read meters, Stripe's responses decide.
+// Package account checks the meters. A problem with a meter quarantines only its own items; a problem with the account
+// pauses the lane, and quarantines nothing.
 //
 // # The stream
 //
-// Stripe accepts a batch before it validates it, so accepted only means received; see Stream. If the response to a
-// batch is lost or unreadable, the batch is sent again: Stripe documents that identifiers are unique for 24 hours in
-// the stream too, though not what happens to a second event. The machine's horizon ends the resends before that.
+// See Stream. If the response to a batch is lost or unreadable, the batch is sent again: Stripe documents that
+// identifiers are unique for 24 hours in the stream too, though not what happens to a second event. The machine's
+// horizon ends the resends before that.
 //
 // # Invariants
 //
@@ -119,45 +91,11 @@
 //
 // # On failure
 //
-// After a timeout, a lost connection, a 5xx or an unreadable response, Stripe may have taken the event. It is retried
-// all the same, since the same identifier goes out again; the machine stops that at its horizon, within Stripe's 24
-// hours. A refusal that this package doesn't know is quarantined under Stripe's code: it certainly wasn't billed, and a
-// person can look into it and requeue the item. The rules in classify.go are the whole table.
+// After a timeout, a lost connection, a 5xx or an unreadable response, Stripe may have taken the event. It is sent
+// again with the same identifier, until the horizon. A refusal that this package doesn't know is quarantined under
+// Stripe's code: it certainly wasn't billed, and a person can look into it and requeue the item. The rules in
+// classify.go are the whole table.
 //
 // If a response comes from the other mode than the key's (livemode), the item is accepted, since Stripe has it. But the
-// Exporter logs the mismatch, calls Config.OnModeMismatch, and from then on sends nothing and reports
-// exporter.Unauthorized.
-//
-// # Responses
-//
-//   - If the answer is created, or "an event already exists" with its identifier, the item is accepted.
-//   - After a timeout, a 5xx, or a missing or unreadable answer, the item is sent again with the same identifier, and
-//     becomes uncertain at policy.horizon.
-//   - If the answer is 429 or 409, the item is sent again later.
-//   - If the answer is 401 or 403, the item waits, and the lane pauses until the key works.
-//   - If the usage is older than 35 days, or its value is invalid, the item is rejected.
-//   - If Stripe lacks the meter or the customer, or refuses for another reason, the item is quarantined.
-//
-// # Changes of meters and mappings
-//
-// A relay reads the meters at its start, every hour, and before it sends windows or negative values (up to 960 times in
-// 30 days). So if you replace a meter under steady traffic, restart the relays, or they may take an hour to notice. If
-// Stripe is unreachable at the start, windows and negative values wait until the meters can be read. If the key may not
-// read meters, they are sent unchecked.
-//
-// An item stays with the meter of its first attempt: retries and all comparisons use the rule that weir.mappings keeps
-// for it. So you can map a feature to another meter without changing past invoices. To cancel or correct usage from
-// before that, name its meter in the payload. For an item that an earlier release has sent, weir assumes the first
-// mapping that it stored, so upgrade and run the relays before you change the mapping.
-//
-// To bill an item that is over the limit of combinations, replace it with one that has no dimensions, or another meter.
-// weir counts only what it has sent itself, in weir.combinations. When you upgrade, the count begins with the latest
-// million items that name a meter. If you create a meter again under the same event name, delete its rows there and
-// restart the relays.
-//
-// # Failures that reports don't name
-//
-// An item that a report names becomes rejected. But a report names only a few of its events, and for the stream it may
-// name a whole batch. weir reports those other failures, and weir reconcile finds the hours that lack usage. The
-// failures are resolved once every item that was accepted before the report is confirmed or rejected.
+// Exporter calls Config.OnModeMismatch, and from then on sends nothing and reports exporter.Unauthorized.
 package stripe

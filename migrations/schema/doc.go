@@ -18,15 +18,12 @@
 //     --disable-triggers does, weir doctor prints the statements that make them hold for replica sessions too.
 //   - A row with two faults may get the error of the other: 23514 instead of 23502 for a NULL in weir.outbox, and 23001
 //     instead of 23514 for an UPDATE of weir.deliveries that also isn't a transition.
-//   - A BEFORE trigger of your own on weir.outbox must have a name that sorts before well_formed. Otherwise it changes
-//     rows after their check.
+//   - A BEFORE trigger on weir.outbox whose name sorts after well_formed changes rows after their check.
 //   - Rows that a trigger of yours inserts into weir.deliveries aren't checked, nor those that a subscription applies
 //     to it or a full dump restores.
 //
 // # Locks of a migration
 //
-// Some steps need a brief exclusive lock, and producers queue behind a step that waits for one. So the step waits for
-// half a second at most, lets producers pass for a second, and tries again. It names the oldest transaction meanwhile,
-// and gives up after ten minutes; finished steps stay applied. If your transactions always overlap for longer, raise
-// --lock-timeout. A migration cancels autovacuum, except one that prevents a wraparound.
+// Producers queue behind a step that waits for an exclusive lock. So the step waits only for --lock-timeout, lets them
+// pass for a second, and tries again. A migration cancels autovacuum, except one that prevents a wraparound.
 package schema

@@ -21,11 +21,6 @@
 //
 // # Bursts and bulks
 //
-// A lane uses its full concurrency and rate from the first item on. Unless you set concurrency, a Stripe or webhook
-// lane adds calls until it reaches its rate, up to 1,024. Every lane makes fewer calls at once if the provider asks for
-// that, or if responses take twice as long as they did, and then raises the number again slowly. If fewer calls are no
-// faster, it returns to the earlier number at once.
-//
 // A new item doesn't wait for a backlog, or for a stream that is behind the WAL, as during a batch job. The relay then
 // reads the newest rows from the table every few milliseconds. After a quiet time, it takes up to a second to notice.
 //
@@ -36,18 +31,11 @@
 // # When the provider fails
 //
 // When calls fail, weir can't know whether the provider is down or fails for some customers, so it treats both alike.
-// Customers that haven't failed go first, the newest of them first. A customer that has failed waits until every other
-// waiting customer was tried. For destinations without customers, the item's tenant counts as its customer.
+// Customers that haven't failed go first, the newest of them first. One that has failed waits until every other waiting
+// customer was tried. For destinations without customers, the tenant counts as the customer. The types breaker,
+// isolation and limiter pause the lane, hold back single customers, and set the number of calls. If all calls in flight
+// hang, a lane with a concurrency of 3 or more gives up some of them to make room.
 //
-//   - If five customers fail and no call has worked for a second, the lane pauses. It sends three or four probes a
-//     second, which use no attempts. The first probe that works ends the pause. Too many calls may have caused the
-//     outage, so the lane then begins with 16 at once, and doubles that in each round trip.
-//   - A customer that fails three times in a row while the lane isn't paused is isolated. Its items stay pending. weir
-//     tries one of them at growing intervals: up to 5 minutes, or up to 5 seconds if no other customer succeeds either.
-//   - If all calls in flight hang, weir gives up some of them to make room. This needs a concurrency of 3 or more.
-//   - After a 429 with Retry-After, that customer waits as long as asked, and the others for at most half a minute,
-//     unless they are refused too.
-//
-// The lane chooses among up to 131,072 due items. If new failing customers arrive in more than about two transactions a
-// second, and no other calls succeed, a good customer among them may have to wait for its turn.
+// If new failing customers arrive in more than about two transactions a second, and no other calls succeed, a good
+// customer among them may have to wait for its turn.
 package schedule

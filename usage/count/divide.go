@@ -14,7 +14,22 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file divides the windows that a late edge has torn: see Late edges in the package's comment.
+// This file divides the windows that a late edge has torn.
+//
+// A line is owed the aggregate of the usage in its period. A window that an edge divides is torn, and its tenant's
+// meter sends nothing until it is divided, or for ten minutes. A relay reads the window's rows again beside the cuts,
+// from the transactions of the edge's hour on. One transaction then gives each side its usage, and takes back each item
+// that may be on the wrong line, at that item's own timestamp. So the two cancel out, wherever the provider cuts.
+// Each side then sends its difference. A level can't be taken back, only replaced.
+//
+// A window can't be divided if its rows or items are gone or in another database, or if it was written off or
+// corrected. At a learnt edge it is then billed in the later period, and the comparison of invoices reports
+// across_bound. Otherwise it is held as late_edge.
+//
+// A new price divides "max" and "unique" only if the provider drops the earlier usage: see weir.edges.kinds. Otherwise
+// their gains are dated after it once it is learnt, since the old price's line is closed. A gain of the last minutes
+// before the change that was sent just after it is taken back, and dated anew. The relay checks that the database's
+// clock is exact enough for that. "last" sends its level less weir.billed_level.
 
 // changedEdgesSQL is the edges whose requests reopen.sql has yet to take.
 const changedEdgesSQL = `

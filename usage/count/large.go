@@ -17,6 +17,13 @@ import (
 // unmapped ones, while a sum adds up its rows beside the cuts. A later cut folds that sum instead of the rows.
 //
 // Only the cursor is stored. Any relay may count a listed transaction from its rows, and does if the sum has failed.
+//
+// Other usage still waits if the transaction:
+//
+//   - is in an attached table, or in a backlog from a time without a relay, or is counted by weir run --once;
+//   - has more than about 30,000 combinations of tenant, meter, window, dimensions and unique key;
+//   - has an unknown meter, or a window with rows on both sides of an edge;
+//   - isn't counted yet when the meters change, or the destination of a tenant with a "max" or "unique" meter.
 type large struct {
 	rows  int       // a transaction with more is large; 0: none is, since nobody runs sums
 	sum   *sum      // the latest one

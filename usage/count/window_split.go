@@ -8,6 +8,9 @@ import (
 )
 
 // This file decides how a torn window is divided. It reads and writes nothing.
+//
+// What was counted stays counted. If rows of an attached table were changed or deleted since, what they no longer show
+// stays before the edge, unless the window's first row is there and its last one is gone.
 
 // windowKey names a window.
 type windowKey struct {

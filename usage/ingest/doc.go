@@ -23,32 +23,18 @@
 //
 // # What is refused
 //
-// weir refuses an event that could be read in two ways, or that its meter couldn't bill. It judges by the usage.meters
-// of the relay that takes the request. A meter that isn't among them is taken to send all dimensions to a provider. It
-// refuses an event with any of these:
+// cloudevent.go and data.go refuse what could be read in two ways, such as a repeated or unknown key, and
+// usage.Billable what the meter couldn't bill. Each error names the field. The relay judges by its own usage.meters,
+// and takes an unknown meter to send all dimensions to a provider.
 //
-//   - Text that isn't UTF-8, a repeated key, Subject for subject.
-//   - An empty time or value.
-//   - The attribute value or dimensions; quantity without a value; timestamp without time.
-//   - An unknown key in data, unless the meter has value_field or is a "count".
-//   - A subject with invisible characters or spaces around it; a type that isn't ASCII without spaces.
-//   - A value with more than 15 digits before the point; for "last", more than 15 in all, or 12 after it.
-//   - No key for a "unique" meter.
-//   - One of the meter's dimensions is empty, has over 100 characters, or has spaces around it.
-//   - A time more than a day ahead, or older than 35 days (Metronome: 34). "max" and "unique" have no age limit.
-//
-// In binary mode, weir percent-decodes headers as CloudEvents prescribes, but the SDKs for Go and JavaScript don't
-// encode them. So weir looks for a source and id both as sent and decoded, and an event counts once in all modes. Don't
-// give two events ids that differ only by percent-encoding. If a subject contains % and two hexadecimal digits, use
-// structured mode with these SDKs. A header doesn't show whether it is encoded: the source /a%20b counts twice if it is
-// sent in binary mode both as it is and as /a%2520b. Send all repeats of such an event with the same client.
+// Headers may or may not be percent-encoded, so an event is looked for under both spellings: see identity.go. Ids must
+// not differ only by percent-encoding. The source /a%20b counts twice if it is sent in binary mode both as it is and as
+// /a%2520b.
 //
 // # Events of another form
 //
-//   - value_field is a field of data, or a path such as $.usage.input. For "unique" it holds the key. An event without
-//     it is refused. A "count" meter needs none.
-//   - dimensions name fields of data, in place of groupBy. weir ignores all other fields.
-//   - Values are rounded to 20 decimals.
+//   - An event without the meter's value_field is refused. A "count" meter needs none. Such an event has no key, so a
+//     time-weighted series has one level.
 //   - An event is refused for all its meters if one can't read it. The filter "cached!=" skips those without that field.
 //   - Each meter remembers the event by itself, so one that is added counts a repeat of an earlier event once.
 //
@@ -56,10 +42,4 @@
 //
 // zone is a name such as Asia/Kolkata. If its days begin within a window, as that zone's do with windows of an hour,
 // the response has a warning: each day's first minutes are in the day before. A window of 15m fits every zone.
-//
-// # Usage so far
-//
-// With several databases, any relay reads all of them, whether or not the path names one. The response is 503 if one
-// can't be read. It is 409 if their edges give different periods, or if two have usage that doesn't add up, as of a
-// "max" meter before the tenant is moved.
 package ingest

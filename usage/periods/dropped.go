@@ -8,6 +8,10 @@ import (
 )
 
 // dropper is a Provider that may drop a price's usage when that price is replaced.
+//
+// If an event replaces the price of a level or peak, up to two requests find out whether an invoice item or an invoice
+// bills the old one. If none does, the edge is "dropped" for that meter, and its level is repeated. If weir can't tell,
+// a flexible change is taken as billed.
 type dropper interface {
 	// Dropped reports whether it is certain that no invoice bills the time in which a subscription had a price. It
 	// calls spend before each request.

@@ -8,7 +8,8 @@
 //
 //   - A combination is recorded before its first event is sent. So the count may be too high, if Stripe then refuses
 //     the event for another reason, but not too low for what this database has sent.
-//   - Nothing here removes a combination.
+//   - Nothing here removes a combination. After creating a meter again under the same event name, delete its rows and
+//     restart the relays. An upgrade begins the count with the latest million items that name a meter.
 //
 // # On failure
 //

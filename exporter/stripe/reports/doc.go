@@ -12,7 +12,8 @@
 //
 // # Invariants
 //
-//   - 2xx only after the commit: after any earlier failure Stripe sends the report again, for three days.
+//   - 2xx only after the commit: after any earlier failure Stripe sends the report again, for three days. With several
+//     databases, all must commit.
 //   - A report is applied once, however often it arrives, by webhook or by polling.
 //   - Only items that a report names are rejected, and only accepted ones.
 //   - A report of a duplicate event rejects nothing: Stripe has counted the event.
@@ -21,6 +22,7 @@
 //
 // Reports name only samples of the failed events, and a sample may name a whole batch of the stream. A failure is
 // ignored only if its sample names somebody else's request. Other failures that lead to no item, and named items that
-// aren't accepted yet, are recorded in weir.suspects, for which weir doctor fails. Package reconcile finds the former by
-// the sums; the latter are rejected once they are accepted.
+// aren't accepted yet, are recorded in weir.suspects, for which weir doctor fails. Package reconcile finds the former
+// by the sums, and they are resolved once every item from before the report is confirmed or rejected. The latter are
+// rejected once they are accepted.
 package reports

@@ -11,23 +11,16 @@
 // # Invariants
 //
 //   - The source further right in the diagram wins.
-//   - No key, variable or value is ignored: an unknown one is an error that lists the known ones.
+//   - No key, variable or value is ignored: an unknown one is an error. An empty variable counts as unset. Variables
+//     can change a lane, but can't create one.
 //   - A secret leaves the package only by Reveal, and as the key of an exporter. Printing and logging redact it.
 //   - Errors don't quote unknown text, unless it is too short or too plain to be a misplaced secret.
-//   - Files are regular and of limited size. weir reads no settings from a file that others may change.
+//   - Files are regular and of limited size. weir reads no settings from a file that anybody but its own user and root
+//     can change or replace, also through a parent folder. Sticky folders, such as /tmp, are fine, and a file that is
+//     mounted into a container may have any owner.
 //   - Load only reads files. weir doctor finds out whether a server or a key works.
 //
 // # Failures
 //
 // All problems are reported together, each with its place, so that they can be fixed at once.
-//
-// # Strictness
-//
-//   - An unknown key or variable is an error that names the place and the nearest known one. An empty variable counts
-//     as unset. Variables can change a lane, but can't create one.
-//
-// Whoever can write to the files with secrets or settings decides where your usage goes. So weir refuses a secret,
-// configuration or connection file that anybody but its own user and root can change or replace, also through a parent
-// folder. Folders with the sticky bit, such as /tmp, are fine, and a file that is mounted into a container may have any
-// owner.
 package config

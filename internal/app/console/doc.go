@@ -1,4 +1,4 @@
-// Package console serves weir's web pages: what the database knows, and the acts that settle what needs a person.
+// Package console serves weir's web pages: what the database knows, and the actions that settle what needs a person.
 //
 // A page is a function from a request to a view, and a template: see package web. Features declare them. The database
 // is authoritative for everything that a page shows, so a console needs no relay, and several consoles agree.
@@ -11,40 +11,36 @@
 //
 // Invariants:
 //   - A GET changes nothing in the database.
-//   - The console has its own connections, so it can't take a relay's. While nobody looks, it asks the database nothing.
+//   - The console has at most 8 connections of its own, so it can't take a relay's. While nobody looks, it asks the
+//     database nothing.
 //   - What is unknown is shown as unknown, never as 0 or as the last value.
 //   - Text from items is hostile. It passes html/template, and the pages' policy allows no inline script.
 //
-// If a part of a page can't be read, it says so in its place. If the database doesn't answer, open pages turn grey and
-// offer no act until it does. A panic ends its request or job, and no relay.
+// If a part of a page can't be read, it says so in its place. If no update comes for 5 seconds, open pages turn grey
+// and offer no action. A panic ends its request or job, and no relay.
 //
 // # Searches and actions
 //
 //   - The page Items finds an id, an identifier, a customer's items, or a customer's hour of raw usage by index. A
 //     search by tenant has no index: the page searches 20,000 items at a time, and says how far it got. weir list
 //     searches all. If a name is both a customer's and a tenant's, the page goes further back only for the customer.
-//   - Pages are live while their tab is visible. Lists and previews never move under your cursor. If no update comes
-//     for 5 seconds, the page says so, turns grey, and disables its actions.
+//   - Pages are live while their tab is visible. Lists and previews never move under your cursor.
 //   - Without JavaScript, only live updates, keys, and the switches for zone and theme are missing.
 //
-// An action continues if you close the page. If you stop it, or weir exits, you can resume it within an hour of its
-// preview.
+// An action continues if you close the page.
 //
 // # Protections and limits
 //
 //   - It refuses host names that aren't listed, requests from other sites, and forms that it hasn't made for this
 //     session. It logs each refusal, sign-in and action.
-//   - It has connections of its own, at most 8, so it can't take the relay's. While nobody looks, it asks the database
-//     nothing. All who watch a page share one read every 2 seconds.
+//   - All who watch a page share one read every 2 seconds.
 //   - A page makes at most 10 queries, each for at most http.console.query_timeout; its footer says what they took. A
 //     customer's page makes about 10 to 30 in each database, and the queue one more for each kit.Desk.
 //   - It serves 8 pages, 100 live tabs, and 4 previews or actions at once, and 60 previews an hour for each user.
 //   - If a changed users or certificate file is invalid, empty or gone, weir logs that and keeps what it had. To remove
 //     the last user, put # before their line.
 //   - http.console.redact hides the listed payload keys from the role read, also in weir's errors and in other people's
-//     searches. It doesn't hide tenants, subjects (a window's contains a digest of its dimensions), people's reasons,
-//     or the dimensions on the Usage page. Nor does it hide what a provider quotes in an error, or a key that weir
-//     itself interprets and names in one, such as the feature or period.
+//     searches. A window's subject still has a digest of its dimensions, and people's reasons stay visible.
 //
 // The pages pass axe's checks of WCAG 2.2 AA in Chromium. They haven't been tried in other browsers or with a screen
 // reader, and single sign-on only with a minimal identity provider.
@@ -53,11 +49,8 @@
 //
 //   - A database that is down or slow has a row that says so, and delays no other. Totals are "—" until every database
 //     knows its part.
-//   - A customer's page shows the total of all databases.
-//   - Find asks all databases for the items with an id, an identifier, a customer or a tenant. If only one has any, you
-//     land there. The result names the databases that couldn't be searched, or only in part.
+//   - A customer's page and the search cover all databases, and name those that couldn't be read.
 //   - Connections close after a few idle seconds. While the first page is open, it reads each database every 2 seconds
 //     for each ten in the list, and at most four of one server at a time.
-//   - Each database has the limits above to itself. console_url in its entry takes the place of
-//     http.console.database_url.
+//   - Each database has the limits above to itself.
 package console

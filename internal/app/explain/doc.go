@@ -24,9 +24,9 @@
 //
 // # Formats
 //
-// The console's page takes the parameters q, at, meter, lane, hour, skip, rows=true and next. All but q are also flags
-// of weir explain. For max and unique, a day or an hour shows the rise that weir has reported in it. step.go explains
-// the code of each difference.
+// The console's page takes the parameters q, at, meter, lane, hour, skip, rows=true and next. The flags of weir explain
+// describe them. For max and unique, a day or an hour shows the rise that weir has reported in it. step.go explains the
+// code of each difference.
 //
 // Report describes the fields; quantities are exact decimals in strings. An error has the status 400, 403, 404 or 503,
 // and in JSON the field "error". If unread_databases is there, the figures are incomplete. http.console.redact also
@@ -37,8 +37,7 @@
 //
 // # Limits
 //
-//   - Everything above the rows comes from windows and items. So the time depends on their number, and not on the rows.
-//     For a customer with more than about 50,000 items in a period, raise http.console.query_timeout.
+//   - For a customer with more than about 50,000 items in a period, raise http.console.query_timeout.
 //   - Rows are kept for usage.keep; the totals still include them afterwards. If windows or items are removed, the page
 //     goes by what is left, and says so.
 //   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2

@@ -10,15 +10,13 @@
 //
 // # Rules
 //
-//   - A lane has opted in once one of its rows is mirrored or free, or has paying or meters. Until then all is sent.
 //   - A change holds from the second in which it reaches weir.customers. A payer's earlier usage stays owed.
-//   - A payer's row reaches back to the start of the subscription. The exception is a time for which the application
-//     has turned off paying, or a meter, in the middle of a subscription.
+//   - A payer's row reaches back to the start of the subscription, except for a time for which the application has
+//     turned off paying, or a meter, in the middle of a subscription.
 //   - A free tenant that joins another tenant's customer pays only from then on, if both are in one database.
 //   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
 //     a day ahead of a subscription's start, or behind its end.
-//   - Without paying, usage is free while no subscription has its meter. The daily search for usage without a line
-//     reports it if the customer pays for a subscription at Stripe. The report ends with that subscription.
+//   - Without paying, usage is free while no subscription has its meter.
 //   - A window across a subscription's start that can't be divided is billed whole, and the comparison reports that.
 //   - If weir can't read a lane's subscriptions, a row with a customer pays for as long as it holds.
 //   - A view without the column exporter holds for each lane that has meters.
@@ -31,6 +29,6 @@
 // each other keeps its copy too. weir doctor reports both. A tenant that the view loses is unknown: its later usage is
 // held, and is billed when the row is back.
 //
-// Opt in only when no relay of an earlier release runs. Such a relay sends no free usage, but it may take the request
-// that makes free usage due for a new payer, which then waits for up to a day.
+// Have free tenants only when no relay of an earlier release runs. Such a relay sends no free usage, but it may take
+// the request that makes free usage due for a new payer, which then waits for up to a day.
 package payers

@@ -10,20 +10,13 @@
 //
 // # Old items that stay
 //
-// An item may stay a day longer than "keep". Vacuum makes the space available for new items.
-//
-// Old items that stay aren't read again and again. Relays look at an item when it was enqueued "keep" ago, and once
-// more a day later. Besides, they go through all old items, 10,000 at each retention.interval. So behind a million
-// items that stay, one that was settled more than a day after it was enqueued may stay four more days.
+// Relays look at an item when it was enqueued "keep" ago, and once more a day later. Besides, they go through all old
+// items, 10,000 at each retention.interval. So behind a million items that stay, one that was settled more than a day
+// after it was enqueued may stay four more days.
 //
 // # Forgotten hours
 //
-// Once weir may have removed some of an hour's items, it can't compare that hour with Stripe's sum. weir reconcile
-// calls the hour forgotten: it confirms no item and records no drift, and weir recover can't decide. These hours are
-// forgotten:
-//
-//   - After weir has removed an unconfirmed item, all hours of its lane up to that item's acceptance. So while an hour
-//     differs, weir removes no accepted items from that hour on. Don't use the weir gc of 0.1.0: it doesn't mark these
-//     hours, and erases an existing mark.
-//   - Hours that are more than 60 days old, unless they are recorded to differ.
+// Removing an unconfirmed item marks all hours of its lane as forgotten, up to that item's acceptance: they can't be
+// compared with the provider's sums. So while an hour differs, weir removes no accepted items from that hour on. The
+// weir gc of 0.1.0 doesn't mark these hours, and erases an existing mark.
 package retention

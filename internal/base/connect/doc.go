@@ -14,14 +14,12 @@
 // Invariant: search_path is pg_catalog, pg_temp wherever weir runs a statement. So weir's rights never run a function
 // or an operator that somebody has put into another schema under a name of Postgres' own.
 //
-// The startup packet contains only what every pooler accepts. weir refuses a pooler in statement mode: it has no
-// transactions.
+// The startup packet contains only what every pooler accepts. Statement mode is refused: it has no transactions.
 //
 // # Settings and poolers
 //
-// Settings of roles and databases (ALTER ROLE … SET), such as short timeouts or a read-only default, don't affect weir.
-// Each session sets what it needs, including search_path = pg_catalog, pg_temp, so a trigger of yours on weir's tables
-// must set its own search_path. weir works as the role that logs in, unless the connection string has role=.
+// A trigger of yours on weir's tables must set its own search_path. weir works as the role that logs in, unless the
+// connection string has role=.
 //
 //   - If a connection ends without a reason, read the pooler's log: the server may have refused the pooler.
 //   - Through a pooler, Postgres plans each claim again, so a claim takes two to three times as long.
