@@ -46,7 +46,13 @@ func (r *Reconciler) Run(ctx context.Context) {
 		backoff = next
 		due = time.Now().Add(wait)
 	}
-	job.Run(ctx, r.config.Logger, job.Job{Run: job.Infallible(run), Pause: func() time.Duration {
+	job.Run(ctx, r.config.Logger, job.Job{Name: "sums/" + r.config.Exporter, Run: func(ctx context.Context) error {
+		run(ctx)
+		if r.Failure() != nil { // run has logged it, and keeps its own pace
+			return job.ErrNotDue
+		}
+		return nil
+	}, Pause: func() time.Duration {
 		if r.first() && errors.Is(r.Failure(), ErrNotCompared) {
 			return min(time.Until(due), reachEvery)
 		}

@@ -108,6 +108,9 @@ func (r *Relay) recount(every time.Duration) job.Job {
 	}}
 	var err error
 	return job.Job{
+		Name:    "audit/counts",
+		Code:    job.OverdueCode,
+		Shared:  true,
 		Failure: "state counts not audited",
 		First:   every,
 		Every:   every,

@@ -20,7 +20,7 @@ func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil && !l
 
 // clearing clears old items whenever the lane finds some, and after first unless that is 0.
 func (l *lane) clearing(first time.Duration) job.Job {
-	when := job.Job{First: cmp.Or(first, job.Never), Wake: l.old.found}
+	when := job.Job{Name: "old_items/" + l.name, First: cmp.Or(first, job.Never), Wake: l.old.found}
 	return job.Paced(when, func(ctx context.Context) time.Duration {
 		if l.home.wait(ctx) == nil || !l.turn(ctx) {
 			return job.Never

@@ -30,7 +30,7 @@ func (r *Relay) Run(ctx context.Context) error {
 
 	lookout := newLookout(r)
 	defer lookout.dropFloors()
-	sweeps := job.Job{Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
+	sweeps := job.Job{Name: "sweep", Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
 	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.home.job(r.worked())}
 
 	var stream, lanes crash.Group

@@ -137,6 +137,9 @@ func (c *Counter) Run(ctx context.Context) {
 // dividing is the job that cuts wake if they meet a torn window.
 func (c *Counter) dividing() job.Job {
 	return job.Job{
+		Name:  "divide",
+		Code:  job.OverdueCode,
+		Bills: true,
 		Run: func(ctx context.Context) error {
 			_, err := divider{db: c.DB, label: c.Label}.run(ctx)
 			return err

@@ -53,6 +53,8 @@ func (c *Counter) retain(ctx context.Context) { job.Run(ctx, c.log(), c.retentio
 // retention trims after a cut, at most every trimEvery.
 func (c *Counter) retention(pause time.Duration) job.Job {
 	return job.Job{
+		Name:    "retention/usage",
+		Code:    job.OverdueCode,
 		Run:     func(ctx context.Context) error { return c.trim(ctx, pause) },
 		Failure: "old usage stays; trying again",
 		First:   job.Never,

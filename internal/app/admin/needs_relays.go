@@ -45,7 +45,11 @@ func reported(f *Flow) []health.Problem {
 	var all []health.Problem
 	for _, r := range f.Relays {
 		for _, p := range deref(r.Report).Problems {
-			if !slices.Contains(all, p) {
+			same := func(q health.Problem) bool {
+				q.Since = p.Since
+				return q == p
+			}
+			if !slices.ContainsFunc(all, same) {
 				all = append(all, p)
 			}
 		}

@@ -195,6 +195,36 @@ func TestFailingCustomersAreNoOutage(t *testing.T) {
 	}
 }
 
+// Rounds of invoices that have failed for an hour fail doctor with their error, across restarts, until one succeeds.
+func TestFailingRoundsAreOverdue(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	b.env = append(b.env, "WEIR_RECONCILE_INTERVAL=1s")
+	b.db.Exec(t, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no round today'; END$$;
+		CREATE TRIGGER refuse BEFORE UPDATE OF invoices_next_at ON weir.reconcilers FOR EACH ROW EXECUTE FUNCTION refuse()`)
+	b.run("run", "--once")
+	b.db.Exec(t, `UPDATE weir.audits SET at = at - interval '1 hour' WHERE kind = 'job/invoices/stripe'`)
+	w := watchRelay(b.cli)
+	says := func(want bool) {
+		pgtest.Eventually(t, time.Minute, func() error {
+			var status admin.Status
+			b.run("status", "--json").json(&status)
+			if slices.ContainsFunc(status.Needs, func(p health.Problem) bool {
+				return p.Code == "job.overdue" && (!want || p.Fails() && strings.Contains(p.Text, "no round today"))
+			}) != want {
+				return fmt.Errorf("overdue isn't %t: %+v", want, status.Needs)
+			}
+			return nil
+		})
+	}
+	says(true)
+	b.db.Exec(t, `DROP TRIGGER refuse ON weir.reconcilers`)
+	says(false)
+	if !strings.Contains(w.get(w.metrics+"/metrics"), `weir_job_last_success_timestamp_seconds{name="invoices/stripe"}`) {
+		t.Error("the metrics lack the job's success")
+	}
+}
+
 // A lower interval holds at once, for sums, invoices and periods.
 func TestLowerIntervalHoldsAtOnce(t *testing.T) {
 	t.Parallel()

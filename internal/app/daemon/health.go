@@ -33,6 +33,7 @@ type problemKey struct{ code, verdict, lane, meter string }
 
 func (w *healthWatch) job(lock *sync.Mutex) job.Job {
 	return job.Job{
+		Name:    "health",
 		Failure: "weir's problems can't be read; delivery doesn't need them",
 		First:   monitor.LookBusy,
 		Every:   monitor.LookBusy,
@@ -90,5 +91,19 @@ func (w *healthWatch) scrape(s metric.Scrape) {
 	}
 	for key, n := range counts {
 		problems(n, key.code, key.verdict)
+	}
+}
+
+func jobMetrics(runner *job.Runner) metric.Scraped {
+	return func(s metric.Scrape) {
+		took := s.Series("job_seconds_total", "Time that a background job has run in this relay.", "name")
+		succeeded := s.Series("job_last_success_timestamp_seconds",
+			"When a background job last succeeded. Take the maximum over relays.", "name")
+		for _, r := range runner.Records() {
+			took(r.Took.Seconds(), r.Name)
+			if !r.Succeeded.IsZero() {
+				succeeded(float64(r.Succeeded.Unix()), r.Name)
+			}
+		}
 	}
 }

@@ -1,10 +1,8 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -62,50 +60,53 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 	return k
 }
 
-// jobs keep asking the database whether a round is due. The summaries of the lanes report failed rounds.
-func (k *invoiceKeepers) jobs() []job.Job {
-	if len(k.keepers) == 0 {
-		return nil
+// jobs keep asking the database whether a lane's round is due.
+func (k *invoiceKeepers) jobs() (all []job.Job) {
+	var lock sync.Mutex
+	for _, keeper := range k.keepers {
+		all = append(all, job.Job{
+			Name:    "invoices/" + keeper.Lane,
+			Failure: "invoices couldn't be compared in lane " + keeper.Lane,
+			Code:    job.OverdueCode,
+			Bills:   true,
+			Shared:  true,
+			Every:   min(k.Settings.Reconcile.Interval, time.Minute),
+			Ready:   k.atHome,
+			Lock:    &lock,
+			Run:     func(ctx context.Context) error { return k.round(ctx, keeper) },
+		})
 	}
-	return []job.Job{{
-		Failure: "invoices couldn't be compared",
-		Every:   min(k.Settings.Reconcile.Interval, time.Minute),
-		Ready:   k.atHome, // a copy of the database must carry nothing forward
-		Run:     k.round,
-	}}
+	return all
 }
 
-// round runs the rounds that are due.
-func (k *invoiceKeepers) round(ctx context.Context) (failed error) {
-	defer k.measure(ctx)
-	idle := job.ErrNotDue
-	for _, keeper := range k.keepers {
-		if !k.atHome() {
-			break
-		}
-		out, err := keeper.RunIfDue(ctx)
-		if out.Ran {
-			idle = nil
-		}
-		for _, d := range out.Carried {
-			k.carried = true
-			k.log.Info("carried late usage forward", "lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
-		}
-		for _, d := range out.WrittenOff {
-			k.log.Info("wrote off usage that couldn't reach its line",
-				"lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
-		}
-		for _, d := range out.Free {
-			k.log.Info("recorded usage as free: it would have cost nothing on the line that it missed", "lane", d.Lane,
-				"invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
-		}
-		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("lane %s: %w", keeper.Lane, err))
-		} else if out.Problem != "" {
-			k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
-		}
+// round runs a lane's round if it is due.
+func (k *invoiceKeepers) round(ctx context.Context, keeper *invoice.Keeper) error {
+	if !k.atHome() { // a copy of the database must carry nothing forward
+		return job.ErrNotDue
 	}
-	return cmp.Or(failed, idle)
+	defer k.measure(ctx)
+	out, err := keeper.RunIfDue(ctx)
+	for _, d := range out.Carried {
+		k.carried = true
+		k.log.Info("carried late usage forward", "lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
+	}
+	for _, d := range out.WrittenOff {
+		k.log.Info("wrote off usage that couldn't reach its line",
+			"lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
+	}
+	for _, d := range out.Free {
+		k.log.Info("recorded usage as free: it would have cost nothing on the line that it missed", "lane", d.Lane,
+			"invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
+	}
+	switch {
+	case err != nil:
+		return err
+	case !out.Ran:
+		return job.ErrNotDue
+	case out.Problem != "":
+		k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
+	}
+	return nil
 }
 
 // measure sets the gauges from the database, so that all relays agree. If that fails, they keep their values.

@@ -60,6 +60,8 @@ func (w *work) keepCalendar() {
 	w.enqueue = append(w.enqueue, k.learnOnce, k.repeat)
 	w.flushing = make(chan struct{}, 1)
 	w.jobs = append(w.jobs, job.Job{
+		Name:    "periods",
+		Bills:   true,
 		Failure: "billing periods aren't kept up to date",
 		Code:    "periods.upkeep",
 		Pause:   func() time.Duration { return min(time.Until(k.learnAt), time.Minute) },

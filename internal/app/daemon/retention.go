@@ -63,6 +63,7 @@ func (r *remover) jobs() []job.Job {
 	var lock sync.Mutex
 	from := func(table string, remove func(context.Context) (int64, error)) job.Job {
 		return job.Job{
+			Name:    "retention/" + table,
 			Failure: "old rows of " + table + " aren't removed",
 			Code:    "retention.failing",
 			Every:   r.Settings.Retention.Interval,

@@ -44,7 +44,7 @@ func (w *work) follow(s *subscriptions) {
 		every = 30 * time.Second
 		w.loops = append(w.loops, func(ctx context.Context) { f.Run(ctx, w.relay.Position) })
 	}
-	w.jobs = append(w.jobs, job.Job{First: every, Every: every, Run: job.Infallible(s.look)})
+	w.jobs = append(w.jobs, job.Job{Name: "subscriptions", First: every, Every: every, Run: job.Infallible(s.look)})
 	w.enqueue = append(w.enqueue, s.once)
 	w.metrics.Add(metric.Scraped(s.scrape))
 }

@@ -53,6 +53,9 @@ func (w *work) comparison(spread *count.Spread) job.Job {
 	}
 	var pause time.Duration
 	return job.Job{
+		Name:  "tenants",
+		Code:  job.OverdueCode,
+		Bills: every == tenantsEvery,
 		Failure: "not all databases can be compared, so new tenants wait with their meters of max, unique, last and " +
 			"time_weighted, and thresholds see only their own database",
 		Pause: func() time.Duration { return max(pause, time.Duration(len(spread.All))*perDatabase) },

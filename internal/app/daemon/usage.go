@@ -26,7 +26,7 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: w.Pool, plans: plans, log: w.log}
 		w.metrics.Add(metric.Scraped(func(m metric.Scrape) { usageFails(m, u.found.Load()) }))
-		w.jobs = append(w.jobs, job.Job{First: uncountedFirst, Every: uncountedEvery, Run: job.Infallible(u.look)})
+		w.jobs = append(w.jobs, job.Job{Name: "uncounted", First: uncountedFirst, Every: uncountedEvery, Run: job.Infallible(u.look)})
 		w.enqueue = append(w.enqueue, u.once)
 		return
 	}

@@ -62,7 +62,8 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if err != nil {
 		return nil, err
 	}
-	runner := &job.Runner{Logger: log}
+	runner := &job.Runner{Logger: log, DB: pool}
+	w.metrics.Add(jobMetrics(runner))
 	recorder := w.record(reconcilers)
 	w.keepCalendar()
 	w.countUsage(recorder)
@@ -78,12 +79,12 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 			defer w.reconcileOnce(ctx, reconcilers)
 			return w.drain(ctx, runner, invoices)
 		}
-		ctx = connect.Patient(ctx, c.Several())
+		ctx = runner.Adopt(connect.Patient(ctx, c.Several()))
 		var beside crash.Group
 		defer beside.Wait()
 		watching, endWatch := context.WithCancel(ctx)
 		defer endWatch()
-		beside.Go(func() { runner.Run(watching, slices.Concat(w.jobs, invoices.jobs(), old.jobs())...) })
+		beside.Go(func() { job.Run(watching, log, slices.Concat(w.jobs, invoices.jobs(), old.jobs())...) })
 		for _, loop := range w.loops {
 			beside.Go(func() { loop(watching) })
 		}

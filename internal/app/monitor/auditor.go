@@ -67,6 +67,7 @@ func (a *Auditor) scans() []*machine.Scan {
 // Jobs returns the audits, and the removal of old rollups. They all hold lock.
 func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
 	all := []job.Job{{
+		Name:    "retention/rollups",
 		Failure: "old rollups aren't removed",
 		Code:    "retention.failing",
 		First:   askEvery,
@@ -79,6 +80,9 @@ func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
 	}}
 	for _, s := range a.scans() {
 		all = append(all, job.Job{
+			Name:    "audit/" + s.Kind,
+			Code:    job.OverdueCode,
+			Shared:  true,
 			Failure: "the audit of " + s.Kind + " isn't made; delivery doesn't need it",
 			First:   askEvery,
 			Every:   askEvery,

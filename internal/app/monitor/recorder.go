@@ -60,6 +60,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	r.begin(r.sample())
 	every := cmp.Or(r.Interval, 2*time.Second)
 	job.Run(ctx, r.Logger, job.Job{
+		Name:    "recorder",
 		Failure: "the console's figures aren't recorded; delivery doesn't need them",
 		First:   every,
 		Every:   every,

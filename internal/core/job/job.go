@@ -1,13 +1,12 @@
 // Package job runs the periodic work beside the lanes.
 //
-// A Runner owns the pauses, the retries, the time limits, and the rule that a failure is logged once. A job that goes
-// on failing is a health.Problem. No failure stops another job, or delivery.
+// A Runner owns the pauses, the retries, the time limits, and the rule that a failure is logged once. It knows each
+// job's last success and cost. A job that goes on failing is a health.Problem. No failure stops another job, or delivery.
 //
 // Every relay runs every job. Where only one of them may do the work, the job first asks the database for its turn.
 package job
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -16,18 +15,23 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/health"
 )
 
 // Job is a periodic task. It needs Run, and Every or Pause.
 type Job struct {
-	Run func(context.Context) error
+	Name string // in the metrics; unique in its runner
+	Run  func(context.Context) error
 	// Failure says what doesn't happen while Run fails, as in "old rows aren't removed".
 	Failure string
 	// Code is that of the problem that the job goes on failing. It is "" if another check reports the failure.
 	Code string
+	// Bills reports that bills depend on the job, so that its problem fails weir doctor after an hour.
+	Bills bool
+	// Shared reports that relays take turns. Their failures add up, across restarts, until any of them succeeds.
+	Shared bool
 
 	First  time.Duration        // the pause before the first run
 	Every  time.Duration        // the pause after each run
@@ -61,31 +65,41 @@ const (
 // Runner runs jobs. Its methods are safe for concurrent use.
 type Runner struct {
 	Logger *slog.Logger
+	DB     fetch.DB // the one that the jobs work in, if any
 
 	mu   sync.Mutex
 	jobs []*running
 }
 
-// running is a job with the results of its latest runs. The runner's mutex guards those.
+// running is a job with the results of its runs. Only its own goroutine changes those, under the runner's mutex.
 type running struct {
 	Job
-	failures int // in a row
-	err      error
+	log       *slog.Logger
+	began     time.Time // the run that is under way
+	succeeded time.Time
+	took      time.Duration
+	streak    streak
+	asked     time.Time // when the streak was last read from the database
+	logged    bool      // a failure, and no recovery yet
 }
 
-// Run runs jobs until ctx ends.
-func Run(ctx context.Context, log *slog.Logger, jobs ...Job) {
-	(&Runner{Logger: log}).Run(ctx, jobs...)
+type runnerKey struct{}
+
+// Adopt returns a context in which Run leaves its jobs to r. So r also knows those that other packages start.
+func (r *Runner) Adopt(ctx context.Context) context.Context {
+	return context.WithValue(ctx, runnerKey{}, r)
 }
 
 // Run runs jobs beside each other until ctx ends.
-func (r *Runner) Run(ctx context.Context, jobs ...Job) {
+func Run(ctx context.Context, log *slog.Logger, jobs ...Job) {
+	r, adopted := ctx.Value(runnerKey{}).(*Runner)
+	if !adopted {
+		r = &Runner{}
+	}
 	var all crash.Group
 	for _, j := range jobs {
-		one := &running{Job: j}
-		r.mu.Lock()
-		r.jobs = append(r.jobs, one)
-		r.mu.Unlock()
+		one := &running{Job: j, log: log}
+		r.change(func() { r.jobs = append(r.jobs, one) })
 		all.Go(func() {
 			for pause := j.First; j.rest(ctx, pause); {
 				pause = r.run(ctx, one) - j.Least
@@ -99,22 +113,39 @@ func (r *Runner) Run(ctx context.Context, jobs ...Job) {
 // Once runs each job that is ready one time, in their order. It logs their failures.
 func (r *Runner) Once(ctx context.Context, jobs ...Job) {
 	for _, j := range jobs {
-		r.run(ctx, &running{Job: j})
+		r.run(ctx, &running{Job: j, log: r.Logger})
 	}
+}
+
+func (r *Runner) change(do func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	do()
 }
 
 // run runs a job if it is ready, and returns the pause until the next call.
 func (r *Runner) run(ctx context.Context, j *running) time.Duration {
 	if j.Ready != nil && !j.Ready() {
-		r.note(j, ErrNotDue)
+		r.change(func() { j.streak = streak{} })
 		return readyEvery
 	}
-	err := j.call(ctx)
+	err := r.call(ctx, j)
 	pause := j.Every
 	if j.Pause != nil {
 		pause = j.Pause()
 	}
-	if ctx.Err() == nil && r.note(j, err) {
+	if ctx.Err() != nil {
+		return pause
+	}
+	if j.Code != "" {
+		s := r.streakAfter(ctx, j, err)
+		r.change(func() { j.streak = s })
+	}
+	if errors.Is(err, ErrNotDue) {
+		return pause
+	}
+	j.logNews(err)
+	if err != nil {
 		return min(pause, retryAfter)
 	}
 	return pause
@@ -130,51 +161,37 @@ func (j *Job) rest(ctx context.Context, pause time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-func (j *Job) call(ctx context.Context) error {
+func (r *Runner) call(ctx context.Context, j *running) error {
 	if j.Lock != nil {
 		j.Lock.Lock()
 		defer j.Lock.Unlock()
 	}
-	if j.Within == 0 {
-		return j.Run(ctx)
+	if j.Within > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, j.Within)
+		defer cancel()
 	}
-	ctx, cancel := context.WithTimeout(ctx, j.Within)
-	defer cancel()
-	return j.Run(ctx)
-}
-
-// note records the result of a run, logs it if it is news, and reports whether it is a failure.
-func (r *Runner) note(j *running, err error) (failed bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case errors.Is(err, ErrNotDue):
-		j.failures = 0
-		return false
-	case err != nil && j.err == nil:
-		r.Logger.Warn(j.Failure, append(pgerr.Attrs(err), "error", err)...)
-	case err == nil && j.err != nil:
-		r.Logger.Info("a job works again", "was", j.Failure)
-	}
-	j.err = err
-	j.failures++
-	if err == nil {
-		j.failures = 0
-	}
-	return err != nil
-}
-
-// Problems returns the jobs that have failed twice or more in a row. A lost connection fails a job once.
-func (r *Runner) Problems() (all []health.Problem) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, j := range r.jobs {
-		if j.Code != "" && j.failures > 1 {
-			fix := cmp.Or(pgerr.Fix(j.err), "remove the cause") + "; the relay tries again by itself"
-			all = append(all, health.New(j.Code, health.Warn, fix, "%s: %v", j.Failure, j.err))
+	r.change(func() { j.began = time.Now() })
+	err := j.Run(ctx)
+	r.change(func() {
+		j.took += time.Since(j.began)
+		j.began = time.Time{}
+		if err == nil {
+			j.succeeded = time.Now()
 		}
+	})
+	return err
+}
+
+// logNews logs the first of a job's failures, and its recovery.
+func (j *running) logNews(err error) {
+	switch {
+	case err != nil && !j.logged:
+		j.log.Warn(j.Failure, append(pgerr.Attrs(err), "error", err)...)
+	case err == nil && j.logged:
+		j.log.Info("a job works again", "was", j.Failure)
 	}
-	return all
+	j.logged = err != nil
 }
 
 // Infallible returns the Run of a job that reports its failures itself.

@@ -24,7 +24,7 @@ func TestFailingJob(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Minute)
 		defer cancel()
-		r.Run(ctx, Job{Failure: "rows stay", Code: "retention.failing", First: 5 * time.Minute, Every: time.Hour,
+		Run(r.Adopt(ctx), r.Logger, Job{Failure: "rows stay", Code: "retention.failing", First: 5 * time.Minute, Every: time.Hour,
 			Run: func(context.Context) error {
 				minutes = append(minutes, int(time.Since(began).Minutes()))
 				problems = append(problems, len(r.Problems()))
@@ -58,7 +58,7 @@ func TestReadyAndWithin(t *testing.T) {
 		defer running.Wait()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		running.Go(func() { r.Run(ctx, hangs, waits) })
+		running.Go(func() { Run(r.Adopt(ctx), r.Logger, hangs, waits) })
 		<-time.After(3 * time.Minute)
 		if runs.Load() != 0 || len(r.Problems()) != 1 {
 			t.Errorf("%d runs of a job that isn't ready; problems: %v", runs.Load(), r.Problems())

@@ -84,7 +84,7 @@ var siblings = []struct {
 	{"internal/base/deprecated", nil, "it edits JSON, whoever has made it"},
 	{"examples", []string{"internal/lab/sample"}, "it is a deprecated name of the sample"},
 	{"internal/core/health", []string{"internal/base/pgerr", "internal/base/sanitize"}, "every part may have a problem"},
-	{"internal/core/job", []string{"internal/base/crash", "internal/base/pgerr", "internal/base/wait", "internal/core/health"}, "it runs any job, so it knows none"},
+	{"internal/core/job", []string{"internal/base/crash", "internal/base/fetch", "internal/base/pgerr", "internal/base/wait", "internal/core/health"}, "it runs any job, so it knows none"},
 	{"internal/core/settle", nil, "it decides over plain values, without a database, a provider or a clock"},
 	{"internal/core/provider", []string{"exporter/stripe/payload"}, "it holds facts, and asks nobody"},
 	{"internal/base/crash", nil, "whatever runs may panic"},

@@ -27,6 +27,7 @@ var owners = []struct {
 	{"invoice", "", "it compares items with the provider's invoices, keeps the results, and enqueues the usage that it carries forward"},
 	{"internal/core/ledger", "", "it only reads what was sent"},
 	{"internal/core/allowance", "reconcilers", "it counts the requests to a provider"},
+	{"internal/core/job", "audits", "it keeps the failures of jobs that relays take turns at"},
 	{"home", "", "it finds out which copy of the database this is"},
 	{"usage/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},
 	{"subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},
