@@ -57,12 +57,14 @@ func TestOneAllowanceForThirtyDays(t *testing.T) {
 			customers++
 			r.enqueue(usage{customer: fmt.Sprint("cus_", customers), meter: "tokens", value: "1"})
 		}
+		r.db.Exec(t, `UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() + interval '1 hour'
+			WHERE state = 'pending'`) // as the lane hands them back
 		began, cleared := time.Now(), 0
 		for reconciler := r.reconciler(); ; { // a new process; only the items from before began are old
 			done, err := reconciler.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
 			if cleared += done.Cleared; err != nil {
 				t.Fatal(err)
-			} else if done.Again == 0 {
+			} else if done.Again == 0 || done.Again > time.Minute {
 				break
 			}
 		}
@@ -89,8 +91,8 @@ func TestOneAllowanceForThirtyDays(t *testing.T) {
 	age(29)
 	burst(1, 0)
 	age(32)
-	burst(2, 2)
-	if spent() != 2 {
-		t.Errorf("%d requests are recorded, want only the 2 recent ones", spent())
+	burst(2, 7) // with those that have waited
+	if spent() != 7 {
+		t.Errorf("%d requests are recorded, want only the 7 recent ones", spent())
 	}
 }

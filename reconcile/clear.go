@@ -27,7 +27,7 @@ type Cleared struct {
 }
 
 // Clear asks the provider about the old items of the lane in Config.DB (see machine.Age). Those that its sums lack become due. Those
-// that the sums contain or can't decide, and those for which the allowance is too small, become uncertain. If the
+// that the sums contain or can't decide become uncertain. Those for which the allowance is too small wait for it. If the
 // provider doesn't respond, the items stay pending, and Clear returns the error beside its result.
 //
 // One call makes requests for a few seconds. It must not be called concurrently. store is bound to the current history.
@@ -40,12 +40,19 @@ func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machin
 // ClearShared is Clear for the hours in which a customer's meter also has younger items that are unsent. Call it before those
 // are sent: until the provider has surely processed them, its sum can't tell them from the old ones.
 func (r *Reconciler) ClearShared(ctx context.Context, store *machine.Store, age machine.Age) (Cleared, error) {
-	return r.clearHours(ctx, store, age, func(b *oldBucket) bool { return b.shared && !b.leased })
+	done, err := r.clearHours(ctx, store, age, func(b *oldBucket) bool { return b.shared && !b.leased })
+	if r.clearing.why == nil { // Clear has yet to see the other hours, whose usage may expire
+		r.clearing.resumes = time.Time{}
+	}
+	return done, err
 }
 
 func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age machine.Age, wanted func(*oldBucket) bool) (done Cleared, err error) {
 	done.Again = time.Second
-	if time.Now().Before(r.clearing.resumes) {
+	if pause := time.Until(r.clearing.resumes); pause > 0 {
+		if r.clearing.why == nil {
+			done.Again = pause
+		}
 		return done, r.clearing.why
 	}
 	ctx, cancel := r.bound(ctx)
@@ -80,8 +87,8 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 	c := &clearance{site: own, age: age, found: old, old: maps.Clone(old)}
 	requests := r.requests(ctx, old, own.now)
 	if len(requests) > left {
-		c.giveUp(requests[left:], "asking the provider would exceed reconcile.read_allowance")
-		requests = nil // a person is told first
+		c.await(requests[left:])
+		requests = requests[:left]
 	}
 	// Reading weir's rows must not take most of the time.
 	responses, asking := c.ask(ctx, requests, max(time.Second, 2*time.Since(began)))
@@ -100,6 +107,11 @@ func (r *Reconciler) clearHours(ctx context.Context, store *machine.Store, age m
 		return done, asking
 	}
 	done.Again = c.again()
+	if c.starved && left == 0 {
+		done.Again = starvedRest
+		r.clearing.resumes = time.Now().Add(done.Again)
+		r.clearing.why = nil
+	}
 	return done, nil
 }
 

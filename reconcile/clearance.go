@@ -21,6 +21,27 @@ type clearance struct {
 	old   backlog // the buckets that aren't decided yet
 
 	clear, distrust []machine.Finding
+	starved         bool // buckets wait for the allowance
+}
+
+const (
+	// awaitsReads is the age up to which usage waits for the allowance. A person then has days until Stripe refuses it.
+	awaitsReads = 30 * 24 * time.Hour
+	// starvedRest is the time between two looks at an allowance that is used up.
+	starvedRest = 5 * time.Minute
+)
+
+// await lets requests wait for the allowance, unless their usage is about to expire.
+func (c *clearance) await(requests []request) {
+	var expiring []request
+	for _, q := range requests {
+		if c.now.Sub(time.Unix(q.from, 0)) > awaitsReads {
+			expiring = append(expiring, q)
+		} else {
+			c.starved = true
+		}
+	}
+	c.giveUp(expiring, "it expires soon, and asking the provider would exceed reconcile.read_allowance")
 }
 
 // giveUp leaves the buckets of requests to a person.

@@ -230,6 +230,32 @@ func TestSumsThatFailHoldNothingElse(t *testing.T) {
 	stripe.wantBilled(t, 9)
 }
 
+// With few reads the nearest invoice comes first, and the other items wait. Only usage that would expire needs a person.
+func TestOldItemsWaitForReads(t *testing.T) {
+	t.Parallel()
+	stripe, then := newAccount(t), ago(30*time.Hour)
+	v := stripe.volume(t, "WEIR_RECONCILE_READ_ALLOWANCE=1")
+	v.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) VALUES ('cus_3', date_trunc('hour', now()) - interval '28 hours')`)
+	for c := range 5 {
+		v.holds(fmt.Sprint("cus_", c), 2, then, then)
+	}
+	v.run("run", "--once").wants(exitOK)
+	v.has(map[string]int{"accepted": 2, "pending awaiting_sums": 8})
+	if asked := stripe.asked(); !slices.Equal(asked, []string{"cus_3"}) {
+		t.Errorf("asked about %v, want the customer with the nearest invoice", asked)
+	}
+	expect(t, diagnose(v.cli, exitOK), "old items", doctor.Warn, "waiting for the provider's sums")
+
+	v.holds("cus_expiring", 1, ago(31*24*time.Hour), ago(31*24*time.Hour))
+	v.run("run", "--once")
+	v.has(map[string]int{"accepted": 2, "pending awaiting_sums": 8, "uncertain unverified": 1})
+
+	v.db.Exec(t, `UPDATE weir.reconcilers SET spent = '{}'`)
+	v.run("run", "--once")
+	v.has(map[string]int{"accepted": 4, "pending awaiting_sums": 6, "uncertain unverified": 1})
+	stripe.wantBilled(t, 4)
+}
+
 // Where the sums can't decide, doctor fails, and its advice releases the whole backlog with one confirmation.
 func TestOldItemsThatNeedAPerson(t *testing.T) {
 	pgtest.Long(t)
@@ -237,7 +263,6 @@ func TestOldItemsThatNeedAPerson(t *testing.T) {
 	then := ago(30 * time.Hour)
 	for name, tt := range map[string]struct {
 		prepare func(*testing.T, *account, volume)
-		env     []string
 		says    string
 		sent    int // without a person
 		foreign int
@@ -254,17 +279,11 @@ func TestOldItemsThatNeedAPerson(t *testing.T) {
 			},
 			says: "the provider has 10, and weir has sent 0", sent: 8, foreign: 4,
 		},
-		"the allowance is too small": {
-			prepare: func(t *testing.T, _ *account, v volume) {
-				v.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) VALUES ('cus_3', date_trunc('hour', now()) - interval '28 hours')`)
-			},
-			env: []string{"WEIR_RECONCILE_READ_ALLOWANCE=1"}, says: "reconcile.read_allowance", sent: 2,
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			stripe := newAccount(t)
-			v := stripe.volume(t, tt.env...)
+			v := stripe.volume(t)
 			tt.prepare(t, stripe, v)
 			for c := range 5 {
 				v.holds(fmt.Sprint("cus_", c), 2, then, then)
@@ -273,9 +292,6 @@ func TestOldItemsThatNeedAPerson(t *testing.T) {
 			want := map[string]int{"uncertain unverified": 10 - tt.sent, "accepted": tt.sent}
 			maps.DeleteFunc(want, func(_ string, n int) bool { return n == 0 })
 			v.has(want)
-			if asked := stripe.asked(); tt.env != nil && !slices.Equal(asked, []string{"cus_3"}) {
-				t.Errorf("asked about %v, want the customer with the nearest invoice", asked)
-			}
 			found := diagnose(v.cli, exitFindings)
 			expect(t, found, "old items", doctor.Fail, tt.says)
 

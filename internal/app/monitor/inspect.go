@@ -67,7 +67,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
 		switch o.Code {
 		case machine.CodeAwaitingSums:
-			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them",
+			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them; if they stay, raise reconcile.read_allowance",
 				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
 		case machine.CodeAlreadyCounted:
 			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
