@@ -93,12 +93,12 @@ WITH RECURSIVE tenants (source, tenant_key) AS (
 const customersSQL = tenantsSQL + `
 SELECT tenant_key FROM tenants
  UNION
-SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1 AND customer IS NOT NULL
+SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1 AND hashtext(customer) IS NOT NULL
  UNION
 SELECT customer COLLATE "C"
-  FROM weir.payers
- WHERE exporter = $1 AND customer IS NOT NULL
-   AND tenant_key IN (SELECT tenant_key FROM weir.payers WHERE exporter = $1 AND noted_at > now() - interval '40 days')
+  FROM weir.payers y
+ WHERE exporter = $1 AND hashtext(customer) IS NOT NULL
+   AND (SELECT max(noted_at) FROM weir.payers WHERE (tenant_key, exporter) = (y.tenant_key, $1)) > now() - interval '40 days'
  UNION
 SELECT l.value COLLATE "C" FROM weir.edges e, jsonb_each_text(e.learnt) l WHERE e.learnt IS NOT NULL AND e.at > now() - interval '35 days'`
 

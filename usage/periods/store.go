@@ -30,6 +30,10 @@ func locked(ctx context.Context, db DB, level pgx.TxIsoLevel, do func(pgx.Tx) er
 	})
 }
 
+// namedSQL selects the rows of weir.payers whose tenants have ever had a customer. The index leads past the free ones.
+const namedSQL = `exporter = $1
+       AND tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.payers WHERE hashtext(customer) IS NOT NULL))`
+
 const historiesSQL = `
 SELECT subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at,
        coalesce(renews, ends), coalesce(fate, '')

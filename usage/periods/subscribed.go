@@ -16,9 +16,21 @@ import (
 //go:embed subscribed.sql
 var subscribedSQL string
 
-// completeSQL also has ranges written so that every session reads them alike.
+// completeSQL reads all tenants, so for many it works only once an hour. It also has ranges written so that every
+// session reads them alike.
 const completeSQL = `
-SELECT FROM weir.complete_payers($1), set_config('DateStyle', 'ISO', true) style`
+WITH size AS (
+    SELECT pg_relation_size('weir.customers') > 512 * 1024 AS large
+), due AS (
+    INSERT INTO weir.audits AS a (kind, next_at)
+    SELECT 'payers/' || $1, now() + interval '1 hour' FROM size WHERE large
+        ON CONFLICT (kind) DO UPDATE
+       SET next_at = excluded.next_at
+     WHERE a.next_at NOT BETWEEN now() AND excluded.next_at
+ RETURNING 1
+)
+SELECT set_config('DateStyle', 'ISO', true), (SELECT weir.complete_payers($1) WHERE NOT large OR EXISTS (TABLE due))
+  FROM size`
 
 // wakeSQL makes up for a relay of an earlier release, which takes a new payer's request and leaves its windows unsent.
 const wakeSQL = `

@@ -33,7 +33,8 @@ WITH meters AS MATERIALIZED (
               FROM (SELECT *, lag(since) OVER w AS before,
                            lag(customer) OVER w IS DISTINCT FROM customer OR NOT lag(paying) OVER w AS arrives
                       FROM weir.payers
-                     WHERE exporter = $1
+                     WHERE exporter = $1 AND tenant_key = ANY (ARRAY( -- the index leads past the free tenants
+                           SELECT tenant_key FROM weir.payers WHERE hashtext(customer) IS NOT NULL))
                     WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
             WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
      WHERE customer IS NOT NULL AND paying IS NOT FALSE

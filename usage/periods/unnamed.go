@@ -37,12 +37,12 @@ const (
 // namesSQL returns until when each customer was named, and whether its tenant has become free then.
 // A tenant without a row names itself if $2 allows that.
 const namesSQL = tenantsSQL + `
-SELECT customer, NULL::timestamptz, false, false FROM weir.customers WHERE exporter = $1 AND customer IS NOT NULL
+SELECT customer, NULL::timestamptz, false, false FROM weir.customers WHERE exporter = $1 AND hashtext(customer) IS NOT NULL
  UNION ALL
 SELECT *, false
   FROM (SELECT customer, lead(noted_at) OVER w AS until, lead(listed AND customer IS NULL) OVER w
           FROM weir.payers
-         WHERE exporter = $1
+         WHERE ` + namedSQL + `
         WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
  WHERE customer IS NOT NULL AND until IS NOT NULL
  UNION ALL

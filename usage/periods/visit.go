@@ -137,7 +137,7 @@ SELECT customer, max(changed), bool_or(noted_at = changed AND paying IS NULL AND
        SELECT tenant_key FROM weir.windows
         WHERE next_at IS NULL AND to_at > now() - interval '1 day' AND last_at > now() - interval '1 day'
           AND free IS NOT NULL))
-  FROM (SELECT *, max(noted_at) OVER (PARTITION BY tenant_key) AS changed FROM weir.payers WHERE exporter = $1) y
+  FROM (SELECT *, max(noted_at) OVER (PARTITION BY tenant_key) AS changed FROM weir.payers WHERE ` + namedSQL + `) y
  WHERE customer IS NOT NULL
  GROUP BY 1`
 

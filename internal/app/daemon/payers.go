@@ -27,17 +27,31 @@ func (w *work) followPayers(counter *count.Counter) {
 	}
 	mirror := newMirror(c, w.Pool)
 	if mirror != nil {
+		if !w.with.Once {
+			mirror.Wake = make(chan struct{}, 1)
+		}
 		counter.Prepare = mirror.Prepare
-	} else if len(unread) == 0 {
-		return
+		w.jobs = append(w.jobs, job.Job{
+			Name:    "payers",
+			Failure: "weir doesn't learn who pays", // payers.Problems says why
+			Every:   time.Minute,
+			Wake:    mirror.Wake,
+			Least:   2 * time.Second,
+			Run:     mirror.Copy,
+		})
 	}
-	follow := job.Job{
-		Failure: "weir doesn't learn who pays",
-		Every:   time.Minute,
-		Run:     func(ctx context.Context) error { return readPayers(ctx, w.Pool, mirror, unread) },
+	if len(unread) > 0 {
+		w.jobs = append(w.jobs, job.Job{
+			Name:    "payers/unread",
+			Failure: "the usage of new payers waits",
+			Code:    job.OverdueCode,
+			Bills:   true,
+			Every:   time.Minute,
+			Run:     func(ctx context.Context) error { return readPayers(ctx, w.Pool, nil, unread) },
+		})
 	}
-	w.jobs = append(w.jobs, follow)
-	w.enqueue = slices.Insert(w.enqueue, 0, follow.Run) // before periods are learnt
+	once := func(ctx context.Context) error { return readPayers(ctx, w.Pool, mirror, unread) }
+	w.enqueue = slices.Insert(w.enqueue, 0, once) // before periods are learnt
 }
 
 // newMirror returns nil without usage.customers_from.
@@ -51,6 +65,7 @@ func newMirror(c *config.Config, db periods.DB) *payers.Mirror {
 			mirror.Lanes = append(mirror.Lanes, m.Lane)
 		}
 	}
+	slices.Sort(mirror.Lanes) // they are part of the digests that relays share
 	return mirror
 }
 

@@ -23,6 +23,9 @@
 //   - A row that somebody has inserted into weir.customers stays, unless the view has the tenant and the row names no
 //     other customer. The view then takes it over.
 //
+// A view of 10,000 rows or more is read about once a minute, beside the aggregation passes, and only the parts that
+// have changed are compared. What somebody changes in its copy is put right within an hour.
+//
 // # Failure
 //
 // While the view can't be read, the copy holds, and the usage of new tenants is held. A tenant whose rows contradict

@@ -47,7 +47,7 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem
 const unknownMetersSQL = `
 SELECT DISTINCT ON (name) c.exporter, name, c.tenant_key, c.customer
   FROM weir.customers c, unnest(c.meters) name
- WHERE c.meters IS NOT NULL AND c.customer IS NOT NULL AND c.paying IS NOT FALSE
+ WHERE c.meters IS NOT NULL AND hashtext(c.customer) IS NOT NULL AND c.paying IS NOT FALSE
    AND name <> ALL ($1::text[]) AND NOT EXISTS (SELECT FROM weir.meters m WHERE m.meter = name)
  ORDER BY name, c.tenant_key
  LIMIT 10`

@@ -1,0 +1,102 @@
+package payers_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+const freeAccounts = 20_000
+
+// crowd returns a world with many free accounts and a payer. scans returns how often do reads as many rows of a table.
+func crowd(t *testing.T) (w *world, scans func(table string, do func()) float64) {
+	w = newWorld(t)
+	one, err := connect.Open(t.Context(), w.db.URL(), 1, machine.SessionParameters()) // so its statistics are complete
+	w.must(err)
+	t.Cleanup(one.Close)
+	w.mirror.DB = one
+	w.learner.DB = one
+	w.exec(`INSERT INTO accounts SELECT 'free_' || n FROM generate_series(1, $1::int) n`, freeAccounts)
+	w.exec(`BEGIN; SET LOCAL session_replication_role = replica;
+		INSERT INTO weir.customers (tenant_key, mirrored) SELECT tenant_key, true FROM accounts;
+		INSERT INTO weir.payers SELECT tenant_key, 'stripe', now() - interval '9 days', '-infinity', true FROM accounts;
+		COMMIT`)
+	w.subscribe("a", -day, 29*day)
+	w.say(-day, `INSERT INTO accounts VALUES ('a', 'a')`)
+	w.exec(`ANALYZE weir.customers, weir.payers; SELECT pg_stat_force_next_flush()`)
+	w.learn()
+	read := func(table string) float64 {
+		for _, sql := range []string{`SELECT pg_stat_force_next_flush()`, `SELECT`} {
+			_, err := one.Exec(t.Context(), sql)
+			w.must(err)
+		}
+		rows, err := fetch.Value[float64](t.Context(), one, "rows", `
+			SELECT sum(pg_stat_get_tuples_returned(oid))::float8
+			  FROM (SELECT $1::regclass::oid UNION SELECT indexrelid FROM pg_index WHERE indrelid = $1::regclass) r (oid)`, table)
+		w.must(err)
+		return rows
+	}
+	return w, func(table string, do func()) float64 {
+		before := read(table)
+		do()
+		return (read(table) - before) / freeAccounts
+	}
+}
+
+// While nothing changes, a copy reads the accounts once, and neither it nor a round of periods reads the free tenants.
+func TestFreeAccountsCostOneScan(t *testing.T) {
+	t.Parallel()
+	w, scans := crowd(t)
+	idle := func() {
+		w.must(w.mirror.Copy(t.Context()))
+		w.exec(`UPDATE weir.audits SET next_at = now() WHERE kind = 'periods/stripe'`)
+		_, err := w.learner.RunIfDue(t.Context())
+		w.must(err)
+	}
+	for table, most := range map[string]float64{"public.accounts": 1.1, "weir.customers": 0.1, "weir.payers": 0.1} {
+		if got := scans(table, idle); got > most {
+			t.Errorf("%.1f scans of %s, want at most %v", got, table, most)
+		}
+	}
+
+	// Each kind of change arrives.
+	has := func(change, want string) {
+		t.Helper()
+		w.exec(change)
+		w.must(w.mirror.Copy(t.Context()))
+		got, err := fetch.Value[string](t.Context(), w.pool, "customers", `
+			SELECT concat_ws(' ', count(*) - $1, string_agg(customer || coalesce(meters::text, ''), ' ' ORDER BY customer))
+			  FROM weir.customers`, freeAccounts)
+		if err != nil || got != want {
+			t.Errorf("after %s: got %q, %v; want %q", change, got, err, want)
+		}
+	}
+	has(`UPDATE accounts SET customer = 'b' WHERE tenant_key = 'free_7'`, "1 a b")
+	has(`UPDATE accounts SET meters = '{}' WHERE customer = 'b'`, "1 a b{}")
+	has(`DELETE FROM accounts WHERE customer = 'b'`, "0 a")
+	has(`INSERT INTO accounts VALUES ('c', 'c'), ('c', 'd')`, "0 a")
+	has(`SELECT`, "0 a")
+	w.reports("payers.row:c")
+	has(`DELETE FROM accounts WHERE customer = 'd'`, "1 a c")
+	w.reports("")
+	has(`DELETE FROM weir.customers WHERE customer = 'c';
+		UPDATE weir.audits SET result = result::jsonb - 'whole' WHERE kind = 'customers/digests'`, "1 a c")
+
+	// A pass leaves the copy to the job, unless a flush waits for a tenant that weir doesn't know.
+	w.mirror.Wake = make(chan struct{}, 1)
+	prepare := func() { w.mirror.Prepare(t.Context()) }
+	w.exec(`INSERT INTO accounts VALUES ('new', 'new')`)
+	w.use("new", "tokens", -2*time.Hour, 1)
+	w.bills("no_customer new 1")
+	w.exec(`UPDATE weir.windows SET held = NULL, next_at = now() + interval '4s'`)
+	if got := scans("public.accounts", prepare); got > 0.1 || len(w.mirror.Wake) != 1 {
+		t.Errorf("a pass has waited for %.1f scans, and woken the job %d times", got, len(w.mirror.Wake))
+	}
+	w.exec(`INSERT INTO weir.flushes (tenant_key) VALUES ('new')`)
+	if got := scans("public.accounts", prepare); got < 1 {
+		t.Error("a flush hasn't waited for its tenant")
+	}
+}
