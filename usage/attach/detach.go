@@ -22,6 +22,20 @@ SELECT DISTINCT format('%I.%I', n.nspname, c.relname)
 // problemSQL says which rows a detachment would lose. Missing triggers alone are no reason to keep a table attached.
 const problemSQL = `SELECT coalesce(problem, '') FROM weir.view_state($1)`
 
+// followedSQL returns the table that has the triggers of an entry of usage.tables. Any role and schema can run it.
+const followedSQL = `
+SELECT coalesce(min(tgrelid)::regclass::text, $1)
+  FROM pg_proc p LEFT JOIN pg_trigger ON tgfoid = p.oid
+ WHERE pronamespace = to_regnamespace('weir') AND proname = 'table_' || $1
+ GROUP BY p.oid`
+
+const unreadableSQL = `SELECT EXISTS (SELECT FROM weir.waiting_usage WHERE source = $1 AND reason = 'unreadable')`
+
+// unfollowSQL applies the followed tables that the database has, except one.
+const unfollowSQL = `SELECT weir.configure(jsonb_build_object('tables', coalesce(jsonb_object_agg(source, meters), '{}')), true)
+  FROM (SELECT source, jsonb_object_agg(meter, mapping) AS meters
+          FROM weir.followed_meters WHERE source <> %s GROUP BY source) others;`
+
 // Detach returns the steps that end the counting of a source. Between the first and the last one a relay has to count
 // what is left, unless that may be lost.
 func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) (*Plan, error) {
@@ -30,6 +44,19 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 	}
 	view := "weir.source_" + source
 	step := "look at " + view
+	followed, err := fetch.Values[string](ctx, db, step, followedSQL, source)
+	if err != nil {
+		return nil, err
+	}
+	if len(followed) > 0 {
+		unread, err := fetch.Value[bool](ctx, db, step, unreadableSQL, source)
+		if unread && !loseUncounted {
+			return nil, fmt.Errorf("the settings can't read some rows of %s: weir doctor says what to do; "+
+				"or add --lose-uncounted", source)
+		}
+		sql := transaction("SET TRANSACTION ISOLATION LEVEL READ COMMITTED;", fmt.Sprintf(unfollowSQL, quoted(source)))
+		return &Plan{Source: source, Table: followed[0], Steps: []string{sql}}, err
+	}
 	gone, err := fetch.Value[bool](ctx, db, step, `
 SELECT to_regclass($1) IS NULL AND EXISTS (SELECT FROM weir.cursors WHERE source = $2 AND since IS NOT NULL)`,
 		view, source)

@@ -99,6 +99,41 @@ func TestInitConverts(t *testing.T) {
 	c.run("migrate", "remove", "--lose-unsent").wants(exitOK, "trigger weir_requests_insert")
 }
 
+// A script for release 0.4.0 may date its rows by their latest change, detach the table, and set it up again.
+func TestInitThenDetach(t *testing.T) {
+	c, db, _ := withTables(t, `CREATE TABLE calls (stripe_customer_id text, tokens int, updated_at timestamptz);
+		CREATE TABLE seats (LIKE calls)`, "")
+	const call = `INSERT INTO calls VALUES ('cus_1', 700, now())`
+	calls := []string{"init", "--old-job=no", "--apply", "--table=calls", "--at=updated_at"}
+	c.run(calls...).wants(exitOK, "rows: counters")
+	c.run(calls...).wants(exitOK)
+	db.Exec(t, call+`; UPDATE calls SET updated_at = now() + '1s'`)
+	c.run("usage", "detach", "calls", "--apply").wants(exitOK, "no longer count")
+	c.run("migrate", "up").wants(exitOK)
+	db.Exec(t, call)
+	c.run(calls...).wants(exitOK)
+	c.run("init", "--old-job=no", "--apply", "--table=seats", "--at=updated_at", "--meter=seats=tokens").wants(exitOK)
+	db.Exec(t, call+`; ALTER TABLE calls RENAME tokens TO n;`+call)
+	c.run("usage", "detach", "calls").wants(exitFailed, "--lose-uncounted")
+	db.Exec(t, c.run("usage", "detach", "calls", "--lose-uncounted").wants(exitOK).stdout)
+	db.Exec(t, call+`; INSERT INTO seats VALUES ('cus_1', 3, now())`)
+	finds(t, db, `SELECT value::text FROM weir.usage ORDER BY xact`, "700 700 3")
+	finds(t, db, `SELECT tgname::text FROM pg_trigger WHERE tgrelid = 'calls'::regclass`, "")
+}
+
+// Django defers its foreign keys, so a row may come before its parent.
+func TestRelayFindsALateParent(t *testing.T) {
+	c, db, _ := withTables(t, `CREATE TABLE chats (id int PRIMARY KEY, account_id text);
+		CREATE TABLE messages (chat_id int REFERENCES chats DEFERRABLE INITIALLY DEFERRED, input_tokens int,
+			output_tokens int, refunded bool, created_at timestamptz)`,
+		blocks(t, repository+"/docs/following.md", "")[0].text)
+	c.run("migrate", "up").wants(exitOK)
+	db.Exec(t, `INSERT INTO messages VALUES (1, 400, 100, false, now()); INSERT INTO chats VALUES (1, 'cus_1')`)
+	c.run("test", "billed").wants(exitOK, "cus_1", "500")
+	db.Exec(t, `INSERT INTO messages VALUES (NULL, 400, 100, false, now())`)
+	c.run("test", "billed").wants(exitFindings, "lack a tenant")
+}
+
 func TestInitFindsCountersSpansAndNames(t *testing.T) {
 	c, db, _ := withTables(t, `
 		CREATE TABLE teams (id int PRIMARY KEY, name text, stripe_customer_id text, deleted_at timestamptz);
@@ -127,7 +162,7 @@ func TestFrameworksNeedNoPatch(t *testing.T) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			if file == "drizzle.sh" && effort.Pick(true, false) {
-				t.Skip("runs only with WEIR_TEST_FULL")
+				t.Skip("runs only with WEIR_TEST_FULL, since it installs Drizzle from npm")
 			}
 			probe := exec.CommandContext(t.Context(), "bash", "-c", p.run+" "+p.probe)
 			if out, err := probe.CombinedOutput(); err != nil {

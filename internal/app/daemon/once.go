@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay"
@@ -53,6 +54,9 @@ func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.
 		counter := &count.Counter{Cutter: count.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
 		payers := func(ctx context.Context) error {
 			return readPayers(ctx, db, newMirror(c, db), slices.Collect(maps.Keys(c.Lanes)))
+		}
+		if len(c.Usage.Tables) > 0 {
+			steps = append(steps, (&follow.Upkeep{DB: db}).Run)
 		}
 		steps = append(steps, flushing(db, []step{payers, counter.Once})...)
 	}

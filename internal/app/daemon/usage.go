@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -36,6 +37,18 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 	}
 	counter.Flushing = w.flushing
 	w.followPayers(counter)
+	if len(c.Usage.Tables) > 0 {
+		upkeep := &follow.Upkeep{DB: w.Pool}
+		w.enqueue = append(w.enqueue, upkeep.Run)
+		w.jobs = append(w.jobs, job.Job{
+			Name:    "tables",
+			Failure: "late tenants and refunds of followed tables aren't looked up",
+			Code:    "usage.tables",
+			Bills:   true,
+			Every:   time.Minute,
+			Run:     upkeep.Run,
+		})
+	}
 	once := counter.Once
 	if c.Several() {
 		counter.Sparing = 30 * c.Usage.Interval // idle databases must cost little

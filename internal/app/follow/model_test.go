@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -18,9 +20,11 @@ import (
 )
 
 // model is the rules for the rows of one session. An event bills what it says now, or said when it was deleted or
-// anonymised. A counter bills each difference to the tenant that it then has, except a fall to 0.
+// anonymised. A counter bills each difference to the tenant that it then has. One that restarts counts
+// from 0 after each fall.
 type model struct {
 	counters bool
+	restarts bool
 	rows     map[int]job
 	settled  map[string]int
 }
@@ -39,7 +43,9 @@ func (j job) usage() int {
 }
 
 func (m model) put(id int, j job) {
-	if m.counters && j.usage() > 0 {
+	if m.restarts && j.usage() < m.rows[id].usage() {
+		m.settled[j.account] += j.usage()
+	} else if m.counters {
 		m.settled[j.account] += j.usage() - m.rows[id].usage()
 	}
 	m.rows[id] = j
@@ -53,7 +59,7 @@ func (m model) remove(id int) {
 }
 
 func (m model) clone() model {
-	return model{counters: m.counters, rows: maps.Clone(m.rows), settled: maps.Clone(m.settled)}
+	return model{counters: m.counters, restarts: m.restarts, rows: maps.Clone(m.rows), settled: maps.Clone(m.settled)}
 }
 
 // write returns a random statement on a few rows from the id base on, and applies it to the model.
@@ -108,17 +114,23 @@ func (a *app) cut(source string) {
 	a.must(err)
 }
 
+var firstSeed = flag.Uint64("seed", 0, "the first seed of TestBillAgreesWithTheModel")
+
 // Sessions at each isolation level write at random, while migrations retype and rename the billed column.
 func TestBillAgreesWithTheModel(t *testing.T) {
-	for seed := range effort.Pick[uint64](4, 40) {
+	for i := range effort.Pick[uint64](8, 40) {
+		seed := *firstSeed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			a := newApp(t, []string{plain, partitioned}[seed%2])
-			isCounters := seed%4 > 1
-			entry := "at: at"
-			if isCounters {
-				entry = "rows: restarting_counters"
-			}
-			entry += ", tenant: account, where: ok, meters: {sum: {value: n%d}}"
+			entry := []string{
+				"at: at, tenant: account",
+				"rows: restarting_counters, tenant: account",
+				"rows: counters, tenant: account",
+				"at: at, tenant: SELECT team FROM public.chats WHERE team = jobs.account",
+			}[seed/2%4] + ", where: ok, meters: {sum: {value: n%d}}"
+			isCounters := strings.Contains(entry, "counters")
+			restarts := strings.Contains(entry, "restarting")
+			a.exec(`CREATE TABLE chats AS SELECT unnest('{a,b,c}'::text[]) AS team`)
 			var version atomic.Int32 // of the column's name
 			a.exec(`ALTER TABLE jobs RENAME n TO n0`)
 			a.follow(fmt.Sprintf(entry, 0))
@@ -129,7 +141,7 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 			for i, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
 				conn := a.connect()
 				r := rand.New(rand.NewPCG(seed, uint64(i)))
-				models[i] = model{counters: isCounters, rows: map[int]job{}, settled: map[string]int{}}
+				models[i] = model{counters: isCounters, restarts: restarts, rows: map[int]job{}, settled: map[string]int{}}
 				sessions.Go(func() {
 					for range 60 {
 						next := models[i].clone()
@@ -166,10 +178,14 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 					a.follow(fmt.Sprintf(entry, v))
 				case 4:
 					a.cut("")
+				case 5, 6:
+					a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
 				}
 			}
 			sessions.Wait()
 			a.follow(fmt.Sprintf(entry, version.Load()))
+			_, err := Settle(t.Context(), a.owner, "jobs", "reset", time.Now(), true)
+			a.must(err)
 			var want []string
 			for _, tenant := range []string{"a", "b", "c"} {
 				total := 0

@@ -13,10 +13,12 @@ import (
 
 const (
 	counters = `tenant: account, rows: counters, meters: {sum: {value: n}}`
+	chats    = `CREATE TABLE chats (id text, team text); INSERT INTO chats VALUES ('a', 'b')`
+	lookup   = `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, where: ok, meters: {sum: {value: n}}`
 	spans    = `tenant: account, at: at, until: ended, where: ok, meters: {time_weighted: {value: n}}`
 )
 
-// Each line of a script is SQL, new settings or a person's decision, and after an arrow what is then billed.
+// Each line of a script is SQL, new settings, a relay's upkeep or a person's decision, and after an arrow what is then billed.
 var scripts = map[string]struct{ tables, entry, lines string }{
 	"changes": {lines: `
 		INSERT INTO jobs VALUES (1, 100), (2, NULL) → a 100
@@ -45,11 +47,70 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		UPDATE jobs SET n = 2 WHERE id = 1 → a 32`},
 	"many old events": {lines: `
 		INSERT INTO jobs SELECT generate_series(1, 999), 1, 'a', now() - interval '2d' → a 999
+		SELECT set_config('weir.aged', jsonb_build_object('', now() - interval '61m', 'sum', 999)::text, false) → a 999
 		INSERT INTO jobs VALUES (1000, 1, 'a', now() - interval '2d'), (0, 1, 'b', now()) → a 1000, b 1
 		UPDATE jobs SET prompt = '' → a 1000, b 1
 		UPDATE jobs SET n = 2 → a 1000, b 2 !old
 		bill old → a 2000, b 2
 		UPDATE jobs SET account = NULL → a 2000, b 2`},
+	"a backfill in batches": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 1500), 0, 'a', now() - interval '2d' →
+		UPDATE jobs SET n = 1 WHERE id <= 500 → a 500
+		UPDATE jobs SET n = 1 WHERE id BETWEEN 501 AND 1000 → a 500 !old
+		UPDATE jobs SET n = 1 WHERE id > 1000 → a 500 !old
+		bill old → a 1500`},
+	"new rows with an early time": {lines: `
+		INSERT INTO jobs VALUES (3, 100, 'a', now() - interval '1h') → a 100
+		UPDATE jobs SET n = n + 1000 WHERE id > 1 → a 1100
+		UPDATE jobs SET n = n + 1 WHERE id > 1 → a 1101
+		upkeep → a 1101
+		UPDATE jobs SET ok = false WHERE id > 1 →
+		INSERT INTO jobs VALUES (4, 7, 'a', now() - interval '2d') → !old
+		bill old → a 7
+		follow tenant: account, at: at, meters: {count: {}} → a 7`,
+		tables: plain + `INSERT INTO jobs VALUES (1, 1, 'a', now() + '1 year'), (2, 1, 'a', now() - interval '1h')`},
+	"other settings": {entry: `tenant: account, at: at, meters: {sum: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 1), (2, 10), (3, 100); ALTER TABLE jobs RENAME n TO "N" → a 111
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: '"N"'}} → a 111
+		UPDATE jobs SET ok = false WHERE id = 1 → a 110
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: '"N" * 2'}} → a 110
+		UPDATE jobs SET ok = false WHERE id = 2 → a 110 !remapped
+		dismiss remapped → a 110
+		UPDATE jobs SET account = 'b' WHERE id = 3 → a 110 !remapped
+		INSERT INTO jobs VALUES (4, 5); UPDATE jobs SET "N" = 4 WHERE id = 4 → a 118 !remapped`},
+	"a tenant by other settings": {lines: `
+		INSERT INTO jobs VALUES (1, 5, NULL) → !invalid
+		follow tenant: "coalesce(account, 'b')", at: at, meters: {sum: {value: n}} → b 5`},
+	"a moved parent": {tables: plain + chats, entry: lookup, lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10), (3, 1); INSERT INTO chats VALUES ('z', 'c') → b 111
+		UPDATE chats SET team = 'a' WHERE id = 'a' → b 111
+		UPDATE jobs SET n = 1100 WHERE id = 1 → a 1000, b 111
+		upkeep → a 1000, b 111
+		UPDATE jobs SET ok = false WHERE id = 1; UPDATE jobs SET account = 'z' WHERE id = 2 → a -110, b 111, c 10
+		upkeep → b 1, c 10
+		upkeep → b 1, c 10
+		UPDATE jobs SET account = 'a' WHERE id = 2 → a 10, b 1
+		upkeep → a 10, b 1`},
+	"a late parent": {tables: plain + chats, entry: lookup, lines: `
+		INSERT INTO jobs VALUES (1, 5, 'z'); INSERT INTO chats VALUES ('z', 'c'); UPDATE jobs SET n = 7 → c 2
+		upkeep → c 7
+		INSERT INTO jobs VALUES (2, 1, 'y'); UPDATE jobs SET n = 2 WHERE id = 2 → c 7
+		UPDATE weir.waiting_usage SET noted_at = now() - interval '11m' → c 7 !invalid
+		INSERT INTO chats VALUES ('y', 'c'); DELETE FROM jobs → c 7 !invalid
+		upkeep → c 9
+		SET LOCAL check_function_bodies = off; INSERT INTO jobs VALUES (3, 1, 'x'); INSERT INTO chats VALUES ('x', 'c') → c 9
+		upkeep → c 9 !loaded`},
+	"a deleted parent and a broken mapping": {tables: plain + chats, entry: lookup, lines: `
+		ALTER TABLE jobs RENAME n TO m; INSERT INTO jobs VALUES (1, 5) → !unreadable
+		ALTER TABLE jobs RENAME account TO chat; INSERT INTO jobs VALUES (2, 10); UPDATE jobs SET m = m + 1 → !unreadable
+		DELETE FROM chats; DELETE FROM jobs → !unreadable
+		follow tenant: SELECT team FROM public.chats WHERE id = jobs.chat, at: at, meters: {sum: {value: m}} → b 17`},
+	"documents": {tables: plain + `ALTER TABLE jobs ADD body json, ADD tags jsonb DEFAULT '{"model": "m"}'`, lines: `
+		ALTER TABLE jobs RENAME n TO m; ALTER TABLE jobs RENAME tags TO labels →
+		INSERT INTO jobs (id, m, body) VALUES (1, 2, '{"usage": [{"k": "7", "t": "secret"}], "p": "secret\u0000"}') → !unreadable
+		follow tenant: account, at: at, dimensions: labels, meters: {sum: {value: "m * (body->'usage'->0->>'k')::int"}} → a 14
+		SELECT 1 / count(*) FROM weir.usage WHERE dimensions = '{"model": "m"}' → a 14`,
+		entry: `tenant: account, at: at, dimensions: tags, meters: {sum: {value: "n * (body->'usage'->0->>'k')::int"}}`},
 	"migrations": {entry: `tenant: account, at: at, meters: {sum: {value: 100 / n}, count: {}}`, lines: `
 		INSERT INTO jobs VALUES (1, 1), (2, 0), (3, 2) → a count 3, a 150 !unreadable
 		dismiss unreadable → a count 3, a 150
@@ -67,11 +128,11 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 	"a sum of columns": {entry: `tenant: account, at: at, meters: {sum: {value: id + n}}`, lines: `
 		INSERT INTO jobs VALUES (7, NULL) → a 7
 		UPDATE jobs SET n = 100 → a 107`},
-	"lookups": {tables: plain + `CREATE TABLE chats (id text, team text); INSERT INTO chats VALUES ('a', 'b')`,
-		entry: `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, meters: {sum: {value: n}}`,
-		lines: `
+	"lookups": {tables: plain + chats, entry: lookup, lines: `
 		INSERT INTO jobs VALUES (1, 5); DELETE FROM chats; UPDATE jobs SET account = NULL → b 5
-		INSERT INTO jobs VALUES (2, 7); INSERT INTO chats VALUES ('a', 'c') → b 5 !invalid
+		INSERT INTO jobs VALUES (2, 7) → b 5
+		upkeep → b 5 !invalid
+		INSERT INTO chats VALUES ('a', 'c') → b 5 !invalid
 		follow → b 5, c 7`},
 	"gaps": {lines: `
 		INSERT INTO jobs VALUES (1, 1), (2, 2), (3, 4); DELETE FROM jobs WHERE id = 3 → a 7
@@ -101,6 +162,14 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		UPDATE jobs SET n = 4; UPDATE jobs SET n = 0; UPDATE jobs SET n = 1 → a 5, b 12
 		DROP TRIGGER weir_jobs_update ON jobs → a 5, b 12 !unrecorded
 		follow → a 5, b 12 !unknown`},
+	"falling counters": {entry: counters, lines: `
+		INSERT INTO jobs VALUES (1, 1200); UPDATE jobs SET n = 1000 → a 1000
+		UPDATE jobs SET n = 2 → a 1000 !reset
+		dismiss reset → a 1000
+		follow tenant: account, rows: restarting_counters, meters: {sum: {value: n}} → a 1000
+		UPDATE jobs SET n = 1000; UPDATE jobs SET n = 2 → a 2000
+		UPDATE jobs SET n = 100; UPDATE jobs SET n = 99 → a 2098 !reset
+		bill reset → a 2197`},
 	"peaks and keys": {entry: `tenant: account, at: at, where: ok, meters: {max: {value: n}, unique: {key: n}}`, lines: `
 		INSERT INTO jobs VALUES (1, 8), (2, 8), (3, NULL) → a max 8, a unique 1
 		UPDATE jobs SET n = 3 → a max 8, a unique 2
@@ -123,6 +192,24 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (3, 1, 'b', now() - interval '2h'); UPDATE jobs SET account = NULL → a 80, b 2
 		DELETE FROM jobs → a 80, b 2
 		INSERT INTO jobs VALUES (3, 1, 'b', now() - interval '1h'); TRUNCATE jobs → a 80, b 3`},
+	"spans and data migrations": {entry: spans, lines: `
+		INSERT INTO jobs SELECT generate_series(1, 4), 1, 'a', now() - interval '9h' → a 36
+		SET LOCAL weir.moving = on; UPDATE jobs SET ended = at + '2h' WHERE id = 1 → a 29
+		SET LOCAL weir.moving = on; UPDATE jobs SET n = 1000 → a 29
+		SELECT 1 / (max(value) = 1)::int FROM weir.usage → a 29
+		SET LOCAL weir.moving = on; UPDATE jobs SET ok = id <> 2; DELETE FROM jobs WHERE id > 2 → a 29
+		SET LOCAL weir.moving = on; INSERT INTO jobs VALUES (3, 1, 'a', now() - interval '9h') → a 29
+		SELECT 1 / count(*) FROM weir.spans WHERE key = 'jobs:3' AND pieces -> 0 ->> 'until' = 'infinity' → a 29
+		UPDATE jobs SET ended = now() WHERE id = 3; UPDATE jobs SET n = 2 WHERE id = 3 → a 29`},
+	"forgotten spans": {entry: spans, lines: `
+		INSERT INTO jobs SELECT 1, 1, 'a', now() - interval '200d', now() - interval '199d' →
+		INSERT INTO jobs SELECT 2, 1, 'a', now() - interval '200d', now() - interval '199d' →
+		upkeep →
+		SELECT 1 / (count(*) = 0)::int FROM weir.spans →
+		UPDATE jobs SET at = now() - interval '2h', ended = now() WHERE id = 1 → a 2
+		follow tenant: account, at: at, until: ended, meters: {time_weighted: {value: n}} → a 2
+		UPDATE jobs SET n = 2 WHERE id = 2 → a 2 !unknown
+		SELECT 1 / (count(*) = 3)::int FROM weir.usage WHERE value > 0 → a 2 !unknown`},
 	"spans that run already": {tables: plain + `INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '9h')`,
 		entry: spans, lines: `
 		SELECT 1 / count(*) FROM weir.usage WHERE value = 1 →
@@ -149,6 +236,8 @@ func TestRules(t *testing.T) {
 				case "follow":
 					entry = cmp.Or(rest, entry)
 					a.follow(entry)
+				case "upkeep":
+					a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
 				case "bill", "dismiss":
 					_, err := Settle(t.Context(), a.owner, "jobs", rest, time.Now(), verb == "bill")
 					a.must(err)
@@ -170,6 +259,23 @@ func TestSpanIsDividedAtARenewal(t *testing.T) {
 	a.exec(`INSERT INTO jobs SELECT 1, 1, 'a', h - interval '96h', h - interval '24h' FROM date_trunc('hour', now()) h`)
 	a.is(`SELECT total::text FROM unnest('{72h,0}'::interval[]) ago,
 		weir.usage_so_far('a', 'time_weighted', now() - ago)`, "48, 24")
+}
+
+func TestUnrelatedUpdateMakesNoLookup(t *testing.T) {
+	a := newApp(t, partitioned+chats)
+	a.follow(lookup)
+	a.exec(`INSERT INTO jobs VALUES (1, 1), (2, 2)`)
+	migration := a.connect()
+	_, err := migration.Exec(t.Context(), `BEGIN; LOCK chats`)
+	a.must(err)
+	a.exec(`SET statement_timeout = '20s'; UPDATE jobs SET prompt = 'x'; UPDATE high SET prompt = 'y', n = n`)
+	a.must(migration.Close(t.Context()))
+	a.exec(`UPDATE jobs SET n = 3 - n WHERE id = 1; UPDATE high SET n = n + 1`)
+	a.bills("b 6")
+
+	a.follow(strings.Replace(lookup, "value: n", `value: "to_jsonb(jobs) ->> chr(110)"`, 1))
+	a.exec(`UPDATE jobs SET n = n + 1`)
+	a.bills("b 8")
 }
 
 // A lookup that row security would filter sets the usage aside, and fails no write.
@@ -221,7 +327,7 @@ func TestWrongSettings(t *testing.T) {
 	for entry, want := range map[string]string{
 		`tenant: account, at: at, meters: {unique: {}}`:          "unique.key",
 		`tenant: account, at: at, meters: {tokens: {}}`:          "usage.meters",
-		`tenant: account, at: updated_at, meters: {count: {}}`:   "counters",
+		`tenant: account, at: updated_at, meters: {sum: {}}`:     "counters",
 		`tenant: account, at: at, meters: {sum: {value: m}}`:     `usage.tables.jobs: column "m"`,
 		`tenant: account, at: at, meters: {sum: {value: at}}`:    "numeric",
 		`tenant: TABLE shown, at: at, meters: {sum: {value: n}}`: "schema",

@@ -28,7 +28,7 @@ type Table struct {
 	// The table, with its schema. Empty: the one in public that has this entry's name.
 	Table string `yaml:"table"`
 	// What the rows are. events (the default): a change is billed at the row's time. counters: it is billed when it
-	// happens, and a fall to 0 is set aside. restarting_counters: a fall to 0 bills nothing.
+	// happens, and a fall to almost 0 is set aside. restarting_counters: after a fall, they count from 0.
 	Rows string `yaml:"rows" oneof:"events counters restarting_counters"`
 	// SQL of a row's tenant. In all SQL here, other tables, functions and types need their schema.
 	Tenant string `yaml:"tenant"`
@@ -52,7 +52,7 @@ type Meter struct {
 	Value string `yaml:"value"`
 	// SQL of what a unique meter counts, or of the thing whose level a time_weighted event gives.
 	Key string `yaml:"key"`
-	// Time from which existing events are billed too. Empty: billing begins after the table's newest row.
+	// Time from which existing events are billed too. Empty: only rows that are inserted from now on.
 	Since time.Time `yaml:"since"`
 }
 
@@ -69,6 +69,17 @@ var (
 	place     = regexp.MustCompile(`^(UTC|\w+/.+)?$`)
 )
 
+// NeedsCounters reports whether an entry dates its sums by their latest change, which is what counters are for.
+func (s Settings) NeedsCounters(name string) bool {
+	t := s.Tables[name]
+	for meter, m := range t.Meters {
+		if s.Meters[meter].Aggregate != "sum" || !m.Since.IsZero() {
+			return false
+		}
+	}
+	return t.Where+t.Until == "" && moving.MatchString(t.At)
+}
+
 // Validate checks all but the SQL, which only a database can.
 func (s Settings) Validate() error {
 	var wrong setting.Problems
@@ -79,8 +90,7 @@ func (s Settings) Validate() error {
 		wrong.Check(t.Table == "" || qualified.MatchString(t.Table), at+".table", "write it as in public.requests")
 		wrong.Check(t.Tenant != "", at+".tenant", "is missing: name the column that says whose row it is")
 		wrong.Check((t.At == "") == t.counters(), at+".at", "events need a time, and counters have none")
-		wrong.Check(t.Where != "" || !moving.MatchString(t.At), at+".at",
-			"moves with each change: name a time that stays, or set rows to counters")
+		wrong.Check(!s.NeedsCounters(name), at+".at", "moves with each change: name a time that stays, or set rows to counters")
 		wrong.Check(place.MatchString(t.TimeZone), at+".time_zone", "write UTC, or a place such as Europe/Paris")
 		wrong.Check(len(t.Meters) > 0, at+".meters", "is missing: name a meter, or remove the table")
 		for meter, m := range sorted.Map(t.Meters) {

@@ -25,11 +25,14 @@ SELECT source, reason, coalesce(left(usage ->> 'tenant_key', 255), ''), meter,
  GROUP BY 1, 2, 3, 4
  ORDER BY 1, 2, abs(sum(value)) DESC, 3, 4`
 
-// sampleSQL has enough rows of each kind to name an example.
+// sampleSQL has enough rows of each kind to name an example. It gives a relay time to repeat a lookup.
 const sampleSQL = `(
 SELECT w.*
   FROM (SELECT DISTINCT source, reason FROM weir.waiting_usage) k,
-       LATERAL (SELECT * FROM weir.waiting_usage WHERE (source, reason) = (k.source, k.reason) LIMIT 10000) w) w`
+       LATERAL (SELECT * FROM weir.waiting_usage
+                 WHERE (source, reason) = (k.source, k.reason)
+                   AND (reason <> 'invalid' OR data IS NULL OR usage ? 'asked' OR noted_at < now() - interval '10 min')
+                 LIMIT 10000) w) w`
 
 // ReadWaiting returns a large share for each table and reason.
 func ReadWaiting(ctx context.Context, db fetch.DB) (largest []Waiting, _ error) {
@@ -51,11 +54,12 @@ func Settle(ctx context.Context, db fetch.DB, source, reason string, until time.
 var causes = map[string]string{
 	"unreadable": "its SQL in the settings has failed",
 	"invalid":    "rows lack a tenant, or have an impossible time, value or dimensions",
-	"unknown":    "counters may have changed while the triggers were missing",
+	"unknown":    "counters lacked their triggers, or rows were changed over 90 days after their end",
 	"missed":     "its rows differ from what the triggers have recorded",
 	"loaded":     "rows came from a dump, or with session_replication_role = replica",
-	"old":        "one transaction wrote 1,000 or more events that were over a day old",
-	"reset":      "counters fell to 0 (if they restart, set rows to restarting_counters)",
+	"old":        "events over a day old came from before billing began, or by the thousand (the first 999 may be billed)",
+	"reset":      "counters fell to almost 0 (see restarting_counters), or restarting ones fell by less than half",
+	"remapped":   "it refunds events that other settings have billed, perhaps by another amount",
 	"level":      "a recorded level was changed, and would hold from the change on",
 }
 

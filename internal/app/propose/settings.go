@@ -22,9 +22,9 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	if err := yaml.Unmarshal([]byte(old), &file); err != nil {
 		return "", fmt.Errorf("%s: %w", now.File(), err)
 	}
-	var out bytes.Buffer
+	var comments string
 	if len(file.Content) == 0 { // it has comments at most
-		out.WriteString(strings.TrimLeft(old+"\n", "\n"))
+		comments = strings.TrimLeft(old+"\n", "\n")
 		file = yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{}}}
 	}
 	usage := entry(file.Content[0], "usage", "")
@@ -69,9 +69,15 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	if added == 0 && !followed {
 		return old, nil
 	}
+	text, err := encode(&file)
+	return comments + text, err
+}
+
+func encode(file *yaml.Node) (string, error) {
+	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
-	err := cmp.Or(encoder.Encode(&file), encoder.Close())
+	err := cmp.Or(encoder.Encode(file), encoder.Close())
 	return out.String(), err
 }
 

@@ -3,6 +3,8 @@ package propose
 import (
 	"cmp"
 	"context"
+	"errors"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -56,6 +58,27 @@ func (p *Proposal) Follow(ctx context.Context, db attach.Queryer, existing map[s
 		o.Meters[m.Name] = m.Value
 	}
 	return cmp.Or(attach.Check(ctx, db, p.TableSQL, o), err)
+}
+
+// RemoveTable removes an entry of usage.tables from a configuration file.
+func RemoveTable(path, name string) error {
+	text, err := os.ReadFile(path)
+	var file yaml.Node
+	if err := cmp.Or(err, yaml.Unmarshal(text, &file)); err != nil {
+		return err
+	}
+	for _, root := range file.Content {
+		tables := entry(entry(root, "usage", ""), "tables", "")
+		if i := slices.IndexFunc(tables.Content, func(n *yaml.Node) bool { return n.Value == name }); i >= 0 {
+			tables.Content = slices.Delete(tables.Content, i, i+2)
+			changed, err := encode(&file)
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(path, []byte(changed), 0o644)
+		}
+	}
+	return errors.New("it stands elsewhere")
 }
 
 // addTable adds what usage.tables lacks, and reports whether there was anything.

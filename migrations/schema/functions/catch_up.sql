@@ -20,6 +20,7 @@ DECLARE
     trimmed timestamptz; -- weir.usage has all that was recorded later
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.find_tenants(true);
     FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.is_followed(f) LOOP
         PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
         kind := m.mapping ->> 'kind';
@@ -42,13 +43,14 @@ BEGIN
                                      waited.hold);
         END LOOP;
         CONTINUE WHEN (m.source, m.meter, 'unreadable') IN (SELECT source, meter, reason FROM weir.waiting_usage);
-        IF (m.source, m.meter, 'invalid') IN (SELECT source, meter, reason FROM weir.waiting_usage) THEN
+        IF m.remapped_at > now() - interval '1 hour' -- the new settings may know more tenants
+           AND (m.source, m.meter, 'invalid') IN (SELECT source, meter, reason FROM weir.waiting_usage) THEN
             EXECUTE format($q$
                 WITH found AS (
                     DELETE FROM weir.waiting_usage w
                      USING (SELECT key, min(tenant_key) AS tenant FROM %s t GROUP BY key HAVING count(*) = 1) t
                      WHERE (source, meter, usage ->> 'key') = ($1, $2, key)
-                       AND usage ->> 'tenant_key' IS NULL AND tenant IS NOT NULL
+                       AND usage ->> 'tenant_key' IS NULL AND usage ->> 'reason' IS NULL AND tenant IS NOT NULL
                  RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', tenant)))
                 SELECT weir.record_changes($1, NULL, ARRAY(TABLE found), now(), '')$q$, rows) USING m.source, m.meter;
         END IF;
@@ -66,7 +68,7 @@ BEGIN
                                            CASE WHEN seen IS NULL THEN $2 ELSE '' END)
                   FROM %s t LEFT JOIN weir.spans s USING (meter, key)
                  WHERE coalesce(until > now() OR (seen ->> 'until')::timestamptz <> until, until > began)
-                   AND (seen IS NOT NULL OR value <> 0)
+                   AND (seen IS NOT NULL OR value <> 0 AND ($2 = '' OR until > now() - interval '90 days'))
                  GROUP BY seen IS NULL$q$, rows)
               USING m.source, hold;
         ELSIF kind LIKE '%counters' THEN -- nobody knows what they have gained

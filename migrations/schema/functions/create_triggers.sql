@@ -9,6 +9,7 @@ CREATE OR REPLACE FUNCTION weir.create_triggers(name text, relation regclass)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
     meters  weir.followed_meters[] := ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name ORDER BY meter);
@@ -16,6 +17,24 @@ DECLARE
     rows    text := format('(TABLE %%s_rows OFFSET weir_done LIMIT %s)', portion);
     called  text := format('weir.%I()', 'table_' || name);
     depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
+    spans   boolean := meters[1].mapping ->> 'kind' = 'span';
+    -- An UPDATE of other columns makes no lookup, which might wait for a lock. A mapping may also read the whole row.
+    same    text := (SELECT format($part$
+    BEGIN
+        IF TG_OP = 'UPDATE' AND TG_LEVEL = 'ROW' THEN
+            IF (SELECT %1$s FROM (SELECT OLD.*) t) = (SELECT %1$s FROM (SELECT NEW.*) t) THEN
+                RETURN NULL;
+            END IF;
+        ELSIF TG_OP = 'UPDATE' THEN
+            IF (SELECT %1$s FROM old_rows t) IS NOT DISTINCT FROM (SELECT %1$s FROM new_rows t) THEN
+                RETURN NULL;
+            END IF;
+        END IF;
+    EXCEPTION WHEN OTHERS THEN
+    END;$part$, format('string_agg(record_send(ROW(%s)), '''')', string_agg(DISTINCT format('t.%I', col), ', ')))
+                       FROM unnest(meters), jsonb_object_keys(columns) col, concat(mapping - 'table') sql,
+                            regexp_replace((parse_ident(mapping ->> 'table'))[2], '\W', '.', 'g') alias
+                     HAVING bool_or(weir.has_lookup(sql)) AND NOT bool_or(sql ~* (alias || '\M(?![\\"]*\.[^*])')));
     body    text := format($body$
 #variable_conflict use_column
 DECLARE
@@ -45,7 +64,7 @@ BEGIN
             PERFORM set_config('weir.moved_' || %1$L, '', true);
         END IF;
     END IF;
-    IF TG_WHEN = 'BEFORE' OR lower(current_setting('weir.moving', true)) IN ('on', 'true', '1') THEN
+    IF TG_WHEN = 'BEFORE' OR %9$s AND NOT %10$L THEN
         RETURN NULL;
     ELSIF TG_OP = 'TRUNCATE' THEN
         PERFORM weir.end_spans(%1$L, NULL, NULL);
@@ -66,7 +85,10 @@ BEGIN
             END IF;
         EXCEPTION WHEN OTHERS OR assert_failure THEN
             -- Of texts and documents, only those are kept that the mapping names, or did before they were renamed.
-            SELECT string_agg(DISTINCT quote_ident(attname), ', ') INTO weir_kept
+            -- The type json takes escapes that jsonb refuses.
+            SELECT string_agg(DISTINCT format(CASE typname WHEN 'json' THEN
+                       $$regexp_replace(%%I::text, '\\u(0000|d[89a-f]..)', '\\u0020', 'gi')::json AS %%1$I$$
+                       ELSE '%%I' END, attname), ', ') INTO weir_kept
               FROM weir.followed_meters, pg_attribute
               JOIN pg_type t ON t.oid = atttypid
              WHERE source = %1$L AND attrelid = coalesce(pg_partition_root(TG_RELID), TG_RELID) AND attnum > 0
@@ -75,7 +97,8 @@ BEGIN
             weir_kept := concat(weir_kept);
         END;
         -- The script of pg_dump turns check_function_bodies off.
-        weir_hold := CASE WHEN current_setting('session_replication_role') = 'replica'
+        weir_hold := CASE WHEN %9$s THEN 'moving'
+                          WHEN current_setting('session_replication_role') = 'replica'
                             OR current_setting('check_function_bodies') = 'off' THEN 'loaded' END;
         IF weir_kept IS NULL THEN
             weir_read := weir.record_changes(%1$L, weir_old, weir_new, clock_timestamp(), weir_hold);
@@ -98,8 +121,8 @@ BEGIN
 END
 $body$, name, depth, weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
         weir.readings_sql(meters, format(rows, 'old')), weir.readings_sql(meters, format(rows, 'new')), portion,
-        weir.shortcut_sql(meters));
-    spans   boolean := meters[1].mapping ->> 'kind' = 'span';
+        concat(same, weir.shortcut_sql(meters)),
+        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$, spans);
     tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
     place   text := 'concat(OLD.tableoid, OLD.ctid)';
     step    text;

@@ -10,6 +10,7 @@ BEGIN
     IF n.tenant_key IS NULL AND o.tenant_key IS NOT NULL THEN -- anonymised
         n.tenant_key := o.tenant_key;
         n.value := greatest(o.value, n.value);
+        n.reason := NULL;
     END IF;
     IF o.value IS NOT NULL AND NOT weir.recordable(o) THEN
         DELETE FROM weir.waiting_usage
@@ -25,14 +26,15 @@ BEGIN
         RETURN NULL;
     END IF;
     moved := o.tenant_key IS NOT NULL
-         AND (o.tenant_key, o.at, o.dimensions) IS DISTINCT FROM (n.tenant_key, n.at, n.dimensions);
+         AND ((o.tenant_key, o.at, o.dimensions) IS DISTINCT FROM (n.tenant_key, n.at, n.dimensions)
+              OR n.kind IN ('sum', 'count') AND o.key <> n.key); -- so that a key's usage adds up to its row's
     IF n.kind LIKE '%counters' THEN
         moved := false;
-        IF o.value > 0 AND coalesce(n.value, 0) = 0 THEN
-            IF n.kind <> 'counters' THEN
-                RETURN NULL;
-            END IF;
+        IF n.kind = 'counters' AND o.value > 0 AND coalesce(n.value, 0) BETWEEN 0 AND o.value / 100 THEN
             n.reason := 'reset';
+        ELSIF n.kind <> 'counters' AND o.value > coalesce(n.value, 0) THEN -- a small fall may be a correction
+            n.reason := CASE WHEN n.value > o.value / 2 THEN 'reset' ELSE n.reason END;
+            o.value := 0;
         END IF;
     ELSIF moved AND o.value IS NOT NULL AND weir.recordable(n) THEN -- what is invoiced stays where it is
         moved := (SELECT ends FROM weir.period(o.tenant_key, o.meter, o.at)) > moment;

@@ -17,6 +17,7 @@ DECLARE
     was      weir.followed_meters;
     m        weir.followed_meters;
     since    timestamptz;
+    renamed  text; -- a pattern for quotes, and for the old and new names of columns
 BEGIN
     PERFORM set_config('TimeZone', shared ->> 'zone', true);
     -- A text in the primary key may be an address or a secret.
@@ -71,8 +72,20 @@ BEGIN
             END IF;
             IF spans OR was.digest IS NOT NULL AND NOT weir.is_followed(was) THEN
                 m.unread := tstzrange(least(lower(m.unread), m.mapped_from), NULL);
-                m.trusted_at := CASE WHEN spans AND since IS NOT NULL THEN m.trusted_at
-                                     WHEN was.began IS NULL THEN now() END;
+                m.trusted_at := CASE WHEN spans AND since IS NOT NULL AND was.began > now() - interval '90 days'
+                                     THEN m.trusted_at
+                                     WHEN was.began IS NULL THEN CASE WHEN since IS NULL THEN now() ELSE m.trusted_at END END;
+            END IF;
+            SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
+              FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
+             WHERE a.key <> b.key;
+            IF EXISTS (
+                SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[]),
+                            regexp_replace(value, renamed, '', 'g') earlier,
+                            regexp_replace(m.mapping ->> key, renamed, '', 'g') later
+                 WHERE earlier <> later -- a narrower filter still has only rows that were billed
+                   AND NOT (key = 'where' AND (earlier = 'true' OR starts_with(later, earlier || ' AND ')))) THEN
+                m.remapped_at := clock_timestamp();
             END IF;
             m.mapped_from := CASE WHEN was.began IS NULL THEN m.began
                                   WHEN m.mapping = was.mapping THEN m.mapped_from ELSE clock_timestamp() END;

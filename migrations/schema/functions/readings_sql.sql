@@ -11,8 +11,11 @@ AS $function$
 SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
               string_agg(format(
                   E'ROW(%L, %L, %L, weir_tenant, CASE WHEN (%s\n) THEN (%s\n)::numeric END, (%s\n)::timestamptz, '
-                  '%s, (%s\n)::jsonb, (%s\n), NULL)::weir.reading',
-                  meter, kind, began, "where", value, at, until, dimensions, coalesce(key, row_key)),
+                  '%s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
+                  meter, kind, began, "where", value, at, until, dimensions, coalesce(key, row_key),
+                  CASE WHEN weir.has_lookup(tenant) THEN
+                       format(E'CASE WHEN weir_tenant IS NULL AND (%s\n) THEN weir.named_texts(to_jsonb(%I.*), NULL, %L, 8)::text END',
+                              "where", (parse_ident("table"))[2], tenant) ELSE 'NULL' END),
                   ', ' ORDER BY meter),
               min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
   FROM unnest(meters), jsonb_to_record(mapping)

@@ -6,6 +6,7 @@ CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation reg
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
+    known  weir.followed_meters := m; -- also reads the tenant that a row had when it was set aside
     half   int := cardinality(coalesce(news, olds)) / 2;
     query  text;
     before weir.reading[];
@@ -13,9 +14,10 @@ DECLARE
     single boolean := half = 0; -- the cause may be in the only row
     waited weir.waiting_usage;
 BEGIN
+    known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
     BEGIN
-        SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[m],
-               format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (%s))',
+        SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[known],
+               format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (weir_known text, %s))',
                       string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
           INTO query
           FROM pg_attribute
@@ -29,6 +31,10 @@ BEGIN
             single := false;
         END IF;
     END;
+    IF query IS NULL AND half = 0 THEN
+        olds := weir.rows_to_keep(m, relation, olds);
+        news := weir.rows_to_keep(m, relation, news);
+    END IF;
     -- A change of a row that waits may correct it. SERIALIZABLE writers leave that to weir.catch_up: they would conflict.
     IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL
        AND (moment < now() OR current_setting('transaction_isolation') <> 'serializable') THEN

@@ -24,7 +24,19 @@ BEGIN
     IF deleted THEN
         n := o;
         n.until := least(o.until, moment);
+    ELSIF n.reason = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
+        IF o.value IS NOT NULL AND o.until > moment THEN
+            n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
+            n.value := o.value;
+            n.at := o.at;
+        ELSIF o.value IS NULL OR n.until > moment THEN
+            n.began := moment;
+            known.pieces := NULL;
+        ELSE
+            RETURN;
+        END IF;
     END IF;
+    n.began := greatest(n.began, o.began);
     cut := CASE
         WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
         THEN least(o.until, n.until)

@@ -19,6 +19,7 @@ SELECT format($part$
             IF TG_OP = 'INSERT' THEN
                 SELECT %1$s, %2$s, 0 FROM new_rows %3$I
                   INTO STRICT weir_r.tenant_key, weir_r.at, weir_r.dimensions, weir_to, weir_r.key, weir_r.value;
+            %7$s
             ELSIF (SELECT ROW(%1$s) FROM old_rows %3$I) = (SELECT ROW(%1$s) FROM new_rows %3$I) THEN
                 RETURN NULL;
             ELSE
@@ -46,9 +47,14 @@ SELECT format($part$
               min(dimensions),
               string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric END, 0)', "where", value), ', ')),
        min(row_key), min((parse_ident("table"))[2]),
-       CASE WHEN min(kind) LIKE '%counters' THEN '0 < ALL (weir_to)'
-            ELSE format('weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(began)) END,
-       array_agg(meter), CASE WHEN min(kind) LIKE '%counters' THEN 'clock_timestamp()' ELSE 'weir_r.at' END)
+       CASE WHEN min(kind) LIKE '%counters' THEN
+                 (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ')
+                    FROM generate_subscripts(meters, 1) i)
+            ELSE format('weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END,
+       array_agg(meter), CASE WHEN min(kind) LIKE '%counters' THEN 'clock_timestamp()' ELSE 'weir_r.at' END,
+       CASE WHEN weir.has_lookup(min(tenant)) THEN -- weir.review_rows needs a row's usage under its present key
+            format('ELSIF (SELECT %s FROM old_rows %I) <> (SELECT %1$s FROM new_rows %2$I) THEN weir_same := false;',
+                   min(row_key), min((parse_ident("table"))[2])) END)
   FROM unnest(meters), jsonb_to_record(mapping)
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text)
 HAVING bool_and(kind ~ 'sum|count')

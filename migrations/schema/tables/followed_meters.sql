@@ -11,6 +11,8 @@ CREATE TABLE weir.followed_meters (
     relation    oid,                                                         -- the table, until a dump renumbers it
     columns     jsonb,                                                       -- the numbers of those that the mapping names, by their names
     digest      text,                                                        -- of the triggers' function
+    remapped_at timestamptz,                                                 -- earlier events may have been billed otherwise than this mapping says
+    reviewed    xid8,                                                        -- weir.review_rows has seen the refunds of earlier transactions
 
     CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
 );

@@ -1,5 +1,5 @@
 -- What is billed for each followed row that has a start and an end. A recorded level can be lowered but never raised,
--- so a row is billed in pieces, each under a key of its own.
+-- so a row is billed in pieces, each under a key of its own. weir.is_new_row also notes some events here.
 CREATE TABLE weir.spans (
     meter   text COLLATE "C" NOT NULL,
     key     text COLLATE "C" NOT NULL,

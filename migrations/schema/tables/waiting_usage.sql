@@ -6,7 +6,7 @@ CREATE TABLE weir.waiting_usage (
     reason   text NOT NULL,                                                  -- docs/following.md lists them
     usage    jsonb,                                                          -- a weir.reading; NULL if it isn't known
     was      jsonb,                                                          -- if the mapping has failed: some columns of the row before the change,
-    data     jsonb,                                                          -- and after it
+    data     jsonb,                                                          -- and after it; also if a lookup has found no tenant
     columns  jsonb,                                                          -- their numbers by their names, to follow a later renaming
     noted_at timestamptz NOT NULL DEFAULT clock_timestamp(),
 

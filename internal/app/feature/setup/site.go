@@ -174,14 +174,22 @@ func (s *site) follow(ctx context.Context, p *propose.Proposal) error {
 		meter.Aggregate = cmp.Or(s.settings.Usage.Meters[m.Name].Aggregate, p.AggregateOf(m))
 		next.Meters[m.Name] = meter
 	}
+	if next.NeedsCounters(p.Entry) {
+		p.Note("%s moves with each change, so the rows are billed as counters: what they gain, when they gain it.", p.At)
+		p.At = ""
+		p.Rows = "counters"
+		return s.follow(ctx, p)
+	}
 	p.SQL = "-- weir migrate sql prints the SQL for these settings.\n"
 	return cmp.Or(count.ValidateMeters(next.Meters), next.Validate())
 }
 
 // admit refuses a proposal that doesn't fit what is set up.
 func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) error {
+	tables := s.settings.Usage.Tables
+	detached := tables != nil && len(tables) == 0
 	switch view := s.settings.Usage.CustomersView(); {
-	case s.configured() && guessed && !s.has(p):
+	case s.configured() && guessed && !s.has(p) && !detached:
 		return fmt.Errorf("%s has meters already, so weir guesses none: name each with --meter", s.file)
 	case view == propose.OwnView && p.CustomersView() == follow.CustomersView: // it was made from the same answers
 	case (s.configured() || view != "") && view != p.CustomersView():

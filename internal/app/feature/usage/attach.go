@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/propose"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/attach"
@@ -109,22 +110,28 @@ func detachCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "detach NAME",
 		Short: "Stop counting the rows of a table of your own",
-		Long: `Stop counting the rows of a table that was attached, and remove what weir has added to it. It prints
-the SQL that does it, or runs it with --apply.
+		Long: `Stop counting the rows of a table that is attached or followed, and remove what weir has added to it.
+It prints the SQL that does it, or runs it with --apply, which also removes its entry of usage.tables.
 
-What is counted is still billed. Relays have to count the last rows before the table can be detached;
+What is counted is still billed. Relays have to count the last rows of an attached table first;
 --apply waits a minute for them.`,
 		Example: `  weir usage detach api_requests --apply`,
 		Args:    cobra.ExactArgs(1),
 		Run: func(ctx context.Context, a *kit.App) error {
-			if _, followed := a.Settings.Usage.Tables[a.Args[0]]; followed {
-				return action.Inputf("%s is in usage.tables: remove it there, and run weir migrate up", a.Args[0])
-			}
 			p, err := attach.Detach(ctx, a.DB, a.Args[0], loseUncounted)
 			if err != nil {
 				return err
 			}
-			return followPlan(ctx, a, p, apply, "Rows of %s no longer count as %s.")
+			err = followPlan(ctx, a, p, apply, "Rows of %s no longer count as %s.")
+			if _, listed := a.Settings.Usage.Tables[p.Source]; !listed || err != nil {
+				return err
+			}
+			if apply && propose.RemoveTable(a.Settings.File(), p.Source) == nil {
+				a.Stderr.Say("Removed usage.tables.%s from %s.", p.Source, a.Settings.File())
+			} else {
+				a.Stderr.Say("Also remove usage.tables.%s from the settings, or weir migrate up brings it back.", p.Source)
+			}
+			return nil
 		},
 	}
 	c.BoolVar(&loseUncounted, "lose-uncounted", false, "detach it even if some rows were never counted, and never will be")

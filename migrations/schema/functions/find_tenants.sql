@@ -1,0 +1,29 @@
+-- Bills the rows whose lookup finds a tenant by now, as when a deferred foreign key let the parent come later. It marks
+-- the others as asked, and looks those up only if told to ask again.
+CREATE OR REPLACE FUNCTION weir.find_tenants(again boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET lock_timeout TO '0'
+AS $function$
+DECLARE
+    batch record;
+BEGIN
+    FOR batch IN
+        SELECT source, meter, hold, array_agg(id) AS ids,
+               weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass, array_agg(data)) AS rows
+          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter), concat(usage ->> 'reason') hold
+         WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked') AND weir.is_followed(m)
+         GROUP BY source, meter, m.*, m.mapping, hold, id / 10000
+    LOOP
+        WITH found AS (
+            DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
+             WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL
+         RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', j -> 'weir_known')))
+        SELECT weir.record_changes(batch.source, NULL, ARRAY(TABLE found), now(), batch.hold) INTO batch.hold;
+        UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked';
+    END LOOP;
+END
+$function$;

@@ -1,0 +1,21 @@
+-- Reports whether an event that is dated before billing began was inserted since. Its changes are billed too if it has
+-- a primary key, under which weir.spans notes it. A meter's since is a bound for all rows.
+CREATE OR REPLACE FUNCTION weir.is_new_row(name text, r weir.reading, inserted boolean)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    m weir.followed_meters := (SELECT f FROM weir.followed_meters f WHERE (source, meter) = (name, r.meter));
+BEGIN
+    IF m.mapping ? 'since' THEN
+        RETURN false;
+    ELSIF NOT m.mapping ? 'key' AND m.row_key !~ 'epoch FROM' THEN -- unlike a SELECT, this takes no predicate lock
+        INSERT INTO weir.spans AS s (meter, key, seen, seen_at)
+        VALUES (r.meter, r.key, jsonb_build_object('meter', r.meter, 'key', r.key), CASE WHEN inserted THEN now() END)
+            ON CONFLICT (meter, key) DO UPDATE SET seen_at = coalesce(excluded.seen_at, s.seen_at)
+        RETURNING seen_at IS NOT NULL INTO inserted;
+    END IF;
+    RETURN inserted;
+END
+$function$;
