@@ -41,7 +41,7 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 	if p := m.Problem(ev.Meter, ev.Keys); p != nil || !needsFormula(ev) {
 		return p
 	}
-	const another = "deactivate it, create one with the right formula (weir usage meters), then requeue"
+	const another = "replace it (docs/cutover.md#your-stripe-meter if it has subscribers), then requeue"
 	switch {
 	case ev.Aggregate != "" && m.Formula != FormulaFor(ev.Aggregate):
 		return payload.Problemf("meter_formula", "meter %q has the formula %s, and the windows of aggregate %s need %s: %s",
@@ -57,13 +57,15 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 
 // Unfit returns why the active meter would bill the windows of u wrongly and what to do, or "".
 func (m *Meter) Unfit(u Use) (why, fix string) {
+	fix = "a Stripe meter can't be changed, so move to a new one at a renewal, with the steps in docs/cutover.md#your-stripe-meter"
+	if m.Formula == "count" && m.Window == "" && (u.Aggregate == "count" || u.Aggregate == "sum") {
+		fix = "keep it, and send an event for each row with a table subscription instead: see docs/cutover.md#your-stripe-meter"
+	}
 	switch need := FormulaFor(u.Aggregate); {
 	case m.Formula != need:
-		return fmt.Sprintf("usage.meters.%s: Stripe's meter %s has the formula %s, and the windows of aggregate %s need %s", u.Name, m.Event, m.Formula, u.Aggregate, need),
-			"create another meter and name it in event"
+		return fmt.Sprintf("usage.meters.%s: Stripe's meter %s has the formula %s, and the windows of aggregate %s need %s", u.Name, m.Event, m.Formula, u.Aggregate, need), fix
 	case m.Window != "":
-		return fmt.Sprintf("usage.meters.%s: of all events in one %s Stripe's meter %s counts only the latest", u.Name, m.Window, m.Event),
-			"create one without event_time_window and name it in event"
+		return fmt.Sprintf("usage.meters.%s: of all events in one %s Stripe's meter %s counts only the latest", u.Name, m.Window, m.Event), fix
 	}
 	return "", ""
 }

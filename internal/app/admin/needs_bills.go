@@ -87,7 +87,7 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 			Fix: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
 	}
 	for _, h := range s.Held {
-		why := HeldFor(h.Reason)
+		why := HeldFor(h.Reason).InLane(h.RowLane)
 		n := health.Problem{Code: "held." + why.Code, Level: health.Warn, Unbilled: true, Since: &h.Since, By: &h.Closes, Fix: why.Mend,
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		n.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}

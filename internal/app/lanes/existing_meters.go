@@ -2,15 +2,19 @@ package lanes
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
-	"slices"
 
+	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
-// ExistingMeters returns the event names of the active meters in a lane's account. It knows only those of Stripe.
-func ExistingMeters(ctx context.Context, c *config.Config, lane string, log *slog.Logger) (events []string, _ error) {
+// Meters are the active meters in a lane's account, by their event names.
+type Meters map[string]*account.Meter
+
+// ExistingMeters returns the meters of a lane. It knows only those of Stripe.
+func ExistingMeters(ctx context.Context, c *config.Config, lane string, log *slog.Logger) (Meters, error) {
 	if c.Promises(lane) != provider.Stripe {
 		return nil, nil
 	}
@@ -19,11 +23,21 @@ func ExistingMeters(ctx context.Context, c *config.Config, lane string, log *slo
 		return nil, err
 	}
 	meters, err := e.Account().Meters(ctx)
+	active := Meters{}
 	for _, m := range meters {
 		if m.Active {
-			events = append(events, m.Event)
+			active[m.Event] = &m
 		}
 	}
-	slices.Sort(events)
-	return events, err
+	return active, err
+}
+
+// Refuses returns an error if a meter of that name exists, and would bill the windows of an aggregate wrongly.
+func (all Meters) Refuses(name, aggregate string) error {
+	if m := all[name]; m != nil {
+		if why, fix := m.Unfit(account.Use{Name: name, Aggregate: aggregate, Event: name}); why != "" {
+			return fmt.Errorf("%s: %s", why, fix)
+		}
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
@@ -56,7 +57,8 @@ type Difference struct {
 // Held is a meter's usage that isn't billed until a person mends the reason.
 type Held struct {
 	Meter   string    `json:"meter"`
-	Reason  string    `json:"reason"` // as in weir usage status
+	Reason  string    `json:"reason"`             // as in weir usage status
+	RowLane string    `json:"row_lane,omitempty"` // that the tenants' rows of weir.customers name instead of the meter's
 	Windows int64     `json:"windows"`
 	Rows    int64     `json:"rows"`
 	Amount  string    `json:"amount,omitempty"` // that isn't billed; "" for last values
@@ -71,19 +73,20 @@ type Held struct {
 const heldSQL = `
 SELECT json_agg(h ORDER BY since, meter)
   FROM (SELECT u.*, ` + closesSQL + ` AS closes
-          FROM (SELECT meter, reason, count(*) AS windows, sum(rows) AS rows, count(DISTINCT tenant_key) AS tenants,
+          FROM (SELECT meter, reason, row_lane, count(*) AS windows, sum(rows) AS rows, count(DISTINCT tenant_key) AS tenants,
                        trim_scale(sum(amount))::text AS amount,
                        min(tenant_key) AS tenant, min(from_at) AS since, sum(count(*)) OVER () >= $1::integer AS partial
-                  FROM ((SELECT meter, held AS reason, rows, tenant_key, from_at, CASE WHEN aggregate <> 'last' THEN total - emitted END AS amount
-                           FROM weir.windows WHERE held IS NOT NULL ORDER BY from_at LIMIT $1::integer)
+                  FROM ((SELECT meter, held AS reason, rows, tenant_key, from_at, CASE WHEN aggregate <> 'last' THEN total - emitted END AS amount,
+                                ` + unbilled.RowLaneSQL + ` AS row_lane
+                           FROM weir.windows h WHERE held IS NOT NULL ORDER BY from_at LIMIT $1::integer)
                          UNION ALL
                         (SELECT meter, CASE WHEN meter = '' THEN 'invalid'
                                             WHEN EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at) THEN 'window_locked'
-                                            ELSE 'unknown_meter' END, rows, tenant_key, from_at, value
+                                            ELSE 'unknown_meter' END, rows, tenant_key, from_at, value, ''
                            FROM weir.strays t
                           ORDER BY source, meter
                           LIMIT $1::integer)) w
-                 GROUP BY 1, 2
+                 GROUP BY 1, 2, 3
                  ORDER BY since, meter
                  LIMIT 20) u) h`
 

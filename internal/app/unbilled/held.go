@@ -12,7 +12,18 @@ import (
 )
 
 // Held is a tenant's usage of a meter that waits for a decision.
-type Held struct{ Tenant, Meter, Lane, Reason, Amount string }
+type Held struct {
+	Tenant, Meter, Lane, Reason, Amount string
+	RowLane                             string // see RowLaneSQL
+}
+
+// RowLaneSQL is the lane in which the tenant of the held window h has a customer, if it has no row for its meter's lane.
+const RowLaneSQL = `
+coalesce((SELECT min(c.exporter)
+            FROM weir.customers c
+           WHERE h.held = 'no_customer' AND c.tenant_key = h.tenant_key
+          HAVING bool_or(c.customer IS NOT NULL)
+             AND NOT bool_or(c.exporter IN (SELECT m.exporter FROM weir.meters m WHERE m.meter = h.meter))), '')`
 
 const mostWindows = 50_000
 
@@ -20,7 +31,7 @@ const mostWindows = 50_000
 const heldSQL = `
 SELECT tenant_key, meter,
        coalesce((SELECT exporter FROM weir.meters m WHERE m.meter = h.meter ORDER BY valid_from DESC LIMIT 1), ''),
-       held, trim_scale(CASE WHEN bool_and(level) THEN max(owed) ELSE sum(owed) END)::text
+       held, trim_scale(CASE WHEN bool_and(level) THEN max(owed) ELSE sum(owed) END)::text, ` + RowLaneSQL + `
   FROM ((SELECT tenant_key, meter, held, aggregate = 'last' AS level, owed, from_at
            FROM weir.windows
           WHERE held IS NOT NULL AND owed IS NOT NULL AND $1 IN ('', tenant_key)

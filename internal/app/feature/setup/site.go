@@ -124,11 +124,19 @@ func (s *site) stay(ctx context.Context, oldJob string, apply bool) error {
 func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Proposal, error) {
 	asking, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	existing, unread := lanes.ExistingMeters(asking, s.settings, s.lane, s.app.Log())
+	account, unread := lanes.ExistingMeters(asking, s.settings, s.lane, s.app.Log())
+	existing := slices.Sorted(maps.Keys(account))
 	s.keyless = kit.Misused(unread)
 	p, err := propose.New(ctx, s.app.DB, given, existing)
 	if err != nil {
 		return nil, err
+	}
+	for _, m := range p.Meters {
+		if _, kept := s.settings.Usage.Meters[m.Name]; !kept {
+			if err := account.Refuses(m.Name, p.AggregateOf(m)); err != nil {
+				return nil, fmt.Errorf("nothing was changed: %w", err)
+			}
+		}
 	}
 	if unread != nil {
 		p.Note("The meters at %s weren't read: %s", s.provider, kit.ErrorLine(unread))

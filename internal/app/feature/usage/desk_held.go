@@ -36,7 +36,7 @@ func heldCases(ctx context.Context, db *admin.Database) (all []kit.Case, err err
 		c := kit.Case{
 			Subject: health.Subject{Tenant: h.Tenant, Meter: h.Meter},
 			Amount:  h.Amount,
-			Why:     admin.HeldFor(h.Reason).Words,
+			Why:     admin.HeldFor(h.Reason).InLane(h.RowLane).Words,
 		}
 		if h.Reason == noCustomer {
 			flags := url.Values{"tenant": {h.Tenant}, "lane": {h.Lane}}
