@@ -1,14 +1,15 @@
 package contract
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -21,7 +22,11 @@ import (
 	"github.com/weir-relay/weir/internal/lab/loopback"
 )
 
-var atStripe = flag.Bool("stripe", false, "run TestStripe against Stripe, with the test key in WEIR_CONTRACT_KEY")
+var (
+	atStripe   = flag.Bool("stripe", false, "run TestStripe against Stripe, with the test key in WEIR_CONTRACT_KEY")
+	saveTo     = flag.String("save", "", "save the replies of Stripe, or without -stripe of the sandbox, in this folder")
+	replayFrom = flag.String("replay", "", "run TestStripe against the replies in this folder")
+)
 
 func TestMain(m *testing.M) {
 	if flag.Parse(); !*atStripe {
@@ -32,25 +37,88 @@ func TestMain(m *testing.M) {
 
 var testKey = regexp.MustCompile(`^[sr]k_test_\w+$`)
 
+const sandboxKey = "sk_test_weir"
+
 func TestStripe(t *testing.T) {
-	if !*atStripe {
-		t.Skip("runs only with -stripe: see the package's comment")
-	}
 	key := os.Getenv("WEIR_CONTRACT_KEY")
-	if !testKey.MatchString(key) {
+	switch {
+	case *replayFrom != "":
+	case !*atStripe:
+		t.Skip("runs only with -stripe or -replay: see docs/guide/6-going-live.md")
+	case !testKey.MatchString(key):
 		t.Fatal("WEIR_CONTRACT_KEY must be a test key, which begins with sk_test_ or rk_test_")
 	}
-	for _, p := range probes {
+	for _, p := range slices.Concat(assumptions, probes) {
 		t.Run(p.name, func(t *testing.T) {
-			switch got := p.play(newStory(t, sdk.APIURL, key)); {
+			var got string
+			if *replayFrom != "" {
+				got = p.replayed(t, loadTape(t, tapePath(*replayFrom, p.name)))
+			} else {
+				got = p.played(t, sdk.APIURL, key, *saveTo)
+			}
+			switch {
 			case got == p.usual:
 				t.Log("Stripe does what the sandbox does by default")
-			case got == p.other && p.switches != "":
+			case p.allows(got):
 				t.Log("Stripe does what the sandbox does with", p.switches)
 			default:
-				t.Errorf("Stripe shows %q, and the sandbox %q", got, p.usual)
+				t.Errorf("Stripe shows %q, and weir expects %q", got, p.usual)
 			}
 		})
+	}
+}
+
+func (p probe) allows(got string) bool { return got == p.usual || got == p.other && p.switches != "" }
+
+// played plays the story at a server. If dir isn't "", the replies are there once the test has ended, even if it fails.
+func (p probe) played(t *testing.T, server, key, dir string) string {
+	tp := newTape()
+	if dir != "" {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { tp.save(t, tapePath(dir, p.name)) })
+	}
+	s := &story{T: t, url: tp.record(t, server), key: key, polls: 1}
+	if server == sdk.APIURL {
+		s.polls = 200
+		s.pause = 3 * time.Second
+	}
+	return p.play(s.begin(tp))
+}
+
+func (p probe) replayed(t *testing.T, tp *tape) string {
+	s := &story{T: t, url: tp.replay(t), key: sandboxKey, polls: len(tp.Replies)}
+	return p.play(s.begin(tp))
+}
+
+// The sandbox meets each assumption, and a saved run shows the same without it.
+func TestAssumptionsAreSavedAndReplayed(t *testing.T) {
+	dir := t.TempDir()
+	for _, p := range assumptions {
+		t.Run(p.name, func(t *testing.T) {
+			if got := p.played(t, serve(t, "{}"), sandboxKey, dir); got != p.usual {
+				t.Errorf("got %q, want %q", got, p.usual)
+			}
+		})
+		t.Run(p.name+", replayed", func(t *testing.T) {
+			if got := p.replayed(t, loadTape(t, tapePath(dir, p.name))); got != p.usual {
+				t.Errorf("got %q, want %q", got, p.usual)
+			}
+		})
+	}
+
+	// The item of a replaced price may run from the change to the period's end, as that of a licensed price does. weir
+	// would then find no line for its usage, and bill that again.
+	p := assumptions[slices.IndexFunc(assumptions, func(p probe) bool { return p.name == replacedPrice })]
+	tp := loadTape(t, tapePath(dir, p.name))
+	at := func(d time.Duration) int64 { return tp.Zero.Truncate(time.Minute).Add(d).Unix() }
+	period := regexp.MustCompile(fmt.Sprintf(`"end": %d,\s*"start": %d`, at(2*hour), at(0)))
+	for i, r := range tp.Replies {
+		tp.Replies[i].Body = period.ReplaceAll(r.Body, fmt.Appendf(nil, `"end": %d, "start": %d`, at(day), at(2*hour)))
+	}
+	if got := p.replayed(t, tp); p.allows(got) || !strings.Contains(got, "price 1, 2h-24h: 100") {
+		t.Errorf("replies that make weir bill twice are read as %q", got)
 	}
 }
 
@@ -67,13 +135,17 @@ func TestOnlyTestKeysAreTaken(t *testing.T) {
 
 // Each probe tells the sandbox's readings apart.
 func TestSandbox(t *testing.T) {
-	for _, p := range probes {
+	for _, p := range slices.Concat(assumptions, probes) {
 		t.Run(p.name, func(t *testing.T) {
 			for switches, want := range map[string]string{"{}": p.usual, p.switches: p.other} {
 				if switches == "" {
 					continue
 				}
-				if got := p.play(newStory(t, serve(t, switches), "sk_test_weir")); got != want {
+				dir := ""
+				if switches == "{}" && !*atStripe {
+					dir = *saveTo
+				}
+				if got := p.played(t, serve(t, switches), sandboxKey, dir); got != want {
 					t.Errorf("with %s: got %q, want %q", switches, got, want)
 				}
 			}
@@ -110,10 +182,10 @@ func serve(t *testing.T, switches string) string {
 		}
 		fmt.Fprint(w, `{"id": "clock_1", "status": "ready"}`)
 	})
-	for pattern, id := range map[string]string{"POST /v1/customers": "cus_1", "POST /v1/payment_methods/": "pm_1"} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"id": %q}`, id) })
+	for _, pattern := range []string{"POST /v1/customers", "POST /v1/payment_methods/{id}/attach"} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintf(w, `{"id": %q}`, cmp.Or(r.PathValue("id"), "cus_1"))
+		})
 	}
-	server := httptest.NewServer(mux)
-	t.Cleanup(server.Close)
-	return server.URL
+	return listen(t, mux.ServeHTTP)
 }

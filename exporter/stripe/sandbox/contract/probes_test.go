@@ -66,8 +66,7 @@ var probes = []probe{
 		name: "the line after a threshold", switches: `{"threshold_remainders": true}`,
 		usual: "120", other: "20",
 		play: func(s *story) string {
-			s.start(threshold)
-			s.reachThreshold()
+			s.reachThreshold("")
 			s.use(3*hour, 20)
 			return s.quantities()
 		},
@@ -252,8 +251,7 @@ var probes = []probe{
 		name:  "a threshold that resets the anchor",
 		usual: "subscription_threshold true",
 		play: func(s *story) string {
-			s.start("&billing_thresholds[reset_billing_cycle_anchor]=true" + threshold)
-			in := s.reachThreshold()
+			in := s.reachThreshold("&billing_thresholds[reset_billing_cycle_anchor]=true")
 			now := s.call("GET", "/v1/subscriptions/"+s.subscription.ID, "")
 			return fmt.Sprintf("%s %t", in.Reason, now.Anchor/60 == in.Lines.Data[0].Period.End/60)
 		},

@@ -3,7 +3,6 @@ package contract
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -20,15 +19,20 @@ const (
 	day  = 24 * hour
 )
 
-// story is a meter, and a customer on a test clock. Periods last a day. Durations count from the clock's start, which
-// is 20 seconds into a minute, and so far back that no usage lies in the future.
+// story is a meter, and a customer on a test clock. Durations count from the clock's start, which is
+// 20 seconds into a minute, and so far back that no usage lies in the future.
 type story struct {
 	*testing.T
 	url, key                      string
+	now                           time.Duration
 	zero                          time.Time
 	clock, customer, meter, event string
 	subscription                  object
 	used                          float64
+	days                          int           // of a period
+	prices                        []string      // the metered ones
+	polls                         int           // how often await asks
+	pause                         time.Duration // between them
 }
 
 // object has the fields that the probes need, of any of Stripe's objects.
@@ -50,21 +54,26 @@ type object struct {
 		Item        struct{ Proration bool } `json:"subscription_item_details"`
 		InvoiceItem struct{ Proration bool } `json:"invoice_item_details"`
 	}
-	Error *struct{ Message string }
+	Error *struct{ Code, Message string }
 }
 
-func newStory(t *testing.T, url, key string) *story {
-	s := &story{T: t, url: url, key: key, event: "weir_contract_" + strings.ToLower(rand.Text())}
-	s.zero = time.Now().Add(-5 * day).Truncate(hour).Add(20 * time.Second)
-	s.clock = "/v1/test_helpers/test_clocks/"
+func (s *story) begin(tp *tape) *story {
+	s.zero = tp.Zero
+	s.event = tp.Event
+	s.days = 1
 	clock := s.call("POST", "/v1/test_helpers/test_clocks", fmt.Sprint("frozen_time=", s.zero.Unix())).ID
-	s.clock += clock
-	t.Cleanup(func() { s.try("DELETE", s.clock, "") })
+	s.clock = "/v1/test_helpers/test_clocks/" + clock
+	s.Cleanup(func() { s.try("DELETE", s.clock, "") })
 	s.customer = s.call("POST", "/v1/customers", "test_clock="+clock).ID
-	s.meter = s.call("POST", "/v1/billing/meters",
-		"display_name=weir&default_aggregation[formula]=sum&event_name="+s.event).ID
-	t.Cleanup(func() { s.try("POST", "/v1/billing/meters/"+s.meter+"/deactivate", "") })
+	s.createMeter("sum")
 	return s
+}
+
+func (s *story) createMeter(formula string) {
+	meter := s.call("POST", "/v1/billing/meters",
+		"display_name=weir&default_aggregation[formula]="+formula+"&event_name="+s.event).ID
+	s.Cleanup(func() { s.try("POST", "/v1/billing/meters/"+meter+"/deactivate", "") })
+	s.meter = meter
 }
 
 // try makes a request. The object has an Error if the request is invalid; any other failure ends the test.
@@ -88,6 +97,9 @@ func (s *story) try(method, path, form string) (o object) {
 	if err != nil || !slices.Contains([]int{200, 400, 404}, response.StatusCode) {
 		s.Fatalf("%s %s: status %d, %v", method, path, response.StatusCode, err)
 	}
+	if o.Error != nil && (o.Error.Code == "parameter_unknown" || o.Error.Code == "parameter_missing") { // no refusal of the story
+		s.Fatalf("%s %s: %s", method, path, o.Error.Message)
+	}
 	return o
 }
 
@@ -110,15 +122,20 @@ func (o object) outcome() string {
 // await polls for what Stripe does in the background. The sandbox has done it at once.
 func (s *story) await(what string, done func() bool) {
 	s.Helper()
-	tick := time.Tick(3 * time.Second)
-	for began := time.Now(); !done(); <-tick {
-		if s.url != sdk.APIURL || time.Since(began) > 10*time.Minute {
+	for n := 1; !done(); n++ {
+		if n >= s.polls {
 			s.Fatalf("gave up waiting for %s", what)
 		}
+		<-time.After(s.pause)
 	}
 }
 
+// advance moves the clock, unless it is there already.
 func (s *story) advance(to time.Duration) {
+	if to == s.now {
+		return
+	}
+	s.now = to
 	s.call("POST", s.clock+"/advance", fmt.Sprint("frozen_time=", s.zero.Add(to).Unix()))
 	s.await("the clock", func() bool { return s.call("GET", s.clock, "").Status == "ready" })
 }
@@ -126,15 +143,26 @@ func (s *story) advance(to time.Duration) {
 const daily = "currency=usd&unit_amount=100&product_data[name]=weir&recurring[interval]=day"
 
 func (s *story) price(form string) string {
-	return s.call("POST", "/v1/prices", daily+"&recurring[usage_type]=metered&recurring[meter]="+s.meter+form).ID
+	const metered = "&recurring[interval_count]=%d&recurring[usage_type]=metered&recurring[meter]=%s"
+	id := s.call("POST", "/v1/prices", daily+fmt.Sprintf(metered, s.days, s.meter)+form).ID
+	s.prices = append(s.prices, id)
+	return id
 }
 
 // subscribe creates a flexible subscription, which is paid by a card.
 func (s *story) subscribe(price, form string) {
-	card := s.call("POST", "/v1/payment_methods/pm_card_visa/attach", "customer="+s.customer).ID
-	s.subscription = s.call("POST", "/v1/subscriptions",
-		"billing_mode[type]=flexible&customer="+s.customer+"&default_payment_method="+card+
-			"&items[0][price]="+price+form)
+	s.create(flexible + s.card("pm_card_visa") + "&items[0][price]=" + price + form)
+}
+
+const flexible = "&billing_mode[type]=flexible"
+
+func (s *story) create(form string) {
+	s.subscription = s.call("POST", "/v1/subscriptions", "customer="+s.customer+form)
+}
+
+// card gives the customer one of Stripe's test cards, and returns the parameter with which a subscription uses it.
+func (s *story) card(name string) string {
+	return "&default_payment_method=" + s.call("POST", "/v1/payment_methods/"+name+"/attach", "customer="+s.customer).ID
 }
 
 // start subscribes to a plain price, and has 100 of usage after two hours.
@@ -144,7 +172,9 @@ func (s *story) start(form string) {
 	s.use(hour, 100)
 }
 
-func (s *story) update(form string) { s.call("POST", "/v1/subscriptions/"+s.subscription.ID, form) }
+func (s *story) update(form string) {
+	s.call("POST", "/v1/subscriptions/"+s.subscription.ID, strings.TrimPrefix(form, "&"))
+}
 
 // swap gives the first item another price.
 func (s *story) swap(form string) {
@@ -172,8 +202,12 @@ func (s *story) use(stamped time.Duration, values ...float64) {
 
 func (s *story) sums() object {
 	from := s.zero.Truncate(hour)
+	return s.sumsOf(from, from.Add(3*day))
+}
+
+func (s *story) sumsOf(from, to time.Time) object {
 	const path = "/v1/billing/meters/%s/event_summaries?customer=%s&start_time=%d&end_time=%d"
-	return s.try("GET", fmt.Sprintf(path, s.meter, s.customer, from.Unix(), from.Add(3*day).Unix()), "")
+	return s.try("GET", fmt.Sprintf(path, s.meter, s.customer, from.Unix(), to.Unix()), "")
 }
 
 func (s *story) latestInvoice() object {
@@ -186,7 +220,7 @@ func (s *story) latestInvoice() object {
 
 // lines ends the first period, and returns the lines of its invoice that are no credits, the lowest amount first.
 func (s *story) lines() []object {
-	s.advance(day + 6*hour)
+	s.advance(time.Duration(s.days)*day + 6*hour)
 	lines := slices.DeleteFunc(s.latestInvoice().Lines.Data, func(l object) bool { return l.Amount < 0 })
 	if len(lines) == 0 {
 		s.Fatal("the invoice has no line")
@@ -211,10 +245,10 @@ func (s *story) removed() object {
 	return lines[len(lines)-1]
 }
 
-const threshold = "&items[0][billing_thresholds][usage_gte]=50"
-
-// reachThreshold returns the invoice for the usage of start.
-func (s *story) reachThreshold() object {
+// reachThreshold is start with a threshold, and returns its invoice. Stripe looks at none in a period's last day.
+func (s *story) reachThreshold(form string) object {
+	s.days = 3
+	s.start("&items[0][billing_thresholds][usage_gte]=50" + form)
 	s.advance(4 * hour)
 	s.await("a threshold invoice", func() bool {
 		list := s.call("GET", "/v1/invoices?subscription="+s.subscription.ID, "").Data
