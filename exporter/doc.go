@@ -43,9 +43,7 @@
 //   - For a billing provider, also add a description in internal/core/provider, and a Billing in internal/app/lanes.
 //   - Say in internal/lab/archtest what the package may import: exporter, machine, and setting, sanitize, secure and
 //     transmit of internal/base. Let internal/app/lanes import it.
-//   - Run go generate ./internal/app/config, which adds the settings to the reference.
-//   - Write a page in docs/destinations: what to configure, what arrives, what each response means, and how a consumer
-//     applies each effect once.
+//   - Run go generate ./internal/app/config for the reference, and write a page like those in docs/destinations.
 //
 // Also add the destination to starters in internal/lab/fanout. That test kills relays and restarts brokers, and checks
 // that each consumer applies each item once.

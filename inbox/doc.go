@@ -13,8 +13,7 @@
 //	BEGIN ── First ── true ──> the effect ── COMMIT ──> respond 200
 //	           └───── false ─> COMMIT ────────────────> respond 200: handled before
 //
-// After a failover that lost commits, weir may send an id again with other content. First takes that for a repeat. Receive
-// also records a digest of the content, and returns ErrOtherContent: use it for weir's items.
+// For weir's items use Receive, which also notices if an id comes again with other content.
 //
 // # Invariants
 //

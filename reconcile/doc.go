@@ -75,9 +75,9 @@
 //
 // # Failures
 //
-// A round that fails saves its results so far; the next one continues. If a relay dies during a round, another relay
-// takes over once the interval is over. After a crash between two portions or databases, the bucket holds the first,
-// and the items of the second still wait. If the database's clock is set back by more than reconcile.grace, rounds may
-// miss the items of that time; weir reconcile --apply reads them all. Items that the mapping couldn't read are tried
-// again after a restart.
+// A round that fails saves its results so far. If a relay dies during a round, another relay takes over once the
+// interval is over. After a crash between two portions or databases, the bucket holds the first, and the items of the
+// second still wait. If the database's clock is set back by more than reconcile.grace, rounds may miss the items of
+// that time; weir reconcile --apply reads them all. Items that the mapping couldn't read are tried again after a
+// restart.
 package reconcile

@@ -18,8 +18,7 @@
 //
 // Record and Copy work within the given transaction. They never begin, commit or roll one back.
 //
-// If a commit fails with the connection, it may have happened. Record events that you would then record again with an
-// ID.
+// If a commit fails with the connection, it may have happened: give events an ID if you would record them again.
 //
 // If two transactions record an event with the same ID at once, the second waits until the first has ended. With
 // isolation level REPEATABLE READ or SERIALIZABLE, the second may then fail with SQLSTATE 40001: repeat the whole

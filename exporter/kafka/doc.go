@@ -24,8 +24,8 @@
 // # Responses
 //
 // classify.go says what each response means. In a lane with an order, the items of a run leave together while they have
-// the same record key. If the brokers refuse one, none behind it is written before that item is settled. Runs of
-// several keys may share a batch, so a failure can also use an attempt of other keys' items.
+// the same record key. Runs of several keys may share a batch, so a failure can also use an attempt of other keys'
+// items.
 //
 // Kafka lanes ask the brokers about the topics before each batch. If the brokers don't say what weir may do, an item
 // for a forbidden topic uses up its attempts, and becomes uncertain.

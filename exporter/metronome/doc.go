@@ -44,7 +44,6 @@
 // weir recover searches for the events of uncertain items. The search reaches back 34 days and has a low rate limit;
 // the sums decide what it leaves open.
 //
-// Metronome doesn't say that an event was a repeat, so after a failover recent items are in doubt until the sums
-// confirm them. weir searches for their events too, and confirms none that Metronome has with other dimensions, or for
-// another hour, customer or event type. If the token may not search, the sums decide alone.
+// After a failover, weir also searches for the events of items in doubt, and confirms none that Metronome has with
+// other dimensions, or for another hour, customer or event type. If the token may not search, the sums decide alone.
 package metronome

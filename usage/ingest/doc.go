@@ -40,6 +40,6 @@
 //
 // # Time zones of totals
 //
-// zone is a name such as Asia/Kolkata. If its days begin within a window, as that zone's do with windows of an hour,
-// the response has a warning: each day's first minutes are in the day before. A window of 15m fits every zone.
+// If a zone's days begin within a window, as Asia/Kolkata's do with windows of an hour, the response has a warning:
+// each day's first minutes are in the day before. A window of 15m fits every zone.
 package ingest

@@ -38,8 +38,8 @@
 // # Limits
 //
 //   - For a customer with more than about 50,000 items in a period, raise http.console.query_timeout.
-//   - Rows are kept for usage.keep; the totals still include them afterwards. If windows or items are removed, the page
-//     goes by what is left, and says so.
+//   - Totals include rows that were removed. If windows or items are removed, the page goes by what is left, and says
+//     so.
 //   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2
 //     million rows of all tenants for a page. Rows that came much later can take several pages to find.
 //   - A tenant that has only items of its own, and no row in weir.customers, is looked for in the newest 20,000 items.

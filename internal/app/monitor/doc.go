@@ -21,8 +21,7 @@
 //
 // # The verdict
 //
-// The first line of the console, weir top and weir status claims only the steps that were checked. Each other step gets
-// a line "Not verified", and an entry of unverified in JSON.
+// The verdict claims only the steps that were checked. The others are "Not verified", and in unverified in JSON.
 //
 //   - "aggregated": a relay has compared raw usage with its windows in the last 26 hours.
 //   - "sent": a round through all items has ended, and a relay has audited items in the last 26 hours.

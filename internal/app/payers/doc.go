@@ -10,21 +10,19 @@
 //
 // # Rules
 //
-//   - A change holds from the second in which it reaches weir.customers. A payer's earlier usage stays owed.
+//   - A change holds from the second in which it reaches weir.customers.
 //   - A payer's row reaches back to the start of the subscription, except for a time for which the application has
 //     turned off paying, or a meter, in the middle of a subscription.
 //   - A free tenant that joins another tenant's customer pays only from then on, if both are in one database.
 //   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
 //     a day ahead of a subscription's start, or behind its end.
-//   - Without paying, usage is free while no subscription has its meter.
 //   - A window across a subscription's start that can't be divided is billed whole, and the comparison reports that.
 //   - If weir can't read a lane's subscriptions, a row with a customer pays for as long as it holds.
 //   - A view without the column exporter holds for each lane that has meters.
 //   - A row that somebody has inserted into weir.customers stays, unless the view has the tenant and the row names no
 //     other customer. The view then takes it over.
 //
-// A view of 10,000 rows or more is read about once a minute, beside the aggregation passes, and only the parts that
-// have changed are compared. What somebody changes in its copy is put right within an hour.
+// A view of 10,000 rows or more is read about once a minute. Edits of its copy are undone within an hour.
 //
 // # Failure
 //
