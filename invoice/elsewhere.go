@@ -99,7 +99,7 @@ INSERT INTO weir.invoice_lines AS l (exporter, mode, customer, invoice, part, me
 SELECT exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts - 'Shared', lacks, carried, carries, 0
   FROM jsonb_populate_record(NULL::weir.invoice_lines, $1::text::jsonb)
     ON CONFLICT (exporter, mode, customer, invoice, part) DO UPDATE
-   SET (status, result, lacks) = (excluded.status, excluded.result, excluded.lacks)
+   SET (status, result, lacks, compared_at) = (excluded.status, excluded.result, excluded.lacks, now())
  WHERE l.status = 'not_compared' AND l.lacks = 0`
 
 // leaveSQL keeps what was decided.

@@ -30,6 +30,7 @@ type round struct {
 	carried, writtenOff, free []Decision
 
 	resumed    bool  // it continues an interrupted one
+	recount    bool  // lines may have been deleted since they were counted
 	unchecked  bool  // a database was missing from the start
 	followed   bool  // it has asked for events
 	unfollowed error // why it hasn't got them all
@@ -69,7 +70,7 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	r.Stage = starting
-	return nil
+	return noteCounts(ctx, r.DB, r.recount)
 }
 
 // start lists what each round and each sweep looks at, unless an interrupted round has.
@@ -109,7 +110,8 @@ func (r *round) findDebts(ctx context.Context, sweep bool) error {
 	if err := r.findUnlined(ctx, sweep); err != nil {
 		return err
 	}
-	_, err = r.DB.Exec(ctx, dropGapsSQL, r.Lane)
+	dropped, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane)
+	r.recount = sweep || dropped.RowsAffected() > 0
 	return machine.Wrap("remove usage that has got its line", err)
 }
 

@@ -43,33 +43,13 @@ const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND per
 // uncomparedSQL holds for a line that should have been compared, and wasn't.
 const uncomparedSQL = `status = 'not_compared' AND lacks = 0 AND NOT result ? 'replaced_by' AND (` + aheadSQL + `) IS NOT TRUE`
 
-const summarySQL = `
-SELECT exporter, coalesce(l.equal, 0), coalesce(l.unsettled, 0), coalesce(l.settled, 0), coalesce(l.not_compared, 0),
-       r.invoices_at, coalesce(r.invoices_problem, ''), coalesce(l.settling, 0)
-  FROM (SELECT exporter,
-               count(*) FILTER (WHERE status = 'equal' AND NOT ` + openSQL + `) AS equal,
-               count(*) FILTER (WHERE ` + openSQL + ` AND NOT ` + settlingSQL + `) AS unsettled,
-               count(*) FILTER (WHERE ` + settlingSQL + `) AS settling,
-               count(*) FILTER (WHERE (status = 'differs' OR lacks <> 0) AND NOT ` + openSQL + `) AS settled,
-               count(*) FILTER (WHERE ` + uncomparedSQL + `) AS not_compared
-          FROM weir.invoice_lines
-         GROUP BY exporter) l
-  FULL JOIN (SELECT * FROM weir.reconcilers WHERE invoices_next_at IS NOT NULL) r USING (exporter)
- ORDER BY exporter`
-
-// Summarize returns a summary for each lane that has stored lines, or whose invoices a relay has tried to compare.
-func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
-	return fetch.Structs[Summary](ctx, db, "summarize invoice lines", summarySQL)
-}
-
 const versionSQL = `
 SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
        (SELECT count(*) || ' ' || sum(id) || ' ' || count(*) FILTER (WHERE ` + settlingSQL + `)
           FROM weir.invoice_lines WHERE ` + openSQL + `),
        (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
 
-// Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep. Unlike
-// Summarize, it doesn't read all lines.
+// Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep.
 func Version(ctx context.Context, db machine.DB) (version string, err error) {
 	return fetch.Value[string](ctx, db, "summarize invoice lines", versionSQL)
 }

@@ -1,13 +1,17 @@
 package invoice_test
 
 import (
+	"maps"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/machine"
 )
 
 // aged makes the stored progress that of a keeper which began two years ago.
@@ -72,6 +76,69 @@ func TestSweepReadsOnlyRecentPeriods(t *testing.T) {
 	r.round(k)
 	r.unsettled("1", "5 no_line")
 }
+
+// linesSQL adds $1 lines that ended long ago. Every tenth isn't compared, and the first of all is unsettled.
+const linesSQL = `
+INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, prove_at)
+SELECT 'other', 'test', 'cus_' || n, gen_random_uuid(), '', 'tokens', now() - interval '230 days', now() - interval '200 days',
+       CASE WHEN n % 10 = 0 THEN 'not_compared' ELSE 'equal' END, '{}', jsonb_build_object('Why', repeat('x', 500)),
+       (n = 1 AND NOT EXISTS (SELECT FROM weir.invoice_lines))::int, NULL
+  FROM generate_series(1, $1::int) n`
+
+// A summary of a year reads no more than that of a month, and follows each change at once.
+func TestSummaryReadsNoOldLines(t *testing.T) {
+	pgtest.Long(t)
+	const month = 1000
+	r := newKept(t)
+	k := r.keeper("sk_test_weir", 0)
+	pages := func(settings map[string]string) (n int) {
+		config := ok(pgx.ParseConfig(r.db.URL()))
+		maps.Copy(config.RuntimeParams, settings)
+		conn := ok(pgx.ConnectConfig(t.Context(), config))
+		defer conn.Close(t.Context())
+		tx := ok(conn.Begin(t.Context()))
+		for range 2 { // the first also plans
+			n = -ok(fetch.Value[int](t.Context(), tx, "read", pagesSQL))
+			ok(invoice.Summarize(t.Context(), tx))
+			n += ok(fetch.Value[int](t.Context(), tx, "read", pagesSQL))
+		}
+		return n
+	}
+	add := func(lines int) (console, relay int) {
+		r.db.Exec(t, linesSQL, lines)
+		r.db.Exec(t, `VACUUM ANALYZE weir.invoice_lines`)
+		r.round(k)
+		return pages(nil), pages(machine.SessionParameters())
+	}
+	wants := func(equal, unsettled, settled, uncompared int) {
+		t.Helper()
+		want := invoice.Summary{Lane: "other", Equal: equal, Unsettled: unsettled, Settled: settled, NotCompared: uncompared}
+		if got := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+	console, relay := add(month)
+	laterConsole, laterRelay := add(11 * month)
+	t.Logf("pages: %d and %d for a month, %d and %d for a year", console, relay, laterConsole, laterRelay)
+	if laterConsole > console*3/2 || laterRelay > relay*3/2 {
+		t.Error("a year's summary reads too much")
+	}
+	wants(10799, 1, 0, 1200)
+	r.db.Exec(t, linesSQL, 10)
+	wants(10808, 1, 0, 1201)
+	r.db.Exec(t, `UPDATE weir.invoice_lines SET written_off = lacks WHERE unsettled`)
+	wants(10809, 0, 1, 1201)
+	r.db.Exec(t, `UPDATE weir.invoice_lines SET status = 'differs', lacks = 1, compared_at = now() WHERE id = 2`)
+	wants(10808, 1, 1, 1201)
+	r.round(k)
+	r.db.Exec(t, `DELETE FROM weir.invoice_lines`)
+	if got := ok(invoice.Summarize(t.Context(), r.db.Pool())); len(got) != 1 || got[0].Lane != "stripe" {
+		t.Errorf("without lines: %+v", got)
+	}
+}
+
+const pagesSQL = `
+SELECT sum(pg_stat_get_xact_blocks_fetched(oid))::bigint FROM pg_class WHERE relname LIKE 'invoice_lines%'`
 
 // Usage without a line keeps its whole amount while its beginning leaves the time that sweeps read.
 func TestOldUsageWithoutALineStaysWhole(t *testing.T) {

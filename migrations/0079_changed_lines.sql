@@ -1,0 +1,10 @@
+-- +goose NO TRANSACTION
+-- +goose Up
+
+DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_changed_idx;
+
+CREATE INDEX CONCURRENTLY invoice_lines_changed_idx ON weir.invoice_lines ((compared_at AT TIME ZONE 'UTC'::text));
+
+-- +goose Down
+
+DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_changed_idx;
