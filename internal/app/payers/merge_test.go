@@ -25,3 +25,21 @@ func TestRepeatedSeatsOfTenantsThatMerge(t *testing.T) {
 		w.bills("large seats 232, small seats 2")
 	}
 }
+
+// The query for who pays leaves out a deleted account. Its seats don't add to those of its customer's next account.
+func TestSeatsOfADeletedAccountEnd(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.subscribe("c", -35*day, -5*day)
+	w.say(-35*day, `INSERT INTO accounts VALUES ('deleted', 'c')`)
+	w.use("deleted", "seats", -30*day, 8)
+	w.learn()
+	w.bills("c seats 8")
+	w.say(-20*day, `DELETE FROM accounts`)
+	w.subscribe("c", -5*day, 25*day)
+	w.say(-4*day, `INSERT INTO accounts VALUES ('next', 'c')`)
+	w.use("next", "seats", -3*day, 3)
+	w.learn()
+	w.must(count.RepeatLevels(t.Context(), w.pool, "seats"))
+	w.bills("c seats 11") // 8 in the first period, and 3 in the second
+}
