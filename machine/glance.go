@@ -13,6 +13,7 @@ type Glance struct {
 	Database  string
 	Attention int64 // items that need a person, at most GlanceLimit + 1
 	Drifts    int64 // hours that differ from the provider's sums, likewise
+	ReadOnly  bool  // the role may not act, or the server is a standby
 }
 
 // GlanceLimit is how far a Glance counts exactly.
@@ -32,11 +33,12 @@ const DiffersSQL = `resolved_at IS NULL AND (side <> 'unclear' OR found = 0 AND 
 const glanceSQL = `
 SELECT clock_timestamp(), current_database()::text,
        (SELECT count(*) FROM (SELECT FROM weir.attention LIMIT $1) a),
-       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE ` + DiffersSQL + ` LIMIT $1) d)`
+       (SELECT count(*) FROM (SELECT FROM weir.drifts WHERE ` + DiffersSQL + ` LIMIT $1) d),
+       pg_is_in_recovery() OR NOT has_table_privilege('weir.previews', 'INSERT')`
 
 // ReadGlance reads a Glance in one statement.
 func ReadGlance(ctx context.Context, db DB) (g Glance, err error) {
 	err = fetch.Rows(ctx, db, "count what needs a person", glanceSQL, GlanceLimit+1).
-		One(&g.Now, &g.Database, &g.Attention, &g.Drifts)
+		One(&g.Now, &g.Database, &g.Attention, &g.Drifts, &g.ReadOnly)
 	return g, err
 }

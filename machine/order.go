@@ -21,7 +21,7 @@ const (
 	// PerSource sends an item after all earlier open items with the same source, whatever their keys.
 	PerSource Order = "per_source"
 	// StopTheLine sends one item at a time, the earliest open one. It sends none while an item that was sent waits for
-	// a person: uncertain, rejected or quarantined, and not abandoned.
+	// a person: uncertain, rejected or quarantined, and not abandoned. Replacements go first.
 	StopTheLine Order = "stop_the_line"
 )
 
@@ -49,7 +49,7 @@ SELECT (SELECT min(e.id) FROM weir.deliveries e
  WHERE l.source <> ''`,
 
 	StopTheLine: `
-SELECT (SELECT min(e.id) FROM weir.deliveries e WHERE e.open AND e.exporter = $1)
+SELECT ` + headOfLine + `
  WHERE cardinality($2::text[]) + cardinality($3::text[]) > 0`,
 }
 

@@ -157,7 +157,8 @@ type Operation struct {
 // Operations returns what people did to an item, in the order of time.
 func Operations(ctx context.Context, db DB, id int64) ([]Operation, error) {
 	return fetch.Structs[Operation](ctx, db, "read operations", `
-SELECT at, actor, action, from_state, to_state, reason, coalesce(act_id, 0)
+SELECT at, actor, action, from_state,
+       CASE WHEN action = 'replace' AND to_state = 'quarantined' THEN from_state ELSE to_state END, reason, coalesce(act_id, 0)
   FROM weir.operations
  WHERE item_id = $1
  ORDER BY id`, id)
@@ -176,7 +177,8 @@ SELECT coalesce(array_agg(added), '{}'), coalesce(array_agg(since), '{}')
  WHERE since < now() - interval '15 minutes'`
 
 // Replaced records each replacement in weir.operations, at both of its items. A replacement is as old as the item that it
-// replaces (see Age).
+// replaces (see Age). The old item's row has the to_state quarantined even if the item stays rejected: every release
+// knows a replaced item by that.
 func Replaced(ctx context.Context, db DB, all []Replacement, by Operator) error {
 	gone, added := column(all, func(r *Replacement) int64 { return r.Old }), column(all, func(r *Replacement) int64 { return r.New })
 	var ids []int64
@@ -190,7 +192,7 @@ func Replaced(ctx context.Context, db DB, all []Replacement, by Operator) error 
 	}
 	_, err := db.Exec(ctx, `
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-SELECT $1, 'replace', l.id, 'quarantined', l.state, l.text || ': ' || $4
+SELECT $1, 'replace', l.id, (SELECT state FROM weir.deliveries WHERE id = r.gone), l.state, l.text || ': ' || $4
   FROM unnest($2::bigint[], $3::bigint[]) WITH ORDINALITY r (gone, added, n)
  CROSS JOIN LATERAL (VALUES (1, r.gone, 'quarantined', 'replaced by item ' || r.added), (2, r.added, 'pending', 'replaces item ' || r.gone)) l (side, id, state, text)
  ORDER BY r.n, l.side`, by.Actor, gone, added, by.Reason)

@@ -131,7 +131,7 @@ components:
         type: {type: string, minLength: 1, description: The name or the from_type of a meter.}
         subject: {type: string, minLength: 1, description: The tenant.}
         time: {type: string, format: date-time, nullable: true, description: Defaults to the time of arrival.}
-        datacontenttype: {type: string, default: application/json}
+        datacontenttype: {type: string, description: Defaults to application/json.}
         data: {$ref: "#/components/schemas/Data"}
         data_base64: {type: string, format: byte}
     Events: {type: array, items: {$ref: "#/components/schemas/Event"}}

@@ -18,7 +18,7 @@ type Action struct {
 	// to is the state to which the action moves an item. None leaves that to evidence.
 	to machine.State
 	// caution returns what a person should know before they do this to an item, or "". nil has no cautions.
-	caution func(*machine.Record) string
+	caution func(*machine.Record, Fate) string
 	// perform moves the items that the preview has shown, and returns the ids of those that it moved.
 	// Recover has none, because its items go to different states.
 	perform func(*machine.Store, context.Context, []machine.Version, machine.Operator) ([]int64, error)
@@ -57,11 +57,11 @@ var (
 		From:    []machine.State{machine.Rejected, machine.Quarantined, machine.Pending},
 		unasked: machine.Pending,
 		to:      machine.Quarantined,
-		caution: func(r *machine.Record) string {
+		caution: func(r *machine.Record, fate Fate) string {
 			if MayBeBilled(r) {
 				return "" // the preview's checks count these
 			}
-			return "an abandoned item is never billed, and you can't undo this."
+			return fmt.Sprintf("an abandoned item is never %s, and you can't undo this.", fate)
 		},
 		perform: func(s *machine.Store, ctx context.Context, items []machine.Version, by machine.Operator) ([]int64, error) {
 			if _, err := s.HoldAll(ctx, items, by); err != nil { // only affects pending ones
@@ -86,7 +86,7 @@ var (
 
 // ActionNamed returns an action. as is "", or for recover the state that a person has found out.
 func ActionNamed(name, as string) (*Action, error) {
-	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing, Vouch}
+	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing, Vouch, Resend}
 	i := slices.IndexFunc(all, func(act *Action) bool { return act.Name == name })
 	switch {
 	case i < 0:
@@ -104,9 +104,12 @@ func RecoverAs(found machine.State) *Action {
 	act := *Recover
 	act.to = found
 	if found == machine.Pending {
-		act.caution = func(r *machine.Record) string {
-			for _, line := range resendRisk(r) {
+		act.caution = func(r *machine.Record, fate Fate) string {
+			for _, line := range resendRisk(r, fate) {
 				return line
+			}
+			if fate == Delivered {
+				return "if the first attempt did arrive, this delivers the item twice, under the same identifier."
 			}
 			return "if the first attempt did arrive, and the provider no longer recognises its identifier, this bills the item twice. Stripe recognises it for at least 24 hours, Metronome for 34 days."
 		}
@@ -129,22 +132,24 @@ func (act *Action) move(
 }
 
 // attempted returns a warning if an earlier attempt to send the item may have arrived.
-func attempted(r *machine.Record) string {
+func attempted(r *machine.Record, fate Fate) string {
 	d := doubtOf(r)
 	if d == nil {
 		return ""
 	}
-	return d.why + ", so the item may be billed already. If you release it after policy.horizon, it becomes uncertain."
+	return fmt.Sprintf("%s, so the item may be %s already. If you release it after policy.horizon, it becomes uncertain.", d.why, fate)
 }
 
 // consider returns what would happen to an item.
-func (act *Action) consider(r *machine.Record) Result {
+func (act *Action) consider(r *machine.Record, fate Fate) Result {
 	d := Result{ID: r.ID, Lane: r.Exporter, From: r.State}
 	switch {
 	case r.AbandonedAt != nil:
-		d.Problem = "it is abandoned. " + afterAbandon(r)
+		d.Problem = "it is abandoned. " + afterAbandon(r, fate)
 	case r.State == machine.Leased && slices.Contains(act.From, machine.Pending):
 		d.Problem = "a relay is sending it: try again in a moment"
+	case act == Resend && r.State == machine.Quarantined:
+		d.Problem = "it is quarantined, and no change is given: add one, such as --payload, or use weir requeue"
 	case !slices.Contains(act.From, r.State):
 		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
 	case act == Release && deref(r.QuarantineReason) != machine.Held:
@@ -154,11 +159,11 @@ func (act *Action) consider(r *machine.Record) Result {
 		return d
 	}
 	d.To = act.to
-	if r.State == machine.Rejected { // it is abandoned in that state
+	if r.State == machine.Rejected && act == Abandon { // it is abandoned in that state
 		d.To = r.State
 	}
 	if act.caution != nil {
-		d.Caution = act.caution(r)
+		d.Caution = act.caution(r, fate)
 	}
 	return d
 }

@@ -13,9 +13,9 @@ import (
 
 // Advice returns what happens to the item next, or what a person can do, with the commands for it. Commands that change
 // something first show a preview.
-func Advice(r *machine.Record) []string {
+func Advice(r *machine.Record, fate Fate) []string {
 	if r.AbandonedAt != nil {
-		return []string{"Nothing: it is abandoned and will never be sent.", afterAbandon(r)}
+		return []string{"Nothing: it is abandoned and will never be sent.", afterAbandon(r, fate)}
 	}
 	switch r.State {
 	case machine.Pending:
@@ -49,11 +49,14 @@ func Advice(r *machine.Record) []string {
 			command("the provider has it", "recover %d --as accepted", r.ID),
 			command("the provider refused it", "recover %d --as rejected", r.ID),
 			command("the provider doesn't have it: send it again", "recover %d --as pending", r.ID),
-		}, resendRisk(r)...)
+		}, resendRisk(r, fate)...)
 	case machine.Rejected:
-		return warned(r, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
+		if ReasonFor(r.State, r.Code()).Act == Abandon.Name {
+			return warned(r, fate, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
+		}
+		return warned(r, fate, explain(r), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))
 	case machine.Quarantined:
-		return warned(r, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
+		return warned(r, fate, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
 	}
 	return nil
 }
@@ -61,27 +64,27 @@ func Advice(r *machine.Record) []string {
 const beforeFailover = "the destination may have its identifier from before a failover, with other content."
 
 // afterAbandon returns whether the usage of an abandoned item can be enqueued again.
-func afterAbandon(r *machine.Record) string {
+func afterAbandon(r *machine.Record, fate Fate) string {
 	d := doubtOf(r)
 	switch {
-	case r.Replaced && d != nil:
+	case r.Replaced && d != nil && fate == Billed:
 		return "WARNING: another item has replaced it, but it may be billed already. If the provider's records have both, correct the bill."
 	case r.Replaced:
 		return "Another item has replaced it: don't enqueue it again."
 	case d != nil:
-		return d.warning()
+		return d.warning(fate)
 	}
-	return "To bill it after all, enqueue it again with a new subject_ref."
+	return "To send it after all, enqueue it again with a new subject_ref."
 }
 
-func (d *doubt) warning() string {
-	return "WARNING: " + d.why + ", so it may be billed already. Enqueue its usage again only if the provider's records lack it."
+func (d *doubt) warning(fate Fate) string {
+	return fmt.Sprintf("WARNING: %s, so it may be %s already. Enqueue it again only if its destination's records lack it.", d.why, fate)
 }
 
 // warned returns the advice, with a warning if the item may be billed already.
-func warned(r *machine.Record, advice ...string) []string {
+func warned(r *machine.Record, fate Fate, advice ...string) []string {
 	if d := doubtOf(r); d != nil {
-		return append(advice, d.warning())
+		return append(advice, d.warning(fate))
 	}
 	return advice
 }
@@ -161,13 +164,13 @@ func correction(text json.RawMessage, code string) string {
 }
 
 // resendRisk returns whether sending the item again could bill it twice.
-func resendRisk(r *machine.Record) []string {
+func resendRisk(r *machine.Record, fate Fate) []string {
 	if r.FirstAttemptAt == nil {
 		return nil
 	}
 	since := r.Now.Sub(*r.FirstAttemptAt)
 	p := provider.Of(r.Exporter) // a lane is usually named after its type
-	if !p.Forgetful() {
+	if !p.Forgetful() || fate == Delivered {
 		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
 			"sends to still knows its identifier. Stripe does for 24 hours, Metronome for 34 days; docs/destinations says it for the others.", units.Age(since))}
 	}

@@ -40,7 +40,7 @@ func TestCausesInOtherLanes(t *testing.T) {
 		c := causes{db: &Database{Settings: settings}}
 		r := &machine.Record{Exporter: tt.lane, SubjectKind: tt.kind, State: machine.Quarantined, QuarantineReason: &tt.code, Payload: []byte(`{}`)}
 		c.check(t.Context(), r)
-		if answer, advice := c.answer().Answer, strings.Join(Advice(r), " "); !strings.HasPrefix(answer, tt.answer) || !strings.Contains(advice, tt.advice) {
+		if answer, advice := c.answer().Answer, strings.Join(Advice(r, Billed), " "); !strings.HasPrefix(answer, tt.answer) || !strings.Contains(advice, tt.advice) {
 			t.Errorf("%+v: got %q and %q", tt, answer, advice)
 		}
 	}

@@ -21,30 +21,44 @@ func (d *draft) check(ctx context.Context) error {
 	case d.Ready == 0:
 	case d.request.Action == Requeue:
 		d.Checks = append(d.Checks, d.causes.answer())
+	case d.request.Action == Resend:
+		d.Checks = append(d.Checks, d.resendChecks()...)
 	case d.request.Action == Vouch:
 		d.Checks = append(d.Checks, d.vouching()...)
 	case d.request.Action == Abandon:
 		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
 		if d.Doubtful > 0 {
-			d.Checks = append(d.Checks, Answer{"Is it billed already?", fmt.Sprintf("Maybe. An earlier attempt may have arrived for %s, and abandoning takes nothing back. "+
-				"Look in the provider's records before you bill the usage in another way.", units.Plural(d.Doubtful, "item")), true})
+			d.Checks = append(d.Checks, Answer{"Is it " + string(d.Fate()) + " already?", fmt.Sprintf("Maybe. An earlier attempt may have arrived for %s, and abandoning takes nothing back. "+
+				"Look in its destination's records before you send it in another way.", units.Plural(d.Doubtful, "item")), true})
 		}
 	}
 	if len(d.sends.lanes) == 0 {
 		return nil
 	}
-	d.Checks = append(d.Checks, d.twice())
+	if d.request.Action != Resend {
+		d.Checks = append(d.Checks, d.twice())
+	}
 	if err := d.inTime(ctx); err != nil {
 		return err
 	}
 	return d.howLong(ctx)
 }
 
+func (d *draft) twiceQuestion() string {
+	if d.Messages {
+		return "Can it arrive twice?"
+	}
+	return "Can it bill twice?"
+}
+
 func (d *draft) twice() Answer {
-	a := Answer{Question: "Can it bill twice?", Answer: "No. The provider has taken none of them."}
+	a := Answer{Question: d.twiceQuestion(), Answer: "No. The provider has taken none of them."}
 	provider := d.provider().Name
 	memory := d.provider().Memory()
 	switch s := &d.sends; {
+	case s.risky > 0 && d.Messages:
+		a.Warn = true
+		a.Answer = fmt.Sprintf("Yes. %s may have arrived before, under the same identifier.", units.Plural(s.risky, "item"))
 	case s.risky > 0 && d.request.Action == Recover:
 		a.Warn, a.Answer = true, fmt.Sprintf("Only if %s's sums still change. They lack %s, for which the %s in which %[1]s recognises an identifier are over, or nearly.", provider, units.Plural(s.risky, "item"), memory)
 	case s.risky > 0:

@@ -37,8 +37,8 @@ type Applied struct {
 var ErrLapsed = errors.New("this preview has lapsed, so nothing more was done: run the preview again")
 
 // riskRefused returns the error for a confirmation that lacks MayBillTwice.
-func riskRefused(items int) error {
-	return action.Inputf("%s may be billed twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"))
+func riskRefused(items int, fate Fate) error {
+	return action.Inputf("%s may be %s twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"), fate)
 }
 
 // CheckReason returns an InputError unless reason is fit for the record.
@@ -68,13 +68,17 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	case !p.Changes():
 		return nil, action.Inputf("this preview has nothing to do")
 	case p.Risky > 0 && !c.MayBillTwice && p.Act == nil:
-		return nil, riskRefused(p.Risky)
+		return nil, riskRefused(p.Risky, p.Fate())
 	}
-	prepare := db.portion
-	if p.Hour != nil {
-		prepare = db.decision
+	var next action.Step
+	switch {
+	case p.Hour != nil:
+		next, err = db.decision(ctx, p, c.By)
+	case p.Action == Resend.Name:
+		next, err = db.resending(ctx, p, c)
+	default:
+		next, err = db.portion(ctx, p, c.By)
 	}
-	next, err := prepare(ctx, p, c.By)
 	if err != nil {
 		return nil, err
 	}
@@ -120,13 +124,19 @@ func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator
 		if err != nil {
 			return err
 		}
-		if len(same)+len(left) == 0 {
-			return ErrLapsed
-		}
-		for _, item := range same {
-			a.Moved[item.To]++
-		}
-		a.Left, a.LeftItems = a.Left+len(left), append(a.LeftItems, left...)
-		return nil
+		return note(a, same, left)
 	}, err
+}
+
+// note adds a portion to the record. A preview that has none left has lapsed.
+func note(a *machine.Act, moved []machine.Recovery, left []machine.LeftItem) error {
+	if len(moved)+len(left) == 0 {
+		return ErrLapsed
+	}
+	for _, item := range moved {
+		a.Moved[item.To]++
+	}
+	a.Left += len(left)
+	a.LeftItems = append(a.LeftItems, left...)
+	return nil
 }

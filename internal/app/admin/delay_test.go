@@ -39,7 +39,7 @@ func TestItemsThatWaitNeedAPerson(t *testing.T) {
 		f, l := &Flow{Fleet: monitor.Fleet{Now: now}}, &Lane{Backlog: monitor.Backlog{Lane: "eu", Since: &since}}
 		l.join(&monitor.Relay{Gone: c.gone, Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}})
 		f.add(l)
-		title := (&Overview{Flow: f, Needs: standstills(f)}).needed()
+		title := (&Overview{Flow: f, Needs: standstills(f)}).Needed()
 		if l.Standstill() != c.standstill || (title != "Nothing needs you.") != c.needs {
 			t.Errorf("%s: got %q, %q", name, l.Standstill(), title)
 		}

@@ -19,6 +19,7 @@ type draft struct {
 	shown   []machine.Shown
 	moves   map[Move]int // where Moves has each, by a Move without numbers
 	bills   map[Bill]int // likewise
+	types   laneTypes
 	causes  causes
 	sends   sends
 	word    word
@@ -101,6 +102,11 @@ func (d *draft) sum() {
 		customers[b.Customer] = true
 	}
 	d.Matched, d.Ready, d.Risky, d.Customers = len(d.Items), len(d.shown), d.sends.risky, len(customers)
+	var lanes []string
+	for _, m := range d.Moves {
+		lanes = append(lanes, m.Lane)
+	}
+	d.Messages = d.types.fate(lanes...) == Delivered
 	if d.onWord() && d.Ready > 0 {
 		d.Checks = append(d.Checks, d.word.answer(d.provider().Name))
 	}

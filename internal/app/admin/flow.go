@@ -31,7 +31,7 @@ type Flow struct {
 	BacklogErr error `json:"-"`
 
 	billing provider.Provider // of the lanes that relays run, or else of the settings
-	bills   map[string]bool   // by lane, as either says
+	types   laneTypes
 }
 
 // Lane is a lane that has a relay or items; if no relay runs, also one that is only configured.
@@ -60,17 +60,19 @@ type LaneRelay struct {
 	Report       *monitor.LaneReport
 }
 
-// Flow reads the relays, the slot and the lanes, in four statements.
+// Flow reads the relays, the slot and the lanes, in four statements, or five if no relay reads the slot.
 func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
-	f = &Flow{bills: map[string]bool{}}
+	f = &Flow{}
 	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
 		return nil, err
 	}
 	name := db.Settings.Replication.Slot
+	slot := db.ownSlot
 	if r := f.Leader(); r != nil { // whoever looks need not have the relays' settings
 		name = cmp.Or(r.Report.Stream.Slot, name)
+		slot = db.SlotNamed
 	}
-	if f.Slot, err = db.SlotNamed(ctx, name); err != nil {
+	if f.Slot, err = slot(ctx, name); err != nil {
 		return nil, err
 	}
 	counted, found, err := checkpoint.Load(ctx, db, name)
@@ -90,8 +92,10 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name).States = states
 		}
 	}
+	var relays []home.Relay
 	for i := range f.Relays {
 		r := &f.Relays[i]
+		relays = append(relays, r.Relay)
 		// An idle relay that was killed would go unnoticed for longer.
 		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && f.Slot.Exists && !f.Slot.Active {
 			r.Report, r.Gone = nil, true
@@ -108,13 +112,12 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	var types []string
 	for _, l := range all {
 		types = append(types, l.Settings.Type)
-		f.bills[l.Lane] = provider.Of(l.Settings.Type).Bills()
 	}
+	f.types = typesOf(db.Settings, relays)
 	f.billing = cmp.Or(provider.Of(types...), db.Settings.Billing(""))
 	var backlogs []monitor.Backlog
 	var ordered []string
 	for name, l := range db.Settings.Lanes {
-		f.bills[name] = f.bills[name] || db.Settings.Bills(name)
 		if l.Order == machine.StopTheLine {
 			ordered = append(ordered, name)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 // next is Advice, unless something hinders the item that its own row doesn't show.
-func (db *Database) next(ctx context.Context, r *machine.Record) (lines []string) {
+func (db *Database) next(ctx context.Context, r *machine.Record, fate Fate) (lines []string) {
 	var err error
 	switch {
 	case r.State == machine.Pending, r.LeaseExpired():
@@ -28,7 +28,7 @@ func (db *Database) next(ctx context.Context, r *machine.Record) (lines []string
 		lines, err = db.disputed(ctx, r)
 	}
 	if lines == nil {
-		lines = Advice(r)
+		lines = Advice(r, fate)
 	}
 	if err != nil {
 		lines = append(lines, "That may not be all, since its lane couldn't be read: "+sanitize.Detail(err.Error()))

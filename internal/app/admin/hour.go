@@ -70,7 +70,7 @@ func (d *draft) ofMissing(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := d.db.find(ctx, f, func(r *machine.Record) { d.add(r, Missing.consider(r)) }); err != nil {
+	if _, err := d.db.find(ctx, f, func(r *machine.Record) { d.add(r, Missing.consider(r, Billed)) }); err != nil {
 		return err
 	}
 	d.sum()
@@ -86,7 +86,7 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		yes := fmt.Sprintf("Yes. They make exactly the %s that %s lacks.", h.Expected.Sub(h.Found), provider)
 		d.Checks = []Answer{{Question: addsUp, Answer: yes}}
 	}
-	d.warn("Can it be undone?", "No, and nothing is sent. To bill the usage, enqueue it again with a new subject_ref.")
+	d.warn("Can it be undone?", "No, and nothing is sent. To bill the usage, run weir replace afterwards.")
 	d.warn("Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from "+provider+", or an answer from its support.")
 	return nil
 }

@@ -16,6 +16,7 @@ type Item struct {
 	Next       []string            `json:"next"` // see Advice
 	Story      []Step              `json:"story"`
 	Resent     string              `json:"resent,omitempty"` // why it was sent more than once
+	Fate       Fate                `json:"-"`
 }
 
 // Item returns the item with the id or identifier name.
@@ -40,7 +41,9 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 		return nil, err
 	}
 	steps := story(found[0], attempts, done)
-	return &Item{found[0], done, db.next(ctx, found[0]), steps, resent(steps)}, nil
+	types, _ := db.laneTypes(ctx) // it only chooses a word, which the settings can do too
+	fate := types.fate(found[0].Exporter)
+	return &Item{found[0], done, db.next(ctx, found[0], fate), steps, resent(steps), fate}, nil
 }
 
 // LastAttempt returns the item's latest recorded attempt, or nil.

@@ -172,9 +172,11 @@ type Group struct {
 	Lanes  []string      `json:"lanes"`
 	Items  int64         `json:"items"`
 	Oldest time.Time     `json:"oldest"`
+	Fate   Fate          `json:"-"` // only an Overview sets it
 
-	first health.Subject // of its first item
-	value string         // likewise
+	settled bool           // its usage is written off; likewise
+	first   health.Subject // of its first item
+	value   string         // likewise
 }
 
 // Filter selects the group's items.

@@ -115,7 +115,7 @@ func TestQueueFollowsTheItems(t *testing.T) {
 	d.do(yesTo(d.look(RecoverAs(machine.Rejected))))
 	d.do(yesTo(d.look(Release)))
 	d.do(yesTo(d.look(Abandon, "3")))
-	const rest = "[1 timestamp_window abandon 1 horizon_reached abandon]"
+	const rest = "[1 timestamp_window abandon 1 horizon_reached replace]"
 	queue(rest)
 	d.pg.Exec(t, `UPDATE weir.attention SET reason = 'wrong', id = id * id; SELECT weir.refresh_attention()`)
 	queue(rest)

@@ -22,6 +22,10 @@ func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
 	if q.Action == Acknowledge || q.Action == Missing {
 		fill = d.ofHour
 	}
+	var err error
+	if d.types, err = db.laneTypes(ctx); err != nil {
+		return nil, err
+	}
 	if err := fill(ctx); err != nil {
 		return nil, err
 	}
@@ -79,12 +83,20 @@ func (d *draft) ofItems(ctx context.Context) error {
 			return err
 		}
 	}
+	var rejected *rejections
+	if act == Resend {
+		if rejected, err = d.db.rejections(ctx, f, d.types); err != nil {
+			return err
+		}
+	}
 	missing, err := d.db.find(ctx, f, func(r *machine.Record) {
-		result := act.consider(r)
+		result := act.consider(r, d.types.fate(r.Exporter))
 		switch {
 		case result.Problem != "":
 		case slices.Contains(sure, r.ID):
 			result.Problem = "it isn't in doubt: only the provider's sums confirm it"
+		case act == Resend:
+			result = d.resent(r, result, rejected)
 		case act == Recover:
 			result.follow(r, proven[r.ID])
 		case slices.ContainsFunc(holds, func(h machine.StandingHold) bool { return h.Covers(r) }):

@@ -16,17 +16,24 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	if len(queue.Groups) == 0 {
 		return nil
 	}
-	add := func(n health.Problem, uncertain bool) {
-		n.Level, n.By = health.Warn, s.Closes
+	add := func(n health.Problem, uncertain bool, groups ...Group) {
+		n.Level = health.Warn
+		for _, g := range groups {
+			n.Unbilled = n.Unbilled || f.unbilled(g)
+			n.Broken = n.Broken || g.State == machine.Rejected && !g.settled
+			if g.Fate != Delivered && !g.settled {
+				n.By = s.Closes
+			}
+		}
 		if uncertain && s.Resend != nil && s.Resend.After(f.Now) && (n.By == nil || s.Resend.Before(*n.By)) {
 			n.By, n.Resend = s.Resend, true
 		}
 		all = append(all, n)
 	}
 	g, rest := queue.Groups[0], queue.Groups[1:]
-	largest := health.Problem{Code: "reason.items", Unbilled: f.unbilled(g), Since: &g.Oldest, Fix: g.Mend + ".",
+	largest := health.Problem{Code: "reason.items", Since: &g.Oldest, Fix: g.Mend + ".",
 		Text: fmt.Sprintf("%s %s: %s (`%s`).", agreeing(g.Items, "item is", "items are"), g.State, g.Words, g.Code)}
-	add(g.exemplify(largest, g.Items), g.State == machine.Uncertain)
+	add(g.exemplify(largest, g.Items), g.State == machine.Uncertain, g)
 	if len(rest) == 0 {
 		return all
 	}
@@ -38,12 +45,11 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	}
 	n := health.Problem{Code: "queue.items", Fix: "The queue says how to fix each.", Text: fmt.Sprintf("%s for a decision, for %s.",
 		agreeing(queue.Items-g.Items, "item waits", "items wait"), units.Plural(len(rest), "less common reason"))}
-	n.Unbilled = slices.ContainsFunc(rest, f.unbilled)
 	if uncertain > 0 {
 		n.Fix = agreeing(uncertain, "is", "are") + " uncertain. A resend is safe only within the provider's 24 h."
 	}
 	example := rest[max(0, slices.IndexFunc(rest, f.unbilled))]
-	add(example.exemplify(n, queue.Items-g.Items), uncertain > 0)
+	add(example.exemplify(n, queue.Items-g.Items), uncertain > 0, rest...)
 	return all
 }
 
@@ -133,7 +139,8 @@ func unverifiable(f *Flow) (all []health.Problem) {
 	return all
 }
 
-// unbilled reports whether a group of the queue has items for a billing provider, which no person holds back.
+// unbilled reports whether a group of the queue has items for a billing provider, which nobody has held back or
+// written off.
 func (f *Flow) unbilled(g Group) bool {
-	return g.Code != machine.Held && slices.ContainsFunc(g.Lanes, func(lane string) bool { return f.bills[lane] })
+	return g.Code != machine.Held && !g.settled && slices.ContainsFunc(g.Lanes, f.types.bills)
 }

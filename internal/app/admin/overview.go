@@ -95,9 +95,13 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		}
 	}
 	queue := cmp.Or(o.Queue, &Waiting{})
+	for i, g := range queue.Groups {
+		queue.Groups[i].Fate = f.types.fate(g.Lanes...)
+	}
+	db.noteWrittenOff(ctx, queue, f.types)
 	o.Needs = needsOf(f, s, queue, db.invoiceProblems(ctx, o.Invoices))
 	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
-	o.Title = o.safe() + " " + o.needed()
+	o.Retitle()
 	return o, nil
 }
 
@@ -134,6 +138,18 @@ func (o *Overview) Problems() []health.Problem {
 		return append(slices.Clip(o.Needs), health.Unchecked("A part of weir's state", err))
 	}
 	return o.Needs
+}
+
+// Fate returns what would become of the items that Unbilled counts, and of UnbilledUsage.
+func (o *Overview) Fate() Fate {
+	var lanes []string
+	for _, g := range cmp.Or(o.Queue, &Waiting{}).Groups {
+		lanes = append(lanes, g.Lanes...)
+	}
+	if o.Unserved > 0 || len(o.UnbilledUsage()) > 0 {
+		return Billed
+	}
+	return o.types.fate(lanes...)
 }
 
 // UnbilledUsage returns the problems that leave usage unbilled, besides the items that Unbilled counts.
@@ -175,16 +191,23 @@ func (o *Overview) safe() string {
 	return "No item is lost or billed twice."
 }
 
-func (o *Overview) needed() string {
-	n := 0
-	for _, need := range o.Needs {
-		if need.Level != health.Info {
-			n++
-		}
-	}
+// Needy returns the Needs that don't end by themselves. Their number is the one that every page shows.
+func (o *Overview) Needy() []health.Problem {
+	return slices.DeleteFunc(slices.Clone(o.Needs), func(p health.Problem) bool { return p.Level == health.Info })
+}
+
+// Retitle sets the Title for a page that has read more than the overview, with these results.
+func (o *Overview) Retitle(more ...error) { o.Title = o.safe() + " " + o.Needed(more...) }
+
+// Unread stands for the number of things that need a person, if something couldn't be read.
+const Unread = "What needs you can't be read in full."
+
+// Needed says how many things need a person, unless a part of the overview or of its page couldn't be read.
+func (o *Overview) Needed(more ...error) string {
+	n := len(o.Needy())
 	switch words := []string{"Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine"}; {
-	case o.Err() != nil:
-		return "What needs you can't be read in full."
+	case o.Err() != nil, cmp.Or(more...) != nil:
+		return Unread
 	case n == 0:
 		return "Nothing needs you."
 	case n == 1:

@@ -41,6 +41,7 @@ type Preview struct {
 	Risky     int      `json:"may_bill_twice"`          // those that need Confirmation.MayBillTwice
 	Doubtful  int      `json:"may_be_billed,omitempty"` // those that the provider may have billed already
 	Held      int      `json:"held,omitempty"`          // those that a person holds
+	Messages  bool     `json:"messages,omitempty"`      // none of their lanes bills
 	Moves     []Move   `json:"moves,omitempty"`
 	Checks    []Answer `json:"checks,omitempty"`
 	Customers int      `json:"customers"`
@@ -144,6 +145,14 @@ func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, erro
 
 // Changes reports whether there is anything to confirm.
 func (p *Preview) Changes() bool { return p.Ready > 0 || len(p.Standing) > 0 }
+
+// Fate returns what becomes of the preview's items if they arrive.
+func (p *Preview) Fate() Fate {
+	if p.Messages {
+		return Delivered
+	}
+	return Billed
+}
 
 // LeftOut returns the items that match, but wouldn't change.
 func (p *Preview) LeftOut() []Result {

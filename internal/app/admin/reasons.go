@@ -123,9 +123,10 @@ func ReasonFor(state machine.State, code string) Reason {
 		r.Words = cmp.Or(r.Words, "The provider may or may not have received it")
 		r.Mend, r.Act = "The provider's sums decide, or what you find in its records", Recover.Name
 	case state == machine.Rejected:
-		r.Words = cmp.Or(r.Words, "The provider refused it")
+		r.Words = cmp.Or(r.Words, "Its destination refused it")
 		if r.Mend != mendOutside {
-			r.Mend = "To bill the usage, enqueue it corrected and with a new subject_ref"
+			r.Mend = "Fix the cause, and send it again with weir replace"
+			r.Act = Resend.Name
 		}
 	case code == machine.Held:
 		r.Act = Release.Name
@@ -150,6 +151,8 @@ func Offered(r *machine.Record) []*Action {
 	switch act := ReasonFor(r.State, r.Code()).Act; {
 	case act == Release.Name:
 		return []*Action{Release, Abandon}
+	case act == Resend.Name:
+		return []*Action{Resend, Abandon}
 	case act == Requeue.Name && flaw(r) == nil:
 		return []*Action{Requeue, Abandon}
 	}

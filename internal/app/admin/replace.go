@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -22,7 +23,7 @@ import (
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// Replace does what weir replace asks for: it shows the items that would replace quarantined ones. With the preview's
+// Replace does what weir replace asks for: it shows the items that would replace others. With the preview's
 // token, it abandons these and enqueues the others: all that have no problem, or none. A replacement has a new
 // identifier, so an item that may be billed already needs c.MayBillTwice.
 func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, act *action.Action) (*Replacements, error) {
@@ -30,12 +31,31 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	if err != nil {
 		return nil, err
 	}
+	types, err := db.laneTypes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	known, err := db.rejections(ctx, f, types)
+	if err != nil {
+		return nil, err
+	}
 	var ready []Successor
+	var lanes []string
+	moved := map[machine.State]int{}
 	out := &Replacements{Items: []Successor{}}
 	missing, err := db.find(ctx, f, func(r *machine.Record) {
-		s := c.succeed(r)
+		s := Successor{Old: r.ID, Problem: Replace.consider(r, types.fate(r.Exporter)).Problem}
+		if s.Problem == "" {
+			s = c.succeed(r)
+		}
+		if s.Problem == "" {
+			s.Problem, s.Why = known.judge(r)
+			s.Risky = s.Why != ""
+		}
 		if s.Problem == "" {
 			ready = append(ready, s)
+			lanes = append(lanes, s.New.Exporter)
+			moved[r.State]++
 		}
 		if s.Risky {
 			out.Risky++
@@ -51,15 +71,16 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	act.Show(ready)
 	out.Ready = len(ready)
 	out.Token = act.Token
+	out.Fate = types.fate(lanes...)
 	return out, act.Do(func() error {
 		if out.Risky > 0 && !c.MayBillTwice {
-			return riskRefused(out.Risky)
+			return riskRefused(out.Risky, out.Fate)
 		}
 		out.Items = ready
 		out.Performed = true
-		entry := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: Replace.From, Asked: len(ready)}
+		entry := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: slices.Sorted(maps.Keys(moved)), Asked: len(ready)}
 		_, err := action.Record(ctx, db, entry, act.By, func(tx pgx.Tx, a *machine.Act) error {
-			a.Moved[machine.Quarantined] = len(ready)
+			maps.Copy(a.Moved, moved)
 			return replaceAll(ctx, tx, ready, act.By)
 		})
 		return machine.Wrap("replace: nothing was done", err)
@@ -95,17 +116,19 @@ type Replacements struct {
 	Token     string      `json:"token"`
 	Ready     int         `json:"-"`                        // how many of Items have no problem
 	Risky     int         `json:"may_bill_twice,omitempty"` // how many of those are risky
+	Fate      Fate        `json:"-"`
 }
 
-// Replace replaces quarantined items. Database.Replace performs it, because it needs a Correction.
-var Replace = &Action{Name: "replace", From: []machine.State{machine.Quarantined}, to: machine.Quarantined}
+// Replace replaces items with corrected ones. Database.Replace performs it, because it needs a Correction.
+var Replace = &Action{
+	Name:    "replace",
+	From:    []machine.State{machine.Quarantined, machine.Rejected},
+	unasked: machine.Rejected,
+}
 
 // succeed returns the replacement of r.
 func (c *Correction) succeed(r *machine.Record) Successor {
 	s := Successor{Old: r.ID, saw: r.Version()}
-	if s.Problem = Replace.consider(r).Problem; s.Problem != "" {
-		return s
-	}
 	from := r
 	if edited := c.Edited[r.ID]; edited != nil {
 		if edited.Identifier != r.Identifier {
@@ -129,9 +152,6 @@ func (c *Correction) succeed(r *machine.Record) Successor {
 	}
 	if err := Sendable(s.New, r.Now); err != nil {
 		s.Problem = err.Error()
-	}
-	if d := doubtOf(r); d != nil && s.Problem == "" {
-		s.Risky, s.Why = true, d.why
 	}
 	return s
 }

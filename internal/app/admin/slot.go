@@ -23,8 +23,12 @@ type Slot struct {
 	Invalidation  string     `json:"invalidation,omitempty"`
 	Lost          bool       `json:"lost"`
 	Failover      bool       `json:"failover"`
+	// Foreign names the other database that has a slot of this name. Only Flow sets it, and then nothing but Name.
+	Foreign string `json:"belongs_to,omitempty"`
 	// Forgotten holds slots with other names that relays have created and nobody reads.
 	Forgotten []checkpoint.ForgottenSlot `json:"forgotten_slots,omitempty"`
+
+	database string
 }
 
 // Slot returns the state of the slot, and of those that relays have left behind.
@@ -36,13 +40,26 @@ func (db *Database) Slot(ctx context.Context) (*Slot, error) {
 	return s, err
 }
 
+// ownSlot is SlotNamed for this database: a server's databases have the names of slots in common.
+func (db *Database) ownSlot(ctx context.Context, name string) (*Slot, error) {
+	s, err := db.SlotNamed(ctx, name)
+	if err != nil || s.database == "" {
+		return s, err
+	}
+	var own string
+	if err := db.QueryRow(ctx, `SELECT current_database()::text`).Scan(&own); err != nil || own == s.database {
+		return s, err
+	}
+	return &Slot{Name: name, Foreign: s.database}, nil
+}
+
 // SlotNamed returns the state of a slot. It needs none of weir's tables.
 func (db *Database) SlotNamed(ctx context.Context, name string) (*Slot, error) {
 	i, err := replication.Inspect(ctx, db, name)
 	s := &Slot{
 		Name: name, Exists: i.Exists, Active: i.Active, ActivePID: i.ActivePID, WALStatus: i.WALStatus,
 		Unconfirmed: i.Unconfirmed, RetainedBytes: i.RetainedBytes, SafeBytes: i.SafeBytes, InactiveSince: i.InactiveSince,
-		Invalidation: i.Invalidation, Lost: i.Lost(), Failover: i.Failover,
+		Invalidation: i.Invalidation, Lost: i.Lost(), Failover: i.Failover, database: i.Database,
 	}
 	if i.Confirmed > 0 {
 		s.Confirmed = i.Confirmed.String()

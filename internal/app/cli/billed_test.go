@@ -117,7 +117,7 @@ func TestReasonMakesNoReplacement(t *testing.T) {
 	m.start()
 	m.settled("1 quarantined meter_unknown")
 	m.confirm("replaced: the plan is flat now", "abandon", "1").wants(exitOK)
-	m.run("show", "1").wants(exitOK, "To bill it after all")
+	m.run("show", "1").wants(exitOK, "To send it after all")
 	var audits []count.Audit
 	m.run("usage", "audit", "--json").json(&audits)
 	if len(audits) != 1 || audits[0].Items != 1 || audits[0].ItemsValue != "100" {

@@ -77,6 +77,8 @@ var uses = map[string]use{
 	"weir recover ID":                         {given: unsure, says: "Would recover 1 item", then: "1 accepted"},
 	"weir recover ID --as accepted":           {given: an(machine.Uncertain), says: "Would recover 1 item", then: "1 item moved"},
 	"weir release":                            {given: held, says: "Would release 1 item", then: "1 item moved"},
+	"weir replace ID":                         {given: an(machine.Rejected), says: "Would replace 1 item", then: "replaced 1 item"},
+	"weir replace --reason-code REASON":       {given: rejectedForAReason, says: "Would replace 1 item", then: "replaced 1 item"},
 	"weir replace ID --mode test":             {given: live, says: "Would replace 1 item", then: "1 item"},
 	"weir replace ID --payload …":             {given: an(machine.Quarantined), says: "Would replace 1 item", then: "1 item"},
 	"weir requeue ID":                         {given: an(machine.Quarantined), says: "Would requeue 1 item", then: "1 item moved"},
@@ -120,6 +122,11 @@ var uses = map[string]use{
 }
 
 // explained completes a command that the text only names.
+func rejectedForAReason(s *scene) map[string]string {
+	an(machine.Rejected)(s)
+	return map[string]string{"REASON": "http_500"}
+}
+
 func explained(s *scene) map[string]string {
 	unsent(s)
 	return map[string]string{"explain": "explain cus_1"}

@@ -244,7 +244,8 @@ func TestReplace(t *testing.T) {
 		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 			VALUES ('t', $1, 'test', '1', jsonb_build_object('custmer', 'cus_1', 'meter', 'm', 'value', 1, 'timestamp', now()))`, ref)
 	}
-	c.run("replace", "--tenant", "t").wants(exitUsage, "no change is given")
+	c.run("replace", "--tenant", "t").wants(exitOK, "Nothing to do", "no change is given")
+	c.run("replace", "1").wants(exitFindings, "no change is given")
 	c.run("replace", "--tenant", "t", "--payload", `{"customer": 7}`).wants(exitFindings, "customer is not a string", "none of the items can be replaced")
 	c.run("replace", "--tenant", "t", "--payload", `{"customer": "cus_1", "customer": "cus_2"}`).wants(exitFindings, "customer is there twice")
 	fix := []string{"replace", "--tenant", "t", "--payload", `{"customer": "cus_1", "custmer": null}`}

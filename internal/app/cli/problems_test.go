@@ -124,8 +124,8 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 	if page := w.get(w.console + "/"); !strings.Contains(page, `Not billed until you act</dt><dd class="warn">2`) {
 		t.Errorf("the overview doesn't count two cases:\n%s", page)
 	}
-	if page := w.get(w.console + "/queue"); strings.Count(page, "data-code=") != 2 || strings.Contains(page, "Nothing in the queue") {
-		t.Errorf("the queue doesn't list two cases:\n%s", page)
+	if page := w.get(w.console + "/queue"); strings.Count(page, "data-code=") != 3 || !strings.Contains(page, "Three things need you") {
+		t.Errorf("the queue doesn't list the two cases and the warning:\n%s", page)
 	}
 }
 

@@ -73,7 +73,7 @@ func TestPreviewLapsesOrIsConfirmedInAShell(t *testing.T) {
 	preview := s.press(s.get("/queue"), "Preview: abandon 2")
 	s.must(s.admin.Confirm(t.Context(), admin.Confirmation{Token: preview.find(`weir abandon --yes (\S+)`), By: machine.Operator{Actor: "ada", Reason: "test account"}}))
 	s.linked(s.get(preview.Path).has("ada has confirmed this preview."), "See what came of it").has("2 items abandoned.", "Previewed by oncall", "Confirmed by ada")
-	s.get("/queue").has("Nothing in the queue needs you.", "ago, by ada")
+	s.get("/queue").has("No item waits for a decision.", "ago, by ada")
 }
 
 // block runs a statement in a transaction, and keeps its locks until release.

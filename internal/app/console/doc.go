@@ -34,7 +34,7 @@
 //   - It refuses host names that aren't listed, requests from other sites, and forms that it hasn't made for this
 //     session. It logs each refusal, sign-in and action.
 //   - All who watch a page share one read every 2 seconds.
-//   - A page makes at most 10 queries, each for at most http.console.query_timeout; its footer says what they took. A
+//   - A page makes about 10 queries, each for at most http.console.query_timeout; its footer says what they took. A
 //     customer's page makes about 10 to 30 in each database, and the queue one more for each kit.Desk.
 //   - It serves 8 pages, 100 live tabs, and 4 previews or actions at once, and 60 previews an hour for each user.
 //   - If a changed users or certificate file is invalid, empty or gone, weir logs that and keeps what it had. To remove

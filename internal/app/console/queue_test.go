@@ -12,14 +12,14 @@ import (
 
 func TestQueueAddsUp(t *testing.T) {
 	s := newStripeSite(t)
-	s.get("/queue").is(200).has("Nothing in the queue needs you.")
+	s.get("/queue").is(200).has("No item waits for a decision.")
 	s.stage(2, "a", "")
 	s.doubt(1)
 	s.stage(120, "a", "meter_inactive")
 	s.stage(4, "b", "timestamp_invalid")
 	s.byShell(admin.Abandon, "126")
 	s.counts(124, `weir.deliveries WHERE attention`)
-	s.get("/queue").has("124 items aren't billed until somebody acts.", "Queue 124 need a person", "Preview: requeue 120", "Preview: abandon 3", "Preview: recover 1",
+	s.get("/queue").has("124 items aren't billed until somebody acts.", "Three things need you", "Queue 3 need a person", "Preview: requeue 120", "Preview: abandon 3", "Preview: recover 1",
 		admin.ReasonFor(machine.Quarantined, "meter_inactive").Mend)
 	s.get("/queue?reason=timestamp_invalid").lists(125, 124, 123).has("Preview: abandon all").lacks("requeue all", "recover all")
 	s.get("/queue?tenant=t_c&age=2h").has("None of the 124 items matches these filters. tenant t_c, age at least 2h Show all 124")

@@ -63,6 +63,9 @@ func (c *Console) execute(r *http.Request, page, name string, data any) (string,
 		return "", fmt.Errorf("page %s: %w", page, err)
 	}
 	text := c.advised(strings.ReplaceAll(out.String(), prefixMark, c.Prefix))
+	if g := c.lastSeen.Load(); g != nil && g.ReadOnly {
+		text = previewButton.ReplaceAllString(text, "")
+	}
 	return c.withoutSecrets(withRoles(strings.Map(visible, c.maskQuotes(r, text)))), nil
 }
 
@@ -99,6 +102,7 @@ func (c *Console) withoutSecrets(page string) string {
 var (
 	betweenMarkup = regexp.MustCompile(`[^<>"]+`)
 	betweenTags   = regexp.MustCompile(`>[^<]+`)
+	previewButton = regexp.MustCompile(`<button [^>]*name="of"[^>]*>[^<]*</button>`)
 	tableTag      = regexp.MustCompile(`<t(able|head|body|r|h|d)\b[^>]*`)
 )
 

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"net/url"
 	"testing"
 
@@ -34,6 +35,10 @@ func TestDatabaseRoles(t *testing.T) {
 		}
 		if preview := as.post("/previews", "of", "act=requeue"); role.Job == "reader" {
 			preview.is(409).has("permission denied")
+			for _, path := range []string{"/", "/queue", fmt.Sprint("/items/", s.count(`weir.outbox`))} {
+				s.get(path).has("Preview: requeue")
+				as.get(path).has("database role can only read").lacks("Preview:", "Act on these")
+			}
 		} else {
 			as.post(preview.Path, "reason", "meter reactivated").has("1 item requeued.")
 		}

@@ -32,6 +32,8 @@ type Site struct {
 
 	// Show answers a form with a view.
 	Show func(http.ResponseWriter, *http.Request, *View)
+
+	needs needs
 }
 
 // Patience is how long a page waits for the database, and an open page for its next update.

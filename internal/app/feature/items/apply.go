@@ -70,6 +70,8 @@ func printApplied(w kit.Text, done *admin.Applied) {
 	case admin.Recover.Name:
 		w.Say("recover: %s moved, by %s: %d accepted, %d sent again, %d rejected.", items, actor,
 			done.Moved[machine.Accepted], done.Moved[machine.Pending], done.Moved[machine.Rejected])
+	case admin.Resend.Name:
+		w.Say("%s replaced %s. To follow the replacements: weir list --operation %d", actor, items, done.ID)
 	default:
 		w.Say("%s: %s moved, by %s.", done.Action, items, actor)
 	}

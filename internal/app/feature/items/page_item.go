@@ -15,6 +15,7 @@ import (
 // itemPage is one item's whole story.
 type itemPage struct {
 	itemRow
+	Fate    admin.Fate
 	Resent  string
 	Failure string
 	Advice  []string // the lines of weir show
@@ -45,9 +46,13 @@ func (c *site) item(r *http.Request) (*web.View, error) {
 	}
 	p := &itemPage{
 		itemRow: itemRow{it.Record, admin.UsageOf(it.Record)},
+		Fate:    it.Fate,
 		Advice:  it.Next,
 		Failure: it.LastFailure(),
 		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
+	}
+	if web.GlanceOf(r).ReadOnly {
+		p.Offers = offers{}
 	}
 	p.Life = newLifeLine(it, c.Read.Settings.Promises(it.Exporter))
 	return &web.View{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil
@@ -61,13 +66,15 @@ func (p *itemPage) Title() string {
 		machine.Accepted:    "was accepted by the provider.",
 		machine.Confirmed:   "is billed: the provider's sums confirm it.",
 		machine.Uncertain:   "is uncertain.",
-		machine.Rejected:    "isn't billed.",
+		machine.Rejected:    "isn't " + string(p.Fate) + ".",
 		machine.Quarantined: "is quarantined.",
 	}[p.State]
 	if p.State == machine.Rejected && admin.MayBeBilled(p.Record) {
-		says = "is rejected, but may be billed."
+		says = "is rejected, but may be " + string(p.Fate) + "."
 	}
-	if p.AbandonedAt != nil {
+	if p.Replaced {
+		says = "is replaced: another item stands for it."
+	} else if p.AbandonedAt != nil {
 		says = "is abandoned: weir will never send it."
 	} else if p.LeaseExpired() {
 		says = "waits for a relay to take it over."

@@ -88,7 +88,7 @@ func (c *site) operation(r *http.Request) (*web.View, error) {
 	if len(found) == 0 {
 		return nil, web.NotFound("There is no operation %s.", r.PathValue("n"))
 	}
-	p := &operationPage{Act: found[0], Again: r.URL.Query().Has("again"), MayAct: web.UserOf(r).MayAct()}
+	p := &operationPage{Act: found[0], Again: r.URL.Query().Has("again"), MayAct: web.UserOf(r).MayAct() && !web.GlanceOf(r).ReadOnly}
 	v := &web.View{Title: fmt.Sprint("Operation ", id), Data: p}
 	if p.FinishedAt == nil {
 		if j := c.Jobs.Find("act " + p.Token); j != nil {

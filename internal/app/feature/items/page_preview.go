@@ -19,7 +19,8 @@ import (
 // previewPage shows what an act would do, and asks for the reason.
 type previewPage struct {
 	*admin.Preview
-	User web.User
+	User     web.User
+	ReadOnly bool // the console's database role is
 
 	// Of a confirmation that was refused:
 	Reason      string
@@ -44,7 +45,7 @@ func (c *site) preview(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&previewPage{Preview: p, User: web.UserOf(r)}).view(http.StatusOK), nil
+	return (&previewPage{Preview: p, User: web.UserOf(r), ReadOnly: web.GlanceOf(r).ReadOnly}).view(http.StatusOK), nil
 }
 
 func (p *previewPage) view(status int) *web.View {
@@ -113,7 +114,7 @@ func (p *previewPage) valueTo(states ...machine.State) string {
 	sums := map[string]decimal.Decimal{}
 	meter := ""
 	for _, m := range p.Moves {
-		if m.Meter != "" && slices.Contains(states, m.To) {
+		if m.Meter != "" && !p.Messages && slices.Contains(states, m.To) {
 			meter, sums[m.Meter] = m.Meter, sums[m.Meter].Add(m.Value)
 		}
 	}

@@ -20,12 +20,16 @@ import (
 // queuePage shows the items that need a person.
 type queuePage struct {
 	*admin.Waiting
+	Title   string
+	Fate    admin.Fate
 	Now     time.Time
 	LastAct *machine.Act // if nothing waits
 
-	Usage    []health.Problem // what isn't billed, and is no item
-	UsageErr error
+	Needs    []health.Problem // those that the title and the badge count
+	NeedsErr error
+	Usage    bool  // some isn't billed, and is no item
 	Differ   int64 // hours, from the provider's sums
+	ReadOnly bool
 	Desks    []deskPart
 
 	Filter  url.Values // without the position in the list
@@ -54,7 +58,7 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	}
 	f.Attention = true
 	all := unpaged(f)
-	p := &queuePage{Now: web.Now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.Masks(r)}
+	p := &queuePage{Fate: admin.Billed, Now: web.Now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.Masks(r)}
 	v := &web.View{Data: p}
 	if n := web.GlanceOf(r).Attention; len(p.Filter) == 0 {
 		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
@@ -68,14 +72,15 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 		p.Fresh = p.Matched - seen
 		return v, nil
 	}
-	if err := p.read(ctx, c.Read); err != nil {
-		return nil, err
-	}
-	p.Differ = web.GlanceOf(r).Drifts
-	p.FormToken = web.UserOf(r).FormToken
 	if len(p.Filter) == 0 {
 		p.Desks = c.readDesks(ctx)
 	}
+	if err := p.read(r, c.Site); err != nil {
+		return nil, err
+	}
+	p.ReadOnly = web.GlanceOf(r).ReadOnly
+	p.Differ = web.GlanceOf(r).Drifts
+	p.FormToken = web.UserOf(r).FormToken
 	if p.Items == 0 {
 		last, err := machine.Acts(ctx, c.Read, machine.ActFilter{Limit: 1})
 		if len(last) > 0 {
@@ -94,16 +99,28 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 }
 
 // read reads what waits. The items can be settled even if the rest of the overview can't be read.
-func (p *queuePage) read(ctx context.Context, db *admin.Database) error {
-	o, err := db.Overview(ctx)
+func (p *queuePage) read(r *http.Request, c *web.Site) error {
+	o, err := c.Overview(r.Context(), web.GlanceOf(r))
 	if err != nil {
-		p.UsageErr = err
-		p.Waiting, err = admin.Queue(ctx, db)
+		p.Title = admin.Unread
+		p.NeedsErr = err
+		p.Waiting, err = admin.Queue(r.Context(), c.Read)
 		return err
 	}
 	p.Waiting = o.Queue
-	p.Usage = o.UnbilledUsage()
-	p.UsageErr = o.Err()
+	p.Fate = o.Fate()
+	p.Usage = len(o.UnbilledUsage()) > 0
+	p.Needs = o.Needy()
+	p.NeedsErr = o.Err()
+	var failed []error
+	for _, d := range p.Desks {
+		failed = append(failed, d.Err)
+		p.Usage = p.Usage || len(d.Rows) > 0
+	}
+	p.Title = o.Needed(failed...)
+	if p.Usage && len(p.Needs) == 0 { // the overview learns of it with the relays' next check
+		p.Title = "Some usage needs you."
+	}
 	return o.QueueErr
 }
 

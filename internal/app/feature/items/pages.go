@@ -5,7 +5,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/machine"
 )
 
 //go:embed templates
@@ -16,8 +15,7 @@ func pages(s *web.Site, desks []kit.Desk) []web.Route {
 	anyFilter := []string{"*"} // admin.ParseFilter checks them: it knows those of weir list
 	actParameters := []string{"actor", "item", "before"}
 	return []web.Route{
-		{Pattern: "/queue", Menu: "Queue", Key: "q", Rank: 30, Template: "queue", Read: c.queue, Parameters: anyFilter,
-			Badge: func(g machine.Glance) int64 { return g.Attention }},
+		{Pattern: "/queue", Menu: "Queue", Key: "q", Rank: 30, Template: "queue", Read: c.queue, Parameters: anyFilter, Badge: s.Needy},
 		{Pattern: "/queue.csv", Read: c.queueFile, Parameters: anyFilter},
 		{Pattern: "/queue.ndjson", Read: c.queueFile, Parameters: anyFilter},
 		{Pattern: "/decisions", Post: c.decide},

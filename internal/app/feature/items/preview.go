@@ -32,6 +32,9 @@ func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
 		if p.Action == admin.Abandon.Name {
 			w.Say("A filter selects pending items only with --state pending.")
 		}
+		if p.Action == admin.Resend.Name {
+			w.Say("As no change is given, only rejected items count. weir requeue sends quarantined ones unchanged.")
+		}
 		return
 	default:
 		w.Say("Nothing to do.")
@@ -75,7 +78,11 @@ func printCautions(w kit.Text, items []admin.Result) {
 func PrintEffects(w kit.Text, p *admin.Preview) {
 	t := w.Table("LANE", "NOW", "THEN", "ITEMS", "METER", "VALUE")
 	for _, m := range p.Moves {
-		t.Row(m.Lane, m.From, m.To, m.Items, m.Meter, m.Value)
+		then := string(m.To)
+		if p.Action == admin.Resend.Name {
+			then = "replaced"
+		}
+		t.Row(m.Lane, m.From, then, m.Items, m.Meter, m.Value)
 	}
 	printFirst(w, "\n", t)
 	t = w.Table()

@@ -16,25 +16,27 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// replaceCommand returns weir replace, which replaces quarantined items with corrected ones.
+// replaceCommand returns weir replace, which sends rejected items again, and replaces items with corrected ones.
 func replaceCommand() *kit.Command {
 	r := &replacement{selection: selection{act: admin.Replace}}
 	c := &kit.Command{
 		Use:   "replace [ID|IDENTIFIER…]",
-		Short: "Replace quarantined items with corrected ones",
-		Long: `Replace quarantined items with corrected ones. Because an item never changes, replace abandons it
-and enqueues a new one. The new subject_ref is the old one with ~ and the old id appended. All
-items are replaced in one transaction, or none. Each item's history links the old and the new.
+		Short: "Send rejected items again, or replace items with corrected ones",
+		Long: `Send rejected items again, or replace items with corrected ones. Because an item never changes,
+replace abandons it and enqueues a new one, in the old order. The new subject_ref is the old one
+with ~ and the old id appended. Each item's history links the old and the new.
 
---payload changes keys of the payload in all selected items; null removes a key. Or edit the
-output of weir list --json, and pass it to --from.
+Without a change, it takes rejected items. With one, it takes quarantined items, and rejected ones
+by id or with --state rejected: all in one transaction, or none. --payload changes keys of the
+payload; null removes a key. Or edit the output of weir list --json, and pass it to --from.
 
-The provider treats a replacement as a new event. So if the provider may already have the old
-item, replacing it needs --may-bill-twice. After a restore or a failover, this applies to every
-item that the other copy of the database may have sent.
+A replacement has a new identifier. So it needs --may-bill-twice if the old item may have arrived,
+also from another copy of the database, or if somebody may have inserted a correction of rejected
+usage. Usage that is written off isn't sent.
 
 The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
-		Example: `  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
+		Example: `  weir replace --lane events --reason-code http_400
+  weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
   weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'
   weir list --reason-code invalid_value --limit 1000 --json > bad.ndjson
   weir replace --from bad.ndjson`,
@@ -61,7 +63,9 @@ func (r *replacement) checkReplace(a *kit.App) error {
 		return action.Inputf("--from already selects and changes the items: remove the other flags and ids")
 	}
 	if r.file == "" && r.Payload+r.Mode+r.Account == "" {
-		return action.Inputf("replace: no change is given: add --payload, --mode, --account or --from; to send items unchanged, use weir requeue")
+		r.act = admin.Resend
+		r.twice = r.MayBillTwice
+		return r.checkAnswer(a)
 	}
 	if r.file == "" {
 		return r.check(a)
@@ -97,6 +101,9 @@ func (r *replacement) read(a *kit.App) error {
 }
 
 func (r *replacement) replace(ctx context.Context, a *kit.App) error {
+	if r.act == admin.Resend {
+		return r.run(ctx, a)
+	}
 	found, err := a.DB.Replace(ctx, a.Args, r.filter, r.Correction, &a.Action)
 	if err != nil {
 		return err
@@ -131,8 +138,8 @@ func printReplacements(a *kit.App, w kit.Text, found *admin.Replacements) {
 		return
 	}
 	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
-		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, both the item and its replacement are billed.\n"+
-			"Look in the provider's records first. Add --may-bill-twice, if you accept that risk.", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why)
+		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, it is %s twice.\n"+
+			"Look at what has arrived first. Add --may-bill-twice, if you accept that risk.", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why, found.Fate)
 	}
 	a.Offer(w, "\nWould replace %s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"))
 }

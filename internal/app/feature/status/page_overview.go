@@ -34,10 +34,11 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 		return nil, err
 	}
 	p := &overviewPage{Settings: c.Read.Settings, Timeline: t, States: machine.States[:]}
-	if p.Overview, err = c.Read.Overview(r.Context()); err != nil {
+	if p.Overview, err = c.Overview(r.Context(), web.GlanceOf(r)); err != nil {
 		return nil, err
 	}
 	p.Events, p.EventsErr = monitor.ReadEvents(r.Context(), c.Read, 8)
+	p.Retitle(p.EventsErr, t.Err)
 	p.Latency = t.Over(t.All, t.Steps-2, 2).Latency
 	p.LatencySince = t.At(t.Steps - 2)
 	p.Throughput, p.Heat, p.Ages = t.Chart(t.All, charts.SentCurve, charts.CommittedCurve), t.Heat(), t.Chart(t.All, charts.OldestCurve)

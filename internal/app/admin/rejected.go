@@ -1,0 +1,173 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// rejections is what people may have done about the usage of rejected items in lanes that bill, without touching the
+// items.
+type rejections struct {
+	settled   map[int64]bool       // items whose invoice line is written off
+	corrected map[string]time.Time // by lane, until when somebody may have inserted a correction
+}
+
+// writtenOffSQL finds the lines whose write-off covers items that wait for a person. Decisions of earlier releases
+// don't say so, but have left nothing open. In the lanes $3, a line may name its customer otherwise than the items do.
+const writtenOffSQL = `
+SELECT exporter, mode, meter, period_start,
+       period_end + CASE invoice WHEN '' THEN interval '1 second' ELSE '0' END,
+       coalesce(facts #> '{Line,Aliases}', '[]') || to_jsonb(customer)
+  FROM weir.invoice_lines
+ WHERE exporter = ANY ($1)
+   AND (customer = ANY ($2) OR exporter = ANY ($3))
+   AND written_off <> 0
+   AND (decisions @? '$[*].stuck' OR NOT unsettled AND result @> '{"causes": [{"code": "rejected"}]}')`
+
+// correctedSQL returns when a producer last enqueued in a lane, after the item $2. Where items were removed, a
+// correction of more than a day ago may be among them.
+const correctedSQL = `
+SELECT greatest(
+       (SELECT inserted_at
+          FROM weir.outbox
+         WHERE exporter = $1 AND id > $2 AND subject_kind NOT IN ('window', 'carry') AND subject_ref !~ '~\d+$'
+         ORDER BY id DESC
+         LIMIT 1),
+       (SELECT now() - interval '1 day' FROM weir.removed_items WHERE exporter = $1 LIMIT 1),
+       'epoch')`
+
+// rejectedUsage is a rejected item of a lane that bills.
+type rejectedUsage struct {
+	Usage      // its Meter is the provider's, or "" if that is unknown
+	id         int64
+	lane, mode string
+}
+
+// rejectedUsage returns those among the items that f selects.
+func (db *Database) rejectedUsage(ctx context.Context, f machine.Filter, types laneTypes) (all []rejectedUsage, err error) {
+	if len(f.States) > 0 && !slices.Contains(f.States, machine.Rejected) {
+		return nil, nil
+	}
+	err = each(ctx, db, f, func(r *machine.Record) error {
+		if r.State != machine.Rejected || types.fate(r.Exporter) != Billed {
+			return nil
+		}
+		u := UsageOf(r)
+		u.At = cmp.Or(u.At, r.InsertedAt)
+		if fields, p := payload.Parse(r.Payload); p == nil {
+			if _, p := fields.Text("meter"); p != nil {
+				u.Meter = db.Settings.Features(r.Exporter)[u.Meter]
+			}
+		}
+		all = append(all, rejectedUsage{Usage: u, id: r.ID, lane: r.Exporter, mode: r.Mode})
+		return nil
+	})
+	return all, err
+}
+
+// writtenOff returns those of the items whose usage somebody has written off with its invoice line.
+func (db *Database) writtenOff(ctx context.Context, items []rejectedUsage, types laneTypes) (map[int64]bool, error) {
+	if len(items) == 0 {
+		return nil, nil
+	}
+	var lanes, customers, aliased []string
+	byCustomer := map[string][]rejectedUsage{}
+	for _, it := range items {
+		if !slices.Contains(lanes, it.lane) {
+			lanes = append(lanes, it.lane)
+			if !slices.Contains(types[it.lane], "stripe") {
+				aliased = append(aliased, it.lane)
+			}
+		}
+		if byCustomer[it.Customer] == nil {
+			customers = append(customers, it.Customer)
+		}
+		byCustomer[it.Customer] = append(byCustomer[it.Customer], it)
+	}
+	lines, err := fetch.Structs[struct {
+		Lane, Mode, Meter string
+		Start, End        time.Time
+		Names             []string
+	}](ctx, db.First(), "read write-offs", writtenOffSQL, lanes, customers, aliased)
+	settled := map[int64]bool{}
+	for _, l := range lines {
+		for _, name := range l.Names {
+			for _, it := range byCustomer[name] {
+				sameMeter := it.Meter == l.Meter || it.Meter == "" || l.Meter == ""
+				inPeriod := !it.At.Before(l.Start) && it.At.Before(l.End)
+				if it.lane == l.Lane && it.mode == l.Mode && sameMeter && inPeriod {
+					settled[it.id] = true
+				}
+			}
+		}
+	}
+	return settled, err
+}
+
+// rejections reads them for the items that f selects, oldest first.
+func (db *Database) rejections(ctx context.Context, f machine.Filter, types laneTypes) (*rejections, error) {
+	items, err := db.rejectedUsage(ctx, f, types)
+	if err != nil {
+		return nil, err
+	}
+	found := &rejections{corrected: map[string]time.Time{}}
+	if found.settled, err = db.writtenOff(ctx, items, types); err != nil {
+		return nil, err
+	}
+	for _, it := range items {
+		if _, known := found.corrected[it.lane]; known {
+			continue
+		}
+		until, err := fetch.Value[time.Time](ctx, db, "look for corrections", correctedSQL, it.lane, it.id)
+		if err != nil {
+			return nil, err
+		}
+		if len(db.All) > 1 { // any of them may have it
+			until = time.Now().Add(time.Hour)
+		}
+		found.corrected[it.lane] = until
+	}
+	return found, nil
+}
+
+// judge returns why an item must not be replaced, or else why its replacement may arrive besides it or its correction.
+func (j *rejections) judge(r *machine.Record) (problem, risk string) {
+	attempted := deref(cmp.Or(r.FirstAttemptAt, &r.InsertedAt))
+	switch d := doubtOf(r); {
+	case j.settled[r.ID]:
+		return "it is settled: its usage was written off with its invoice line. Close it with weir abandon", ""
+	case d != nil:
+		return "", d.why
+	case r.State == machine.Rejected && j.corrected[r.Exporter].After(attempted):
+		return "", "somebody may have inserted a correction since it was rejected"
+	}
+	return "", ""
+}
+
+// mostWrittenOff is for how many rejected items an overview looks up whether they are written off.
+const mostWrittenOff = 1000
+
+// noteWrittenOff marks the groups of rejected items whose usage is all written off. In doubt, it marks none.
+func (db *Database) noteWrittenOff(ctx context.Context, queue *Waiting, types laneTypes) {
+	for i := range queue.Groups {
+		g := &queue.Groups[i]
+		if g.State != machine.Rejected || g.Fate != Billed || g.Items > mostWrittenOff {
+			continue
+		}
+		items, err := db.rejectedUsage(ctx, g.Filter(), types)
+		if err != nil {
+			return
+		}
+		if settled, err := db.writtenOff(ctx, items, types); err == nil && int64(len(settled)) == g.Items {
+			g.settled = true
+			g.Mend = "Its usage is written off: abandon it"
+			g.Act = Abandon.Name
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package web
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
+)
+
+// needs is how many things needed a person in the latest overview.
+type needs struct {
+	count   atomic.Int64
+	at      atomic.Int64 // when it was read, in Unix nanoseconds
+	glanced atomic.Int64 // the items and hours of the Glance at that time
+	reading atomic.Bool
+}
+
+// Overview reads the overview for a page, so that the page's badge shows the same number.
+func (c *Site) Overview(ctx context.Context, g machine.Glance) (*admin.Overview, error) {
+	o, err := c.Read.Overview(ctx)
+	count := 0
+	if err == nil {
+		count = len(o.Needy())
+	}
+	c.needs.count.Store(int64(count))
+	c.needs.glanced.Store(g.Attention + g.Drifts)
+	c.needs.at.Store(time.Now().UnixNano())
+	return o, err
+}
+
+// Needy returns how many things need a person. A page that doesn't read the overview doesn't wait for it either: it
+// gets the latest number, and a newer one with a live update.
+func (c *Site) Needy(g machine.Glance) int64 {
+	n := &c.needs
+	stale := time.Since(time.Unix(0, n.at.Load())) > 5*c.Interval || n.glanced.Load() != g.Attention+g.Drifts
+	if stale && n.reading.CompareAndSwap(false, true) {
+		crash.Go(func() {
+			defer n.reading.Store(false)
+			var err error
+			defer c.Contain(&err)
+			ctx, cancel := context.WithTimeout(c.Life, c.Patience())
+			defer cancel()
+			_, err = c.Overview(ctx, g) // without an answer there is no badge
+		})
+	}
+	return n.count.Load()
+}
