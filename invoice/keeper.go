@@ -70,6 +70,46 @@ type Outcome struct {
 	Free []Decision
 }
 
+// round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
+type round struct {
+	*Keeper
+	progress
+	saving saving
+
+	config Config
+	feed   Feed
+	budget *Budget
+	now    time.Time // the database's
+	unread error     // the first thing that the provider didn't tell
+
+	carried, writtenOff, free []Decision
+
+	resumed    bool  // it continues an interrupted one
+	recount    bool  // lines may have been deleted since they were counted
+	unchecked  bool  // a database was missing from the start
+	followed   bool  // it has asked for events
+	unfollowed error // why it hasn't got them all
+}
+
+// errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.
+var errPaused = errors.New("the round goes on in the next turn")
+
+// saving is what a round knows about its turn and its saves.
+type saving struct {
+	turn     turn.Turn
+	deadline time.Time
+	saved    time.Time
+	cost     time.Duration // of that save, by savedPerSecond
+	spent    int           // the requests that are deducted
+}
+
+// spend deducts the requests that the round has made since it last did.
+func (r *round) spend(ctx context.Context) error {
+	requests := r.budget.Used - r.saving.spent
+	r.saving.spent = r.budget.Used
+	return r.Reads.Spend(ctx, requests)
+}
+
 // RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
 // the outcome's Problem.
 func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {

@@ -1,14 +1,11 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -20,18 +17,6 @@ const (
 	// savedPerSecond limits how many bytes of progress a round writes.
 	savedPerSecond = 100_000
 )
-
-// errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.
-var errPaused = errors.New("the round goes on in the next turn")
-
-// saving is what a round knows about its turn and its saves.
-type saving struct {
-	turn     turn.Turn
-	deadline time.Time
-	saved    time.Time
-	cost     time.Duration // of that save, by savedPerSecond
-	spent    int           // the requests that are deducted
-}
 
 // nextPortion returns how many customers follow a portion of some size that began at a time.
 func nextPortion(size int, began time.Time) int {
@@ -59,47 +44,6 @@ func (r *round) drain(ctx context.Context, queue *[]string, do func(some []strin
 			return err
 		}
 	}
-	return nil
-}
-
-// settling is a pass over the accounts that are due, in their order.
-type settling struct {
-	Began   time.Time      `json:"began"`
-	After   account        `json:"after"`
-	Updated int            `json:"updated"` // how many of progress.Updated it has begun with
-	Waits   map[int64]wait `json:"waits"`
-	Failed  []string       `json:"failed"` // customers
-}
-
-// eachAccount calls settle for the accounts that an interrupted pass hasn't had. What has changed since that began is
-// due again in the next round.
-func (r *round) eachAccount(ctx context.Context, due []account,
-	settle func(context.Context, account, map[int64]wait) error) error {
-	r.Settling = cmp.Or(r.Settling, &settling{Began: r.now, Updated: len(r.Updated), Waits: map[int64]wait{}})
-	pass := r.Settling
-	for _, a := range due {
-		if cmp.Or(cmp.Compare(a.Customer, pass.After.Customer), cmp.Compare(a.Meter, pass.After.Meter)) <= 0 {
-			continue
-		}
-		if err := settle(ctx, a, pass.Waits); err != nil {
-			pass.Failed = append(pass.Failed, a.Customer)
-			if !errors.Is(err, ErrChanged) {
-				r.unread = cmp.Or(r.unread, err)
-			}
-		}
-		pass.After = a
-		if err := r.checkpoint(ctx, false); err != nil {
-			return err
-		}
-	}
-	if !pass.Began.Equal(r.now) {
-		pass.Failed = append(pass.Failed, r.Updated[pass.Updated:]...)
-	}
-	maps.DeleteFunc(pass.Waits, func(_ int64, w wait) bool { return w.State == "" })
-	r.Waits = pass.Waits
-	r.Updated = pass.Failed
-	r.SettledAt = pass.Began
-	r.Settling = nil
 	return nil
 }
 
@@ -132,11 +76,4 @@ func (r *round) save(ctx context.Context) error {
 	p.saved = time.Now()
 	p.cost = time.Duration(len(text)/savedPerSecond) * time.Second
 	return machine.Wrap("save how far invoices are compared", err)
-}
-
-// spend deducts the requests that the round has made since it last did.
-func (r *round) spend(ctx context.Context) error {
-	requests := r.budget.Used - r.saving.spent
-	r.saving.spent = r.budget.Used
-	return r.Reads.Spend(ctx, requests)
 }

@@ -51,6 +51,15 @@ const (
 	searching       // so are those who may have usage without a line
 )
 
+// settling is a pass over the accounts that are due, in their order.
+type settling struct {
+	Began   time.Time      `json:"began"`
+	After   [2]string      `json:"after"`   // the last account
+	Updated int            `json:"updated"` // how many of progress.Updated it has begun with
+	Waits   map[int64]wait `json:"waits"`
+	Failed  []string       `json:"failed"` // customers
+}
+
 // predates reports whether a period that has ended at some time was invoiced under an earlier release.
 func (p *progress) predates(end time.Time) bool { return end.Add(time.Hour).Before(p.Upgraded) }
 

@@ -15,27 +15,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
-type round struct {
-	*Keeper
-	progress
-	saving saving
-
-	config Config
-	feed   Feed
-	budget *Budget
-	now    time.Time // the database's
-	unread error     // the first thing that the provider didn't tell
-
-	carried, writtenOff, free []Decision
-
-	resumed    bool  // it continues an interrupted one
-	recount    bool  // lines may have been deleted since they were counted
-	unchecked  bool  // a database was missing from the start
-	followed   bool  // it has asked for events
-	unfollowed error // why it hasn't got them all
-}
-
 func (r *round) run(ctx context.Context) error {
 	if err := r.config.Check(ctx); err != nil {
 		r.unchecked = true
@@ -111,7 +90,7 @@ func (r *round) findDebts(ctx context.Context, sweep bool) error {
 		return err
 	}
 	dropped, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane)
-	r.recount = sweep || dropped.RowsAffected() > 0
+	r.recount = dropped.RowsAffected() > 0
 	return machine.Wrap("remove usage that has got its line", err)
 }
 

@@ -35,38 +35,38 @@ func lineRuns(lines []*Result, confirmed bool) *ledger.Runs {
 func cutAt(t time.Time) ledger.Span { return ledger.Span{Start: t, End: t} }
 
 // runs returns the runs that add to no gap, since a line has them or their period goes on.
-func (s *survey) runs(customers []string) *ledger.Runs {
+func (all *records) runs(customers []string, since time.Time) *ledger.Runs {
 	spans := map[string][]ledger.Span{}
 	for _, customer := range customers {
-		known := s.Events.known()
-		times := []time.Time{s.since, known.Start, known.End}
-		for _, r := range s.stored[customer] {
+		known := all.Events.known()
+		times := []time.Time{since, known.Start, known.End}
+		for _, r := range all.stored[customer] {
 			l := r.invoiced()
 			times = append(times, l.Start, l.End)
 		}
-		for _, sub := range s.subscriptions[customer] {
+		for _, sub := range all.subscriptions[customer] {
 			times = append(times, sub.Started, sub.Pause.Start, sub.Pause.End)
 			for _, it := range sub.Items {
 				times = append(times, it.Added, it.Period.Start.Truncate(time.Minute))
 			}
-			for _, t := range s.terms[sub.ID] {
+			for _, t := range all.terms[sub.ID] {
 				times = append(times, t.Start, t.End.Truncate(time.Minute))
 			}
 		}
-		for _, name := range append([]string{customer}, s.aliases[customer]...) {
+		for _, name := range append([]string{customer}, all.aliases[customer]...) {
 			for _, t := range times {
 				spans[name] = append(spans[name], cutAt(t))
 			}
 		}
 	}
 	return &ledger.Runs{Spans: spans, Suffices: func(e *ledger.Entry) bool {
-		customer := cmp.Or(s.ids[e.Customer], e.Customer)
-		if s.meters[e.Meter].Formula == "" || !slices.Contains(customers, customer) || e.Run.Last.Before(s.since) {
+		customer := cmp.Or(all.ids[e.Customer], e.Customer)
+		if all.meters[e.Meter].Formula == "" || !slices.Contains(customers, customer) || e.Run.Last.Before(since) {
 			return true
 		}
-		h := s.survey(account{Customer: customer, Meter: e.Meter})
-		first := h.Place(settle.Usage{At: e.Run.First, Accepted: s.now})
-		last := h.Place(settle.Usage{At: e.Run.Last, Accepted: s.now})
+		h := all.survey(account{Customer: customer, Meter: e.Meter})
+		first := h.Place(settle.Usage{At: e.Run.First, Accepted: all.now})
+		last := h.Place(settle.Usage{At: e.Run.Last, Accepted: all.now})
 		billed := slices.ContainsFunc(h.Lines, func(l settle.Invoiced) bool {
 			return l.Has(e.Run.First) && l.Has(e.Run.Last) && !l.Void && !l.Interim
 		})

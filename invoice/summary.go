@@ -12,8 +12,7 @@ import (
 )
 
 // Lines are kept for good. So rounds note in weir.audits how many there are, and a summary reads only the later lines
-// and those that wait. The note holds until one of its lines gets another result. Each sweep counts anew, since lines
-// may also be deleted.
+// and those that wait. The note holds until one of its lines gets another result, or a round deletes some.
 
 // counted is that note.
 type counted struct {

@@ -125,7 +125,7 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 	}
 	var claims []*unlinedUsage
 	items := ledger.OfCustomers(slices.AppendSeq(slices.Clone(customers), maps.Keys(s.ids)))
-	s.forgotten, err = c.eachRun(ctx, s.since, items, s.runs(customers), func(it *ledger.Entry) {
+	s.forgotten, err = c.eachRun(ctx, s.since, items, s.runs(customers, s.since), func(it *ledger.Entry) {
 		it.Customer = cmp.Or(s.ids[it.Customer], it.Customer)
 		if s.meters[it.Meter].Formula == "" {
 			return
