@@ -59,7 +59,6 @@
 //   - weir doesn't see writes while its triggers are disabled, nor statements that name a partition before a pass has
 //     given it the triggers.
 //   - If a MERGE moves a counted row to another partition, Postgres may hide its change from the triggers. Use UPDATE.
-//   - weir reads a joined table as it is at that moment. Use LEFT JOIN: an inner join skips a row without a partner.
 //   - Logical replication fires none of weir's triggers, so weir doctor fails for a table that it writes. Run weir on
 //     the publisher. Or, if rows are only inserted, keep the mark out of the publication and call weir.unguard. To bill
 //     rows that came with the publisher's marks, set those to DEFAULT.
