@@ -55,17 +55,6 @@ var isFirst = map[Order]string{
                AND e.lease_token > 0)`,
 }
 
-// headOfLine is the item that a lane with StopTheLine sends next: the earliest open replacement, since that takes the
-// place of an item at which the line has stopped, or else the earliest open item.
-const headOfLine = `(
-            SELECT coalesce((SELECT p.item_id
-                               FROM weir.operations p
-                              WHERE p.item_id >= earliest.id AND p.action = 'replace' AND p.to_state = 'pending'
-                                AND (SELECT r.open AND r.exporter = $1 FROM weir.deliveries r WHERE r.id = p.item_id)
-                              ORDER BY p.item_id
-                              LIMIT 1), earliest.id)
-              FROM (SELECT min(e.id) AS id FROM weir.deliveries e WHERE e.open AND e.exporter = $1) earliest)`
-
 // dueByID returns the CTE of those items that are due, as far as ids names them. home is the condition atHome.
 func dueByID(o Order, home, ids string) string {
 	return `

@@ -81,3 +81,14 @@ SELECT coalesce((SELECT d.id FROM weir.deliveries d
                   WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0
                   ORDER BY d.id LIMIT 1), 0)`, exporter)
 }
+
+// headOfLine is the item that a lane with StopTheLine sends next: the earliest open replacement, since that takes the
+// place of an item at which the line has stopped, or else the earliest open item.
+const headOfLine = `(
+            SELECT coalesce((SELECT p.item_id
+                               FROM weir.operations p
+                              WHERE p.item_id >= earliest.id AND p.action = 'replace' AND p.to_state = 'pending'
+                                AND (SELECT r.open AND r.exporter = $1 FROM weir.deliveries r WHERE r.id = p.item_id)
+                              ORDER BY p.item_id
+                              LIMIT 1), earliest.id)
+              FROM (SELECT min(e.id) AS id FROM weir.deliveries e WHERE e.open AND e.exporter = $1) earliest)`

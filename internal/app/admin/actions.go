@@ -193,3 +193,6 @@ var Vouch = &Action{
 
 // MoveAction is the action in the audit log that has given a lane a new destination.
 const MoveAction = "move"
+
+// Resend is Replace without a correction: it abandons rejected items, and enqueues a copy of each, in their order.
+var Resend = &Action{Name: "replace", From: []machine.State{machine.Rejected}, to: machine.Pending}

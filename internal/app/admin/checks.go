@@ -44,13 +44,6 @@ func (d *draft) check(ctx context.Context) error {
 	return d.howLong(ctx)
 }
 
-func (d *draft) twiceQuestion() string {
-	if d.Messages {
-		return "Can it arrive twice?"
-	}
-	return "Can it bill twice?"
-}
-
 func (d *draft) twice() Answer {
 	a := Answer{Question: d.twiceQuestion(), Answer: "No. The provider has taken none of them."}
 	provider := d.provider().Name

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
@@ -35,11 +34,6 @@ type Applied struct {
 
 // ErrLapsed is returned for a preview that wasn't confirmed within 10 minutes, or finished within an hour.
 var ErrLapsed = errors.New("this preview has lapsed, so nothing more was done: run the preview again")
-
-// riskRefused returns the error for a confirmation that lacks MayBillTwice.
-func riskRefused(items int, fate Fate) error {
-	return action.Inputf("%s may be %s twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"), fate)
-}
 
 // CheckReason returns an InputError unless reason is fit for the record.
 func CheckReason(reason string) error {
@@ -139,4 +133,37 @@ func note(a *machine.Act, moved []machine.Recovery, left []machine.LeftItem) err
 	a.Left += len(left)
 	a.LeftItems = append(a.LeftItems, left...)
 	return nil
+}
+
+// resending returns the step that replaces the next items of a preview. It refuses if the usage of an item was written
+// off or may have been corrected since the preview, which the item itself doesn't show.
+func (db *Database) resending(ctx context.Context, p *Preview, c Confirmation) (action.Step, error) {
+	types, err := db.laneTypes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rest := machine.Filter{Preview: p.Token, States: Resend.From, OldestFirst: true}
+	known, err := db.rejections(ctx, rest, types)
+	if err != nil {
+		return nil, err
+	}
+	err = each(ctx, db, rest, func(r *machine.Record) error {
+		switch problem, risk := known.judge(r); {
+		case problem != "":
+			return action.Inputf("item %d: %s. Nothing more was done: run the preview again", r.ID, problem)
+		case risk != "" && p.Risky == 0 && !c.MayBillTwice:
+			return action.Inputf("item %d: %s. Nothing more was done: run the preview again", r.ID, risk)
+		}
+		return nil
+	})
+	return func(tx pgx.Tx, a *machine.Act) error {
+		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
+		if err != nil {
+			return err
+		}
+		if err := resend(ctx, tx, same, c.By); err != nil {
+			return err
+		}
+		return note(a, same, left)
+	}, err
 }

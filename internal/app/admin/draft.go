@@ -139,3 +139,10 @@ func (d *draft) provider() provider.Provider {
 func (d *draft) warn(question, answer string) {
 	d.Checks = append(d.Checks, Answer{Question: question, Answer: answer, Warn: true})
 }
+
+func (d *draft) twiceQuestion() string {
+	if d.Messages {
+		return "Can it arrive twice?"
+	}
+	return "Can it bill twice?"
+}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -48,4 +50,9 @@ func (t laneTypes) fate(lanes ...string) Fate {
 		return Billed
 	}
 	return Delivered
+}
+
+// riskRefused returns the error for a confirmation that lacks MayBillTwice.
+func riskRefused(items int, fate Fate) error {
+	return action.Inputf("%s may be %s twice, so nothing was done: accept that separately, in a shell with --may-bill-twice", units.Plural(items, "item"), fate)
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -17,30 +16,6 @@ type rejections struct {
 	settled   map[int64]bool       // items whose invoice line is written off
 	corrected map[string]time.Time // by lane, until when somebody may have inserted a correction
 }
-
-// writtenOffSQL finds the lines whose write-off covers items that wait for a person. Decisions of earlier releases
-// don't say so, but have left nothing open. In the lanes $3, a line may name its customer otherwise than the items do.
-const writtenOffSQL = `
-SELECT exporter, mode, meter, period_start,
-       period_end + CASE invoice WHEN '' THEN interval '1 second' ELSE '0' END,
-       coalesce(facts #> '{Line,Aliases}', '[]') || to_jsonb(customer)
-  FROM weir.invoice_lines
- WHERE exporter = ANY ($1)
-   AND (customer = ANY ($2) OR exporter = ANY ($3))
-   AND written_off <> 0
-   AND (decisions @? '$[*].stuck' OR NOT unsettled AND result @> '{"causes": [{"code": "rejected"}]}')`
-
-// correctedSQL returns when a producer last enqueued in a lane, after the item $2. Where items were removed, a
-// correction of more than a day ago may be among them.
-const correctedSQL = `
-SELECT greatest(
-       (SELECT inserted_at
-          FROM weir.outbox
-         WHERE exporter = $1 AND id > $2 AND subject_kind NOT IN ('window', 'carry') AND subject_ref !~ '~\d+$'
-         ORDER BY id DESC
-         LIMIT 1),
-       (SELECT now() - interval '1 day' FROM weir.removed_items WHERE exporter = $1 LIMIT 1),
-       'epoch')`
 
 // rejectedUsage is a rejected item of a lane that bills.
 type rejectedUsage struct {
@@ -90,11 +65,7 @@ func (db *Database) writtenOff(ctx context.Context, items []rejectedUsage, types
 		}
 		byCustomer[it.Customer] = append(byCustomer[it.Customer], it)
 	}
-	lines, err := fetch.Structs[struct {
-		Lane, Mode, Meter string
-		Start, End        time.Time
-		Names             []string
-	}](ctx, db.First(), "read write-offs", writtenOffSQL, lanes, customers, aliased)
+	lines, err := machine.WriteOffs(ctx, db.First(), lanes, customers, aliased)
 	settled := map[int64]bool{}
 	for _, l := range lines {
 		for _, name := range l.Names {
@@ -124,7 +95,7 @@ func (db *Database) rejections(ctx context.Context, f machine.Filter, types lane
 		if _, known := found.corrected[it.lane]; known {
 			continue
 		}
-		until, err := fetch.Value[time.Time](ctx, db, "look for corrections", correctedSQL, it.lane, it.id)
+		until, err := machine.CorrectedUntil(ctx, db, it.lane, it.id)
 		if err != nil {
 			return nil, err
 		}

@@ -7,45 +7,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
-
-// Resend is Replace without a correction: it abandons rejected items, and enqueues a copy of each, in their order.
-var Resend = &Action{Name: Replace.Name, From: []machine.State{machine.Rejected}, to: machine.Pending}
-
-// resending returns the step that replaces the next items of a preview. It refuses if the usage of an item was written
-// off or may have been corrected since the preview, which the item itself doesn't show.
-func (db *Database) resending(ctx context.Context, p *Preview, c Confirmation) (action.Step, error) {
-	types, err := db.laneTypes(ctx)
-	if err != nil {
-		return nil, err
-	}
-	rest := machine.Filter{Preview: p.Token, States: Resend.From, OldestFirst: true}
-	known, err := db.rejections(ctx, rest, types)
-	if err != nil {
-		return nil, err
-	}
-	err = each(ctx, db, rest, func(r *machine.Record) error {
-		switch problem, risk := known.judge(r); {
-		case problem != "":
-			return action.Inputf("item %d: %s. Nothing more was done: run the preview again", r.ID, problem)
-		case risk != "" && p.Risky == 0 && !c.MayBillTwice:
-			return action.Inputf("item %d: %s. Nothing more was done: run the preview again", r.ID, risk)
-		}
-		return nil
-	})
-	return func(tx pgx.Tx, a *machine.Act) error {
-		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
-		if err != nil {
-			return err
-		}
-		if err := resend(ctx, tx, same, c.By); err != nil {
-			return err
-		}
-		return note(a, same, left)
-	}, err
-}
 
 // resend replaces locked items with copies. It holds a page of payloads at a time.
 func resend(ctx context.Context, tx pgx.Tx, items []machine.Recovery, by machine.Operator) error {
