@@ -82,6 +82,9 @@ type balance struct {
 	unclear     decimal.Decimal // written off, and perhaps billed by hand
 	amends      decimal.Decimal
 	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
+
+	carried, cost decimal.Decimal // by the policy: see Decision.Cost
+	byPerson      bool            // somebody else has decided a part
 }
 
 func (d *Debt) balance() (b balance) {
@@ -91,6 +94,9 @@ func (d *Debt) balance() (b balance) {
 		made := &d.Decisions[i]
 		b.owed = b.owed.Sub(made.Carried).Sub(made.WrittenOff)
 		b.amends = b.amends.Add(made.Amends)
+		b.carried = b.carried.Add(made.Carried)
+		b.cost = b.cost.Add(made.Cost.Decimal)
+		b.byPerson = b.byPerson || made.Intent != Waived && !made.Empty()
 		if !made.Stuck.IsZero() {
 			stuck = stuck.Add(made.Stuck)
 			withdrawn = made.Withdrawn
@@ -139,7 +145,7 @@ func (d *Debt) OwnCost(amount decimal.Decimal) decimal.Decimal {
 func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 	own := d.Own.Line
 	own.Decided = d.settled(b)
-	if paid, corrects := d.carryLine(amount, own); corrects {
+	if paid, corrects := b.carryLine(amount, own); corrects {
 		return paid
 	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
@@ -162,20 +168,12 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 
 // carryLine returns the rate at which the policy has carried the usage that an amount corrects. The customer gets back
 // what was paid, if what stays carried then costs no more than on its own line.
-func (d *Debt) carryLine(amount decimal.Decimal, own Line) (Line, bool) {
-	var carried, cost decimal.Decimal
-	for _, made := range d.Decisions {
-		if !made.Empty() && (made.Intent != Waived || !made.Amends.IsZero()) {
-			return own, false
-		}
-		carried = carried.Add(made.Carried)
-		cost = cost.Add(made.Cost.Decimal)
-	}
-	stays := carried.Add(amount)
-	if !amount.IsNegative() || stays.IsNegative() || !cost.IsPositive() {
+func (b balance) carryLine(amount decimal.Decimal, own Line) (Line, bool) {
+	stays := b.carried.Add(amount)
+	if !amount.IsNegative() || stays.IsNegative() || !b.cost.IsPositive() || b.byPerson || !b.amends.IsZero() {
 		return own, false
 	}
-	rate, _ := cost.QuoRem(carried, 12)
+	rate, _ := b.cost.QuoRem(b.carried, 12)
 	paid := Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: rate}}}}
 	cheaper := paid.Adds(amount).GreaterThan(own.Adds(amount))
 	return paid, cheaper && stays.Mul(rate).LessThanOrEqual(own.worth(own.Decided.Add(amount)))

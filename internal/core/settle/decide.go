@@ -181,11 +181,18 @@ func (h *hearing) waive(amount decimal.Decimal) {
 
 func (h *hearing) record(s Split) {
 	h.made.Carried = h.made.Carried.Add(s.Fits)
+	h.carried = h.carried.Add(s.Fits)
 	h.made.Free = h.made.Free.Add(s.Free)
 	h.made.WrittenOff = h.made.WrittenOff.Add(s.Free)
 	h.owed = h.owed.Sub(s.Fits).Sub(s.Free)
 	open := &cmp.Or(h.account.Open, &Opening{}).Quote
 	open.Quantity = open.Quantity.Add(s.Fits)
+}
+
+// rely notes the most that what has just been carried adds to the open line.
+func (h *hearing) rely(cost decimal.Decimal) {
+	h.made.Cost = decimal.NewNullDecimal(h.made.Cost.Decimal.Add(cost))
+	h.cost = h.cost.Add(cost)
 }
 
 // followCorrections keeps write-offs with their usage: a correction of waived usage is waived, and so is what
@@ -219,6 +226,7 @@ func (h *hearing) makeAmends() {
 	if due.IsPositive() {
 		h.record(Split{Free: due})
 		h.made.Amends = due
+		h.amends = h.amends.Add(due)
 		h.Reversed = "a correction has put usage that was carried into another tier"
 	}
 }
@@ -249,7 +257,7 @@ func (h *hearing) recall() {
 		return
 	}
 	h.record(back)
-	h.made.Cost = decimal.NewNullDecimal(cost.Neg())
+	h.rely(cost.Neg())
 }
 
 // price records what is free, carries what fits the open line, and says what becomes of the rest.
@@ -307,7 +315,7 @@ func (h *hearing) carry(amount decimal.Decimal) string {
 		}
 		h.OwnCost = h.OwnCost.Add(own.Adds(amount.Sub(rest)))
 		h.NewCost = h.NewCost.Add(cost)
-		h.made.Cost = decimal.NewNullDecimal(h.made.Cost.Decimal.Add(cost))
+		h.rely(cost)
 	}
 	if rest.IsZero() {
 		return ""
@@ -369,7 +377,7 @@ func (h *hearing) waivable() bool {
 		other := &h.account.Debts[i]
 		if other != h.debt && other.inPeriodOf(&h.debt.Place) && h.policy.Choices[other.Cause] != Waive {
 			b := other.balance()
-			total = total.Add(common(b.waived, b.waived.Add(b.owed))) // its corrections are waived too
+			total = total.Add(decimal.Max(common(b.waived, b.waived.Add(b.owed)), decimal.Zero)) // its corrections are waived too
 		}
 	}
 	return total.LessThanOrEqual(h.policy.Limit.Decimal)

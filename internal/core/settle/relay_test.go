@@ -300,11 +300,13 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
 	unbilled := r.open()
 	for _, other := range w.rows {
+		var waived int64 // below 0, it is a refund
 		for _, made := range other.Decisions {
 			if other.Period.Equal(r.Period) && made.Intent == settle.Waived {
-				unbilled += made.WrittenOff.Sub(made.Free).IntPart()
+				waived += made.WrittenOff.Sub(made.Free).IntPart()
 			}
 		}
+		unbilled += max(waived, 0)
 	}
 	switch {
 	case strings.Contains(v.Why, "a person wrote off"):

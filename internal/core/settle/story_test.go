@@ -123,6 +123,8 @@ func TestRareStories(t *testing.T) {
 		"late keys in a decided term":                   2596381,
 		"a late level while the next invoice is due":    2609871,
 		"a correction makes room within the same limit": 2930211,
+		"a cheaper carry from a void invoice":           4052398,
+		"a refund makes no room within the limit":       4101211,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
