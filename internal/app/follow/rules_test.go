@@ -72,12 +72,42 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 	"other settings": {entry: `tenant: account, at: at, meters: {sum: {value: n}}`, lines: `
 		INSERT INTO jobs VALUES (1, 1), (2, 10), (3, 100); ALTER TABLE jobs RENAME n TO "N" → a 111
 		follow tenant: account, at: at, where: ok, meters: {sum: {value: '"N"'}} → a 111
-		UPDATE jobs SET ok = false WHERE id = 1 → a 110
+		UPDATE jobs SET ok = false WHERE id = 1 → a 111
+		upkeep → a 110
 		follow tenant: account, at: at, where: ok, meters: {sum: {value: '"N" * 2'}} → a 110
-		UPDATE jobs SET ok = false WHERE id = 2 → a 110 !remapped
-		dismiss remapped → a 110
-		UPDATE jobs SET account = 'b' WHERE id = 3 → a 110 !remapped
-		INSERT INTO jobs VALUES (4, 5); UPDATE jobs SET "N" = 4 WHERE id = 4 → a 118 !remapped`},
+		UPDATE jobs SET ok = false WHERE id = 2 → a 110
+		upkeep → a 100
+		UPDATE jobs SET "N" = 101 WHERE id = 3 → a 100
+		upkeep → a 102
+		UPDATE jobs SET account = 'b' WHERE id = 3 → a 102 !remapped
+		INSERT INTO jobs VALUES (4, 5); UPDATE jobs SET "N" = 4 WHERE id = 4 → a 110 !remapped`},
+	"a backfill after other settings": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 50), (3, 0); ALTER TABLE jobs ADD total int → a 150
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: total}} → a 150
+		UPDATE jobs SET total = n WHERE id = 1 → a 150
+		UPDATE jobs SET total = greatest(n, 7) WHERE id > 1; UPDATE jobs SET ok = false WHERE id = 2 → a 150
+		upkeep → a 107
+		SELECT 1 / (count(*) = 0)::int FROM weir.waiting_usage → a 107`},
+	"a renamed table": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 50); ALTER TABLE jobs RENAME TO tasks → a 150 !unrecorded
+		follow table: public.tasks, tenant: account, at: at, where: ok, meters: {sum: {value: n}} → a 150
+		UPDATE tasks SET ok = false WHERE id = 1 → a 50`},
+	"a narrower filter": {entry: `tenant: account, at: at, meters: {sum: {value: n}}`, lines: `
+		INSERT INTO jobs (id, n, ok) VALUES (1, 400, false) → a 400
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: n}} → a 400
+		UPDATE jobs SET ok = true → a 400
+		upkeep → a 400`},
+	"a refund by another tenant's settings": {lines: `
+		INSERT INTO jobs VALUES (1, 5) → a 5
+		follow tenant: upper(account), at: at, where: ok, meters: {sum: {value: n}} → a 5
+		UPDATE jobs SET ok = false → a 5
+		upkeep → a 5 !remapped`},
+	"counters with a filter": {tables: plain + `INSERT INTO jobs VALUES (1, 1000)`,
+		entry: `tenant: account, rows: restarting_counters, where: ok, meters: {sum: {value: n}}`, lines: `
+		UPDATE jobs SET n = 1100; INSERT INTO jobs VALUES (2, 0) → a 100
+		UPDATE jobs SET n = 5 WHERE id = 2 → a 105
+		UPDATE jobs SET ok = false WHERE id = 1 → a 105
+		UPDATE jobs SET ok = true WHERE id = 1 → a 105 !reset`},
 	"a tenant by other settings": {lines: `
 		INSERT INTO jobs VALUES (1, 5, NULL) → !invalid
 		follow tenant: "coalesce(account, 'b')", at: at, meters: {sum: {value: n}} → b 5`},
@@ -275,6 +305,7 @@ func TestUnrelatedUpdateMakesNoLookup(t *testing.T) {
 
 	a.follow(strings.Replace(lookup, "value: n", `value: "to_jsonb(jobs) ->> chr(110)"`, 1))
 	a.exec(`UPDATE jobs SET n = n + 1`)
+	a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
 	a.bills("b 8")
 }
 

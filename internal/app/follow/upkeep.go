@@ -16,7 +16,8 @@ type Upkeep struct {
 // reviewEvery is long, since a review may read all raw usage.
 const reviewEvery = 10 * time.Minute
 
-// Run bills the rows whose parent came after them. Now and then it also corrects refunds, and forgets ended rows.
+// Run bills the rows whose parent came after them. Now and then it also corrects refunds, settles changes of rows that
+// other settings have billed, and forgets ended rows.
 func (u *Upkeep) Run(ctx context.Context) error {
 	_, err := patiently(ctx, u.DB, time.Second, `SELECT weir.find_tenants(false)::text`)
 	if err == nil && time.Since(u.reviewed) > reviewEvery {

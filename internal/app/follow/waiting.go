@@ -25,13 +25,15 @@ SELECT source, reason, coalesce(left(usage ->> 'tenant_key', 255), ''), meter,
  GROUP BY 1, 2, 3, 4
  ORDER BY 1, 2, abs(sum(value)) DESC, 3, 4`
 
-// sampleSQL has enough rows of each kind to name an example. It gives a relay time to repeat a lookup.
+// sampleSQL has enough rows of each kind to name an example. It gives a relay time to repeat a lookup, and to
+// measure a change by the recorded usage.
 const sampleSQL = `(
 SELECT w.*
   FROM (SELECT DISTINCT source, reason FROM weir.waiting_usage) k,
        LATERAL (SELECT * FROM weir.waiting_usage
                  WHERE (source, reason) = (k.source, k.reason)
                    AND (reason <> 'invalid' OR data IS NULL OR usage ? 'asked' OR noted_at < now() - interval '10 min')
+                   AND (reason <> 'remapped' OR was IS NULL OR noted_at < now() - interval '20 min')
                  LIMIT 10000) w) w`
 
 // ReadWaiting returns a large share for each table and reason.
@@ -58,8 +60,8 @@ var causes = map[string]string{
 	"missed":     "its rows differ from what the triggers have recorded",
 	"loaded":     "rows came from a dump, or with session_replication_role = replica",
 	"old":        "events over a day old came from before billing began, or by the thousand (the first 999 may be billed)",
-	"reset":      "counters fell to almost 0 (see restarting_counters), or restarting ones fell by less than half",
-	"remapped":   "it refunds events that other settings have billed, perhaps by another amount",
+	"reset":      "counters fell to almost 0 (see restarting_counters), restarting ones fell by less than half, or they have entered where, or got a first value after the settings changed",
+	"remapped":   "it changes events that other settings have billed, and weir can't tell by how much or to whom",
 	"level":      "a recorded level was changed, and would hold from the change on",
 }
 

@@ -107,5 +107,6 @@ BEGIN
         END IF;
         UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
+    PERFORM weir.settle_remapped();
 END
 $function$;

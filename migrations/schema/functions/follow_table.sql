@@ -79,12 +79,8 @@ BEGIN
             SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
               FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
              WHERE a.key <> b.key;
-            IF EXISTS (
-                SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[]),
-                            regexp_replace(value, renamed, '', 'g') earlier,
-                            regexp_replace(m.mapping ->> key, renamed, '', 'g') later
-                 WHERE earlier <> later -- a narrower filter still has only rows that were billed
-                   AND NOT (key = 'where' AND (earlier = 'true' OR starts_with(later, earlier || ' AND ')))) THEN
+            IF EXISTS (SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[])
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(m.mapping ->> key, renamed, '', 'g')) THEN
                 m.remapped_at := clock_timestamp();
             END IF;
             m.mapped_from := CASE WHEN was.began IS NULL THEN m.began

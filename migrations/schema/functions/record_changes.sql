@@ -13,6 +13,8 @@ DECLARE
     n       weir.reading;
     changes weir.reading[];
     entries weir.reading[];
+    totals  numeric[]; -- for an entry that is the difference of a row of other settings, that row's new value
+    entry   int := 0;
     billed  weir.reading[];
     lookup  jsonb;
     day_ago timestamptz := moment - interval '24 hours';
@@ -36,13 +38,18 @@ BEGIN
                 END IF;
                 changes := weir.difference(o, n, moment);
                 CONTINUE WHEN changes IS NULL;
-                FOREACH n IN ARRAY changes LOOP
-                    IF changes[1].value < 0 AND n.kind IN ('sum', 'count') THEN
-                        n.reason := coalesce((SELECT 'remapped' FROM weir.followed_meters f
-                                               WHERE (f.source, meter) = (record_changes.source, n.meter)
-                                                 AND o.at < remapped_at), n.reason);
+                FOREACH n IN ARRAY changes LOOP -- the old reading may not be what was billed
+                    IF n.kind IN ('sum', 'count') OR n.kind LIKE '%counters' AND o.value IS NULL THEN
+                        n.reason := coalesce((
+                            SELECT CASE WHEN n.kind IN ('sum', 'count') THEN CASE WHEN o.at < remapped_at THEN 'remapped' END
+                                        WHEN remapped_at IS NOT NULL OR mapping ->> 'where' <> 'true' THEN 'reset' END
+                              FROM weir.followed_meters f
+                             WHERE (f.source, meter) = (record_changes.source, n.meter)), n.reason);
                     END IF;
                     entries := entries || n;
+                    IF n.reason = 'remapped' AND cardinality(changes) = 1 THEN
+                        totals[cardinality(entries)] := n.value + coalesce(o.value, 0);
+                    END IF;
                 END LOOP;
             ELSIF news IS NULL THEN
                 PERFORM weir.record_span(o, moment, true);
@@ -88,6 +95,7 @@ BEGIN
     END IF;
 
     FOREACH n IN ARRAY coalesce(entries, '{}') LOOP
+        entry := entry + 1;
         IF n.kind LIKE '%counters' AND hold IS DISTINCT FROM '' THEN
             n.at := moment;
         END IF;
@@ -104,8 +112,8 @@ BEGIN
             INSERT INTO weir.waiting_usage (source, meter, reason, usage, data)
             VALUES (source, n.meter, 'invalid', to_jsonb(n), CASE WHEN n.tenant_key IS NULL THEN lookup END);
         ELSIF n.reason <> 'moving' THEN
-            INSERT INTO weir.waiting_usage (source, meter, reason, usage)
-            VALUES (source, n.meter, n.reason, to_jsonb(n));
+            INSERT INTO weir.waiting_usage (source, meter, reason, usage, was)
+            VALUES (source, n.meter, n.reason, to_jsonb(n), CASE n.reason WHEN 'remapped' THEN to_jsonb(totals[entry]) END);
         ELSIF n.kind = 'span' THEN
             PERFORM weir.record_span(n, moment, false);
         ELSE

@@ -16,6 +16,7 @@ DECLARE
     first timestamptz;
     floor xid8; -- earlier transactions ended before those events
 BEGIN
+    PERFORM weir.settle_remapped();
     FOR m IN SELECT * FROM weir.followed_meters f
               WHERE mapping ->> 'kind' IN ('sum', 'count') AND weir.has_lookup(mapping ->> 'tenant')
                 AND row_key !~ 'epoch FROM'

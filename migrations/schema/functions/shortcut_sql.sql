@@ -50,6 +50,8 @@ SELECT format($part$
        CASE WHEN min(kind) LIKE '%counters' THEN
                  (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ')
                     FROM generate_subscripts(meters, 1) i)
+                 || CASE WHEN bool_or(remapped_at IS NOT NULL OR "where" <> 'true')
+                         THEN ' AND 0 < ALL (coalesce(weir_from, ''{}''))' ELSE '' END
             ELSE format('weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END,
        array_agg(meter), CASE WHEN min(kind) LIKE '%counters' THEN 'clock_timestamp()' ELSE 'weir_r.at' END,
        CASE WHEN weir.has_lookup(min(tenant)) THEN -- weir.review_rows needs a row's usage under its present key

@@ -5,7 +5,8 @@ CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-SELECT format('Stop billing %s from %s.', meter, mapping ->> 'table'), source, meter
+SELECT format('Stop billing %s from %s. Later refunds are lost: if the table is only renamed, keep the entry %s and set its table.',
+              meter, mapping ->> 'table', source), source, meter
   FROM weir.followed_meters
  WHERE settings ? 'tables'
    AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')

@@ -5,7 +5,7 @@ CREATE TABLE weir.waiting_usage (
     meter    text COLLATE "C" NOT NULL,
     reason   text NOT NULL,                                                  -- docs/following.md lists them
     usage    jsonb,                                                          -- a weir.reading; NULL if it isn't known
-    was      jsonb,                                                          -- if the mapping has failed: some columns of the row before the change,
+    was      jsonb,                                                          -- if the mapping has failed: some columns of the row before the change (if remapped: its new value),
     data     jsonb,                                                          -- and after it; also if a lookup has found no tenant
     columns  jsonb,                                                          -- their numbers by their names, to follow a later renaming
     noted_at timestamptz NOT NULL DEFAULT clock_timestamp(),
