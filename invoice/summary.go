@@ -29,7 +29,7 @@ const (
 	// countedFrom is how many lines are worth a note.
 	countedFrom = 1000
 	// changedSQL is the key of invoice_lines_changed_idx. It keeps other statements from walking that index.
-	changedSQL = `(compared_at AT TIME ZONE 'UTC')`
+	changedSQL = `timezone('UTC', compared_at)`
 	flawedSQL  = `(status = 'differs' OR lacks <> 0)`
 )
 

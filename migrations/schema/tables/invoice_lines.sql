@@ -35,7 +35,7 @@ CREATE TABLE weir.invoice_lines (
 CREATE INDEX invoice_lines_by_hand_idx ON weir.invoice_lines (id) WHERE by_hand AND lacks = carried;
 
 -- Tells whether the lines are still as they were counted.
-CREATE INDEX invoice_lines_changed_idx ON weir.invoice_lines ((compared_at AT TIME ZONE 'UTC'));
+CREATE INDEX invoice_lines_changed_idx ON weir.invoice_lines (timezone('UTC', compared_at));
 
 CREATE INDEX invoice_lines_emptied_idx ON weir.invoice_lines (id) WHERE invoice = '' AND status = 'equal';
 
