@@ -85,7 +85,7 @@ var rules = map[Cause]Rule{
 	Unprorated: chosen("its price was removed or changed without proration"),
 	Uninvoiced: chosen("its subscription ended without invoicing it"),
 
-	Credit:   owed(string(Credit), Doubts.Warn(RefundDue+": a credit was carried to a line that no invoice bills")),
+	Credit:   owed(string(Credit), Bars.Warn("a credit was carried to a line that no invoice bills")),
 	Drafted:  owed(string(Drafted), Bars.Refuse("its invoice remains a draft, and may yet be finalized")),
 	Voided:   owed(string(Voided), Bars.Warn("its invoice is void, by hand or since an update wasn't paid")).priced(),
 	Mixed:    owed(noLine, Bars.Warn("weir can't tell which price each part of it had")),

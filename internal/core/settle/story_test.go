@@ -125,6 +125,8 @@ func TestRareStories(t *testing.T) {
 		"a correction makes room within the same limit": 2930211,
 		"a cheaper carry from a void invoice":           4052398,
 		"a refund makes no room within the limit":       4101211,
+		"a refunded credit whose draft is finalized":    5385648,
+		"a peak that a void invoice had":                5805926,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())

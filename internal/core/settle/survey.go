@@ -184,9 +184,10 @@ func (s *Survey) Balance(counts []Count) {
 				swallowed = swallowed.Add(l.Swallowed)
 			}
 		}
-		for i, g := range gaps {
+		order := voidLast(gaps)
+		for i, g := range order {
 			own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
-			g.Covered = common(own, s.surplus(counts, g, gaps[:i]).Sub(s.surplus(counts, g, gaps[:i+1])))
+			g.Covered = common(own, s.surplus(counts, g, order[:i]).Sub(s.surplus(counts, g, order[:i+1])))
 			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
 			if s.replaced(g, counts) {
 				g.Covered = g.Total
@@ -205,6 +206,19 @@ func (s *Survey) Balance(counts []Count) {
 			invoiced = invoiced.Add(g.Owed())
 		}
 	}
+}
+
+// voidLast orders a period's gaps so that a peak which a void invoice had is covered in the others, and isn't carried.
+func voidLast(gaps []*Gap) []*Gap {
+	var others, void []*Gap
+	for _, g := range gaps {
+		if g.Cause == Voided {
+			void = append(void, g)
+		} else {
+			others = append(others, g)
+		}
+	}
+	return append(others, void...)
 }
 
 // remember keeps as much of a period's peak or level covered as was recorded, once its windows may be gone.
