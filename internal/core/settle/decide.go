@@ -218,6 +218,12 @@ func (h *hearing) makeAmends() {
 		to := &h.account.Debts[i]
 		carried := h.debt.carriedIn(to.Used, false)
 		rest := to.Invoiced.Add(to.Amount).Sub(carried.Carried)
+		for j := range h.account.Debts { // two carries can't each rely on the other
+			other := &h.account.Debts[j]
+			if also := other.carriedIn(to.Used, false); other != h.debt && also.Floor.GreaterThanOrEqual(carried.Floor) {
+				rest = rest.Sub(decimal.Max(also.Carried, decimal.Zero))
+			}
+		}
 		refunded := carried.Carried.IsNegative() && to.Cause.Rule().Effect == Bars // see separateCredits
 		if carried.Floor.GreaterThan(decimal.Max(rest, decimal.Zero)) && !to.CarriedIn.IsZero() && !to.Void && !refunded {
 			due = due.Add(carried.Carried.Abs())

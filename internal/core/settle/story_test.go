@@ -127,6 +127,7 @@ func TestRareStories(t *testing.T) {
 		"a refund makes no room within the limit":       4101211,
 		"a refunded credit whose draft is finalized":    5385648,
 		"a peak that a void invoice had":                5805926,
+		"two carries that rely on the same tier":        6715622,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
