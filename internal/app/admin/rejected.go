@@ -3,7 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
+	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
@@ -15,13 +17,26 @@ import (
 type rejections struct {
 	settled   map[int64]bool       // items whose invoice line is written off
 	corrected map[string]time.Time // by lane, until when somebody may have inserted a correction
+	attempted map[int64]time.Time  // by original, when it was first sent; none if it is removed
 }
 
 // rejectedUsage is a rejected item of a lane that bills.
 type rejectedUsage struct {
-	Usage      // its Meter is the provider's, or "" if that is unknown
-	id         int64
-	lane, mode string
+	Usage        // its Meter is the provider's, or "" if that is unknown
+	id, original int64
+	lane, mode   string
+}
+
+var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
+
+// originalOf returns the id of the first item that an item stands for, or its own.
+func originalOf(r *machine.Record) int64 {
+	if found := replaces.FindStringSubmatch(r.SubjectRef); found != nil {
+		if id, err := strconv.ParseInt(found[1], 10, 64); err == nil {
+			return min(id, r.ID)
+		}
+	}
+	return r.ID
 }
 
 // rejectedUsage returns those among the items that f selects.
@@ -40,7 +55,7 @@ func (db *Database) rejectedUsage(ctx context.Context, f machine.Filter, types l
 				u.Meter = db.Settings.Features(r.Exporter)[u.Meter]
 			}
 		}
-		all = append(all, rejectedUsage{Usage: u, id: r.ID, lane: r.Exporter, mode: r.Mode})
+		all = append(all, rejectedUsage{Usage: u, id: r.ID, original: originalOf(r), lane: r.Exporter, mode: r.Mode})
 		return nil
 	})
 	return all, err
@@ -81,21 +96,24 @@ func (db *Database) writtenOff(ctx context.Context, items []rejectedUsage, types
 	return settled, err
 }
 
-// rejections reads them for the items that f selects, oldest first.
+// rejections reads them for the items that f selects.
 func (db *Database) rejections(ctx context.Context, f machine.Filter, types laneTypes) (*rejections, error) {
 	items, err := db.rejectedUsage(ctx, f, types)
 	if err != nil {
 		return nil, err
 	}
-	found := &rejections{corrected: map[string]time.Time{}}
+	found := &rejections{corrected: map[string]time.Time{}, attempted: map[int64]time.Time{}}
 	if found.settled, err = db.writtenOff(ctx, items, types); err != nil {
 		return nil, err
 	}
+	slices.SortFunc(items, func(a, b rejectedUsage) int { return cmp.Compare(a.original, b.original) })
+	var originals []int64
 	for _, it := range items {
+		originals = append(originals, it.original)
 		if _, known := found.corrected[it.lane]; known {
 			continue
 		}
-		until, err := machine.CorrectedUntil(ctx, db, it.lane, it.id)
+		until, err := machine.CorrectedUntil(ctx, db, it.lane, it.original)
 		if err != nil {
 			return nil, err
 		}
@@ -104,18 +122,23 @@ func (db *Database) rejections(ctx context.Context, f machine.Filter, types lane
 		}
 		found.corrected[it.lane] = until
 	}
-	return found, nil
+	if originals == nil {
+		return found, nil
+	}
+	return found, each(ctx, db, machine.Filter{IDs: originals}, func(r *machine.Record) error {
+		found.attempted[r.ID] = deref(cmp.Or(r.FirstAttemptAt, &r.InsertedAt))
+		return nil
+	})
 }
 
 // judge returns why an item must not be replaced, or else why its replacement may arrive besides it or its correction.
 func (j *rejections) judge(r *machine.Record) (problem, risk string) {
-	attempted := deref(cmp.Or(r.FirstAttemptAt, &r.InsertedAt))
 	switch d := doubtOf(r); {
 	case j.settled[r.ID]:
 		return "it is settled: its usage was written off with its invoice line. Close it with weir abandon", ""
 	case d != nil:
 		return "", d.why
-	case r.State == machine.Rejected && j.corrected[r.Exporter].After(attempted):
+	case r.State == machine.Rejected && j.corrected[r.Exporter].After(j.attempted[originalOf(r)]):
 		return "", "somebody may have inserted a correction since it was rejected"
 	}
 	return "", ""

@@ -51,7 +51,7 @@ func (d *draft) resent(r *machine.Record, result Result, known *rejections) Resu
 
 // resendChecks returns what a person should know before they send rejected items again.
 func (d *draft) resendChecks() []Answer {
-	twice := Answer{Question: d.twiceQuestion(), Answer: "No. They were refused, and none has a replacement yet."}
+	twice := Answer{Question: d.twiceQuestion(), Answer: "Not through weir: they were refused, and none has a replacement. Abandon any that somebody has sent again by hand."}
 	if d.Risky > 0 {
 		twice.Warn = true
 		twice.Answer = fmt.Sprintf("Yes, for %s: see the caution. Look at what has arrived, and abandon the items that it covers.", units.Plural(d.Risky, "item"))

@@ -139,6 +139,15 @@ func TestRejectedUsageIsBilledOnce(t *testing.T) {
 	bills(t, b.sandbox, "tokens 7")
 }
 
+func TestCorrectionBeforeACopyIsRejected(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	original := b.enqueue("cus_1")
+	b.confirm("fixed", "replace", b.reject(original)).wants(exitOK, "replaced 1 item")
+	b.enqueue("cus_1") // it may be the correction
+	b.run("replace", b.reject(original+1)).wants(exitOK, "may have inserted a correction", "Add --may-bill-twice")
+}
+
 func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
 	b, enqueue := lateBilling(t)
 	b.run("run", "--once").wants(exitOK)
