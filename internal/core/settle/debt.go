@@ -51,6 +51,8 @@ type Decision struct {
 	Intent     Intent          `json:"intent,omitempty"`
 	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
 	Cost decimal.NullDecimal `json:"cost,omitzero"`
+	// Rate is the dearest one of that line's price. It shows a change of price before the event does.
+	Rate decimal.Decimal `json:"rate,omitzero"`
 	// Floor is the other usage that the open line must keep for that. If it doesn't, Amends makes the carry a credit.
 	Floor  decimal.Decimal `json:"floor,omitzero"`
 	Amends decimal.Decimal `json:"amends,omitzero"` // a part of Free
@@ -149,8 +151,7 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 		return paid
 	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
-		_, dearest := own.reach(decimal.Zero, one)
-		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: dearest}}}, Off: own.Off}
+		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: own.dearest()}}}, Off: own.Off}
 	}
 	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
 	onTop := own
@@ -187,6 +188,9 @@ func (d *Debt) carriedIn(in Span, byAnybody bool) (sum Decision) {
 			sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
 			sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)
 			sum.Floor = decimal.Max(sum.Floor, made.Floor)
+			if !made.Rate.IsZero() {
+				sum.Rate = made.Rate
+			}
 		}
 	}
 	return sum

@@ -244,16 +244,20 @@ func (h *hearing) recall() {
 	if open.Obstacle.Refuses || h.account.Counts || !h.policy.Carry {
 		return
 	}
-	revoked := d.Void || d.Credited
-	carried := d.carriedIn(open.span(), revoked)
+	carried := d.carriedIn(open.span(), d.Void || d.Credited)
 	back := Split{Fits: carried.Carried.Neg(), Free: carried.Free.Neg()}
 	cost := carried.Cost.Decimal
+	if open.Quote.Quantity.IsZero() && carried.Carried.IsPositive() { // it is unknown, but has the carry
+		open.Quote.Quantity = carried.Carried
+	}
 	without := open.Quote.Line
 	without.Quantity = without.Quantity.Add(back.Fits)
 	switch {
 	case back.Fits.IsZero():
 		return
-	case revoked:
+	case without.Tiers != nil && !carried.Rate.IsZero() && !carried.Rate.Equal(without.dearest()): // its line has ended
+		return
+	case d.Credited, d.Void && h.owed.Sign() == back.Fits.Sign():
 		h.Reversed = "the invoice from which usage was carried is void or has a credit note"
 	case h.owed.Sign() == back.Fits.Sign():
 		h.Reversed = "usage that was carried has been corrected, or is billed otherwise"
@@ -322,6 +326,7 @@ func (h *hearing) carry(amount decimal.Decimal) string {
 		h.OwnCost = h.OwnCost.Add(own.Adds(amount.Sub(rest)))
 		h.NewCost = h.NewCost.Add(cost)
 		h.rely(cost)
+		h.made.Rate = open.dearest()
 	}
 	if rest.IsZero() {
 		return ""

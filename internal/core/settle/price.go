@@ -43,6 +43,12 @@ func (p Price) Cost(quantity decimal.Decimal) decimal.Decimal {
 
 func (t Tier) cost(units decimal.Decimal) decimal.Decimal { return units.Mul(t.Unit).Add(t.Flat) }
 
+// dearest returns the most that one unit can cost.
+func (p Price) dearest() decimal.Decimal {
+	_, most := p.reach(decimal.Zero, one)
+	return most
+}
+
 // reach returns the least and the most that some units can add to any quantity from floor on. It doesn't round packs.
 func (p Price) reach(floor, units decimal.Decimal) (least, most decimal.Decimal) {
 	last := len(p.Tiers) - 1

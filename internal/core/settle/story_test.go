@@ -128,6 +128,9 @@ func TestRareStories(t *testing.T) {
 		"a refunded credit whose draft is finalized":    5385648,
 		"a peak that a void invoice had":                5805926,
 		"two carries that rely on the same tier":        6715622,
+		"a carry on a line of unknown quantity":         7234783,
+		"a correction before the event of a new price":  7648622,
+		"a refund by hand, and then a void":             8990621,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
