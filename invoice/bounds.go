@@ -21,8 +21,9 @@ const crossingSQL = linesSQL + `, found AS (
                      WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter) AND w.from_at > b.at - interval '61 minutes' AND w.from_at <= b.at
                        AND w.aggregate NOT IN ('max', 'unique')
                        AND (w.first_at < b.at AND w.last_at >= b.at AND NOT (b.opens AND w.aggregate = 'last') -- a later level is right anyway
-                            -- It had sent an item, dated at its start, before a late edge in that minute split it.
-                            OR w.aggregate = 'time_weighted' AND w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC') AND w.from_at < b.at AND w.to_at > b.at
+                            -- It may have an item in or after the bound's minute that wasn't taken back.
+                            OR w.aggregate = 'time_weighted' AND w.from_at < b.at AND w.to_at > b.at
+                           AND (w.undivided OR w.billed_at >= b.at OR w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC'))
                             OR (w.aggregate <> 'last' OR b.kind IS NULL) -- else addLevels knows the right level
                            AND w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at
                            AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))

@@ -2,8 +2,8 @@ package invoice_test
 
 import "testing"
 
-// A time-weighted window dates its items at its start. If a late edge splits it within that minute, what it had sent may be
-// on either invoice.
+// With several databases, a time-weighted window dates its items at its start. If a late edge splits it within that
+// minute, what it had sent may be on either invoice.
 func TestLevelsThatWereSplitInABoundsMinute(t *testing.T) {
 	a, b := newPair(t)
 	b.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('tokens', 'time_weighted', 'test')`)

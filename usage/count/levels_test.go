@@ -107,6 +107,11 @@ func (s *scales) count() {
 			for _, source := range sources {
 				cutAll(s.T, &Cutter{DB: d.DB, Label: d.Label, Source: source})
 			}
+			divided, err := divider{db: d.DB, label: d.Label}.run(s.Context())
+			s.must(err)
+			if divided {
+				cutAll(s.T, &Cutter{DB: d.DB, Label: d.Label})
+			}
 		}
 	}
 }
@@ -226,66 +231,66 @@ const openFlushes = `DO $$ BEGIN ASSERT (SELECT count(*) FROM weir.flushes WHERE
 // A time-weighted meter bills level × time, and corrects it by differences.
 func TestLevels(t *testing.T) {
 	s := newScales(t)
-	s.play("level 08:30 10", "08:31 =", "09:00 =", "09:02 = 5@08:00", "10:02 = 10@09:00",
-		"level 10:15 2", "10:16 =", "14:30 = 4@10:00 2@11:00 2@12:00 2@13:00", // no relay ran in between
-		"level 09:30 20", "14:31 =", "14:33 = 5@09:00 2.5@10:00",
-		"level 12:30 0", "14:34", "14:36 = -1@12:00 -2@13:00", "18:00 =", "warns",
+	s.play("level 08:30 10", "08:31 =", "09:00 =", "09:02 = 5@08:59:59", "10:02 = 10@09:59:59",
+		"level 10:15 2", "10:16 =", "14:30 = 4@10:59:59 2@11:59:59 2@12:59:59 2@13:59:59", // no relay ran in between
+		"level 09:30 20", "14:31 =", "14:33 = 5@09:59:59 2.5@10:59:59",
+		"level 12:30 0", "14:34", "14:36 = -1@12:59:59 -2@13:59:59", "18:00 =", "warns",
 		`DO $$ BEGIN ASSERT (SELECT next_at IS NULL FROM weir.accruals); ASSERT (SELECT sum(total) FROM weir.usage_hourly) = 29.5; END $$`)
 }
 
 func TestLevelsInDetail(t *testing.T) {
 	pgtest.Long(t)
 	for name, steps := range map[string][]string{
-		"thirds add up": {"level 08:00 1", "level 08:20 0", "level 09:00 1", "level 09:20 0", "08:00", "09:02 = 0.333333333@08:00",
-			"level 11:10 1", "level 11:30 0", "12:02 = 0.333333334@09:00 0.333333333@11:00", "total 1"},
+		"thirds add up": {"level 08:00 1", "level 08:20 0", "level 09:00 1", "level 09:20 0", "08:00", "09:02 = 0.333333333@08:19:59",
+			"level 11:10 1", "level 11:30 0", "12:02 = 0.333333334@09:19:59 0.333333333@11:29:59", "total 1"},
 		"keys add up, and dimensions don't": {"level 08:00 1 a eu", "level 08:30 2 b eu", "level 08:00 5 a us", "level 09:30 0 a eu", "08:00",
-			"10:02 = eu:2@08:00 us:5@08:00 eu:2.5@09:00 us:5@09:00"},
-		"of two levels at once the lower holds": {"level 08:00 7", "level 08:00 5", "level 08:00 9", "08:00", "09:02 = 5@08:00",
-			"level 08:00 6", "09:03", "09:05 =", "level 08:00 3", "09:06", "09:08 = -2@08:00"},
+			"10:02 = eu:2@08:59:59 us:5@08:59:59 eu:2.5@09:59:59 us:5@09:59:59"},
+		"of two levels at once the lower holds": {"level 08:00 7", "level 08:00 5", "level 08:00 9", "08:00", "09:02 = 5@08:59:59",
+			"level 08:00 6", "09:03", "09:05 =", "level 08:00 3", "09:06", "09:08 = -2@08:59:59"},
 		"a future level waits": {"level 03-12T10:30 4", "08:00 =", "warns future", "03-11T09:00 =",
-			`INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'c')`, "03-11T09:00", "03-12T10:00 =", "03-12T11:02 = c:2@03-12T10:00"},
-		"a negative level counts, with a warning": {"level 08:00 -1", "08:00", "09:02 = -1@08:00", "warns negative_level"},
+			`INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'c')`, "03-11T09:00", "03-12T10:00 =", "03-12T11:02 = c:2@03-12T10:59:59"},
+		"a negative level counts, with a warning": {"level 08:00 -1", "08:00", "09:02 = -1@08:59:59", "warns negative_level"},
 		"an old level is billed for 35 days": {"level 01-01T00:00 1", "08:00", "08:02", "total 840", "warns old_level",
 			"level 01-02T00:00 2", "08:03", "08:05", "total 1680"},
-		"a period's end is billed ahead": {"edge 10:30:07", "level 10:00 3600", "10:00", "10:28:06 =", "10:28:07 = 1807@10:00",
-			"level 10:30 0", "10:30:01", "10:30:03 = -7@10:00", "level 10:45 4", "11:02", "11:04", "total 1801"},
-		"a month's end too": {"level 03-31T23:00 1", "03-31T23:00", "03-31T23:58 = 1@03-31T23:00", "04-01T00:00 =", "04-01T01:02 = 1@04-01T00:00:01"},
-		"a late edge splits what was sent": {"level 08:00 4", "08:00", "10:02 = 4@08:00 4@09:00", "edge 08:45", "10:03 = -1@08:00", "10:05 = 1@08:45:01",
-			`DELETE FROM weir.edges`, "10:06", "10:08 =", "level 08:30 0", "10:09", "10:11 = -2@08:00 -4@09:00", "total 2"},
-		"a flush sends the time so far": {"level 08:00 4", "08:00", "08:15", "flush", "08:15 = 1@08:00", fmt.Sprintf(openFlushes, 0), "09:02 = 3@08:00"},
-		"a new customer pays from the change on": {"level 08:00 4", "08:15", "flush", "08:30 = 1@08:00",
-			`INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'c')`, "08:30", "09:02 = 1@08:00 c:2@08:30",
-			"level 08:00 2", "09:03", "09:05 = -1@08:00 c:-1@08:30"},
-		"every":                 {`UPDATE weir.meters SET every = '15 minutes'`, "level 08:00 4", "08:00", "08:14 =", "08:16 = 1@08:00", "08:30 = 1@08:00"},
-		"a new window and unit": {from10("time_weighted", "{region}", "30 minutes", "1 minute"), "level 09:00 2", "09:00", "11:02 = 2@09:00 60@10:00 60@10:30", "warns"},
-		"new dimensions end the levels": {from10("time_weighted", "{}", "1 hour", "1 hour"), "level 09:00 2 a eu", "level 09:00 1 b", "09:00", "10:02 = eu:2@09:00 1@09:00",
-			"warns ended_level", "level 10:30 6 a eu", "10:30", "11:02 = 3@10:00"},
+		"a period's end is billed ahead": {"edge 10:30:07", "level 10:00 3600", "10:00", "10:28:06 =", "10:28:07 = 1807@10:29:59",
+			"level 10:30 0", "10:30:01", "10:30:03 = -7@10:29:59", "level 10:45 4", "11:02", "11:04", "total 1801"},
+		"a month's end too": {"level 03-31T23:00 1", "03-31T23:00", "03-31T23:58 = 1@03-31T23:59:59", "04-01T00:00 =", "04-01T01:02 = 1@04-01T00:59:59"},
+		"a late edge splits what was sent": {"level 08:00 4", "08:00", "10:02 = 4@08:59:59 4@09:59:59", "edge 08:45", "10:03 = 3@08:44:59 -4@08:59:59", "10:05 = 1@08:59:59",
+			`DELETE FROM weir.edges`, "10:06", "10:08 =", "level 08:30 0", "10:09", "10:11 = -2@08:44:59 -4@09:59:59", "total 2"},
+		"a flush sends the time so far": {"level 08:00 4", "08:00", "08:15", "flush", "08:15 = 1@08:14:59", fmt.Sprintf(openFlushes, 0), "09:02 = 3@08:59:59"},
+		"a new customer pays from the change on": {"level 08:00 4", "08:15", "flush", "08:30 = 1@08:14:59",
+			`INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'c')`, "08:30", "09:02 = 1@08:29:59 c:2@08:59:59",
+			"level 08:00 2", "09:03", "09:05 = -1@08:29:59 c:-1@08:59:59"},
+		"every":                 {`UPDATE weir.meters SET every = '15 minutes'`, "level 08:00 4", "08:00", "08:14 =", "08:16 = 1@08:14:59", "08:30 = 1@08:29:59"},
+		"a new window and unit": {from10("time_weighted", "{region}", "30 minutes", "1 minute"), "level 09:00 2", "09:00", "11:02 = 2@09:59:59 60@10:29:59 60@10:59:59", "warns"},
+		"new dimensions end the levels": {from10("time_weighted", "{}", "1 hour", "1 hour"), "level 09:00 2 a eu", "level 09:00 1 b", "09:00", "10:02 = eu:2@09:59:59 1@09:59:59",
+			"warns ended_level", "level 10:30 6 a eu", "10:30", "11:02 = 3@10:59:59"},
 		"also those that were dated ahead": {"level 10:30 2", "09:00", from10("time_weighted", "{}", "1 hour", "1 hour"), "12:02 =", "warns ended_level"},
 		"so does another aggregate":        {from10("sum", "{region}", "1 hour", "1 hour"), "level 09:00 2", "09:00", "level 10:30 7", "10:30", "13:00 = 7@10:30", "total 9", "warns ended_level"},
-		"too many series are held":         {`UPDATE weir.meters SET max_series = 1`, "level 08:00 1 a eu", "08:00", "09:02 = eu:1@08:00", "level 09:00 1 a us", "09:03", "10:02 = max_series"},
+		"too many series are held":         {`UPDATE weir.meters SET max_series = 1`, "level 08:00 1 a eu", "08:00", "09:02 = eu:1@08:59:59", "level 09:00 1 a us", "09:03", "10:02 = max_series"},
 		"the levels of an unknown meter are kept": {`DELETE FROM weir.meters`, "level 08:00 4 a", "level 08:15 8 a", "level 08:30 0 a", "level 08:30 2 b", "09:00 =",
-			`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('gb', 'time_weighted', 'test')`, "09:01", "09:03 = 4@08:00", "warns"},
+			`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('gb', 'time_weighted', 'test')`, "09:01", "09:03 = 4@08:59:59", "warns"},
 		"or a warning says that some are gone": {`DELETE FROM weir.meters`, "level 08:30 2", "09:00 =", `UPDATE weir.strays SET rows = 2`,
-			`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('gb', 'time_weighted', 'test')`, "09:01", "09:03 = 1@08:00", "warns old_level", `UPDATE weir.windows SET rows = 1`},
+			`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('gb', 'time_weighted', 'test')`, "09:01", "09:03 = 1@08:59:59", "warns old_level", `UPDATE weir.windows SET rows = 1`},
 		"a deleted meter goes on when it is back": {"level 08:00 1", "08:00", `DELETE FROM weir.meters`, "10:00 =",
-			`INSERT INTO weir.meters (meter, aggregate, mode, dimensions) VALUES ('gb', 'time_weighted', 'test', '{region}')`, "10:02 = 1@08:00 1@09:00"},
+			`INSERT INTO weir.meters (meter, aggregate, mode, dimensions) VALUES ('gb', 'time_weighted', 'test', '{region}')`, "10:02 = 1@08:59:59 1@09:59:59"},
 		"a refused tenant stops no other": {"level 08:00 1", `INSERT INTO weir.usage (tenant_key, meter, at) VALUES ('u', 'gb', '2026-03-10T08:00Z')`, "08:00", "09:02",
-			`ALTER TABLE weir.windows ADD CONSTRAINT no CHECK (tenant_key <> 't') NOT VALID`, "10:02 = u:1@09:00", `ALTER TABLE weir.windows DROP CONSTRAINT no`, "10:03 = 1@09:00"},
+			`ALTER TABLE weir.windows ADD CONSTRAINT no CHECK (tenant_key <> 't') NOT VALID`, "10:02 = u:1@09:59:59", `ALTER TABLE weir.windows DROP CONSTRAINT no`, "10:03 = 1@09:59:59"},
 		"an attached table has levels too": {`CREATE TABLE public.disks (size int, at timestamptz, xact xid8 DEFAULT pg_current_xact_id());
 			CREATE VIEW weir.source_disks AS
 			SELECT text 't' AS tenant_key, text 'gb' AS meter, size::numeric AS value, at, NULL::jsonb AS dimensions, NULL::text AS key, xact FROM public.disks`,
-			`SELECT weir.attach_usage('disks')`, `INSERT INTO disks VALUES (4, '2026-03-10T08:00Z'), (8, '2026-03-10T08:30Z')`, "08:40", "level 09:15 0", "09:15 = 6@08:00",
-			"10:02 = 2@09:00"},
+			`SELECT weir.attach_usage('disks')`, `INSERT INTO disks VALUES (4, '2026-03-10T08:00Z'), (8, '2026-03-10T08:30Z')`, "08:40", "level 09:15 0", "09:15 = 6@08:59:59",
+			"10:02 = 2@09:14:59"},
 		"a cutover divides the time": {`INSERT INTO weir.cutovers (meter, tenant_key, at, route) VALUES ('gb', '', '-infinity', NULL), ('gb', '', '2026-03-10T10:00Z',
 			'{"lane": "stripe", "account": "", "mapping_version": "1", "payload": {}, "needs_customer": false}'); UPDATE weir.cutovers SET decided_at = now()`,
-			"level 08:30 4", "08:30", "09:02 =", "10:00", "10:02 =", "11:02 = 4@10:00",
+			"level 08:30 4", "08:30", "09:02 =", "10:00", "10:02 =", "11:02 = 4@10:59:59",
 			`DO $$ BEGIN ASSERT (SELECT sum(shadowed) = 6 AND count(late_at) = 0 FROM weir.windows); END $$`},
 		"the usage so far includes the running window": {`INSERT INTO weir.thresholds (tenant_key, meter, exporter, quantity) VALUES ('t', 'gb', 'alerts', 9)`,
 			"level 08:00 4 a", "08:30", "so_far 2", "level 08:15 4 b", "so_far 3", "09:02", "level 09:00 0 b", "09:15", "so_far 8",
 			`DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM weir.crossings); END $$`, "10:00", "11:00", `DO $$ BEGIN ASSERT (SELECT count(*) FROM weir.crossings) = 1; END $$`},
 		"retention keeps each key's last level": {"level 08:00 9 a", "level 08:01 1 a", "level 08:00 5 b", "level 08:02 0 b", "level 08:03 2 c", "level 08:04 0 c",
-			"level 08:00 1 a eu", "level 09:00 0 a eu", "08:00", "04-10T08:00", "thin 8 2", "05-10T08:02", "thin 2 1", "05-10T09:02 = 1@05-10T08:00",
-			"level 05-10T09:30 3 a", "05-10T10:02 = 2@05-10T09:00", "level 07:00 4 a", "05-10T10:03", "05-10T10:05 ="},
+			"level 08:00 1 a eu", "level 09:00 0 a eu", "08:00", "04-10T08:00", "thin 8 2", "05-10T08:02", "thin 2 1", "05-10T09:02 = 1@05-10T08:59:59",
+			"level 05-10T09:30 3 a", "05-10T10:02 = 2@05-10T09:59:59", "level 07:00 4 a", "05-10T10:03", "05-10T10:05 ="},
 	} {
 		t.Run(name, func(t *testing.T) { newScales(t).play(steps...) })
 	}
@@ -316,9 +321,9 @@ func TestLevelsPassALockedWindow(t *testing.T) {
 	defer tx.Rollback(t.Context()) //nolint:errcheck // unless the test has failed, it has ended
 	_, err = tx.Exec(t.Context(), `SELECT FROM weir.windows WHERE dimensions ~ 'eu' FOR UPDATE`)
 	s.must(err)
-	s.play("10:02 = us:2@08:00 us:2@09:00", "flush", "10:02", fmt.Sprintf(openFlushes, 1))
+	s.play("10:02 = us:2@08:59:59 us:2@09:59:59", "flush", "10:02", fmt.Sprintf(openFlushes, 1))
 	s.must(tx.Rollback(t.Context()))
-	s.play("10:02 = eu:1@08:00 eu:1@09:00 eu:0.033333333@10:00", fmt.Sprintf(openFlushes, 0))
+	s.play("10:02 = eu:1@08:59:59 eu:1@09:59:59 eu:0.033333333@10:01:59", fmt.Sprintf(openFlushes, 0))
 }
 
 // A large transaction that is added up beside the passes keeps each of its levels, and an item shows them.
@@ -333,7 +338,7 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 	}
 	s.must(c.large.next().run(t.Context(), c.DB))
 	cutAll(t, c)
-	s.play("09:02 = 22@08:00")
+	s.play("09:02 = 22@08:59:59")
 	if e, err := Explain(t.Context(), s.db, 1, 10); err != nil || e.Kept != 5 || e.Counted != 5 {
 		t.Errorf("got %+v, %v", e, err)
 	}
@@ -342,7 +347,7 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 // A relay that finds nothing to do knows when a series is due, though no row and no window says so.
 func TestLevelsWakeTheRelay(t *testing.T) {
 	s := newScales(t)
-	s.play("level 08:00 1", "08:00", "09:02 = 1@08:00")
+	s.play("level 08:00 1", "08:00", "09:02 = 1@08:59:59")
 	if next := cutAll(t, &Cutter{DB: s.db}).Next.UTC().Format(time.TimeOnly); next != "10:00:00" || !quiet(t.Context(), s.db) {
 		t.Errorf("want quiet until 10:00, got %s", next)
 	}

@@ -5,8 +5,8 @@
 -- rounded to 9 decimals. So the windows of a period add up to its rounded total, however they were computed.
 --
 -- What other windows in its time have is deducted: those that another database has billed, or that began at an edge
--- which is gone. A window's usage is dated at its start. So an edge that is learnt later leaves its items on the
--- earlier side, and each side sends its own difference.
+-- which is gone. If an edge is learnt late, divide.go takes back the items that are dated after it, and each side
+-- sends its own difference.
 \set series '''[]'''
 WITH RECURSIVE settings AS MATERIALIZED (
     SELECT * FROM weir.weighted_meters

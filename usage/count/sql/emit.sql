@@ -19,7 +19,7 @@ WITH due AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ), addressed AS MATERIALIZED (
     SELECT d.source, d.tenant_key, d.meter, d.from_at, d.dimensions, d.aggregate, d.total, d.emitted, d.written_off, d.revision,
-           d.rows, d.names,
+           d.rows, d.names, d.billed_at, d.moved_at,
            coalesce(d.first_at, d.from_at) AS earliest, d.last_at, a.*, d.to_at, d.next_at AS due_at,
            a.address ? 'shadow' OR a.configured ? 'free' AS shadow, (a.configured ? 'free') IS TRUE AS free,
            -- Of several databases, one bills a tenant's maxima, keys and levels: see check.go and move.go.
@@ -30,7 +30,8 @@ WITH due AS MATERIALIZED (
            CASE WHEN d.held IS NULL THEN d.next_at ELSE least(d.last_at, d.next_at) END AS exposed, p.edge, p.since AS opens, p.until AS closes,
            p.begins AS period_begins, p.ends AS period_ends,
            d.torn_at IS NULL AND d.undivided IS NULL
-           AND coalesce(d.first_at, d.from_at) < CASE WHEN d.aggregate IN ('max', 'unique') THEN p.begins ELSE p.since END AS tears
+           AND (coalesce(d.first_at, d.from_at) < CASE WHEN d.aggregate IN ('max', 'unique') THEN p.begins ELSE p.since END
+                OR d.aggregate = 'time_weighted' AND d.billed_at >= p.until) AS tears
       FROM due d, weir.address(d) a, weir.period(d.tenant_key, d.meter, d.last_at) p
 
 -- A tenant's meter waits while one of its windows is being divided (divide.go), but not for ever.
@@ -218,10 +219,23 @@ WITH due AS MATERIALIZED (
            -- A provider may cut its lines at an edge or at the start of the edge's minute, and give the bound to either side:
            -- so no item is stamped in between. A level gets a later second than the one before it, and a minute is kept
            -- free for that.
-           least(greatest(least(date_trunc('second', coalesce(d.at, d.last_at)), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
+           least(greatest(least(date_trunc('second', coalesce(d.at, accrued.at, d.last_at)), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
                           d.previous + interval '1 second', CASE WHEN safe THEN o.opens + interval '1 second' END),
                  CASE WHEN safe THEN latest ELSE o.closes - interval '1 second' END) AS stamp
       FROM levels d,
+           -- Like a sum, level × time is dated at its latest usage, so no line that has ended gets the time after it.
+           -- Of several databases, none could take another's item back at a late edge, so they date it at its start.
+           LATERAL (SELECT CASE WHEN d.aggregate = 'time_weighted' AND (current_setting('weir.label', true) <> '') IS NOT TRUE
+                           THEN greatest(d.from_at, d.billed_at, (
+                           SELECT least(until, CASE WHEN l.total = 0 THEN l.at END) - interval '1 microsecond'
+                             FROM weir.accruals a, least(a.reached, d.to_at, d.closes, d.moved_at) until, LATERAL (
+                                  SELECT at, total FROM weir.levels l
+                                   WHERE (l.tenant_key, l.meter, l.dimensions) = (d.tenant_key, d.meter, d.dimensions)
+                                     AND l.at < until
+                                   ORDER BY l.at DESC
+                                   LIMIT 1) l
+                            WHERE (a.tenant_key, a.meter, a.dimensions) = (d.tenant_key, d.meter, d.dimensions))) END AS at
+                    OFFSET 0) accrued,
            LATERAL (SELECT CASE WHEN d.aggregate IN ('sum', 'count', 'time_weighted') THEN d.total - d.emitted - coalesce(d.written_off, 0)
                                 ELSE coalesce(d.share, d.level) END AS change) g,
            -- A new price has closed the old one's line. A maximum or keys are owed to the period, so the open line takes them.
