@@ -171,6 +171,11 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if more || r.unchecked || errors.Is(r.unread, errMore) {
 		rest = min(k.Interval, time.Minute)
 	}
+	for _, at := range r.appointments {
+		if at.After(r.now) {
+			rest = min(rest, at.Sub(r.now))
+		}
+	}
 	ended := taken.End(ctx, rest, outcomeSQL, string(saved), out.Problem, allotment)
 	r.config.tell(ctx, out.Problem)
 	unconfirmed = machine.Wrap("confirm invoiced items", unconfirmed)

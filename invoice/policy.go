@@ -157,7 +157,7 @@ func (r *round) apply(ctx context.Context, p *planner, s *Stored, v *settle.Verd
 		plan.until = open.Closes.Add(time.Duration(made.Floor.Sign()) * recent) // see settle.Decision.Floor
 		plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
 		plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
-		if undrawn, err := p.draw(ctx, plan, p.now); err != nil || undrawn.Refuses {
+		if undrawn, err := p.draw(ctx, plan, cmp.Or(made.Dated, p.now)); err != nil || undrawn.Refuses {
 			*v = settle.Verdict{State: undrawn.Effect.Halts(), Why: undrawn.Why, LastDay: v.LastDay}
 			return err
 		}

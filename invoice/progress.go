@@ -40,6 +40,8 @@ type progress struct {
 
 	// OldPrices is kept as it is, for a relay of release 0.4.0 that runs beside this one or after it.
 	OldPrices json.RawMessage `json:"price_history,omitempty"`
+
+	appointments []time.Time // at which the next round is due, if they are still to come
 }
 
 // stage is how far a round has come. One that continues it repeats only the reading of new items and invoices.

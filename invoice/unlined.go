@@ -212,6 +212,9 @@ func (s *survey) add(u *unlinedUsage) {
 	}
 }
 
+// lastCall is how long before a period's end a round begins whose items must reach the invoice.
+const lastCall = 3 * time.Minute
+
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.
 func (c *surveyor) keep(ctx context.Context, s *survey) error {
 	found := map[[2]string]*Result{} // by customer and part
@@ -233,6 +236,7 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 			}
 			if g.Peak && g.Owed().IsPositive() && (Span{Start: g.Closes.Add(-2 * day), End: g.Closes}).has(s.now) {
 				s.early[r.Customer] = true // its carry must shrink with each seat or key that returns
+				c.appointments = append(c.appointments, g.Closes.Add(-lastCall), g.Closes)
 			}
 			if !g.Total.IsZero() {
 				found[[2]string{r.Customer, r.Item}] = r

@@ -49,6 +49,8 @@ type Decision struct {
 	Stuck      decimal.Decimal `json:"stuck,omitzero"`     // the part of it that was Debt.Stuck
 	Withdrawn  decimal.Decimal `json:"withdrawn,omitzero"` // the debt's at that time, unless Stuck is 0
 	Intent     Intent          `json:"intent,omitempty"`
+	// Dated is the time of the earlier carry that Carried corrects on its line. Zero: it goes to the open line.
+	Dated time.Time `json:"dated,omitzero"`
 	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
 	Cost decimal.NullDecimal `json:"cost,omitzero"`
 	// Rate is the dearest one of that line's price. It shows a change of price before the event does.
@@ -147,7 +149,7 @@ func (d *Debt) OwnCost(amount decimal.Decimal) decimal.Decimal {
 func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 	own := d.Own.Line
 	own.Decided = d.settled(b)
-	if paid, corrects := b.carryLine(amount, own); corrects {
+	if paid, corrects := d.carryLine(amount, b); corrects && paid.Adds(amount).GreaterThan(own.Adds(amount)) {
 		return paid
 	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
@@ -169,21 +171,21 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 
 // carryLine returns the rate at which the policy has carried the usage that an amount corrects. The customer gets back
 // what was paid, if what stays carried then costs no more than on its own line.
-func (b balance) carryLine(amount decimal.Decimal, own Line) (Line, bool) {
+func (d *Debt) carryLine(amount decimal.Decimal, b balance) (Line, bool) {
 	stays := b.carried.Add(amount)
 	if !amount.IsNegative() || stays.IsNegative() || !b.cost.IsPositive() || b.byPerson || !b.amends.IsZero() {
-		return own, false
+		return Line{}, false
 	}
 	rate, _ := b.cost.QuoRem(b.carried, 12)
-	paid := Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: rate}}}}
-	cheaper := paid.Adds(amount).GreaterThan(own.Adds(amount))
-	return paid, cheaper && stays.Mul(rate).LessThanOrEqual(own.worth(own.Decided.Add(amount)))
+	paid := Line{Price: Price{Currency: d.Own.Currency, Tiers: []Tier{{Unit: rate}}}}
+	return paid, stays.Mul(rate).LessThanOrEqual(d.Own.worth(d.settled(b).Add(amount)))
 }
 
 // carriedIn adds up the decisions by which the policy, or anybody, has carried usage at some time.
 func (d *Debt) carriedIn(in Span, byAnybody bool) (sum Decision) {
 	for _, made := range d.Decisions {
-		if in.Has(made.At) && (made.Cost.Valid || byAnybody) {
+		if at := cmp.Or(made.Dated, made.At); in.Has(at) && (made.Cost.Valid || byAnybody) {
+			sum.Dated = at
 			sum.Carried = sum.Carried.Add(made.Carried)
 			sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
 			sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)

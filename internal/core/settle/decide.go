@@ -73,6 +73,8 @@ func Decide(a Account, p Policy, now time.Time) (verdicts []Verdict, made []Deci
 	}
 	for i := range a.Debts {
 		d := &a.Debts[i]
+		outdated := slices.ContainsFunc(made, func(earlier Decision) bool { return d.Used.Has(earlier.Dated) })
+		d.Obstacles = append(slices.Clip(d.Obstacles), Delays.Warn("").If(outdated))
 		h := hearing{account: &a, policy: p, now: now, debt: d, balance: d.balance()}
 		h.made = Decision{At: now, Intent: Waived}
 		h.LastDay = d.LastDay
@@ -116,8 +118,11 @@ func (h *hearing) decide() (State, string) {
 	h.makeAmends()
 	if d.Own != nil {
 		h.recall()
+		h.shrinkCarry()
 	}
 	switch {
+	case !h.made.Dated.IsZero(): // a decision has one item
+		return h.conclude(Delayed, "")
 	case h.responsibleFor().IsZero():
 		return h.conclude(Asking, "")
 	case d.Credited:
@@ -268,6 +273,26 @@ func (h *hearing) recall() {
 	}
 	h.record(back)
 	h.rely(cost.Neg())
+}
+
+// backdating is how old the time of an item may be.
+const backdating = 30 * day
+
+// shrinkCarry takes back as much of a carried peak as the later usage of its period has reached, once it is too late
+// to recall the carry. That has the carry's own time, so it cancels the later usage whether or not both are in time.
+func (h *hearing) shrinkCarry() {
+	d := h.debt
+	carried := d.carriedIn(Span{Start: later(d.Period, h.now.Add(-backdating)), End: d.Closes}, false)
+	back := common(h.owed, carried.Carried.Neg())
+	paid, corrects := d.carryLine(back, h.balance)
+	if !d.Peak || !corrects || !h.made.Carried.IsZero() || !h.policy.Carry {
+		return
+	}
+	h.made.Carried = back
+	h.made.Dated = carried.Dated
+	h.owed = h.owed.Sub(back)
+	h.rely(back.Mul(paid.dearest()))
+	h.Reversed = "later usage of the period has reached the peak that was carried"
 }
 
 // price records what is free, carries what fits the open line, and says what becomes of the rest.

@@ -42,3 +42,28 @@ func TestCorrectionOfACarryIsCreditedAtItsRate(t *testing.T) {
 		t.Errorf("got %+v and %+v, want a credit of 34", verdicts[0], made[0])
 	}
 }
+
+// A dropped peak of 396 was carried on its period's last day. The peak then rose by 34, too late for the invoice.
+// So the invoice is right, and neither difference may reach the next line or a person.
+func TestCarriedPeakShrinksOnItsOwnLine(t *testing.T) {
+	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}}}
+	carried := decimal.NewFromInt(396)
+	gain := decimal.NewFromInt(34)
+	now := time.Now()
+	period := Place{Cause: Dropped, Period: now.Add(-30 * day), Closes: now.Add(-time.Hour)}
+	carry := Decision{At: now.Add(-day), Carried: carried, Cost: decimal.NewNullDecimal(carried), Intent: Waived}
+	gap := Debt{Gap: Gap{Place: period, Peak: true}, Amount: carried.Sub(gain), Own: &price, Decisions: []Decision{carry}}
+	gap.Missed = gap.Amount
+	line := Debt{Lined: true, Amount: gain, Missed: gain, Own: &price}
+	line.Cause = Late
+	line.Used = Span{Start: now.Add(-10 * day), End: period.Closes}
+	ended := &Opening{Obstacle: Bars.Refuse("no subscription")}
+	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
+	verdicts, made := Decide(Account{Debts: []Debt{gap, line}, Open: ended}, policy, now)
+	if verdicts[0].State != Settled || !made[0].Carried.Equal(gain.Neg()) || !made[0].Dated.Equal(carry.At) {
+		t.Errorf("got %+v and %+v, want -34 at the time of the carry", verdicts[0], made[0])
+	}
+	if verdicts[1].State != Delayed || !made[1].Empty() {
+		t.Errorf("got %+v and %+v, want the line to wait for its next comparison", verdicts[1], made[1])
+	}
+}

@@ -1,6 +1,7 @@
 package settle_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -233,6 +234,9 @@ func (w *world) round() (busy bool) {
 	s := w.compare()
 	for n := 0; w.wrong == "" && w.decide(s); n++ { // one debt's carry changes the open line for the others
 		busy = true
+		if latest := len(w.items) - 1; w.items[latest].From != "" && w.items[latest].At.Before(w.now) {
+			s = w.compare() // it changes a finalized line
+		}
 		if n == len(w.rows) {
 			w.fail("each round decides again")
 		}
@@ -276,7 +280,7 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 		decided = true
 		r.Decisions = append(r.Decisions, made[i])
 		if !made[i].Carried.IsZero() {
-			w.send(w.now, made[i].Carried.IntPart(), r.Name)
+			w.send(cmp.Or(made[i].Dated, w.now), made[i].Carried.IntPart(), r.Name)
 		}
 		more := made[i].WrittenOff.Sub(made[i].Free).IntPart()
 		if verdicts[i].Reversed == "" {
