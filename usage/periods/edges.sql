@@ -39,6 +39,7 @@ WITH meters AS MATERIALIZED (
            jsonb_each_text(e.learnt) l
 ), bounds AS MATERIALIZED (
     SELECT s.tenant_key, s.meter, b.at, s.customer, s.periodic, bool_or(s.level) AS level, bool_or(b.drops) AS drops,
+           max(s.ends) <= now() AS past,
            CASE WHEN bool_or(b.continues AND s.flexible) THEN 'price' ELSE 'period' END AS kind
       FROM spans s
      CROSS JOIN LATERAL ( -- No line bills the time between a removed item and its successor.
@@ -54,7 +55,8 @@ WITH meters AS MATERIALIZED (
            CASE WHEN NOT b.level THEN NULL
                 WHEN b.drops THEN 'dropped'
                 ELSE coalesce(nullif(k.effect, 'period'), b.kind) END AS effect, -- weir.periods forgets the earlier price
-           b.customer, b.periodic
+           coalesce(CASE WHEN b.past THEN k.customer END, b.customer) AS customer, -- a later one may have the same bounds
+           b.periodic
       FROM bounds b
       LEFT JOIN known k USING (tenant_key, meter, at)
      WHERE k.at IS NOT NULL
