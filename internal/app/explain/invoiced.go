@@ -23,6 +23,9 @@ var causes = map[Code][]invoice.Code{
 	Missing:      {invoice.LessAtProvider},
 }
 
+// unaccepted has the causes of the items that count, though the provider hasn't accepted them.
+var unaccepted = []invoice.Code{invoice.Uncertain, invoice.Unsent, invoice.Quarantined, invoice.Rejected}
+
 // invoiced leads from what was sent to the line.
 func (b *book) invoiced(t *tally) *Invoice {
 	l := b.line
@@ -68,7 +71,8 @@ func (b *book) invoiced(t *tally) *Invoice {
 		open.LessThan(l.facts.Line.Less) && open.Neg().LessThan(l.facts.Line.More):
 		steps.add(Rounded, open)
 	case l.Status == invoice.Differs && isPart(open, l.caused(possibly, invoice.Late, invoice.JustBefore, invoice.DuringGrace)),
-		l.Status == invoice.Equal && open.Equal(steps.of(Late).Neg()): // they correct usage that the line lacks too
+		b.levelled() && !steps.of(Late).IsZero() && open.Equal(l.caused(surely, unaccepted...)), // a late level replaces them
+		l.Status == invoice.Equal && open.Equal(steps.of(Late).Neg()):                           // they correct usage that the line lacks too
 		steps.add(Late, open)
 	case !left.IsZero() && !b.partial && (b.levelled() || !open.Add(left).IsNegative()):
 		steps.add(OldDifference, open)
