@@ -63,8 +63,9 @@ func (w *world) readCarries(ctx context.Context) ([]carry, error) {
 
 // mayCarry returns the least and the most that relays may have carried forward from a line: never more than it lacks
 // without its late corrections, and all of it if it lacks only usage that came after the invoice was finalized.
+// The rest of a period's commit expires, so usage that it might have paid for must stay.
 func (p *plan) mayCarry(o outcome) (least, most quantity) {
-	if !o.meter.carry {
+	if !o.meter.carry || o.billed.prepaid {
 		return 0, 0
 	}
 	rows := slices.DeleteFunc(o.rows(), func(r *row) bool { return r.value < 0 && !p.timely(r, o.line) })

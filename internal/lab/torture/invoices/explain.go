@@ -18,7 +18,7 @@ SELECT format('window %s to %s %s: total %s, emitted %s, held %s, due %s', from_
   FROM weir.windows
  WHERE tenant_key = $1 AND meter = $2
  UNION ALL
-SELECT format('stored %s %s to %s: %s', customer, period_start, period_end, result) FROM weir.invoice_lines WHERE customer || coalesce(result ->> 'aliases', '') LIKE '%cus_' || $1 || '%' AND meter = $2
+SELECT format('stored %s %s to %s: %s %s', customer, period_start, period_end, policy_note, result) FROM weir.invoice_lines WHERE customer || coalesce(result ->> 'aliases', '') LIKE '%cus_' || $1 || '%' AND meter = $2
  UNION ALL
 SELECT format('edge %s %s', at, kind) FROM weir.edges WHERE tenant_key = $1 AND $2 = ANY (coalesce(meters, ARRAY[$2]))`
 

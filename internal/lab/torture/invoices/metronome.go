@@ -133,13 +133,18 @@ func (s *metronome) finalized() (all []*billed, err error) {
 	for _, c := range s.Customers() {
 		for _, in := range s.Invoices(c.ID) {
 			cents := map[string]float64{}
+			overage := map[string]bool{}
 			for _, it := range in.Items {
 				if it.Type == "usage" && in.Type == "USAGE" && in.Status == "FINALIZED" {
 					cents[it.Name] += it.Total
+					overage[it.Name] = overage[it.Name] || it.Commit == "" && it.Total != 0
 				}
 			}
 			for meter, sum := range cents {
-				all = append(all, &billed{in.ID, c.Name, meter, in.From, in.To, quantity(math.Round(sum)), in.Replaces})
+				all = append(all, &billed{
+					invoice: in.ID, customer: c.Name, meter: meter, start: in.From, end: in.To,
+					quantity: quantity(math.Round(sum)), replaces: in.Replaces, prepaid: sum > 0 && !overage[meter],
+				})
 			}
 		}
 	}

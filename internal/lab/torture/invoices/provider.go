@@ -34,4 +34,5 @@ type billed struct {
 	start, end        time.Time // as shown
 	quantity          quantity
 	replaces          string // the void invoice from which this one was regenerated, or ""
+	prepaid           bool   // a commit has paid for all of it
 }

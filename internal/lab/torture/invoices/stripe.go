@@ -135,7 +135,10 @@ func (s *stripe) named(customer string) string { return customer }
 func (s *stripe) finalized() (all []*billed, err error) {
 	lines, err := s.Finalized()
 	for _, l := range lines {
-		all = append(all, &billed{l.Invoice, l.Customer, s.meters[l.Price], l.Start, l.End, quantity(l.Cents), ""})
+		all = append(all, &billed{
+			invoice: l.Invoice, customer: l.Customer, meter: s.meters[l.Price], start: l.Start, end: l.End,
+			quantity: quantity(l.Cents),
+		})
 	}
 	return all, err
 }
