@@ -67,3 +67,21 @@ func TestCarriedPeakShrinksOnItsOwnLine(t *testing.T) {
 		t.Errorf("got %+v and %+v, want the line to wait for its next comparison", verdicts[1], made[1])
 	}
 }
+
+// Between a renewal and its invoice, the usage after a change of price still shares its period with that before it.
+func TestPeriodIsKnownBeforeItsInvoice(t *testing.T) {
+	began := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	renewed := began.Add(31 * day)
+	now := renewed.Add(time.Minute)
+	old := Term{
+		Meter: "seats", Price: "old", Next: "new", Kind: PricedTerm, Start: began, End: began.Add(9 * day), PeriodEnd: renewed,
+	}
+	h := History{Meter: "seats", Known: Span{Start: began, End: now}, Subscriptions: []Subscription{{
+		Started: began, Renewed: renewed, Terms: []Term{old}, Periods: []Span{{Start: renewed, End: renewed.Add(30 * day)}},
+	}}}
+	before := h.Place(Usage{At: began.Add(day)}, now)
+	after := h.Place(Usage{At: began.Add(20 * day)}, now)
+	if !before.inPeriodOf(&after) || !after.Due {
+		t.Errorf("got %+v and %+v, want one period whose invoice is due", before, after)
+	}
+}

@@ -199,6 +199,8 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	if latest {
 		p.Period = minute(s.Renewed)
 		p.Closes = cmp.Or(price.stops, s.Ended)
+	} else if before, _ := s.around(h.Meter, u.At); minute(before.PeriodEnd).Equal(minute(s.Renewed)) {
+		p.Period = before.Start // no line shows it yet
 	}
 	open := p.Closes.IsZero()
 	invoiced := false
