@@ -46,6 +46,7 @@ var rows = map[string]map[string]string{
 	"followed_meters":  {"source": "'s'", "meter": "'m'", "mapping": "'{}'", "began": "now()", "mapped_from": "now()"},
 	"waiting_usage":    {"id": "1", "source": "'s'", "meter": "'m'", "reason": "'old'"},
 	"terms":            {"exporter": "'stripe'", "subscription": "'s'", "event": "'e'", "meter": "''", "price": "''", "customer": "'c'", "kind": "'paused'", "ends": "now()"},
+	"row_shares":       {"row_at": "now()", "noted_at": "now()", "whole": "false", "meter": "'m'", "key": "'k'", "value": "1", "seen": "1"},
 	"spans":            {"meter": "'m'", "key": "'k'"},
 	"customers_query":  {"query": "''", "completed": "''"},
 	"planned_meters":   {"meter": "'m'", "aggregate": "'sum'", "dimensions": "'{}'"},

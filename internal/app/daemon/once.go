@@ -56,7 +56,7 @@ func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.
 			return readPayers(ctx, db, newMirror(c, db), slices.Collect(maps.Keys(c.Lanes)))
 		}
 		if len(c.Usage.Tables) > 0 {
-			steps = append(steps, (&follow.Upkeep{DB: db}).Run)
+			steps = append(steps, (&follow.Upkeep{DB: db}).Once)
 		}
 		steps = append(steps, flushing(db, []step{payers, counter.Once})...)
 	}

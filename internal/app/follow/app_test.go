@@ -84,6 +84,19 @@ func (a *app) follow(entry string) {
 	a.must(err)
 }
 
+func (a *app) upkeep() {
+	a.Helper()
+	a.must((&Upkeep{DB: a.owner}).Run(a.Context()))
+}
+
+// trim leaves the raw usage as usage.keep does: counted, and gone.
+func (a *app) trim() {
+	a.cut("")
+	a.exec(`TRUNCATE weir.usage_default;
+		INSERT INTO weir.usage_partitions (name, lo, hi, newest, meters, emptied_at)
+		VALUES (gen_random_uuid(), '1', '2', now(), '{}', now())`)
+}
+
 func (a *app) is(sql, want string) {
 	a.Helper()
 	got, err := fetch.Values[string](a.Context(), a.session, "check", sql)

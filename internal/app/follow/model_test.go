@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,12 +22,13 @@ import (
 
 // model is the rules for the rows of one session. An event bills what it says now, or said when it was deleted or
 // anonymised. A counter bills each difference to the tenant that it then has. One that restarts counts
-// from 0 after each fall.
+// from 0 after each fall. Outside the filter a counter pauses. Only the falls that the manual names wait for a person.
 type model struct {
 	counters bool
 	restarts bool
 	rows     map[int]job
 	settled  map[string]int
+	doubted  []string // the tenant and quantity of each change that waits
 }
 
 type job struct {
@@ -42,28 +44,41 @@ func (j job) usage() int {
 	return j.n
 }
 
-func (m model) put(id int, j job) {
-	if m.restarts && j.usage() < m.rows[id].usage() {
-		m.settled[j.account] += j.usage()
-	} else if m.counters {
-		m.settled[j.account] += j.usage() - m.rows[id].usage()
-	}
+func (m *model) put(id int, j job) {
+	was := m.rows[id]
 	m.rows[id] = j
+	if !m.counters || !j.ok {
+		return
+	}
+	gain := j.n - was.n
+	doubted := gain < 0 && 100*j.n <= was.n
+	if gain < 0 && m.restarts {
+		gain = j.n
+		doubted = 2*j.n > was.n
+	}
+	if doubted {
+		m.doubted = append(m.doubted, fmt.Sprint(j.account, " ", gain))
+	}
+	m.settled[j.account] += gain
 }
 
-func (m model) remove(id int) {
+func (m *model) remove(id int) {
 	if !m.counters {
 		m.settled[m.rows[id].account] += m.rows[id].usage()
 	}
 	delete(m.rows, id)
 }
 
-func (m model) clone() model {
-	return model{counters: m.counters, restarts: m.restarts, rows: maps.Clone(m.rows), settled: maps.Clone(m.settled)}
+func (m *model) clone() *model {
+	c := *m
+	c.rows = maps.Clone(m.rows)
+	c.settled = maps.Clone(m.settled)
+	c.doubted = slices.Clone(m.doubted)
+	return &c
 }
 
 // write returns a random statement on a few rows from the id base on, and applies it to the model.
-func (m model) write(r *rand.Rand, base int) string {
+func (m *model) write(r *rand.Rand, base int) string {
 	from := base + r.IntN(8)
 	to := from + r.IntN(3)
 	fresh := job{account: string(rune('a' + r.IntN(3))), n: r.IntN(4) * r.IntN(50), ok: true}
@@ -114,7 +129,7 @@ func (a *app) cut(source string) {
 	a.must(err)
 }
 
-var firstSeed = flag.Uint64("seed", 0, "the first seed of TestBillAgreesWithTheModel")
+var firstSeed = flag.Uint64("seed", 0, "the first seed of the tests with a model")
 
 // Sessions at each isolation level write at random, while migrations retype and rename the billed column.
 func TestBillAgreesWithTheModel(t *testing.T) {
@@ -136,12 +151,12 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 			a.follow(fmt.Sprintf(entry, 0))
 
 			var sessions sync.WaitGroup
-			models := make([]model, 3)
+			models := make([]*model, 3)
 			progress := make(chan bool, 3)
 			for i, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
 				conn := a.connect()
 				r := rand.New(rand.NewPCG(seed, uint64(i)))
-				models[i] = model{counters: isCounters, restarts: restarts, rows: map[int]job{}, settled: map[string]int{}}
+				models[i] = &model{counters: isCounters, restarts: restarts, rows: map[int]job{}, settled: map[string]int{}}
 				sessions.Go(func() {
 					for range 60 {
 						next := models[i].clone()
@@ -184,6 +199,10 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 			}
 			sessions.Wait()
 			a.follow(fmt.Sprintf(entry, version.Load()))
+			doubted := slices.Concat(models[0].doubted, models[1].doubted, models[2].doubted)
+			slices.Sort(doubted)
+			a.is(`SELECT concat_ws(' ', nullif(reason, 'reset'), usage ->> 'tenant_key', usage ->> 'value') COLLATE "C"
+				FROM weir.waiting_usage ORDER BY 1`, strings.Join(doubted, ", "))
 			_, err := Settle(t.Context(), a.owner, "jobs", "reset", time.Now(), true)
 			a.must(err)
 			var want []string

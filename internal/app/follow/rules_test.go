@@ -15,6 +15,7 @@ const (
 	counters = `tenant: account, rows: counters, meters: {sum: {value: n}}`
 	chats    = `CREATE TABLE chats (id text, team text); INSERT INTO chats VALUES ('a', 'b')`
 	lookup   = `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, where: ok, meters: {sum: {value: n}}`
+	runs     = `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, until: ended, meters: {time_weighted: {value: n}}`
 	spans    = `tenant: account, at: at, until: ended, where: ok, meters: {time_weighted: {value: n}}`
 )
 
@@ -46,19 +47,122 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		ALTER TABLE jobs ALTER n TYPE float8; UPDATE jobs SET n = 'NaN' WHERE id = 1 → a 30 !invalid
 		UPDATE jobs SET n = 2 WHERE id = 1 → a 32`},
 	"many old events": {lines: `
-		INSERT INTO jobs SELECT generate_series(1, 999), 1, 'a', now() - interval '2d' → a 999
-		SELECT set_config('weir.aged', jsonb_build_object('', now() - interval '61m', 'sum', 999)::text, false) → a 999
-		INSERT INTO jobs VALUES (1000, 1, 'a', now() - interval '2d'), (0, 1, 'b', now()) → a 1000, b 1
+		INSERT INTO jobs SELECT generate_series(1, 999), 1, 'a', now() - interval '4d' →
+		upkeep →
+		pause → a 999
+		INSERT INTO jobs VALUES (1000, 1, 'a', now() - interval '4d'), (0, 1, 'b', now()) → a 999, b 1
+		upkeep → a 1000, b 1
 		UPDATE jobs SET prompt = '' → a 1000, b 1
-		UPDATE jobs SET n = 2 → a 1000, b 2 !old
+		UPDATE jobs SET n = 2 → a 1000, b 2
+		upkeep → a 1000, b 2 !old
 		bill old → a 2000, b 2
-		UPDATE jobs SET account = NULL → a 2000, b 2`},
+		UPDATE jobs SET account = NULL → a 2000, b 2
+		pause → a 2000, b 2`},
+	"a nightly job": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 1500), 1, 'a', now() - interval '47h' → a 1500`},
+	"a frozen clock": {lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '9d'); UPDATE jobs SET n = 5 → a 5
+		upkeep → a 5`},
 	"a backfill in batches": {lines: `
 		INSERT INTO jobs SELECT generate_series(1, 1500), 0, 'a', now() - interval '2d' →
-		UPDATE jobs SET n = 1 WHERE id <= 500 → a 500
-		UPDATE jobs SET n = 1 WHERE id BETWEEN 501 AND 1000 → a 500 !old
-		UPDATE jobs SET n = 1 WHERE id > 1000 → a 500 !old
+		UPDATE jobs SET n = 1 WHERE id <= 500 →
+		upkeep →
+		UPDATE jobs SET n = 1 WHERE id BETWEEN 501 AND 1000 →
+		upkeep → !old
+		UPDATE jobs SET n = 1 WHERE id > 1000 → !old
+		pause → !old
 		bill old → a 1500`},
+	"changes of a row that waits": {tables: plain + `INSERT INTO jobs VALUES (0, 1)`, lines: `
+		INSERT INTO jobs SELECT generate_series(1, 2), 100, 'a', now() - interval '2d' → !old
+		UPDATE weir.waiting_usage SET noted_at = noted_at - interval '1h' → !old
+		UPDATE jobs SET n = 120, ok = id = 1 → !old
+		upkeep → !old
+		bill old → a 120
+		INSERT INTO jobs VALUES (3, 50, 'b', now() - interval '2d') → a 120 !old
+		dismiss old → a 120
+		UPDATE jobs SET ok = false WHERE id = 3 → a 120
+		upkeep → a 120`},
+	"data migrations": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10) → a 110
+		SET LOCAL weir.moving = on; UPDATE jobs SET n = 50, account = 'b', id = -id; INSERT INTO jobs VALUES (3, 7) → a 110
+		UPDATE jobs SET ok = false → a 103, b -100
+		upkeep →
+		SET LOCAL weir.moving = on; INSERT INTO jobs VALUES (4, 7, 'a', now() - interval '2d') →
+		UPDATE jobs SET ok = false →
+		upkeep → !untraced
+		bill untraced → a -7`},
+	"refunds before a backfill": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 50), (3, 8); ALTER TABLE jobs ADD total int DEFAULT 0, ADD state text → a 158
+		follow tenant: account, at: at, where: state = 'done', meters: {sum: {value: total}} → a 158
+		UPDATE jobs SET ok = false WHERE id = 1; UPDATE jobs SET n = 5 WHERE id = 3 → a 158
+		upkeep → a 55
+		UPDATE jobs SET state = CASE WHEN ok THEN 'done' ELSE 'refunded' END; UPDATE jobs SET total = n → a 55
+		UPDATE jobs SET n = NULL; ALTER TABLE jobs DROP n, DROP ok → a 55
+		upkeep → a 55
+		UPDATE jobs SET state = 'refunded' WHERE id = 2 → a 55
+		upkeep → a 5`},
+	"a large backfill after other settings": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 1000), 1, 'a', now() - interval '2d'; ALTER TABLE jobs ADD total int → a 1000
+		INSERT INTO jobs VALUES (0, 5, 'b', now() + interval '1 min') → a 1000, b 5
+		follow tenant: account, at: at, meters: {sum: {value: total}} → a 1000, b 5
+		UPDATE jobs SET total = n → a 1000, b 5
+		upkeep → a 1000, b 5`},
+	"other settings after usage.keep": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 3), 100, 'a', now() - interval '20d' → a 300
+		trim → a 300
+		follow tenant: upper(account), at: at, where: ok, meters: {sum: {value: n * 2}} → a 300
+		UPDATE jobs SET ok = false WHERE id = 1 → a 300
+		upkeep → a 200
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: n * 3}} → a 200
+		UPDATE jobs SET ok = false WHERE id = 2 → a 200
+		upkeep → a 200 !untraced
+		dismiss untraced → a 200`},
+	"a part is refunded after other settings": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		follow tenant: account, at: at, meters: {count: {}, sum: {value: n * 2}} → a 100
+		UPDATE jobs SET n = 50 → a 100
+		upkeep → a 50`},
+	"a span starts again while its end waits": {entry: spans, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '50h') → a 50
+		UPDATE jobs SET ended = at + '10h'; UPDATE jobs SET at = now() - interval '1h', ended = now() → a 11`},
+	"a wider filter": {lines: `
+		INSERT INTO jobs (id, n, ok) VALUES (1, 400, false), (2, 30, false), (3, 1, false) →
+		follow tenant: account, at: at, meters: {sum: {value: n}} →
+		UPDATE jobs SET ok = true WHERE id = 1; UPDATE jobs SET ok = true, n = 50 WHERE id = 2 →
+		UPDATE jobs SET n = 0 WHERE id = 3 →
+		upkeep → a 450`},
+	"a refund before the tenant's backfill": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10), (3, 1); ALTER TABLE jobs ADD team text → a 111
+		follow tenant: team, at: at, where: ok, meters: {sum: {value: n}} → a 111
+		UPDATE jobs SET ok = false WHERE id = 1; UPDATE jobs SET team = 'b'; UPDATE jobs SET ok = id = 3 → a 111
+		upkeep → a 1`},
+	"a moved parent, without a key or kept usage": {entry: lookup,
+		tables: plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey;` + chats, lines: `
+		INSERT INTO jobs SELECT i, 10 ^ i, 'a', now() - interval '20d' FROM generate_series(0, 2) i → b 111
+		trim → b 111
+		UPDATE chats SET team = 'c'; UPDATE jobs SET ok = false WHERE id = 2 → b 111
+		upkeep → b 11
+		DELETE FROM chats; UPDATE jobs SET ok = false WHERE id = 1; UPDATE jobs SET n = 3 WHERE id = 0 → b 11
+		upkeep → b 3`},
+	"a refund after 90 days": {tables: plain + chats, entry: lookup, lines: `
+		INSERT INTO jobs VALUES (1, 5, 'a', now() - interval '200d') →
+		UPDATE jobs SET ok = false →
+		upkeep → !untraced`},
+	"a running row's parent moves": {tables: plain + chats, entry: runs, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '9h', NULL), (2, 1, 'a', now() - interval '2h', now()) → b 11
+		UPDATE chats SET team = 'c' → b 11
+		upkeep → b 11
+		SELECT 1 / (array_agg(t) = '{c}')::int FROM (SELECT min(tenant_key) t FROM weir.usage GROUP BY key HAVING min(value) > 0) r → b 11
+		UPDATE jobs SET n = 2 WHERE id = 2; DELETE FROM jobs → b 13`},
+	"a span is deleted while its change waits": {entry: spans, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '50h', now() - interval '40h') → a 10
+		UPDATE jobs SET n = 2; DELETE FROM jobs → a 10
+		upkeep → a 20`},
+	"a counter's new column": {entry: counters, lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 0); ALTER TABLE jobs ADD total int DEFAULT 0 → a 100
+		follow tenant: account, rows: counters, meters: {sum: {value: total}} → a 100
+		UPDATE jobs SET total = 5 WHERE id = 2 → a 105
+		UPDATE jobs SET total = n WHERE id = 1 → a 105 !reset`},
 	"new rows with an early time": {lines: `
 		INSERT INTO jobs VALUES (3, 100, 'a', now() - interval '1h') → a 100
 		UPDATE jobs SET n = n + 1000 WHERE id > 1 → a 1100
@@ -79,8 +183,9 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		upkeep → a 100
 		UPDATE jobs SET "N" = 101 WHERE id = 3 → a 100
 		upkeep → a 102
-		UPDATE jobs SET account = 'b' WHERE id = 3 → a 102 !remapped
-		INSERT INTO jobs VALUES (4, 5); UPDATE jobs SET "N" = 4 WHERE id = 4 → a 110 !remapped`},
+		UPDATE jobs SET account = 'b' WHERE id = 3 → a 102
+		upkeep → b 102
+		INSERT INTO jobs VALUES (4, 5); UPDATE jobs SET "N" = 4 WHERE id = 4 → a 8, b 102`},
 	"a backfill after other settings": {lines: `
 		INSERT INTO jobs VALUES (1, 100), (2, 50), (3, 0); ALTER TABLE jobs ADD total int → a 150
 		follow tenant: account, at: at, where: ok, meters: {sum: {value: total}} → a 150
@@ -101,13 +206,14 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (1, 5) → a 5
 		follow tenant: upper(account), at: at, where: ok, meters: {sum: {value: n}} → a 5
 		UPDATE jobs SET ok = false → a 5
-		upkeep → a 5 !remapped`},
+		upkeep →`},
 	"counters with a filter": {tables: plain + `INSERT INTO jobs VALUES (1, 1000)`,
 		entry: `tenant: account, rows: restarting_counters, where: ok, meters: {sum: {value: n}}`, lines: `
 		UPDATE jobs SET n = 1100; INSERT INTO jobs VALUES (2, 0) → a 100
 		UPDATE jobs SET n = 5 WHERE id = 2 → a 105
 		UPDATE jobs SET ok = false WHERE id = 1 → a 105
-		UPDATE jobs SET ok = true WHERE id = 1 → a 105 !reset`},
+		UPDATE jobs SET ok = true WHERE id = 1 → a 105
+		UPDATE jobs SET n = n + 1 → a 107`},
 	"a tenant by other settings": {lines: `
 		INSERT INTO jobs VALUES (1, 5, NULL) → !invalid
 		follow tenant: "coalesce(account, 'b')", at: at, meters: {sum: {value: n}} → b 5`},
@@ -210,11 +316,16 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		bill level → a last 3`},
 	"spans": {entry: spans, lines: `
 		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '72h'), (2, 1, 'a', NULL) → a 72
-		UPDATE jobs SET ended = at + '10h' → a 10
-		UPDATE jobs SET ended = at + '30h' → a 30
-		UPDATE jobs SET ended = at + '40h' → a 40
-		UPDATE jobs SET ok = false →
-		UPDATE jobs SET ok = true, n = 2 → a 80
+		UPDATE jobs SET ended = at + '10h' → a 72
+		upkeep → a 10
+		UPDATE jobs SET ended = at + '30h' → a 10
+		upkeep → a 30
+		UPDATE jobs SET ended = at + '40h' → a 30
+		upkeep → a 40
+		UPDATE jobs SET ok = false → a 40
+		upkeep →
+		UPDATE jobs SET ok = true, n = 2 →
+		upkeep → a 80
 		UPDATE jobs SET at = now() - interval '5h', ended = NULL WHERE id = 1 → a 90
 		UPDATE jobs SET n = 3, id = -id → a 90
 		UPDATE jobs SET ended = now() - interval '1h' WHERE id = -1 → a 88
@@ -267,7 +378,12 @@ func TestRules(t *testing.T) {
 					entry = cmp.Or(rest, entry)
 					a.follow(entry)
 				case "upkeep":
-					a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
+					a.must((&Upkeep{DB: a.owner}).Once(t.Context()))
+				case "pause":
+					a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min'`)
+					a.upkeep()
+				case "trim":
+					a.trim()
 				case "bill", "dismiss":
 					_, err := Settle(t.Context(), a.owner, "jobs", rest, time.Now(), verb == "bill")
 					a.must(err)
@@ -307,6 +423,55 @@ func TestUnrelatedUpdateMakesNoLookup(t *testing.T) {
 	a.exec(`UPDATE jobs SET n = n + 1`)
 	a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
 	a.bills("b 8")
+}
+
+// The statement's timeout would end a write that waited.
+func TestLockedLookupBlocksNoWrite(t *testing.T) {
+	for entry, want := range map[string]string{lookup: "b 5", runs: "b 6"} {
+		t.Run(want, func(t *testing.T) {
+			a := newApp(t, plain+chats)
+			a.follow(entry)
+			migration := a.connect()
+			_, err := migration.Exec(t.Context(), `BEGIN; LOCK chats`)
+			a.must(err)
+			a.exec(`SET statement_timeout = '20s'; SET lock_timeout = '1h'`)
+			a.exec(`INSERT INTO jobs VALUES (1, 3, 'a', now() - interval '2h'); UPDATE jobs SET n = 7`)
+			a.upkeep()
+			a.bills("")
+			_, err = migration.Exec(t.Context(), `COMMIT`)
+			a.must(err)
+			a.exec(`BEGIN; UPDATE jobs SET n = 4; UPDATE jobs SET n = 5; DELETE FROM jobs`)
+			a.is(`SHOW lock_timeout`, "1h")
+			a.exec(`COMMIT`)
+			a.upkeep()
+			a.bills(want)
+			a.is(`SELECT reason FROM weir.waiting_usage UNION SELECT key FROM weir.spans`, "")
+		})
+	}
+}
+
+func TestRenamedEntryIsRefused(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(events)
+	a.exec(`ALTER TABLE jobs RENAME TO tasks`)
+	a.settings.Tables = map[string]Table{"tasks": a.settings.Tables["jobs"]}
+	_, err := a.settings.Apply(t.Context(), a.owner, true, time.Second)
+	if err == nil || !strings.Contains(err.Error(), `call it jobs again, and give it "table: public.tasks"`) {
+		t.Fatal(err)
+	}
+}
+
+func TestUpkeepReadsNoHistory(t *testing.T) {
+	a := newApp(t, plain+chats)
+	a.follow(lookup)
+	a.exec(`INSERT INTO jobs SELECT generate_series(1, 5000), 1;
+		INSERT INTO weir.spans SELECT 'm', i, jsonb_build_object('until', now() - interval '9d') FROM generate_series(1, 5000) i;
+		ANALYZE; UPDATE chats SET team = 'c'; UPDATE jobs SET ok = false WHERE id = 1`)
+	a.session = a.connect()
+	a.exec(`BEGIN; SELECT weir.review_rows(0); SELECT weir.measure_changes(10)`)
+	a.is(`SELECT relname::text FROM pg_stat_xact_user_tables WHERE seq_tup_read + idx_tup_fetch > 100`, "")
+	a.exec(`COMMIT`)
+	a.bills("b 4999")
 }
 
 // A lookup that row security would filter sets the usage aside, and fails no write.

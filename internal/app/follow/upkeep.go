@@ -8,22 +8,18 @@ import (
 )
 
 // Upkeep does for a relay what a trigger can't do in the application's transaction.
-type Upkeep struct {
-	DB       *connect.Pool
-	reviewed time.Time
-}
+type Upkeep struct{ DB *connect.Pool }
 
-// reviewEvery is long, since a review may read all raw usage.
-const reviewEvery = 10 * time.Minute
+// Run repeats lookups, bills late events unless they are a backfill, and measures changes by what their rows have cost.
+func (u *Upkeep) Run(ctx context.Context) error { return u.review(ctx, 0) }
 
-// Run bills the rows whose parent came after them. Now and then it also corrects refunds, settles changes of rows that
-// other settings have billed, and forgets ended rows.
-func (u *Upkeep) Run(ctx context.Context) error {
-	_, err := patiently(ctx, u.DB, time.Second, `SELECT weir.find_tenants(false)::text`)
-	if err == nil && time.Since(u.reviewed) > reviewEvery {
-		if _, err = patiently(ctx, u.DB, time.Second, `SELECT weir.review_rows()::text`); err == nil {
-			u.reviewed = time.Now()
-		}
+// Once is Run for a relay that won't come back soon. It bills a few late events without waiting for more.
+func (u *Upkeep) Once(ctx context.Context) error { return u.review(ctx, 99) }
+
+func (u *Upkeep) review(ctx context.Context, few int) error {
+	_, err := patiently(ctx, u.DB, time.Second, `SELECT weir.review_rows($1)::text`, few)
+	for more := []string{"true"}; err == nil && more[0] == "true"; {
+		more, err = patiently(ctx, u.DB, time.Second, `SELECT weir.measure_changes(2000)::text`)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -25,15 +26,14 @@ SELECT source, reason, coalesce(left(usage ->> 'tenant_key', 255), ''), meter,
  GROUP BY 1, 2, 3, 4
  ORDER BY 1, 2, abs(sum(value)) DESC, 3, 4`
 
-// sampleSQL has enough rows of each kind to name an example. It gives a relay time to repeat a lookup, and to
-// measure a change by the recorded usage.
+// sampleSQL has enough rows of each kind to name an example. It gives a relay time for what is Upkeep's.
 const sampleSQL = `(
 SELECT w.*
-  FROM (SELECT DISTINCT source, reason FROM weir.waiting_usage) k,
+  FROM (SELECT DISTINCT source, reason FROM weir.waiting_usage WHERE reason NOT IN ('posted', 'moving')) k,
        LATERAL (SELECT * FROM weir.waiting_usage
                  WHERE (source, reason) = (k.source, k.reason)
                    AND (reason <> 'invalid' OR data IS NULL OR usage ? 'asked' OR noted_at < now() - interval '10 min')
-                   AND (reason <> 'remapped' OR was IS NULL OR noted_at < now() - interval '20 min')
+                   AND (reason NOT IN ('late', 'pending', 'approved', 'locked') OR noted_at < now() - interval '90 min')
                  LIMIT 10000) w) w`
 
 // ReadWaiting returns a large share for each table and reason.
@@ -59,9 +59,10 @@ var causes = map[string]string{
 	"unknown":    "counters lacked their triggers, or rows were changed over 90 days after their end",
 	"missed":     "its rows differ from what the triggers have recorded",
 	"loaded":     "rows came from a dump, or with session_replication_role = replica",
-	"old":        "events over a day old came from before billing began, or by the thousand (the first 999 may be billed)",
-	"reset":      "counters fell to almost 0 (see restarting_counters), restarting ones fell by less than half, or they have entered where, or got a first value after the settings changed",
-	"remapped":   "it changes events that other settings have billed, and weir can't tell by how much or to whom",
+	"old":        "old events came from before billing began, or by the thousand",
+	"reset":      "counters fell to almost 0 (see restarting_counters), restarting ones fell by less than half, or they got a first value after the settings changed",
+	"untraced":   "events have changed, and weir can't tell who was billed how much for them; billing this believes today's settings and tenants",
+	"locked":     "a table that its SQL reads was locked",
 	"level":      "a recorded level was changed, and would hold from the change on",
 }
 
@@ -69,12 +70,14 @@ var causes = map[string]string{
 var repairs = map[string]string{
 	"unreadable": "correct usage.tables and run `weir migrate up`, which bills it",
 	"invalid":    "correct the rows that weir.waiting_usage names, and run `weir migrate up`",
+	"locked":     "end that lock, and run a relay",
 	"unknown":    "insert any difference into weir.usage",
 }
 
 // Words says whose usage waits, and why.
 func (w Waiting) Words() string {
-	return fmt.Sprintf("usage of the table %s is set aside, since %s", w.Source, causes[w.Reason])
+	return fmt.Sprintf("usage of the table %s is set aside, since %s", w.Source,
+		cmp.Or(causes[w.Reason], "no relay has got to it, or it follows other usage that waits"))
 }
 
 // Billable reports whether Settle can bill it.

@@ -103,7 +103,7 @@ func (h *host) nextXID(t *testing.T) (xid int) {
 
 // upkeep does a relay's background work once, and keeps nothing that may be removed.
 func (h *host) upkeep() error {
-	return errors.Join(h.count(), h.removeItems(), h.forget(), h.rotate())
+	return errors.Join((&follow.Upkeep{DB: h.relay}).Run(h.ctx), h.count(), h.removeItems(), h.forget(), h.rotate())
 }
 
 func (h *host) count() error {

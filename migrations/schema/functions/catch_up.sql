@@ -15,7 +15,6 @@ DECLARE
     kind    text;
     rows    text;
     hold    text;
-    waited  record;
     missed  weir.reading[];
     trimmed timestamptz; -- weir.usage has all that was recorded later
 BEGIN
@@ -25,34 +24,18 @@ BEGIN
         PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
         kind := m.mapping ->> 'kind';
         rows := format('(SELECT r, (r).* FROM (%s) q (r))', weir.readings_sql(ARRAY[m], m.mapping ->> 'table'));
-        FOR waited IN
-            WITH taken AS (DELETE FROM weir.waiting_usage
-                            WHERE (source, meter, reason) = (m.source, m.meter, 'unreadable') RETURNING *)
-            SELECT array_agg(o) FILTER (WHERE was IS NOT NULL) AS olds,
-                   array_agg(n) FILTER (WHERE data IS NOT NULL) AS news, noted_at, usage ->> 'reason' AS hold
-              FROM taken, LATERAL ( -- a column that is renamed since also gets its new name
-                   SELECT was || coalesce(jsonb_object_agg(attname, was -> key), '{}') AS o,
-                          data || coalesce(jsonb_object_agg(attname, data -> key), '{}') AS n
-                     FROM jsonb_each(columns)
-                     JOIN pg_attribute ON attrelid = m.relation AND to_jsonb(attnum) = value
-                    WHERE columns -> '' = to_jsonb(m.relation)) renamed
-             GROUP BY noted_at, usage, was IS NULL, data IS NULL
-             ORDER BY noted_at
-        LOOP
-            PERFORM weir.record_rows(m, (m.mapping ->> 'table')::regclass, waited.olds, waited.news, waited.noted_at,
-                                     waited.hold);
-        END LOOP;
-        CONTINUE WHEN (m.source, m.meter, 'unreadable') IN (SELECT source, meter, reason FROM weir.waiting_usage);
+        PERFORM weir.read_again(m, '{unreadable,locked}');
+        CONTINUE WHEN (m.source, m.meter) IN (SELECT source, meter FROM weir.waiting_usage WHERE columns IS NOT NULL);
         IF m.remapped_at > now() - interval '1 hour' -- the new settings may know more tenants
            AND (m.source, m.meter, 'invalid') IN (SELECT source, meter, reason FROM weir.waiting_usage) THEN
             EXECUTE format($q$
                 WITH found AS (
                     DELETE FROM weir.waiting_usage w
                      USING (SELECT key, min(tenant_key) AS tenant FROM %s t GROUP BY key HAVING count(*) = 1) t
-                     WHERE (source, meter, usage ->> 'key') = ($1, $2, key)
+                     WHERE (source, meter, reason, usage ->> 'key') = ($1, $2, 'invalid', key)
                        AND usage ->> 'tenant_key' IS NULL AND usage ->> 'reason' IS NULL AND tenant IS NOT NULL
-                 RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', tenant)))
-                SELECT weir.record_changes($1, NULL, ARRAY(TABLE found), now(), '')$q$, rows) USING m.source, m.meter;
+                 RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', tenant)) AS r, noted_at)
+                SELECT weir.record_changes($1, NULL, ARRAY[r], noted_at, '') FROM found$q$, rows) USING m.source, m.meter;
         END IF;
         CONTINUE WHEN m.unread IS NULL;
 
@@ -82,7 +65,9 @@ BEGIN
                     SELECT tenant_key, at, dimensions, key, value, -1 FROM weir.usage WHERE meter = $1
                      UNION ALL
                     SELECT tenant_key, at, dimensions, key, value, -1
-                      FROM weir.waiting_usage w, jsonb_populate_record(NULL::weir.reading, usage) WHERE w.meter = $1
+                      FROM weir.waiting_usage w, jsonb_populate_recordset(NULL::weir.reading,
+                           CASE jsonb_typeof(data) WHEN 'array' THEN data ELSE jsonb_build_array(coalesce(usage, '{}')) END)
+                     WHERE w.meter = $1 AND w.reason <> 'posted'
                 ), compared AS (
                     SELECT tenant_key, at, dimensions, key, level, min(sign) = 1 AS unseen, sum(amount) AS lacking,
                            max(max(sign)) OVER own = 1 AND sum(sum(amount)) OVER own <> 0 AS differs
@@ -102,11 +87,11 @@ BEGIN
                 USING m.meter, kind, m.unread * tstzrange(CASE WHEN hold <> '' THEN trimmed END, NULL, '()'),
                       m.source, hold
             LOOP
-                PERFORM weir.record_changes(m.source, NULL, missed, now(), hold);
+                PERFORM weir.record_changes(m.source, NULL, missed, CASE hold WHEN '' THEN '-infinity' ELSE now() END, hold);
             END LOOP;
         END IF;
         UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
-    PERFORM weir.settle_remapped();
+    PERFORM weir.measure_changes(10000);
 END
 $function$;

@@ -19,6 +19,7 @@ BEGIN
         RAISE EXCEPTION 'apply these settings at the isolation level READ COMMITTED';
     END IF;
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.measure_changes(2000); -- by the settings that they were made under
     FOR entry IN SELECT * FROM weir.to_confirm(settings) LOOP
         IF confirmed IS NOT TRUE THEN
             RAISE EXCEPTION 'pass confirmed => true to do this: %',

@@ -32,14 +32,38 @@ DECLARE
         END IF;
     EXCEPTION WHEN OTHERS THEN
     END;$part$, format('string_agg(record_send(ROW(%s)), '''')', string_agg(DISTINCT format('t.%I', col), ', ')))
-                       FROM unnest(meters), jsonb_object_keys(columns) col, concat(mapping - 'table') sql,
+                       FROM unnest(meters), jsonb_object_keys(columns || coalesce(earlier -> 'columns', '{}')) col,
+                            concat(mapping - 'table') sql,
                             regexp_replace((parse_ident(mapping ->> 'table'))[2], '\W', '.', 'g') alias
+                      WHERE col IN (SELECT attname FROM pg_attribute WHERE attrelid = create_triggers.relation)
                      HAVING bool_or(weir.has_lookup(sql)) AND NOT bool_or(sql ~* (alias || '\M(?![\\"]*\.[^*])')));
+    -- Each meter's earlier settings read the rows too, for as long as they can.
+    earlier text := (SELECT string_agg(format($part$
+                BEGIN
+                    IF TG_LEVEL = 'ROW' THEN
+                        weir_past := ARRAY(%s) || ARRAY(%s);
+                    ELSE
+                        weir_past := ARRAY(%s) || ARRAY(%s);
+                    END IF;
+                    FOR weir_i IN 1..cardinality(weir_past) LOOP
+                        weir_old[cardinality(weir_new) + (weir_i - 1) * %s + %s] := weir_past[weir_i];
+                    END LOOP;
+                EXCEPTION WHEN OTHERS OR assert_failure THEN
+                END;$part$, weir.readings_sql(ARRAY[e], '(SELECT OLD.*)'), weir.readings_sql(ARRAY[e], '(SELECT NEW.*)'),
+                            weir.readings_sql(ARRAY[e], format(rows, 'old')), weir.readings_sql(ARRAY[e], format(rows, 'new')),
+                            cardinality(meters), ordinality), '')
+                       FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
+                            CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
+                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
+                      WHERE e.mapping ->> 'kind' ~ 'sum|count');
+    looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
     body    text := format($body$
 #variable_conflict use_column
 DECLARE
     weir_old  weir.reading[];
     weir_new  weir.reading[];
+    weir_past weir.reading[];
+    weir_wait text %12$s;
     weir_done bigint := 0;
     weir_read int;
     weir_hold text;
@@ -64,7 +88,7 @@ BEGIN
             PERFORM set_config('weir.moved_' || %1$L, '', true);
         END IF;
     END IF;
-    IF TG_WHEN = 'BEFORE' OR %9$s AND NOT %10$L THEN
+    IF TG_WHEN = 'BEFORE' THEN
         RETURN NULL;
     ELSIF TG_OP = 'TRUNCATE' THEN
         PERFORM weir.end_spans(%1$L, NULL, NULL);
@@ -72,6 +96,9 @@ BEGIN
     END IF;%8$s
     LOOP
         BEGIN -- THIS BLOCK ONLY READS, so it takes no subtransaction's id.
+            IF weir_wait IS NOT NULL THEN
+                weir_hold := weir.begin_lookup(%1$L, %11$L);
+            END IF;
             IF TG_LEVEL = 'ROW' THEN
                 weir_old := CASE TG_OP WHEN 'UPDATE' THEN ARRAY(%3$s) END;
                 weir_new := ARRAY(%4$s);
@@ -79,10 +106,15 @@ BEGIN
                 weir_new := ARRAY(%6$s);
             ELSIF TG_OP = 'UPDATE' THEN
                 SELECT ARRAY(%5$s), ARRAY(%6$s) INTO weir_old, weir_new;
-                EXIT WHEN weir_old = weir_new AND cardinality(weir_new) < %7$s;
             ELSE
                 weir_old := ARRAY(%5$s);
             END IF;
+            IF TG_OP = 'UPDATE' THEN%10$s
+            END IF;
+            IF weir_wait IS NOT NULL THEN
+                weir_hold := set_config('lock_timeout', weir_wait, true);
+            END IF;
+            EXIT WHEN weir_old = weir_new AND cardinality(weir_new) < %7$s;
         EXCEPTION WHEN OTHERS OR assert_failure THEN
             -- Of texts and documents, only those are kept that the mapping names, or did before they were renamed.
             -- The type json takes escapes that jsonb refuses.
@@ -122,7 +154,8 @@ END
 $body$, name, depth, weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
         weir.readings_sql(meters, format(rows, 'old')), weir.readings_sql(meters, format(rows, 'new')), portion,
         concat(same, weir.shortcut_sql(meters)),
-        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$, spans);
+        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$,
+        earlier, meters[1].mapping ->> 'kind', CASE WHEN looks THEN $$:= current_setting('lock_timeout')$$ END);
     tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
     place   text := 'concat(OLD.tableoid, OLD.ctid)';
     step    text;

@@ -7,12 +7,7 @@ AS $function$
 DECLARE
     moved boolean; -- the usage belongs to another tenant, time or series now
 BEGIN
-    IF n.tenant_key IS NULL AND o.tenant_key IS NOT NULL THEN -- anonymised
-        n.tenant_key := o.tenant_key;
-        n.value := greatest(o.value, n.value);
-        n.reason := NULL;
-    END IF;
-    IF o.value IS NOT NULL AND NOT weir.recordable(o) THEN
+    IF o.value IS NOT NULL AND o.until IS NULL AND NOT weir.recordable(o) THEN
         DELETE FROM weir.waiting_usage
          WHERE id = (SELECT id FROM weir.waiting_usage
                       WHERE usage ->> 'key' = o.key COLLATE "C" AND meter = o.meter
@@ -30,6 +25,11 @@ BEGIN
               OR n.kind IN ('sum', 'count') AND o.key <> n.key); -- so that a key's usage adds up to its row's
     IF n.kind LIKE '%counters' THEN
         moved := false;
+        IF o.until = n.until OR coalesce(o.until, n.until) IS NOT NULL AND o.value > coalesce(n.value, 0)
+                                AND (n.kind = 'counters' OR n.until IS NOT NULL) THEN
+            RETURN NULL; -- outside the filter nothing counts, and at its edge only a gain
+        END IF;
+        n.until := NULL;
         IF n.kind = 'counters' AND o.value > 0 AND coalesce(n.value, 0) BETWEEN 0 AND o.value / 100 THEN
             n.reason := 'reset';
         ELSIF n.kind <> 'counters' AND o.value > coalesce(n.value, 0) THEN -- a small fall may be a correction

@@ -3,10 +3,8 @@
 CREATE OR REPLACE FUNCTION weir.find_tenants(again boolean)
  RETURNS void
  LANGUAGE plpgsql
- SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET row_security TO 'off'
- SET lock_timeout TO '0'
 AS $function$
 DECLARE
     batch record;
@@ -21,9 +19,10 @@ BEGIN
         WITH found AS (
             DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
              WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL
-         RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', j -> 'weir_known')))
-        SELECT weir.record_changes(batch.source, NULL, ARRAY(TABLE found), now(), batch.hold) INTO batch.hold;
-        UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked';
+         RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', j -> 'weir_known')) AS r, noted_at)
+        SELECT count(weir.record_changes(batch.source, NULL, ARRAY[r], noted_at, batch.hold)) FROM found INTO batch.hold;
+        UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked'
+           AND NOT batch.rows[1] ? 'weir_locked';
     END LOOP;
 END
 $function$;

@@ -17,6 +17,7 @@ DECLARE
     was      weir.followed_meters;
     m        weir.followed_meters;
     since    timestamptz;
+    ahead    timestamptz; -- of the latest event that is recorded, which may lie in the future
     renamed  text; -- a pattern for quotes, and for the old and new names of columns
 BEGIN
     PERFORM set_config('TimeZone', shared ->> 'zone', true);
@@ -36,6 +37,14 @@ BEGIN
         RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
     END IF;
 
+    IF shared ->> 'kind' NOT LIKE '%counters'
+       AND EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping <> mappings -> meter) THEN
+        SELECT greatest(max(at), (SELECT max(last_at) FROM weir.windows
+                                   WHERE mappings ? meter AND date_bin('1 hour', from_at, '2000-01-01Z') > now() - interval '2 days'))
+               + '1 us' INTO ahead
+          FROM weir.usage
+         WHERE mappings ? meter AND xact >= (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = 'usage');
+    END IF;
     FOR given IN SELECT * FROM jsonb_each(mappings) LOOP
         DELETE FROM weir.followed_meters WHERE (source, meter) = (name, given.key) RETURNING * INTO was;
         m := was;
@@ -81,7 +90,9 @@ BEGIN
              WHERE a.key <> b.key;
             IF EXISTS (SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[])
                         WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(m.mapping ->> key, renamed, '', 'g')) THEN
-                m.remapped_at := clock_timestamp();
+                m.remapped_at := greatest(clock_timestamp(), ahead);
+                m.earlier := to_jsonb(was) - 'earlier';
+                m.shared_from := NULL;
             END IF;
             m.mapped_from := CASE WHEN was.began IS NULL THEN m.began
                                   WHEN m.mapping = was.mapping THEN m.mapped_from ELSE clock_timestamp() END;

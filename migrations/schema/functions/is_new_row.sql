@@ -12,8 +12,11 @@ BEGIN
         RETURN false;
     ELSIF NOT m.mapping ? 'key' AND m.row_key !~ 'epoch FROM' THEN -- unlike a SELECT, this takes no predicate lock
         INSERT INTO weir.spans AS s (meter, key, seen, seen_at)
-        VALUES (r.meter, r.key, jsonb_build_object('meter', r.meter, 'key', r.key), CASE WHEN inserted THEN now() END)
-            ON CONFLICT (meter, key) DO UPDATE SET seen_at = coalesce(excluded.seen_at, s.seen_at)
+        VALUES (r.meter, r.key, jsonb_build_object('meter', r.meter, 'key', r.key,
+                                   'until', CASE WHEN NOT inserted THEN '-infinity' END), -- weir.review_rows forgets it
+                CASE WHEN inserted THEN now() END)
+            ON CONFLICT (meter, key) DO UPDATE SET seen_at = coalesce(excluded.seen_at, s.seen_at),
+                                                   seen = CASE WHEN inserted THEN excluded.seen ELSE s.seen END
         RETURNING seen_at IS NOT NULL INTO inserted;
     END IF;
     RETURN inserted;

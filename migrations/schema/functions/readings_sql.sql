@@ -10,12 +10,20 @@ CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], rela
 AS $function$
 SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
               string_agg(format(
-                  E'ROW(%L, %L, %L, weir_tenant, CASE WHEN (%s\n) THEN (%s\n)::numeric END, (%s\n)::timestamptz, '
-                  '%s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
-                  meter, kind, began, "where", value, at, until, dimensions, coalesce(key, row_key),
+                  E'ROW(%L, %L, %L, weir_tenant, %s, (%s\n)::timestamptz, %s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
+                  meter, kind, began,
+                  format(CASE WHEN kind LIKE '%counters' THEN E'(%2$s\n)::numeric'
+                              WHEN kind IN ('sum', 'count') -- a column that isn't filled yet differs from a refund
+                              THEN E'CASE coalesce((true AND (%s\n))::int, 2) WHEN 1 THEN coalesce((%s\n)::numeric, 0) WHEN 2 THEN 0 END'
+                              ELSE E'CASE WHEN (%s\n) THEN (%s\n)::numeric END' END, "where", value),
+                  at, CASE WHEN kind LIKE '%counters' THEN format(E'CASE WHEN (%s\n) IS NOT TRUE THEN now() END', "where") ELSE until END,
+                  dimensions, coalesce(key, row_key),
                   CASE WHEN weir.has_lookup(tenant) THEN
-                       format(E'CASE WHEN weir_tenant IS NULL AND (%s\n) THEN weir.named_texts(to_jsonb(%I.*), NULL, %L, 8)::text END',
-                              "where", (parse_ident("table"))[2], tenant) ELSE 'NULL' END),
+                       format(E'CASE WHEN %s THEN weir.named_texts(jsonb_build_object(%s), NULL, %L, 8)::text END',
+                              CASE kind WHEN 'span' THEN 'true' ELSE 'weir_tenant IS NULL' END,
+                              (SELECT string_agg(format('%L, %1$I', col), ', ') FROM jsonb_object_keys(columns) col
+                                WHERE tenant ~* format('\m%s\M', regexp_replace(col, '\W', '.+', 'g'))), tenant)
+                       ELSE 'NULL' END),
                   ', ' ORDER BY meter),
               min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
   FROM unnest(meters), jsonb_to_record(mapping)

@@ -13,9 +13,12 @@ DECLARE
     after  weir.reading[];
     single boolean := half = 0; -- the cause may be in the only row
     waited weir.waiting_usage;
+    cause  text := 'unreadable';
+    theirs text := current_setting('lock_timeout');
 BEGIN
     known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
     BEGIN
+        PERFORM weir.begin_lookup(m.source, m.mapping ->> 'kind') WHERE weir.has_lookup(concat(m.mapping - 'table'));
         SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[known],
                format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (weir_known text, %s))',
                       string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
@@ -24,8 +27,10 @@ BEGIN
          WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname;
         EXECUTE query INTO before USING olds;
         EXECUTE query INTO after USING news;
+        PERFORM set_config('lock_timeout', theirs, true);
     EXCEPTION WHEN OTHERS OR assert_failure THEN
         query := NULL;
+        cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
         IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
             half := 0;
             single := false;
@@ -52,9 +57,9 @@ BEGIN
     ELSIF half > 0 THEN
         PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, hold),
                 weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, hold);
-    ELSE
+    ELSIF (hold = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
-        SELECT m.source, m.meter, 'unreadable', jsonb_build_object('reason', hold), o, n, moment,
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', hold), o, n, moment,
                (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
                   FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
           FROM unnest(olds, news) r (o, n)

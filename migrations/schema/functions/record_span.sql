@@ -24,7 +24,7 @@ BEGIN
     IF deleted THEN
         n := o;
         n.until := least(o.until, moment);
-    ELSIF n.reason = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
+    ELSIF n.kind = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
         IF o.value IS NOT NULL AND o.until > moment THEN
             n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
             n.value := o.value;
@@ -36,6 +36,10 @@ BEGIN
             RETURN;
         END IF;
     END IF;
+    IF n.reason = o.reason AND greatest(o.until, n.until) <= moment AND n.at < o.until THEN -- it ended before its parent moved
+        n.tenant_key := o.tenant_key;
+    END IF;
+    n.kind := 'span';
     n.began := greatest(n.began, o.began);
     cut := CASE
         WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
@@ -70,11 +74,13 @@ BEGIN
     SELECT tenant_key, meter, level, since, dimensions, key
       FROM unnest(steps), LATERAL (VALUES (value, at), (0, until)) l (level, since)
      WHERE since < '2200-01-01Z';
-    IF deleted THEN
+    -- A change that waits needs the pieces, or it would bill the row again.
+    IF deleted AND (o.key IS NULL OR NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C")) THEN
         DELETE FROM weir.spans WHERE (meter, key) = (known.meter, known.key);
     ELSE
         INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
-            ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), seen_at = moment, pieces = to_jsonb(kept);
+            ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), pieces = to_jsonb(kept),
+                                                   seen_at = CASE WHEN deleted THEN known.seen_at ELSE moment END;
     END IF;
 END
 $function$;

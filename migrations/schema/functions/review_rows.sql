@@ -1,55 +1,62 @@
--- Gives a refund to the tenant that was billed for the row, and forgets the rows that ended long ago.
---
--- A trigger refunds the tenant that a lookup finds today, who is another if the row's parent has moved. The row's
--- recorded usage then adds up to less than 0 for that tenant, and to more for an earlier one. Usage that waits might
--- explain the same sums, so it puts the review off.
-CREATE OR REPLACE FUNCTION weir.review_rows()
+-- Does what a trigger couldn't know yet: it repeats lookups, tells late events from a backfill, and forgets old rows.
+-- Up to few late events are billed without waiting for more.
+CREATE OR REPLACE FUNCTION weir.review_rows(few integer)
  RETURNS void
  LANGUAGE plpgsql
  SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
-    m     weir.followed_meters;
-    ended xid8 := pg_snapshot_xmin(pg_current_snapshot());
-    keys  text[];
-    first timestamptz;
-    floor xid8; -- earlier transactions ended before those events
+    m    weir.followed_meters;
+    late record;
+    run  weir.reading;
 BEGIN
-    PERFORM weir.settle_remapped();
-    FOR m IN SELECT * FROM weir.followed_meters f
-              WHERE mapping ->> 'kind' IN ('sum', 'count') AND weir.has_lookup(mapping ->> 'tenant')
-                AND row_key !~ 'epoch FROM'
-                AND (reviewed > ended OR EXISTS (SELECT FROM weir.usage WHERE xact >= coalesce(reviewed, '0') AND meter = f.meter))
-                FOR UPDATE SKIP LOCKED
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
+    FOR late IN
+        SELECT source, max(rows) AS rows, min(first) AS first, max(last) AS last
+          FROM (SELECT source, count(*) AS rows, min(noted_at) AS first, max(noted_at) AS last
+                  FROM weir.waiting_usage WHERE reason = 'late' GROUP BY source, meter) l
+         GROUP BY source
     LOOP
-        floor := CASE WHEN m.reviewed <= ended THEN m.reviewed ELSE '0' END; -- a copy has other ids
-        SELECT array_agg(key), min(at) INTO keys, first
-          FROM weir.usage WHERE xact >= floor AND meter = m.meter AND value < 0 AND starts_with(key, m.source || ':');
-        SELECT least(coalesce(max(hi), '0'), floor) INTO floor
-          FROM weir.usage_partitions WHERE newest < first - interval '1 hour';
-        WITH shares AS (
-            SELECT key, at, tenant_key, dimensions, sum(value) AS total, min(xact) AS xact
-              FROM weir.usage
-             WHERE keys IS NOT NULL AND xact >= floor AND meter = m.meter AND key IN (SELECT unnest(keys))
-             GROUP BY 1, 2, 3, 4
-        ), lined AS ( -- what is billed and what is refunded, each end to end
-            SELECT *, numrange(sum(abs(total)) OVER side - abs(total), sum(abs(total)) OVER side) AS part
-              FROM shares
-            WINDOW side AS (PARTITION BY key, at, total > 0 ORDER BY xact, tenant_key, dimensions)
-        )
-        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
-        SELECT tenant, m.meter, sign * (upper(b.part * r.part) - lower(b.part * r.part)), at, series, key
-          FROM lined b JOIN lined r USING (key, at),
-               LATERAL (VALUES (b.tenant_key, b.dimensions, -1), (r.tenant_key, r.dimensions, 1)) v (tenant, series, sign)
-         WHERE b.total > 0 AND r.total < 0 AND b.xact < r.xact AND b.part && r.part
-           AND NOT EXISTS (SELECT FROM weir.waiting_usage WHERE meter = m.meter AND reason <> 'invalid');
-        CONTINUE WHEN EXISTS (SELECT FROM weir.waiting_usage WHERE meter = m.meter AND reason <> 'invalid');
-        UPDATE weir.followed_meters SET reviewed = ended WHERE (source, meter) = (m.source, m.meter);
+        IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
+                                         WHERE (source, reason) = (late.source, 'old')
+                                           AND noted_at > late.first - interval '5 min') THEN
+            UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
+        ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
+            PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
+        END IF;
     END LOOP;
-    DELETE FROM weir.spans
-     WHERE (meter, key) IN (SELECT meter, key FROM weir.spans
-                             WHERE seen_at IS NULL OR (seen ->> 'until')::timestamptz < now() - interval '91 days'
-                             LIMIT 100000 FOR UPDATE SKIP LOCKED);
+
+    FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.has_lookup(concat(mapping - 'table')) AND weir.is_followed(f) LOOP
+        PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+        PERFORM weir.read_again(m, '{locked}');
+        CONTINUE WHEN m.mapping ->> 'kind' <> 'span'
+                   OR EXISTS (SELECT FROM weir.waiting_usage WHERE source = m.source AND columns IS NOT NULL);
+        FOR run IN -- a running row follows its parent
+            SELECT r.*
+              FROM (SELECT array_agg(seen) AS runs, weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass,
+                                                                      array_agg((seen ->> 'reason')::jsonb)) AS rows
+                      FROM weir.spans
+                     WHERE seen ->> 'until' > to_char(now() - interval '1 day', 'YYYY-MM-DD') COLLATE "C"
+                       AND meter = m.meter AND starts_with(key, m.source || ':') AND seen ->> 'reason' LIKE '{%') a,
+                   unnest(runs, rows) u (was, j), weir.spans s,
+                   jsonb_populate_record(NULL::weir.reading, was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
+             WHERE j ->> 'weir_known' <> was ->> 'tenant_key' AND r.until > clock_timestamp() AND weir.recordable(r)
+               AND (s.meter, s.key, s.seen) = (m.meter, r.key, was)
+               FOR UPDATE OF s SKIP LOCKED
+        LOOP
+            PERFORM weir.record_span(run, clock_timestamp(), false);
+        END LOOP;
+    END LOOP;
+    PERFORM weir.find_tenants(false);
+
+    DELETE FROM weir.spans WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.spans WHERE seen ->> 'until' < to_char(now() - interval '91 days', 'YYYY-MM-DD') COLLATE "C"
+         ORDER BY seen ->> 'until' COLLATE "C" LIMIT 100000 FOR UPDATE SKIP LOCKED));
 END
 $function$;

@@ -5,6 +5,7 @@ CREATE OR REPLACE FUNCTION weir.rows_to_keep(m weir.followed_meters, relation re
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET standard_conforming_strings TO 'on'
+ SET lock_timeout TO '10ms'
 AS $function$
 DECLARE
     sql     text := (SELECT string_agg(value, ' ') FROM jsonb_each_text(m.mapping - '{table,kind,zone}'::text[]));
@@ -12,6 +13,9 @@ DECLARE
     list    text;
     tenants text[];
 BEGIN
+    IF rows IS NULL THEN
+        RETURN NULL;
+    END IF;
     SELECT jsonb_object_agg(attname, key),
            string_agg(format('(j ->> %L)::%s AS %I', attname, format_type(atttypid, atttypmod), key), ', ')
       INTO names, list
@@ -23,7 +27,9 @@ BEGIN
     BEGIN
         EXECUTE format(E'SELECT ARRAY(SELECT (%s\n)::text FROM (SELECT %s FROM unnest($1) j) %I)', m.mapping ->> 'tenant',
                        list, (parse_ident(m.mapping ->> 'table'))[2]) INTO tenants USING rows;
-    EXCEPTION WHEN OTHERS OR assert_failure THEN -- the tenants stay unknown
+    EXCEPTION WHEN lock_not_available THEN
+        rows[1] := rows[1] || '{"weir_locked": true}';
+    WHEN OTHERS OR assert_failure THEN -- the tenants stay unknown
     END;
     RETURN nullif(ARRAY(
         SELECT CASE WHEN j ? 'weir_known' THEN j

@@ -12,7 +12,8 @@ CREATE TABLE weir.followed_meters (
     columns     jsonb,                                                       -- the numbers of those that the mapping names, by their names
     digest      text,                                                        -- of the triggers' function
     remapped_at timestamptz,                                                 -- earlier events may have been billed otherwise than this mapping says
-    reviewed    xid8,                                                        -- weir.review_rows has seen the refunds of earlier transactions
+    earlier     jsonb,                                                       -- this row before then
+    shared_from timestamptz,                                                 -- from here to remapped_at, weir.row_shares has all usage
 
     CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
 );

@@ -9,3 +9,5 @@ CREATE TABLE weir.spans (
 
     CONSTRAINT spans_pkey PRIMARY KEY (meter, key)
 );
+
+CREATE INDEX spans_until_idx ON weir.spans ((seen ->> 'until') COLLATE "C");
