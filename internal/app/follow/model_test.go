@@ -22,7 +22,7 @@ import (
 
 // model is the rules for the rows of one session. An event bills what it says now, or said when it was deleted or
 // anonymised. A counter bills each difference to the tenant that it then has. One that restarts counts
-// from 0 after each fall. Outside the filter a counter pauses. Only the falls that the manual names wait for a person.
+// from 0 after each fall, and pauses outside the filter. Only the changes that the manual names wait for a person.
 type model struct {
 	counters bool
 	restarts bool
@@ -47,14 +47,18 @@ func (j job) usage() int {
 func (m *model) put(id int, j job) {
 	was := m.rows[id]
 	m.rows[id] = j
-	if !m.counters || !j.ok {
+	if !m.counters || m.restarts && !j.ok {
 		return
 	}
-	gain := j.n - was.n
-	doubted := gain < 0 && 100*j.n <= was.n
-	if gain < 0 && m.restarts {
-		gain = j.n
-		doubted = 2*j.n > was.n
+	gain := j.usage() - was.usage()
+	enters := gain > 0 && !was.ok && was.n > 0
+	doubted := enters || gain < 0 && 100*j.usage() <= was.n
+	if m.restarts {
+		gain = j.n - was.n
+		doubted = gain < 0 && 2*j.n > was.n
+		if gain < 0 {
+			gain = j.n
+		}
 	}
 	if doubted {
 		m.doubted = append(m.doubted, fmt.Sprint(j.account, " ", gain))

@@ -207,6 +207,9 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		follow tenant: upper(account), at: at, where: ok, meters: {sum: {value: n}} → a 5
 		UPDATE jobs SET ok = false → a 5
 		upkeep →`},
+	"a counter that may be refunded": {entry: `tenant: account, rows: counters, where: ok, meters: {sum: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		UPDATE jobs SET ok = false → a 100 !reset`},
 	"counters with a filter": {tables: plain + `INSERT INTO jobs VALUES (1, 1000)`,
 		entry: `tenant: account, rows: restarting_counters, where: ok, meters: {sum: {value: n}}`, lines: `
 		UPDATE jobs SET n = 1100; INSERT INTO jobs VALUES (2, 0) → a 100

@@ -38,7 +38,7 @@ type Table struct {
 	Until string `yaml:"until"`
 	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
 	TimeZone string `yaml:"time_zone"`
-	// SQL condition for the rows that are billed. An event that stops meeting it is refunded, and a counter pauses.
+	// SQL condition for the rows that are billed. An event that stops meeting it is refunded.
 	Where string `yaml:"where"`
 	// SQL of a row's dimensions, as in jsonb_build_object('model', model).
 	Dimensions string           `yaml:"dimensions"`

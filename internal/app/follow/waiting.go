@@ -60,7 +60,7 @@ var causes = map[string]string{
 	"missed":     "its rows differ from what the triggers have recorded",
 	"loaded":     "rows came from a dump, or with session_replication_role = replica",
 	"old":        "old events came from before billing began, or by the thousand",
-	"reset":      "counters fell to almost 0 (see restarting_counters), restarting ones fell by less than half, or they got a first value after the settings changed",
+	"reset":      "counters fell to almost 0 or left or entered where (see restarting_counters), restarting ones fell by less than half, or they got a first value after the settings changed",
 	"untraced":   "events have changed, and weir can't tell who was billed how much for them; billing this believes today's settings and tenants",
 	"locked":     "a table that its SQL reads was locked",
 	"level":      "a recorded level was changed, and would hold from the change on",

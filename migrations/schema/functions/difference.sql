@@ -25,9 +25,13 @@ BEGIN
               OR n.kind IN ('sum', 'count') AND o.key <> n.key); -- so that a key's usage adds up to its row's
     IF n.kind LIKE '%counters' THEN
         moved := false;
-        IF o.until = n.until OR coalesce(o.until, n.until) IS NOT NULL AND o.value > coalesce(n.value, 0)
-                                AND (n.kind = 'counters' OR n.until IS NOT NULL) THEN
-            RETURN NULL; -- outside the filter nothing counts, and at its edge only a gain
+        IF o.until = n.until OR n.kind <> 'counters' AND n.until IS NOT NULL AND o.value > coalesce(n.value, 0) THEN
+            RETURN NULL; -- outside the filter nothing counts, and a restarting counter pauses
+        ELSIF n.kind = 'counters' AND n.until IS NOT NULL THEN -- only a person can tell a refund from a pause
+            n.value := 0;
+        ELSIF n.kind = 'counters' AND o.until IS NOT NULL AND o.value <> 0 THEN
+            o.value := 0;
+            n.reason := 'reset';
         END IF;
         n.until := NULL;
         IF n.kind = 'counters' AND o.value > 0 AND coalesce(n.value, 0) BETWEEN 0 AND o.value / 100 THEN
