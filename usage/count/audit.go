@@ -98,10 +98,12 @@ WITH usage AS (
      WHERE source = $1
      GROUP BY meter
 ), items AS (
-    SELECT substring(substr(subject_ref, length($1) + 2) FROM '^(.*?)/\d{4}-\d\d-\d\dT') AS meter, count(*) AS n, sum((payload ->> 'value')::numeric) AS value,
+    SELECT substring(substr(subject_ref, length($1) + 2) FROM '^(.*?)/\d{4}-\d\d-\d\dT') AS meter, count(*) AS n, sum(amount) AS value,
            count(*) FILTER (WHERE state IN ('accepted', 'confirmed')) AS accepted,
-           sum((payload ->> 'value')::numeric) FILTER (WHERE state IN ('accepted', 'confirmed')) AS accepted_value
+           sum(amount) FILTER (WHERE state IN ('accepted', 'confirmed')) AS accepted_value
       FROM weir.items i
+      LEFT JOIN weir.merged_items USING (id, inserted_at),
+           unnest(amounts || CASE subject_kind WHEN 'window' THEN (payload ->> 'value')::numeric END) amount
      WHERE subject_kind = 'window' AND starts_with(subject_ref, $1 || '/')
        AND (abandoned_at IS NULL OR NOT EXISTS ( -- else its replacement stands for it
             SELECT FROM weir.operations p WHERE p.item_id = i.id AND p.action = 'replace' AND p.to_state = 'quarantined'))

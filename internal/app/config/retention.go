@@ -68,6 +68,8 @@ func (c *Config) ConfirmsAny() bool {
 }
 
 func (c *Config) validateRetention(wrong *setting.Problems) {
+	wrong.Check(c.Usage.MergeAfter == 0 || c.Usage.MergeAfter >= LeastKeep, "usage.merge_after",
+		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, or 0 for never", c.Usage.MergeAfter)
 	for _, rule := range c.Removals() {
 		l, at := c.Lanes[rule.Lane], setting.Path("lanes."+rule.Lane)
 		least := 24 * time.Hour

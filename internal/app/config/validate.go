@@ -20,7 +20,7 @@ func (c *Config) validate() (errs []error) {
 	for _, l := range c.settings {
 		// A meter's every is 0 by default, and the meter checks it.
 		optional := strings.HasPrefix(l.path, "usage.meters.") && strings.HasSuffix(l.path, ".every")
-		if d, ok := l.value.Interface().(time.Duration); ok && !optional {
+		if d, ok := l.value.Interface().(time.Duration); ok && !optional && l.path != "usage.merge_after" {
 			wrong.Positive(setting.Path(l.path), d)
 		}
 	}

@@ -129,6 +129,11 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		} else {
 			r.unconfirmed.WithLabelValues(l.Rule.Lane).Set(float64(l.Unconfirmed))
 		}
+		if usage := r.Settings.Usage; usage.MergeAfter > 0 && len(usage.Meters) > 0 && r.Settings.Bills(l.Rule.Lane) {
+			n, err := retention.Merge(ctx, r.Pool, l.Rule.Lane, usage.MergeAfter)
+			removed += n
+			failed = errors.Join(failed, err)
+		}
 		if l.Unconfirmed > 0 {
 			stuck = append(stuck, health.New("retention.unconfirmed", health.Warn, "`weir retention` shows the lane's rule",
 				"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane))

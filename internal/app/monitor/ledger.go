@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -67,7 +68,8 @@ WITH windows AS MATERIALIZED (
      GROUP BY 1, 2
 ), named AS (
     SELECT d.exporter, o.mode, d.state, d.open, d.attention, o.payload ->> 'meter' AS event, o.payload ->> 'customer' AS customer,
-           (o.payload ->> 'value')::numeric AS value, date_bin('1 hour', (o.payload ->> 'timestamp')::timestamptz, '2000-01-01Z') AS billed,
+           (o.payload ->> 'value')::numeric + (SELECT coalesce(sum(m.value), 0) FROM ` + ledger.MergedSQL + `) AS value,
+           date_bin('1 hour', (o.payload ->> 'timestamp')::timestamptz, '2000-01-01Z') AS billed,
            CASE WHEN split_part(o.subject_ref, '/', 3) LIKE '____-__-__T__:__:__Z' -- a pattern is slow, and only for meters with a slash
                 THEN ARRAY[split_part(o.subject_ref, '/', 2), left(split_part(o.subject_ref, '/', 3), 13)]
                 ELSE regexp_match(o.subject_ref, '^[a-z0-9_]+?/(.+?)/(\d{4}-\d\d-\d\dT\d\d):') END AS name

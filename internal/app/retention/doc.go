@@ -14,6 +14,12 @@
 // items, 10,000 at each retention.interval. So behind a million items that stay, one that was settled more than a day
 // after it was enqueued may stay four more days.
 //
+// # Merged items
+//
+// Merge keeps each item's time and value in weir.merged_items, so no total changes, wherever a period is cut. It loses
+// their ids, and when each was sent. So a window stays whole if it is near the bound of a line, or if one of its items
+// is unconfirmed, negative, cancelled or was handled by a person.
+//
 // # Forgotten hours
 //
 // Removing an unconfirmed item marks all hours of its lane as forgotten, up to that item's acceptance: they can't be

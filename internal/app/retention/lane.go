@@ -29,7 +29,11 @@ const roundPages = 10
 // Remove removes the items that are due, and returns how many, also if it fails. Items that the database refuses to
 // remove stay, and the error names them.
 func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
-	kind := "retention/" + l.Rule.Lane
+	return l.sweep(ctx, "retention/", nil)
+}
+
+func (l *Lane) sweep(ctx context.Context, kind string, merge step) (removed int64, err error) {
+	kind += l.Rule.Lane
 	var was place
 	if err := l.Store.Recall(ctx, kind, &was); err != nil {
 		return 0, err
@@ -37,7 +41,7 @@ func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
 	if was.Rule != l.Rule {
 		was = place{Rule: l.Rule}
 	}
-	w := sweep{place: was, store: l.Store}
+	w := sweep{place: was, store: l.Store, merge: merge}
 	err = w.run(ctx)
 	if l.Unconfirmed = max(w.Unconfirmed, w.Counted); len(w.refused) > 0 { // the next call tries them again
 		w.First = min(w.First, w.refused[0].ID-1)

@@ -47,11 +47,15 @@ type place struct {
 	Unconfirmed int64             `json:"unconfirmed"`
 }
 
-// sweep is one call of Remove or Count.
+// step removes items with ids in (after, upTo], and returns how many.
+type step func(ctx context.Context, after, upTo int64) (int64, error)
+
+// sweep is one call of Remove, Merge or Count.
 type sweep struct {
 	place
 	store   *machine.Store
 	dry     bool // it only counts
+	merge   step // if set, it takes the place of the rule
 	removed int64
 	refused machine.RowErrors
 }
@@ -60,35 +64,40 @@ type sweep struct {
 // returns false. It ends at the items that were enqueued less than age ago.
 func (w *sweep) walk(ctx context.Context, age time.Duration, after int64,
 	more func(after, upTo, removed int64) bool) (old Old, err error) {
-	wide := w.Rule
-	wide.Accepted = true
 	err = paced(ctx, func(ctx context.Context) (bool, error) {
 		upTo, err := w.store.Aged(ctx, age, after, page)
 		if upTo == 0 {
 			return false, err
 		}
-		found, err := w.store.Removable(ctx, wide, after, upTo)
-		if err != nil {
-			return false, err
-		}
-		var due, removed int64
-		for _, f := range found {
-			if f.State == string(machine.Accepted) && !w.Rule.Accepted {
-				old.Unconfirmed += f.Items
-			} else {
-				due += f.Items
-			}
-		}
-		old.Due += due
-		if due > 0 && !w.dry {
-			removed, err = w.store.Remove(ctx, w.Rule, after, upTo)
-			w.removed += removed
-		}
+		removed, err := w.page(ctx, &old, after, upTo)
+		w.removed += removed
 		goOn := more(after, upTo, removed)
 		after = upTo
 		return goOn, w.refused.Keep(err)
 	})
 	return old, err
+}
+
+// page adds the old items of one page to old, and removes those that are due.
+func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed int64, err error) {
+	if w.merge != nil {
+		return w.merge(ctx, after, upTo)
+	}
+	wide := w.Rule
+	wide.Accepted = true
+	found, err := w.store.Removable(ctx, wide, after, upTo)
+	before := old.Due
+	for _, f := range found {
+		if f.State == string(machine.Accepted) && !w.Rule.Accepted {
+			old.Unconfirmed += f.Items
+		} else {
+			old.Due += f.Items
+		}
+	}
+	if err != nil || old.Due == before || w.dry {
+		return 0, err
+	}
+	return w.store.Remove(ctx, w.Rule, after, upTo)
 }
 
 // Count counts the old items among the first most items, or among all if that is 0. It changes nothing.

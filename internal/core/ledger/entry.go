@@ -67,6 +67,21 @@ type Entry struct {
 
 	pass    int             // which of the database's statements has found it
 	surplus decimal.Decimal // see Surpluses
+	merged  []struct {      // see weir.merged_items
+		Seconds int64
+		Value   decimal.Decimal
+	}
+}
+
+// eachMerged calls do for the items that were merged into the entry. They have its id.
+func (e *Entry) eachMerged(do func(*Entry)) {
+	for _, m := range e.merged {
+		earlier := *e
+		earlier.Run = nil
+		earlier.At = e.At.Add(-time.Duration(m.Seconds) * time.Second)
+		earlier.Value = m.Value
+		do(&earlier)
+	}
 }
 
 // Arrived reports whether the provider has accepted the item, and hasn't taken that back.

@@ -60,8 +60,10 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 		&since, &row.Refused, &row.Duplicate,
 		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,
 		&row.MappingVersion, &identity, (*[]byte)(&row.Payload), (*[]byte)(&row.FeatureRule), &row.Guessed, &row.Resent,
+		&row.merged,
 	}, func() error {
 		e := row
+		row.merged = nil
 		copy(e.Identity[:], identity)
 		e.Database = p.Label
 		e.Untried = !attempted.Valid

@@ -56,8 +56,12 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 	})
 	cancels := map[[32]byte]*Entry{}
 	merge(streams, func(copies []*Entry) {
+		if slices.ContainsFunc(copies, func(e *Entry) bool { return len(e.merged) != len(copies[0].merged) }) {
+			forgotten = Later(forgotten, copies[0].At) // a clone has items that can't be told from the merged ones
+		}
 		for _, e := range distinct(copies, q.Remembers) {
 			if e.Kind != Cancellation {
+				e.eachMerged(do)
 				e.Value = e.Value.Add(e.surplus)
 				e.Abandoned = e.Abandoned && e.GivenUp == ""
 				e.Cancel = cancels[e.Identity]

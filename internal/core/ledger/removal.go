@@ -25,7 +25,7 @@ SELECT least(at,
              (SELECT max((confirmed ->> $1::text)::timestamptz) + interval '1 day' FROM weir.removals),
              (SELECT greatest(max(hour), now() - $2 * interval '1 second') FROM weir.buckets WHERE exporter = $1))
   FROM coalesce((SELECT max(removed_at) FROM weir.removed_items WHERE exporter = $1),
-                (SELECT now() FROM weir.removals WHERE removed ? $1::text LIMIT 1)) AS at
+                (SELECT now() FROM weir.removals WHERE removed ? $1::text AND merged_in IS NULL LIMIT 1)) AS at
  WHERE at IS NOT NULL`
 
 // itemsRemovedUntil returns the time up to which the lane may have had usage in items that were removed, or zero.

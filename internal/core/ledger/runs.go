@@ -47,6 +47,9 @@ const runItemsSQL = `
 SELECT o.id, o.inserted_at, o.identity, o.payload, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account,
        o.mapping_version, d.state, d.accepted_at, d.abandoned_at, d.first_attempt_at,
        ` + machine.FeatureRuleSQL + ` AS rule, ` + machine.GuessedMeterSQL + ` AS guessed,
+       CASE o.subject_kind WHEN 'window' THEN
+       (SELECT (SELECT ARRAY[count(*), sum(a), max(s)] FROM unnest(seconds, amounts) m (s, a))
+          FROM weir.merged_items WHERE (id, inserted_at) = (o.id, o.inserted_at)) END AS merged,
        CASE WHEN o.payload ->> 'value' ~ '^(0|[1-9][0-9]*)([.][0-9]{1,12})?$'
              AND length(replace(o.payload ->> 'value', '.', '')) <= 15
             THEN (o.payload ->> 'value')::numeric END AS value,
@@ -102,6 +105,12 @@ type found struct {
 	entries  []*Entry // of ids, each once
 }
 
+// deduct takes an item out of the rest, since the reader gets it as an entry.
+func (f *found) deduct(e *Entry) {
+	f.Rest.Events--
+	f.Rest.Sum = f.Rest.Sum.Sub(e.Value)
+}
+
 // runs returns the runs of a selection, and the ids of the other items and of the runs whose lowest id is in opened.
 func (p Part) runs(ctx context.Context, s Selection, args pgx.NamedArgs, opened []int64) (all []*found, ids []int64, _ error) {
 	s = s.with("", "opened", append([]int64{}, opened...))
@@ -148,8 +157,8 @@ func (p Part) eachRun(ctx context.Context, s Selection, r *Runs, identities [][]
 	err = p.eachOf(ctx, slices.Collect(maps.Keys(byID)), func(e *Entry) {
 		f := byID[e.ID]
 		f.entries = append(f.entries, e)
-		f.Rest.Events--
-		f.Rest.Sum = f.Rest.Sum.Sub(e.Value)
+		f.deduct(e)
+		e.eachMerged(f.deduct)
 	})
 	if err != nil {
 		return err

@@ -33,7 +33,12 @@ SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleare
        o.inserted_at, o.tenant_key, o.exporter, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
        o.mapping_version, o.identity, o.payload, ` + machine.FeatureRuleSQL + `, ` + machine.GuessedMeterSQL + `,
        %t AND (coalesce(d.accepted_at - d.first_attempt_at > interval '23 hours', false) OR EXISTS (
-           SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'pending'))`
+           SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'pending')),
+       (SELECT json_agg(m) FROM ` + MergedSQL + `)`
+
+// MergedSQL follows FROM, and has the items m that retention has merged into the item o.
+const MergedSQL = `weir.merged_items k, unnest(k.seconds, k.amounts) m (seconds, value)
+         WHERE o.subject_kind = 'window' AND (k.id, k.inserted_at) = (o.id, o.inserted_at)`
 
 func (s Selection) sql() string { return fmt.Sprintf(entriesSQL, s.since, s.resent) + s.from }
 

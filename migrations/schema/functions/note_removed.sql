@@ -1,5 +1,6 @@
 -- Only the items of a message broker's lane are forgotten, unless they were abandoned: a broker bills nothing, its
--- consumers expect repeats, and such a lane may remove millions of items a day.
+-- consumers expect repeats, and such a lane may remove millions of items a day. Merged items need no identity either:
+-- their window never repeats a revision, and outlasts the time in which a provider takes their usage.
 CREATE OR REPLACE FUNCTION weir.note_removed()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -13,6 +14,10 @@ BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass THEN
         RAISE EXCEPTION 'weir.note_removed() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
+    IF EXISTS (SELECT FROM weir.removals WHERE merged_in = pg_current_xact_id()) THEN
+        RETURN NULL;
+    END IF;
+    DELETE FROM weir.merged_items WHERE id = ANY (ARRAY(SELECT id FROM removed WHERE subject_kind = 'window'));
     brokers := ARRAY(SELECT l.key
                        FROM weir.relays r, jsonb_each(r.lanes) l
                       GROUP BY l.key

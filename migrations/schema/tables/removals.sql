@@ -9,6 +9,7 @@ CREATE TABLE weir.removals (
     -- value, so weir's sums up to then may be too low. Each removal takes this over from the rows that it deletes.
     unconfirmed jsonb,
     confirmed   jsonb,                                                       -- likewise, the latest confirmation of a removed item
+    merged_in   xid8,                                                        -- the transaction, if weir.merged_items has their usage
 
     CONSTRAINT removals_pkey PRIMARY KEY (id)
 );

@@ -22,8 +22,9 @@ WITH read AS (
            coalesce(o.payload ->> 'meter', -- a feature that may have been sent stays with its meter
                     (SELECT rule ->> 'meter' FROM weir.feature_rule(o.exporter, o.payload ->> 'feature', o.mapping_version, d.mapping_id, d.first_attempt_at)
                       WHERE d.first_attempt_at IS NOT NULL), '') COLLATE "C" AS meter,
-           coalesce(o.payload ->> 'feature', '') COLLATE "C" AS feature, o.tenant_key, coalesce(o.at, o.inserted_at) AS at,
-           CASE WHEN o.at IS NOT NULL AND (o.subject_kind = 'window' AND ltrim(o.payload ->> 'value', '0123456789.-') = ''
+           coalesce(o.payload ->> 'feature', '') COLLATE "C" AS feature, o.tenant_key, m.at,
+           CASE WHEN m.value IS NOT NULL THEN m.value
+                WHEN o.at IS NOT NULL AND (o.subject_kind = 'window' AND ltrim(o.payload ->> 'value', '0123456789.-') = ''
                                            OR o.payload ->> 'value' COLLATE "C" ~ '^-?[0-9]{1,30}(?:[.][0-9]{1,30})?(?:[eE][-+]?[0-9]{1,2})?$')
                 THEN (o.payload ->> 'value')::numeric END AS value,
            o.payload -> 'dimensions' AS dimensions,
@@ -38,6 +39,12 @@ WITH read AS (
                 WHEN d.quarantine_reason = 'held' THEN 'held'
                 WHEN d.quarantine_reason IN ('period_buffered', 'feature_buffered') THEN 'before_weir'
                 ELSE 'quarantined' END AS fate
-      FROM read o, LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d
-     WHERE coalesce(o.at, o.inserted_at) >= $2[1] AND coalesce(o.at, o.inserted_at) < $2[cardinality($2)]
+      FROM read o, LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d, LATERAL (
+           SELECT o.at - s * interval '1 second', a
+             FROM weir.merged_items, unnest(seconds, amounts) m (s, a)
+            WHERE o.subject_kind = 'window' AND (id, inserted_at) = (o.id, o.inserted_at)
+            UNION ALL
+           SELECT coalesce(o.at, o.inserted_at), NULL) m (at, value)
+     WHERE coalesce(o.at, o.inserted_at) >= $2[1] AND coalesce(o.at, o.inserted_at) < $2[cardinality($2)] + interval '1 hour'
+       AND m.at >= $2[1] AND m.at < $2[cardinality($2)]
 )

@@ -17,7 +17,7 @@ SELECT now(),
        (SELECT json_object_agg(coalesce(meter, ''), json_build_object('from', begins, 'to', ends, 'known', known))
           FROM (SELECT DISTINCT ON (meter) * FROM periods ORDER BY meter, known DESC, rank, tenant_key, begins) p),
        -- Items go in the order of their age, so the oldest that a lane has left tells how far that has got.
-       CASE WHEN EXISTS (SELECT FROM weir.removals) OR EXISTS (SELECT FROM weir.removed_items) THEN
+       CASE WHEN EXISTS (SELECT FROM weir.removals WHERE merged_in IS NULL) OR EXISTS (SELECT FROM weir.removed_items) THEN
        (SELECT coalesce(json_object_agg(exporter, at), '{}')
           FROM (SELECT exporter, coalesce(min(confirmed_at), min(accepted_at), now()) + interval '1 day' AS at
                   FROM (SELECT * FROM weir.deliveries ORDER BY id LIMIT 1000) d

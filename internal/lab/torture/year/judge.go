@@ -18,7 +18,8 @@ SELECT customer, meter, period_start, period_end, written_off, coalesce(free, 0)
 	itemsSQL = `
 SELECT count(*),
        count(*) FILTER (WHERE state = 'confirmed'),
-       count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL)
+       count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL),
+       (SELECT count(*) FROM weir.merged_items, unnest(amounts))
   FROM weir.deliveries`
 )
 
@@ -105,7 +106,7 @@ func (w *world) judge(ctx context.Context) error {
 		return err
 	}
 	var waiting int
-	if err := w.db.QueryRow(ctx, itemsSQL).Scan(&w.result.Items, &w.result.Confirmed, &waiting); err != nil {
+	if err := w.db.QueryRow(ctx, itemsSQL).Scan(&w.result.Items, &w.result.Confirmed, &waiting, &w.result.Merged); err != nil {
 		return err
 	}
 	if waiting > 0 {
