@@ -180,7 +180,7 @@
 //
 // The database adds up the items that were accepted in time. A round fetches the others: those that are late, unsent,
 // negative, in the minute of a bound or on no line, and once those that a line confirms. With several databases it
-// fetches all, holds one connection to each, and each sorts the items that it returns.
+// also fetches all that no window has made, and holds one connection to each.
 //
 // weir invoices without --customer or --invoice reads all items of the lane. That command's requests are deducted from
 // the allowance if its role may write weir.reconcilers.

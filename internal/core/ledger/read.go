@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Query says what Ledger.Read reads. All fields but Runs are required.
@@ -19,7 +20,7 @@ type Query struct {
 	Since     time.Time     // earlier usage may be left out
 	Remembers time.Duration // how long the provider surely takes an identity only once
 	Keep      time.Duration // how long weir.buckets keeps an hour
-	Runs      *Runs         // several databases have none, since their items are merged by identity
+	Runs      *Runs         // with several databases only of windows, since other items may have twins
 }
 
 // byIdentitySQL brings the copies of an item together when the databases' items are merged. The expression keeps the
@@ -40,6 +41,12 @@ type stream struct {
 // Read calls do for the selected items and the held windows, in one snapshot of each database. Twins come once, and a
 // cancellation only as Entry.Cancel. It returns the time up to which usage may be missing, since items were removed.
 func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten time.Time, err error) {
+	var cancelled [][]byte
+	if len(l) > 1 && q.Runs != nil {
+		if cancelled, err = l.shareRuns(ctx, &q); err != nil {
+			return forgotten, err
+		}
+	}
 	streams := make([]*stream, len(l))
 	for i := range streams {
 		streams[i] = &stream{entries: make(chan *Entry, 64)}
@@ -50,7 +57,7 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 			defer close(streams[i].entries)
 			return p.Snapshot(ctx, func(tx pgx.Tx) error {
 				p.DB = tx
-				return streams[i].fill(ctx, p, q, len(l) > 1)
+				return streams[i].fill(ctx, p, q, len(l) > 1, slices.Clone(cancelled))
 			})
 		})
 	})
@@ -81,14 +88,45 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 	return forgotten, err
 }
 
-func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool) error {
+// shareRuns returns the identities that any database has cancelled. It takes the query's runs away unless each database
+// has a name of its own: a clone shares its windows' items with the original until it is renamed.
+func (l Ledger) shareRuns(ctx context.Context, q *Query) ([][]byte, error) {
+	names := make([]string, len(l))
+	cancelled := make([][][]byte, len(l))
+	err := l.AtOnce(ctx, func(ctx context.Context, i int, p Part) error {
+		const step = "read the database's name"
+		may, err := fetch.Value[bool](ctx, p.DB, step, `SELECT has_table_privilege('weir.cursors', 'SELECT')`)
+		if may {
+			names[i], err = fetch.Value[string](ctx, p.DB, step, `SELECT concat('@', max(database_name)) FROM weir.cursors`)
+		}
+		if err != nil {
+			return err
+		}
+		return p.Each(ctx, cancellations.Since(q.Since), func(e *Entry) {
+			if e.Kind == Cancellation {
+				cancelled[i] = append(cancelled[i], e.Cancels[:])
+			}
+		})
+	})
+	if len(Names(names)) < len(l) || slices.Contains(names, "") {
+		q.Runs = nil
+	}
+	return slices.Concat(cancelled...), err
+}
+
+func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool, cancelled [][]byte) error {
 	surpluses, err := Surpluses(ctx, p.DB, p.Lane, p.Records.Mode(), q.Since)
 	if err != nil {
 		return err
 	}
-	cancelled := [][]byte{}
-	for pass, items := range []Selection{cancellations, q.Items} {
-		if items = items.Since(q.Since); ordered {
+	passes := []Selection{cancellations, q.Items}
+	if ordered && q.Runs != nil {
+		const kind = `AND (o.subject_kind || '' = 'window') = @windows` // not by outbox_window_idx
+		passes = []Selection{cancellations, q.Items.with(kind, "windows", false), q.Items.with(kind, "windows", true)}
+	}
+	for pass, items := range passes {
+		single := q.Runs == nil || pass < len(passes)-1
+		if items = items.Since(q.Since); ordered && single {
 			items.from += byIdentitySQL
 		}
 		send := func(e *Entry) {
@@ -99,7 +137,7 @@ func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool) error 
 			e.surplus = surpluses[e.ID]
 			s.entries <- e
 		}
-		if pass == 0 || ordered || q.Runs == nil {
+		if single {
 			err = p.Each(ctx, items, send)
 		} else {
 			err = p.eachRun(ctx, items, q.Runs, cancelled, slices.AppendSeq([]int64{}, maps.Keys(surpluses)), send)

@@ -81,3 +81,37 @@ func TestRunsKeepTotals(t *testing.T) {
 		}
 	}
 }
+
+// Databases with names of their own add up their windows' items. Twins and cancellations are still found across them.
+func TestRunsOfSeveralDatabases(t *testing.T) {
+	t.Parallel()
+	a := newDatabase(t, "a")
+	b := newDatabase(t, "b")
+	var all Ledger
+	for _, d := range []database{a, b} {
+		d.Records = timedRecords{}
+		all = append(all, d.Part)
+		for i := range 10 {
+			at := hour.Add(time.Duration(i) * time.Second).Format(time.RFC3339)
+			d.accept("usage", at, map[string]string{"customer": "cus_1", "value": "100", "timestamp": at})
+			it := d.accept(Window, d.Label+at, map[string]string{"customer": "cus_1", "value": "1", "timestamp": at})
+			if i == 5 {
+				b.cancel(it)
+			}
+		}
+	}
+	for name, want := range map[string]string{"": "1018 in 30", "other": "1018 in 16"} {
+		_, err := b.DB.Exec(t.Context(), `UPDATE weir.cursors SET database_name = $1`, name)
+		must(t, err)
+		var sum, entries int64
+		q := Query{Items: OfCustomers([]string{"cus_1"}), Since: hour, Runs: &Runs{Suffices: func(*Entry) bool { return true }}}
+		_, err = all.Read(t.Context(), q, func(e *Entry) {
+			entries++
+			if e.Cancel == nil {
+				sum += e.Value.Add(e.Rest().Sum).IntPart()
+			}
+		})
+		must(t, err)
+		equal(t, []string{fmt.Sprint(sum, " in ", entries)}, want)
+	}
+}
