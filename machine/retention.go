@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	_ "embed"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
@@ -36,6 +37,15 @@ func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (rem
 		removed += n
 	}
 	return removed, err
+}
+
+//go:embed merge.sql
+var mergeSQL string
+
+// Merge merges the confirmed items of a lane's windows that are older than age, each into the window's last one. It
+// takes the windows whose first item has an id in (after, upTo], and returns how many items it has removed.
+func (s *Store) Merge(ctx context.Context, lane string, age time.Duration, after, upTo int64) (int64, error) {
+	return fetch.Value[int64](ctx, s.db, "merge items", mergeSQL, after, upTo, toSeconds(age), lane)
 }
 
 const finishedIDsSQL = `

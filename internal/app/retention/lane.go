@@ -29,10 +29,16 @@ const roundPages = 10
 // Remove removes the items that are due, and returns how many, also if it fails. Items that the database refuses to
 // remove stay, and the error names them.
 func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
-	return l.sweep(ctx, "retention/", nil)
+	return l.sweep(ctx, "retention/", false)
 }
 
-func (l *Lane) sweep(ctx context.Context, kind string, merge step) (removed int64, err error) {
+// Merge is machine.Store.Merge for all of a lane's windows that are due.
+func Merge(ctx context.Context, db machine.DB, lane string, age time.Duration) (removed int64, err error) {
+	l := Lane{Store: machine.NewStore(db, machine.DefaultPolicy()), Rule: machine.Retention{Lane: lane, Keep: age}}
+	return l.sweep(ctx, "merge/", true)
+}
+
+func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int64, err error) {
 	kind += l.Rule.Lane
 	var was place
 	if err := l.Store.Recall(ctx, kind, &was); err != nil {

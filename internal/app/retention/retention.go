@@ -47,15 +47,12 @@ type place struct {
 	Unconfirmed int64             `json:"unconfirmed"`
 }
 
-// step removes items with ids in (after, upTo], and returns how many.
-type step func(ctx context.Context, after, upTo int64) (int64, error)
-
 // sweep is one call of Remove, Merge or Count.
 type sweep struct {
 	place
 	store   *machine.Store
 	dry     bool // it only counts
-	merge   step // if set, it takes the place of the rule
+	merge   bool // it only merges
 	removed int64
 	refused machine.RowErrors
 }
@@ -80,8 +77,8 @@ func (w *sweep) walk(ctx context.Context, age time.Duration, after int64,
 
 // page adds the old items of one page to old, and removes those that are due.
 func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed int64, err error) {
-	if w.merge != nil {
-		return w.merge(ctx, after, upTo)
+	if w.merge {
+		return w.store.Merge(ctx, w.Rule.Lane, w.Rule.Keep, after, upTo)
 	}
 	wide := w.Rule
 	wide.Accepted = true
