@@ -42,6 +42,7 @@ var rows = map[string]map[string]string{
 		"period_start": "'2026-11-01Z'", "period_end": "'2026-12-01Z'", "status": "'equal'", "result": "'{}'", "facts": "'{}'", "lacks": "0"},
 	"removals":         {"removed": "'{}'"},
 	"removed_items":    {"identity": "'i'", "exporter": "'stripe'"},
+	"merged_items":     {"id": "1", "inserted_at": "now()", "seconds": "'{300}'", "amounts": "'{7}'"},
 	"payers":           {"tenant_key": "'t'", "exporter": "'stripe'", "noted_at": "'2026-03-01Z'", "since": "'2026-03-01Z'", "listed": "true"},
 	"followed_meters":  {"source": "'s'", "meter": "'m'", "mapping": "'{}'", "began": "now()", "mapped_from": "now()"},
 	"waiting_usage":    {"id": "1", "source": "'s'", "meter": "'m'", "reason": "'old'"},
@@ -230,6 +231,7 @@ var violations = map[string][]string{
 	"removals_pkey": {twice(insert("removals", "id = 1"))},
 
 	"removed_items_pkey":   {twice(insert("removed_items"))},
+	"merged_items_pkey":    {twice(insert("merged_items"))},
 	"payers_pkey":          {twice(insert("payers"))},
 	"followed_meters_pkey": {twice(insert("followed_meters"))},
 	"waiting_usage_pkey":   {twice(insert("waiting_usage"))},

@@ -30,7 +30,7 @@ var (
 	// needsAlways are used by the relay and most commands.
 	needsAlways = slices.Concat(
 		grants("SELECT", "outbox", "items", "drifts", "suspects", "removals", "buckets", "removed_items"),
-		grants("SELECT, INSERT", "operations", "mappings", "terms"),
+		grants("SELECT, INSERT", "operations", "mappings", "terms", "merged_items"),
 		grants("SELECT, UPDATE", "deliveries", "usage_memory"),
 		grants("SELECT, DELETE", "usage_events"),
 		grants("SELECT, INSERT, UPDATE", "home", "checkpoints", "combinations", "reconcilers"),
