@@ -59,8 +59,8 @@ BEGIN
                 SELECT tenant_key, meter, value, at, dimensions, key
                   FROM given
             )
-            INSERT INTO weir.usage_events (source, event_id, content, at)
-            SELECT source, event_id, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0), greatest(at, now())
+            INSERT INTO weir.usage_events (source, event_id, content, at, negative)
+            SELECT source, event_id, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0), greatest(at, now()), value < 0
               FROM given
              ORDER BY source, event_id;
             stored := true;
@@ -76,8 +76,8 @@ BEGIN
               FROM unnest(sources, ids, tenants, meters, amounts, times, dimension_sets, keys)
                    WITH ORDINALITY AS e (source, event_id, tenant_key, meter, value, at, dimensions, key, n)
         ), added AS (
-            INSERT INTO weir.usage_events (source, event_id, content, at)
-            SELECT source, event_id, content, greatest(at, now())
+            INSERT INTO weir.usage_events (source, event_id, content, at, negative)
+            SELECT source, event_id, content, greatest(at, now()), value < 0
               FROM given
              WHERE first
                AND (at >= complete OR backfill)
@@ -103,9 +103,10 @@ BEGIN
     -- This statement sees what the first one has waited for.
     IF places IS NOT NULL THEN
         RETURN QUERY
-        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different' ELSE 'forgotten' END
+        SELECT r.n, CASE WHEN e.content IS NULL THEN 'forgotten'
+                         WHEN e.content <> r.content OR e.negative <> (g.value < 0) THEN 'different' ELSE 'existing' END
           FROM unnest(places, contents) r (n, content)
-          JOIN unnest(sources, ids) WITH ORDINALITY g (source, event_id, n) ON g.n = r.n
+          JOIN unnest(sources, ids, amounts) WITH ORDINALITY g (source, event_id, value, n) ON g.n = r.n
           LEFT JOIN weir.usage_events e ON (e.source, e.event_id) = (g.source, g.event_id)
          ORDER BY r.n;
     END IF;

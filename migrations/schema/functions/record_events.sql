@@ -31,8 +31,8 @@ BEGIN
                   FROM jsonb_to_recordset(events) AS e (
                        n integer, source text, event_id text, tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text)) e
     ), added AS (
-        INSERT INTO weir.usage_events (source, event_id, content, at)
-        SELECT source, event_id, content, CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END
+        INSERT INTO weir.usage_events (source, event_id, content, at, negative)
+        SELECT source, event_id, content, CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END, value < 0
           FROM given
          WHERE event_id IS NOT NULL
            AND first
@@ -53,8 +53,8 @@ BEGIN
          WHERE fresh
          ORDER BY n -- of two last values with one time, the later holds
     )
-    SELECT array_agg(n) AS n, array_agg(source) AS source, array_agg(event_id) AS event_id, array_agg(content) AS content, array_agg(at) AS at,
-           array_agg(place) FILTER (WHERE place IS NOT NULL) AS too_old
+    SELECT array_agg(n) AS n, array_agg(source) AS source, array_agg(event_id) AS event_id, array_agg(content) AS content,
+           array_agg(value < 0) AS negative, array_agg(place) FILTER (WHERE place IS NOT NULL) AS too_old
       INTO rest
       FROM judged
      WHERE NOT fresh;
@@ -65,8 +65,9 @@ BEGIN
     -- This statement sees what the first one has waited for.
     IF rest.n IS NOT NULL THEN
         RETURN QUERY
-        SELECT r.n, CASE WHEN e.content = r.content THEN 'existing' WHEN e.content IS NOT NULL THEN 'different' ELSE 'forgotten' END
-          FROM unnest(rest.n, rest.source, rest.event_id, rest.content, rest.at) r (n, source, event_id, content, at)
+        SELECT r.n, CASE WHEN e.content IS NULL THEN 'forgotten'
+                         WHEN e.content <> r.content OR e.negative <> r.negative THEN 'different' ELSE 'existing' END
+          FROM unnest(rest.n, rest.source, rest.event_id, rest.content, rest.negative) r (n, source, event_id, content, negative)
           LEFT JOIN weir.usage_events e USING (source, event_id)
          ORDER BY r.n;
     END IF;

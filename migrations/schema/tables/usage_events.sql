@@ -5,6 +5,7 @@ CREATE TABLE weir.usage_events (
     event_id text COLLATE "C" NOT NULL,
     content  bigint NOT NULL,                                                -- a hash: another event under the same id is an error
     at       timestamptz NOT NULL,                                           -- when it happened or was recorded, whichever is later
+    negative boolean,                                                        -- of its value: the hash ignores signs. NULL if unknown
 
     CONSTRAINT usage_events_pkey PRIMARY KEY (source, event_id),
     CONSTRAINT usage_events_event_id_has_1_to_255_bytes CHECK (octet_length(event_id) >= 1
