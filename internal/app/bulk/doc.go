@@ -67,7 +67,8 @@
 //   - If they were saved under another name, such as dec (1).csv, weir records nothing, and lists the names that have
 //     equal events. Pass the old one as --name.
 //
-// With --restate, removed and changed lines become differences instead: see restatement.
+// With --restate, removed and changed lines become differences instead: see restatement. A line that it has taken
+// back counts again only with --restate.
 //
 // In the last three cases, --append confirms that the lines which aren't recorded are new events. It doesn't if the
 // file both lacks events of its name and has events of another name, since the name is probably wrong.

@@ -51,10 +51,9 @@ type Import struct {
 type finding byte
 
 const (
-	recorded finding = iota + 1 // as it is
+	recorded finding = iota + 1 // as it is, or by the restatement
 	changed                     // its id is recorded with other content
 	lapsed                      // a forgotten import of this name may have recorded it
-	restated                    // earlier events and their differences add up to it
 	early                       // it is from before RestateFrom
 )
 
@@ -119,8 +118,10 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 		if err := im.restatement.plan(ctx, db, &u); err != nil {
 			return err
 		}
-		for _, index := range im.restatement.settled {
-			im.mark(index, restated)
+		for _, p := range im.restatement.changed {
+			for _, index := range p.records {
+				im.mark(index, recorded)
+			}
 		}
 	}
 	if !im.Append || u.missing > 0 {
@@ -186,25 +187,16 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		if err != nil {
 			return err
 		}
-		var differences [][]ledger.Trace
-		if im.restatement != nil {
-			if differences, err = im.ledger.Differences(ctx, db, batch); err != nil {
-				return err
-			}
-		}
 		for i, content := range contents {
 			r := &records[i]
-			known := r.Item.ID != "" && byID[i] != nil
-			same := known && *byID[i] == content || r.Item.ID == "" && im.ledger.Take(content, ledger.SignOf(r.Item.Value), r.refused)
+			known := byID[i] != nil
+			sign := ledger.SignOf(r.Item.Value)
+			same := byID[i].Is(content, sign) || r.Item.ID == "" && im.ledger.Take(content, sign, r.refused)
 			if r.Err == nil && (known || r.Item.ID != "" && im.ledger.Lapsed(&r.Item)) {
 				u.ids++
 			}
 			if im.restatement != nil && !r.Item.At.Before(im.RestateFrom) {
-				var earlier []ledger.Trace
-				if known {
-					earlier = append(differences[i], ledger.Trace{Content: *byID[i]})
-				}
-				im.restatement.note(r, content, same, earlier)
+				im.restatement.note(r, ledger.Trace{Content: content, Sign: sign}, same, byID[i])
 			}
 			switch {
 			case r.Item.At.Before(im.RestateFrom):
@@ -224,6 +216,9 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 				if r.Item.ID == "" {
 					u.earliest = min(u.earliest, r.Item.At.UnixMicro())
 				}
+				if im.restatement == nil && im.ledger.Reversed(content, sign) {
+					u.reversed = append(u.reversed[:min(len(u.reversed), shown)], r.Line)
+				}
 				if im.ledger.Lapsed(&r.Item) {
 					im.mark(r.index, lapsed)
 				} else if im.ledger.Untraceable(&r.Item) {
@@ -237,7 +232,7 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 }
 
 func (im *Import) check(r *Record[usage.Event]) error {
-	if f := im.finding(r); f == recorded || f == restated || f == early {
+	if f := im.finding(r); f == recorded || f == early {
 		return nil
 	}
 	if err := identifiable(r.Item, im.Name); err != nil {
@@ -251,16 +246,24 @@ func (im *Import) check(r *Record[usage.Event]) error {
 
 // correct records all differences in one transaction. They come first, so that a crash leaves nothing counted twice.
 func (im *Import) correct(ctx context.Context, begin func(context.Context) (pgx.Tx, error), sum *Summary) error {
-	if im.restatement == nil || im.restatement.differences == nil {
+	if im.restatement == nil || im.restatement.changed == nil {
 		return nil
 	}
-	const firstPlace = 9e9 // beyond the records of any file
+	place := 9_000_000_000 // beyond the records of any file
 	im.batch.Reset()
-	for i, e := range im.restatement.differences {
-		im.batch.Add(e, firstPlace+i, 0)
-		if e.Value[0] == '-' {
+	for _, p := range im.restatement.changed {
+		for _, e := range p.replaced {
+			place++
+			im.batch.TakeBack(e, place)
+		}
+		for _, e := range p.lines {
+			place++
+			im.batch.Add(e, place, 0)
+		}
+		switch p.difference.Sign() {
+		case -1:
 			sum.Lowered++
-		} else {
+		case 1:
 			sum.Raised++
 		}
 	}
@@ -286,7 +289,7 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 	var sent []int
 	for i := range records {
 		switch r := &records[i]; im.finding(r) {
-		case recorded, restated:
+		case recorded:
 			done[i].existing = true
 		case early:
 			done[i].early = true

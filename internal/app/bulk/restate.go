@@ -18,7 +18,8 @@ import (
 )
 
 // restatement finds the differences between a file and the earlier ones that it replaces. Events that are equal but for
-// their value form a position. A difference is itself an event of its position, so a repetition finds none.
+// their value form a position. Where a position has changed, its missing events are taken back and its new lines are
+// recorded, all in one transaction. So only the difference is ever counted, and a repetition finds none.
 //
 // Invariant: after the import, the events of each position add up to the file's lines of that position.
 type restatement struct {
@@ -33,16 +34,15 @@ type restatement struct {
 	ids       map[eventID]identified
 	positions map[positionKey]*position
 
-	differences []usage.Event
-	settled     []int // the indexes of the records that need no event of their own
+	changed []*position
 }
 
 type eventID struct{ source, id string }
 
-// identified is a line whose id is recorded.
+// identified is a line with an id.
 type identified struct {
-	content int64
-	earlier []ledger.Trace // the event and its differences; nil if the line is that event
+	ledger.Trace
+	earlier *ledger.Trace // the version that it replaces, or nil
 }
 
 type positionKey struct {
@@ -54,11 +54,12 @@ type positionKey struct {
 type position struct {
 	usage.Event
 	difference decimal.Decimal
-	records    []int // the indexes of its lines
-	replaces   bool  // it has recorded events that the file lacks
+	records    []int         // the indexes of its lines
+	lines      []usage.Event // those that aren't recorded
+	replaced   []usage.Event // the recorded events that the file lacks
 }
 
-// add adds a multiple of an event to its position.
+// add adds an event to its position once, or takes it away (-1), or only finds the position (0).
 func (s *restatement) add(e usage.Event, times int64) *position {
 	key := positionKey{eventID: eventID{e.Source, e.ID}, tenant: e.TenantKey, meter: e.Meter, key: e.Key, at: e.At.UnixMicro()}
 	key.dimensions = fmt.Sprintf("%q", e.Dimensions)
@@ -69,27 +70,36 @@ func (s *restatement) add(e usage.Event, times int64) *position {
 	}
 	value, _ := decimal.NewFromString(cmp.Or(e.Value, "1")) // the event is valid
 	p.difference = p.difference.Add(value.Round(20).Mul(decimal.NewFromInt(times)))
+	if e.ID != "" {
+		e.Source = ledger.VersionSource(e.Source, s.ids[key.eventID].earlier.Version+1)
+	}
+	switch times {
+	case 1:
+		p.lines = append(p.lines, e)
+	case -1:
+		p.replaced = append(p.replaced, e)
+	}
 	return p
 }
 
-// note adds a valid line. same says that it is recorded as it is, and earlier is as in identified.
-func (s *restatement) note(r *Record[usage.Event], content int64, same bool, earlier []ledger.Trace) {
+// note adds a valid line. same says that it is recorded as it is, and earlier is what its id has.
+func (s *restatement) note(r *Record[usage.Event], line ledger.Trace, same bool, earlier *ledger.Trace) {
 	e := r.Item
 	if s.first.IsZero() || e.At.Before(s.first) {
 		s.first = e.At
 	}
-	if same && len(earlier) < 2 {
+	if same {
 		earlier = nil
 	}
 	times := int64(1)
 	if id := (eventID{e.Source, e.ID}); e.ID != "" {
 		if before, ok := s.ids[id]; ok {
 			times = 0
-			if before.content != content {
+			if before.Trace != line {
 				s.repeated = append(s.repeated, r.Line)
 			}
 		}
-		s.ids[id] = identified{content: content, earlier: earlier}
+		s.ids[id] = identified{Trace: line, earlier: earlier}
 	}
 	if earlier != nil || !same && e.ID == "" {
 		p := s.add(e, times)
@@ -128,7 +138,7 @@ func (s *restatement) subtract(ctx context.Context, db *connect.Pool, untaken []
 	replaced := map[eventID][]ledger.Trace{{}: untaken}
 	for id, line := range s.ids {
 		if line.earlier != nil {
-			replaced[id] = line.earlier
+			replaced[id] = []ledger.Trace{*line.earlier}
 		}
 	}
 	rows, err := ledger.Find(ctx, db, slices.Concat(slices.Collect(maps.Values(replaced))...))
@@ -151,7 +161,7 @@ func (s *restatement) subtract(ctx context.Context, db *connect.Pool, untaken []
 			switch rules := s.rules[r.Meter]; {
 			case r.ID == "" && r.At.Before(s.from):
 			case r.Sums && (rules == nil || rules.Aggregate == "sum"):
-				s.add(r.Event, -1).replaces = true
+				s.add(r.Event, -1)
 			case r.ID == "":
 				kept = &r.Event
 			default: // the line stays refused
@@ -162,19 +172,13 @@ func (s *restatement) subtract(ctx context.Context, db *connect.Pool, untaken []
 	return kept, nil
 }
 
-// differ makes an event of each position's difference.
+// differ finds the positions that have changed.
 func (s *restatement) differ() error {
 	positions := slices.SortedFunc(maps.Values(s.positions), func(a, b *position) int {
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.TenantKey, b.TenantKey), cmp.Compare(a.Meter, b.Meter), a.difference.Cmp(b.difference))
 	})
 	for _, p := range positions {
-		id := eventID{p.Source, p.ID}
-		line, changed := s.ids[id]
-		if !p.replaces && !changed {
-			continue
-		}
-		s.settled = append(s.settled, p.records...)
-		if p.difference.IsZero() {
+		if _, identified := s.ids[eventID{p.Source, p.ID}]; p.replaced == nil && !identified {
 			continue
 		}
 		e := p.Event
@@ -182,13 +186,7 @@ func (s *restatement) differ() error {
 		if err := s.admit(e); err != nil {
 			return err
 		}
-		if changed {
-			sign := ledger.SignOf(e.Value)
-			e.Source = ledger.DifferenceSource(e.Source, sign, line.earlier)
-			line.earlier = append(line.earlier, ledger.Trace{Sign: sign})
-			s.ids[id] = line
-		}
-		s.differences = append(s.differences, e)
+		s.changed = append(s.changed, p)
 	}
 	return nil
 }

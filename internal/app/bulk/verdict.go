@@ -15,6 +15,7 @@ import (
 type unknown struct {
 	lines              []int // the first valid lines that aren't recognised
 	twins, untraceable []int // those among them that may be recorded
+	reversed           []int // those that a restatement has taken back
 	earliest           int64 // the first time of those without an id, or math.MaxInt64
 	noted              ledger.Twins
 	names              []string // under which twins are recorded
@@ -38,6 +39,9 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	}
 	switch {
 	case u.lines == nil:
+	case u.reversed != nil:
+		return doubt("--restate has replaced or taken back these lines, so the file may be an outdated export: %s.\n"+
+			"If it is the newest, add --restate. If they are further events, import them under a --name of their own", listed(u.reversed))
 	case u.missing > 0 && u.gap.Kind != ledger.Marker && rename != "" && !corrections: // --append would confirm two doubts at once
 		return doubt("the name %q seems wrong: the file lacks %s of that name, and these lines equal events of another: %s.\n"+
 			"%sIf it is a new file with further events, give it a --name of its own, and add --append",

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -25,11 +24,12 @@ type Batch struct {
 	times           []time.Time
 	keys            []*string
 	places, refused []int
+	reversals       map[int]string // by index, the ends of their event_ids
 }
 
 // Reset empties the batch, and keeps its memory.
 func (b *Batch) Reset() {
-	*b = Batch{b.sources[:0], b.ids[:0], b.tenants[:0], b.meters[:0], b.values[:0], b.dimensions[:0], b.times[:0], b.keys[:0], b.places[:0], b.refused[:0]}
+	*b = Batch{b.sources[:0], b.ids[:0], b.tenants[:0], b.meters[:0], b.values[:0], b.dimensions[:0], b.times[:0], b.keys[:0], b.places[:0], b.refused[:0], map[int]string{}}
 }
 
 // Add adds an event with its place in the file. For refused, see Take.
@@ -68,16 +68,6 @@ func (b *Batch) Contents(ctx context.Context, db *connect.Pool) (contents []int6
 	return contents, err
 }
 
-const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[])`
-
-// Recorded returns the content that is recorded under the id of each event, or nil. It is empty if no event has an id.
-func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) (contents []*int64, err error) {
-	if slices.ContainsFunc(b.ids, func(id string) bool { return id != "" }) {
-		err = db.QueryRow(ctx, recordedSQL, b.sources, b.ids, l.Nulls).Scan(&contents)
-	}
-	return contents, err
-}
-
 const spellingSQL = `SELECT coalesce(min(d), '') FROM weir.meters, unnest(dimensions) d WHERE lower(d) = $1 AND d <> $1`
 
 // OtherSpelling returns a dimension of some meter that differs from one in lower case only by its case, or "".
@@ -104,8 +94,9 @@ func (l *Ledger) Record(ctx context.Context, tx pgx.Tx, b *Batch) ([]usage.Refus
 	for i, id := range b.ids {
 		if id == "" {
 			b.sources[i], b.ids[i] = source, prefix+strconv.FormatInt(1e10+int64(b.places[i]), 10)[1:] // ten digits
-			b.ids[i] += string(SignOf(b.values[i]))
-			if run = prefix[:runDigits]; b.refused[i] != 0 {
+			b.ids[i] += cmp.Or(b.reversals[i], string(SignOf(b.values[i])))
+			run = prefix[:runDigits]
+			if b.refused[i] != 0 {
 				b.ids[i] += fmt.Sprintf(refusedAs, l.Refuser, b.refused[i])
 			}
 		}

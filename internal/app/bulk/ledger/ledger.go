@@ -14,6 +14,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"strconv"
@@ -44,6 +45,9 @@ type Ledger struct {
 
 	corrected map[int][]int64 // the contents that are recorded for each line that Refuser has refused
 	revised   []Gap           // such lines that the file has with other content
+
+	reversals []entry // with the sign of the event that each takes back
+	reversed  map[Trace]bool
 
 	history
 	forgotten, unnamed int64 // the times of weir.usage_memory, or 0
@@ -98,7 +102,7 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Ledger{File: f, run: max(now, f.From), corrected: map[int][]int64{}}
+	l := &Ledger{File: f, run: max(now, f.From), corrected: map[int][]int64{}, reversed: map[Trace]bool{}}
 	var kind, name, id string
 	var content int64
 	err = fetch.Rows(ctx, db, step, readSQL, f.Name, f.Markers).Each([]any{&kind, &name, &id, &content}, func() error {
@@ -122,6 +126,7 @@ func Read(ctx context.Context, db *connect.Pool, f File) (*Ledger, error) {
 		return nil, err
 	}
 	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Or(a.compare(b.content, b.sign), cmp.Compare(a.run, b.run)) })
+	l.cancel()
 	return l, nil
 }
 
@@ -143,6 +148,10 @@ func (l *Ledger) line(id string, content int64) {
 			fmt.Sscanf(id[at:], refusedAs, &refuser, &e.line) //nolint:errcheck // without them it is compared by content
 		}
 	}
+	if strings.HasSuffix(id, reverses) {
+		l.reversals = append(l.reversals, e)
+		return
+	}
 	if refuser != 0 && refuser == l.Refuser {
 		l.corrected[int(e.line)] = append(l.corrected[int(e.line)], content)
 		return
@@ -161,7 +170,7 @@ func (l *Ledger) Run() int64 { return l.run }
 
 // Empty reports whether there is nothing to compare a file with.
 func (l *Ledger) Empty() bool {
-	return len(l.entries)+len(l.corrected) == 0 && !l.lapsed &&
+	return len(l.entries)+len(l.corrected)+len(l.reversals) == 0 && !l.lapsed && !l.identified &&
 		(l.Append || !l.exposed(lines, l.Spans[lines].Span) && !l.exposed(ids, l.Spans[ids].Span) && l.alike == Span{})
 }
 
@@ -177,15 +186,16 @@ func (l *Ledger) Take(content int64, sign Sign, refused int) bool {
 		l.corrected[refused] = slices.Delete(contents, at, at+1)
 		return true
 	}
-	return l.take(content, sign) || l.take(content, 0)
+	return l.take(content, sign, math.MaxInt64) || l.take(content, 0, math.MaxInt64)
 }
 
-func (l *Ledger) take(content int64, sign Sign) bool {
+// take takes the oldest such event, if it is from before an import.
+func (l *Ledger) take(content int64, sign Sign, before int64) bool {
 	at := sort.Search(len(l.entries), func(i int) bool {
 		order := l.entries[i].compare(content, sign)
 		return order > 0 || order == 0 && !l.entries[i].taken
 	})
-	if at == len(l.entries) || l.entries[at].compare(content, sign) != 0 {
+	if at == len(l.entries) || l.entries[at].compare(content, sign) != 0 || l.entries[at].run >= before {
 		return false
 	}
 	l.entries[at].taken = true

@@ -1,64 +1,114 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/usage"
 )
 
-// This file finds what a file that restates earlier ones has to be compared with.
+// This file finds what a file that restates earlier ones has to be compared with. A restatement takes an event back
+// with a reversal, which has the opposite value, and records the changed line in full.
+//
+// Invariant: the events that no reversal has taken back are the lines of the latest file. So every later import, with
+// any flags and under any name, finds them as if that file had been the first.
 
 // Trace is what weir remembers of an event.
 type Trace struct {
 	Content int64
 	Sign    Sign
+	Version int // of an event with an id: how often it was restated
 }
 
-// DifferenceSource returns the source of the difference that follows the earlier ones of an event with an id. It has
-// that id too, so files of all names find it, and only one import can record it.
-func DifferenceSource(source string, sign Sign, earlier []Trace) string {
-	n := 1
-	for _, t := range earlier {
-		if t.Sign == sign {
-			n++
-		}
-	}
-	return fmt.Sprintf("%s difference=%c%d", source, sign, n)
+// Is reports whether t, which may be nil, is that of an event.
+func (t *Trace) Is(content int64, sign Sign) bool {
+	return t != nil && t.Content == content && cmp.Or(t.Sign, sign) == sign
 }
 
-// Differences returns the differences that are recorded for each event with an id.
-func (l *Ledger) Differences(ctx context.Context, db *connect.Pool, b *Batch) ([][]Trace, error) {
-	all := make([][]Trace, len(b.ids))
-	next := Batch{ids: b.ids, sources: make([]string, len(b.ids))}
-	for _, sign := range []Sign{'+', '-'} {
-		for more := true; more; {
-			for i, source := range b.sources {
-				next.sources[i] = DifferenceSource(source, sign, all[i])
+// VersionSource returns the source of a later version of an event with an id. It has that id too, so files of all
+// names find it, and only one import can record it.
+func VersionSource(source string, version int) string {
+	return fmt.Sprintf("%s restated=%d", source, version)
+}
+
+// reverses ends the event_id of a reversal, after the sign of the event that it takes back.
+const reverses = "back"
+
+// TakeBack adds the reversal of an event. If that has an id, it needs the source of its next version.
+func (b *Batch) TakeBack(e usage.Event, place int) {
+	sign := SignOf(e.Value)
+	b.reversals[len(b.ids)] = string(sign) + reverses
+	e.Source += " " + reverses
+	e.Value = strings.TrimLeft(e.Value, "+-")
+	if sign == '+' {
+		e.Value = "-" + e.Value
+	}
+	b.Add(e, place, 0)
+}
+
+// cancel removes the entries that reversals have taken back. weir may have forgotten some of those already.
+func (l *Ledger) cancel() {
+	slices.SortFunc(l.reversals, func(a, b entry) int { return cmp.Compare(a.run, b.run) })
+	for _, r := range l.reversals {
+		l.reversed[Trace{Content: r.content, Sign: r.sign}] = true
+		_ = l.take(r.content, r.sign, r.run) || l.take(r.content, 0, r.run)
+	}
+	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return e.taken })
+}
+
+// Reversed reports whether such an event without an id was taken back under the name.
+func (l *Ledger) Reversed(content int64, sign Sign) bool {
+	return l.reversed[Trace{Content: content, Sign: sign}]
+}
+
+const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[])`
+
+// Recorded returns the latest version that is recorded under the id of each event, or nil.
+func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) ([]*Trace, error) {
+	latest := make([]*Trace, len(b.ids))
+	for version := 0; ; version++ {
+		var asked []int
+		var sources, ids []string
+		for i, source := range b.sources {
+			if t := latest[i]; t != nil && t.Version == version-1 {
+				source = VersionSource(source, version)
+			} else if version > 0 || b.ids[i] == "" {
+				continue
 			}
-			contents, err := l.Recorded(ctx, db, &next)
-			if err != nil {
-				return nil, err
+			asked = append(asked, i)
+			sources = append(sources, source)
+			ids = append(ids, b.ids[i])
+		}
+		if asked == nil {
+			return latest, nil
+		}
+		var found []*int64
+		if err := db.QueryRow(ctx, recordedSQL, sources, ids, l.Nulls).Scan(&found); err != nil {
+			return nil, err
+		}
+		for n, i := range asked {
+			if found[n] != nil {
+				latest[i] = &Trace{Content: *found[n], Version: version}
 			}
-			more = false
-			for i, content := range contents {
-				if content != nil {
-					all[i] = append(all[i], Trace{*content, sign})
-					more = true
-				}
+		}
+		for n, negative := range found[len(asked):] {
+			if negative != nil {
+				latest[asked[n]].Sign = Sign("+-"[*negative])
 			}
 		}
 	}
-	return all, nil
 }
 
 // Untaken returns the name's events that no line has.
 func (l *Ledger) Untaken() (all []Trace) {
 	for _, e := range l.entries {
 		if !e.taken && e.kind != Marker {
-			all = append(all, Trace{e.content, e.sign})
+			all = append(all, Trace{Content: e.content, Sign: e.sign})
 		}
 	}
 	return all

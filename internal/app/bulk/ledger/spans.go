@@ -75,6 +75,8 @@ type history struct {
 	removed Span     // covers those of other names whose events are forgotten, and whose rows are gone
 	others  []string // the other names that have events without ids
 
+	identified bool // one had ids, which it may have restated
+
 	Named bool // an import, of any times, has the file's name
 	IDs   int  // the most lines with ids in one that has the file's name, and other ids than the file
 }
@@ -96,6 +98,7 @@ func (l *Ledger) earlier(state, name, id string) {
 	}
 	// Take finds the lines of this name, and between two files that both have ids, those decide.
 	identified := class == classNames[ids]
+	l.identified = l.identified || identified
 	if identified || !own {
 		l.covered[lines] = l.covered[lines].join(s)
 	}

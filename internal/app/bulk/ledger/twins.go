@@ -75,6 +75,9 @@ func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []
 		LowerType: pgtype.Inclusive, UpperType: pgtype.Inclusive, Valid: true}
 	rows := fetch.Rows(ctx, db, "find equal rows", equalSQL,
 		t.contents, time.UnixMicro(t.span.From), time.UnixMicro(t.span.To), named)
+	for _, r := range l.reversals { // its row, and the one that it takes back
+		t.recognised = append(t.recognised, r.content, r.content)
+	}
 	slices.Sort(t.recognised)
 	var spare []int64
 	var content int64
