@@ -21,17 +21,23 @@ SELECT exporter, mode, meter, period_start,
    AND written_off <> 0
    AND (decisions @? '$[*].stuck' OR NOT unsettled AND result @> '{"causes": [{"code": "rejected"}]}')`
 
-// correctedSQL returns when a producer last enqueued in a lane, after the item $2. Where items were removed, a
-// correction of more than a day ago may be among them.
-const correctedSQL = `
-SELECT greatest(
-       (SELECT inserted_at
-          FROM weir.outbox
-         WHERE exporter = $1 AND id > $2 AND subject_kind NOT IN ('window', 'carry') AND subject_ref !~ '~\d+$'
-         ORDER BY id DESC
-         LIMIT 1),
-       (SELECT now() - interval '1 day' FROM weir.removed_items WHERE exporter = $1 LIMIT 1),
-       'epoch')`
+// laterSQL finds what producers have enqueued in a lane after the item $2, if it shares a tenant, customer or
+// timestamp with one of the items $3.
+const laterSQL = `
+WITH rejected AS MATERIALIZED (SELECT tenant_key, payload FROM weir.outbox WHERE id = ANY ($3))
+SELECT id
+  FROM weir.outbox
+ WHERE exporter = $1 AND id > $2 AND subject_kind NOT IN ('window', 'carry') AND subject_ref !~ '~\d+$'
+   AND (tenant_key IN (SELECT tenant_key FROM rejected)
+        OR payload -> 'customer' IN (SELECT payload -> 'customer' FROM rejected)
+        OR payload -> 'timestamp' IN (SELECT payload -> 'timestamp' FROM rejected))
+ LIMIT $4`
+
+// correctionsSQL adds until when corrections may be missing. Where items were removed, one of more than a day ago may
+// be among them.
+const correctionsSQL = `
+SELECT ARRAY(` + laterSQL + `),
+       coalesce((SELECT now() - interval '1 day' FROM weir.removed_items WHERE exporter = $1 LIMIT 1), 'epoch')`
 
 // WriteOff is an invoice line whose write-off covers the items that wait for a person.
 type WriteOff struct {
@@ -45,7 +51,9 @@ func WriteOffs(ctx context.Context, db DB, lanes, customers, aliased []string) (
 	return fetch.Structs[WriteOff](ctx, db, "read write-offs", writtenOffSQL, lanes, customers, aliased)
 }
 
-// CorrectedUntil returns the latest time at which a producer may have enqueued in a lane, after an item.
-func CorrectedUntil(ctx context.Context, db DB, lane string, after int64) (time.Time, error) {
-	return fetch.Value[time.Time](ctx, db, "look for corrections", correctedSQL, lane, after)
+// Corrections returns up to limit items after an item, among which are any corrections of a lane's rejected items.
+// Those that were enqueued before unseen may be missing.
+func Corrections(ctx context.Context, db DB, lane string, after int64, rejected []int64, limit int) (ids []int64, unseen time.Time, err error) {
+	err = fetch.Rows(ctx, db, "look for corrections", correctionsSQL, lane, after, rejected, limit).One(&ids, &unseen)
+	return ids, unseen, err
 }

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
@@ -15,9 +14,8 @@ import (
 // rejections is what people may have done about the usage of rejected items in lanes that bill, without touching the
 // items.
 type rejections struct {
-	settled   map[int64]bool       // items whose invoice line is written off
-	corrected map[string]time.Time // by lane, until when somebody may have inserted a correction
-	attempted map[int64]time.Time  // by original, when it was first sent; none if it is removed
+	settled   map[int64]bool   // items whose invoice line is written off
+	corrected map[int64]string // by item, why somebody may have inserted its correction
 }
 
 // rejectedUsage is a rejected item of a lane that bills.
@@ -25,6 +23,7 @@ type rejectedUsage struct {
 	Usage        // its Meter is the provider's, or "" if that is unknown
 	id, original int64
 	lane, mode   string
+	likeness     likeness
 }
 
 var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
@@ -55,7 +54,7 @@ func (db *Database) rejectedUsage(ctx context.Context, f machine.Filter, types l
 				u.Meter = db.Settings.Features(r.Exporter)[u.Meter]
 			}
 		}
-		all = append(all, rejectedUsage{Usage: u, id: r.ID, original: originalOf(r), lane: r.Exporter, mode: r.Mode})
+		all = append(all, rejectedUsage{Usage: u, id: r.ID, original: originalOf(r), lane: r.Exporter, mode: r.Mode, likeness: likenessOf(r)})
 		return nil
 	})
 	return all, err
@@ -102,33 +101,20 @@ func (db *Database) rejections(ctx context.Context, f machine.Filter, types lane
 	if err != nil {
 		return nil, err
 	}
-	found := &rejections{corrected: map[string]time.Time{}, attempted: map[int64]time.Time{}}
+	found := &rejections{corrected: map[int64]string{}}
 	if found.settled, err = db.writtenOff(ctx, items, types); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(items, func(a, b rejectedUsage) int { return cmp.Compare(a.original, b.original) })
-	var originals []int64
+	byLane := map[string][]rejectedUsage{}
 	for _, it := range items {
-		originals = append(originals, it.original)
-		if _, known := found.corrected[it.lane]; known {
-			continue
-		}
-		until, err := machine.CorrectedUntil(ctx, db, it.lane, it.original)
-		if err != nil {
+		byLane[it.lane] = append(byLane[it.lane], it)
+	}
+	for _, items := range byLane {
+		if err := db.noteCorrections(ctx, items, found.corrected); err != nil {
 			return nil, err
 		}
-		if len(db.All) > 1 { // any of them may have it
-			until = time.Now().Add(time.Hour)
-		}
-		found.corrected[it.lane] = until
 	}
-	if originals == nil {
-		return found, nil
-	}
-	return found, each(ctx, db, machine.Filter{IDs: originals}, func(r *machine.Record) error {
-		found.attempted[r.ID] = deref(cmp.Or(r.FirstAttemptAt, &r.InsertedAt))
-		return nil
-	})
+	return found, nil
 }
 
 // judge returns why an item must not be replaced, or else why its replacement may arrive besides it or its correction.
@@ -138,10 +124,8 @@ func (j *rejections) judge(r *machine.Record) (problem, risk string) {
 		return "it is settled: its usage was written off with its invoice line. Close it with weir abandon", ""
 	case d != nil:
 		return "", d.why
-	case r.State == machine.Rejected && j.corrected[r.Exporter].After(j.attempted[originalOf(r)]):
-		return "", "somebody may have inserted a correction since it was rejected"
 	}
-	return "", ""
+	return "", j.corrected[r.ID]
 }
 
 // mostWrittenOff is for how many rejected items an overview looks up whether they are written off.

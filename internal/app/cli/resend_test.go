@@ -163,3 +163,35 @@ func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
 	b.run("replace", id, "--payload", `{"value": 5}`).wants(exitFindings, "it is settled")
 	b.run("doctor", "--offline").wants(exitOK, "Its usage is written off")
 }
+
+func TestOnlyAPlausibleCorrectionNeedsConsent(t *testing.T) {
+	t.Parallel()
+	for _, later := range []struct {
+		name, tenant, customer, kind, ref string
+		value, seconds                    int
+		plausible                         bool
+	}{
+		{"further usage", "t", "cus_1", "usage", "next", 8, 60, false},
+		{"another tenant's usage", "u", "cus_2", "usage", "next", 1, 60, false},
+		{"another tenant's usage of that time", "u", "cus_2", "usage", "next", 8, 0, false},
+		{"a corrected value", "t", "cus_1", "usage", "next", 8, 0, true},
+		{"a corrected time", "u", "cus_1", "usage", "next", 1, 60, true},
+		{"a corrected tenant", "u", "cus_2", "usage", "next", 1, 0, true},
+		{"a related subject", "t", "cus_2", "usage", "b-1-fixed", 8, 60, true},
+		{"another kind", "t", "cus_1", "correction", "next", 8, 60, true},
+	} {
+		t.Run(later.name, func(t *testing.T) {
+			b := newBilling(t, sandbox.Config{})
+			id := b.reject(b.enqueue("cus_1"))
+			b.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+				VALUES ($1, $2, $3, 'test', '1', jsonb_build_object('customer', $4::text, 'meter', 'tokens', 'value', $5::int, 'timestamp', $6::bigint))`,
+				later.tenant, later.kind, later.ref, later.customer, later.value, b.hour.Unix()+int64(later.seconds))
+			if done := b.confirm("fixed", "replace", id); later.plausible {
+				done.wants(exitUsage, "may be billed twice")
+				b.run("replace", id).wants(exitOK, "such as item 2")
+			} else {
+				done.wants(exitOK, "replaced 1 item")
+			}
+		})
+	}
+}

@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// likeness is what a correction may have in common with the item that it corrects.
+type likeness struct {
+	Usage
+	id                       int64
+	tenant, kind, ref, value string
+	inserted                 time.Time
+}
+
+func likenessOf(r *machine.Record) likeness {
+	u := UsageOf(r)
+	return likeness{Usage: u, id: r.ID, tenant: r.TenantKey, kind: r.SubjectKind, value: u.Value.String(),
+		ref: replaces.ReplaceAllString(r.SubjectRef, ""), inserted: r.InsertedAt}
+}
+
+// mayCorrect reports whether a later item looks like a correction of a rejected one. A tenant's further usage doesn't:
+// it has a later time, and another value and subject.
+func (l *likeness) mayCorrect(rejected *likeness) bool {
+	if l.tenant != rejected.tenant && l.Customer != rejected.Customer {
+		return l.value == rejected.value && l.Meter == rejected.Meter && l.At.Equal(rejected.At)
+	}
+	byHand := l.kind != rejected.kind && l.Meter == rejected.Meter
+	return byHand || l.value == rejected.value || !l.At.After(rejected.At) || strings.Contains(l.ref, rejected.ref)
+}
+
+// mostCorrections is how many later items are compared. If there are more, any may be a correction.
+const mostCorrections = 20_000
+
+// noteCorrections notes those rejected items of one lane that somebody may have corrected with an item of their own.
+func (db *Database) noteCorrections(ctx context.Context, items []rejectedUsage, why map[int64]string) error {
+	var rejected, originals []int64
+	for _, it := range items {
+		rejected = append(rejected, it.id)
+		originals = append(originals, it.original)
+	}
+	ids, unseen, err := machine.Corrections(ctx, db, items[0].lane, slices.Min(originals), rejected, mostCorrections)
+	if err != nil {
+		return err
+	}
+	blind := len(ids) == mostCorrections || len(db.All) > 1
+	if blind {
+		ids = nil
+	}
+	slices.Sort(ids)
+	var later []likeness
+	attempted := map[int64]time.Time{} // none for an original that is removed
+	err = each(ctx, db, machine.Filter{IDs: append(originals, ids...)}, func(r *machine.Record) error {
+		attempted[r.ID] = deref(cmp.Or(r.FirstAttemptAt, &r.InsertedAt))
+		if _, found := slices.BinarySearch(ids, r.ID); found {
+			later = append(later, likenessOf(r))
+		}
+		return nil
+	})
+	const caution = "somebody may have inserted a correction since it was rejected"
+	for _, it := range items {
+		since := attempted[it.original]
+		if blind || unseen.After(since) {
+			why[it.id] = caution
+		}
+		for i := range later {
+			if l := &later[i]; l.inserted.After(since) && l.mayCorrect(&it.likeness) {
+				why[it.id] = fmt.Sprintf("%s, such as item %d", caution, l.id)
+				break
+			}
+		}
+	}
+	return err
+}
