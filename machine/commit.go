@@ -31,6 +31,16 @@ func Now(ctx context.Context, db DB) (at time.Time, err error) {
 type ClockError struct {
 	Ahead time.Duration // negative if it is behind
 	Of    string        // whose clock the other one is
+	Peaks bool          // that one bills max or unique
+}
+
+// peaksAhead is how far the database's clock may be ahead of a provider that bills max or unique. Within it, package
+// count can tell whether an item was sent before a change of price or after it: see sent.sql there.
+const peaksAhead = 10 * time.Second
+
+// Matters reports whether the difference can change a bill.
+func (e *ClockError) Matters() bool {
+	return e.Ahead.Abs() > ClockMost || e.Peaks && e.Ahead > peaksAhead
 }
 
 func (e *ClockError) Error() string {
@@ -38,6 +48,9 @@ func (e *ClockError) Error() string {
 	if e.Ahead > 0 {
 		format = "the database's clock is %v ahead of %s: usage stamped by it is billed in a later hour, " +
 			"and beyond 5 minutes kept back until its time comes"
+	}
+	if e.Peaks && e.Ahead > 0 {
+		format = "max and unique may be billed twice at a change of price: " + format
 	}
 	return fmt.Sprintf(format, e.Ahead.Abs().Round(time.Second), e.Of)
 }

@@ -64,10 +64,6 @@ func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 	}
 }
 
-// peaksAhead is how far the database's clock may be ahead of a provider that bills max or unique. Within it, package
-// count can tell whether an item was sent before a change of price or after it: see sent.sql there.
-const peaksAhead = 10 * time.Second
-
 // billsPeaks reports whether a lane has a meter of max or unique.
 func (r *Relay) billsPeaks(lane string) bool {
 	type meter struct{ Exporter, Aggregate string }
@@ -86,18 +82,13 @@ func (r *Relay) compareClocks(ahead time.Duration) {
 			continue
 		}
 		if theirs, known := provider.Ahead(); known {
-			wrong = &machine.ClockError{Ahead: ahead - theirs, Of: "the provider's of lane " + l.name}
-			if wrong.Ahead.Abs() > machine.ClockMost {
+			wrong = &machine.ClockError{Ahead: ahead - theirs, Of: "the provider's of lane " + l.name, Peaks: r.billsPeaks(l.name)}
+			if wrong.Matters() {
 				break
-			}
-			if wrong.Ahead > peaksAhead && r.billsPeaks(l.name) {
-				err := fmt.Errorf("max and unique may be billed twice at a change of price: %w", wrong)
-				r.trouble.failed(r.log, "", StepClock, "the clocks differ", err)
-				return
 			}
 		}
 	}
-	if wrong.Ahead.Abs() > machine.ClockMost {
+	if wrong.Matters() {
 		r.trouble.failed(r.log, "", StepClock, "the clocks differ", wrong)
 	} else {
 		r.trouble.works(r.log, "", StepClock)

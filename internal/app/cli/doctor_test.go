@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -195,12 +196,20 @@ func TestDoctorTakesTheDocumentedRoles(t *testing.T) {
 func TestDoctorComparesStripesClock(t *testing.T) {
 	t.Parallel()
 	c, _ := onDatabase(t)
+	var behind atomic.Int64
+	behind.Store(int64(2 * time.Hour))
 	real := sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "m"}}}).Handler()
 	stripe := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Date", time.Now().Add(-2*time.Hour).UTC().Format(http.TimeFormat))
+		w.Header().Set("Date", time.Now().Add(-time.Duration(behind.Load())).UTC().Format(http.TimeFormat))
 		real.ServeHTTP(w, r)
 	}))
 	defer stripe.Close()
 	c.env = append(c.env, "WEIR_STRIPE_URL="+stripe.URL, "WEIR_STRIPE_KEY=sk_test_weir")
 	expect(t, diagnose(c, exitFindings), "clock", doctor.Fail, "ahead of the provider's")
+
+	behind.Store(int64(time.Minute))
+	configure(t, c, "usage: {meters: {m: {}}}")
+	c.run("doctor").wants(exitOK)
+	configure(t, c, "usage: {meters: {m: {aggregate: max}}}")
+	c.run("doctor").wants(exitFindings, "max and unique may be billed twice")
 }

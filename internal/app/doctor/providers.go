@@ -108,8 +108,12 @@ func trySums(ctx context.Context, c *config.Config, lane string, log *slog.Logge
 func (d *Doctor) providers(ctx context.Context) {
 	for _, l := range d.Providers.lanes() {
 		if c, ok := l.exporter.(exporter.Clocked); ok && d.ahead != nil {
-			if theirs, known := c.Ahead(); known && (*d.ahead-theirs).Abs() > machine.ClockMost {
-				wrong := &machine.ClockError{Ahead: *d.ahead - theirs, Of: "the provider's"}
+			theirs, known := c.Ahead()
+			wrong := &machine.ClockError{Ahead: *d.ahead - theirs, Of: "the provider's"}
+			for _, m := range d.Config.Usage.Meters {
+				wrong.Peaks = wrong.Peaks || m.Lane == l.lane && (m.Aggregate == "max" || m.Aggregate == "unique")
+			}
+			if known && wrong.Matters() {
 				d.add("clock", Fail, wrong.Fix(), "%v", wrong)
 			}
 		}
