@@ -19,6 +19,8 @@ func (f *frame) Badge(entry menuEntry) string {
 	switch n := entry.badge(*f.Glance); {
 	case n > machine.GlanceLimit:
 		return web.Number(machine.GlanceLimit) + "+"
+	case n == web.Unknown:
+		return "?"
 	case n > 0:
 		return web.Number(n)
 	}

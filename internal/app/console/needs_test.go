@@ -50,3 +50,12 @@ func TestSlotOfAnotherDatabaseIsNotShownAsOurs(t *testing.T) {
 	defer other.Exec(t, `SELECT pg_drop_replication_slot($1)`, p.db.Name())
 	p.get("/").has("belongs to database "+other.Name(), "there is no slot").lacks("nobody reads it")
 }
+
+func TestBadgeSaysThatItsNumberIsUnknown(t *testing.T) {
+	p := newPlant(t)
+	p.relay()
+	p.audit()
+	p.shows("/", "Nothing needs you")
+	p.db.Exec(t, `ALTER TABLE weir.events RENAME TO gone`)
+	p.shows("/queue", `Queue \? need a person`)
+}

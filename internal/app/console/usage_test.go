@@ -124,6 +124,9 @@ INSERT INTO weir.customers (tenant_key, customer) SELECT t, 'cus_' || t FROM unn
 	}
 
 	p.get("/reconcile").has("2 hours differ: Stripe has 18 fewer in one, 250 more in the other.", "1 sum agreed", "cus_more tokens 200 450 Stripe + 250").find(`(<path class="diff")`)
+	if n := strings.Count(p.get("/queue").Text, "2 hours"); n != 1 {
+		t.Errorf("the queue names the hours %d times", n)
+	}
 	p.get("/reconcile?customer=cus_right").has("None with customer cus_right").lacks("cus_more")
 	p.get("/reconcile.csv?customer=cus_less").has("cus_less,tokens,18,0,-18,weir").lacks("cus_more")
 	p.looks("/usage/tokens"+period+"&tenant=right", "/reconcile")

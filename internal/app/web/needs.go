@@ -18,11 +18,17 @@ type needs struct {
 	reading atomic.Bool
 }
 
+// Unknown stands for the number of a badge that can't be read.
+const Unknown = -1
+
 // Overview reads the overview for a page, so that the page's badge shows the same number.
 func (c *Site) Overview(ctx context.Context, g machine.Glance) (*admin.Overview, error) {
 	o, err := c.Read.Overview(ctx)
-	count := 0
-	if err == nil {
+	if ctx.Err() == context.Canceled { // the reader has left
+		return o, err
+	}
+	count := Unknown
+	if err == nil && (o.Err() == nil || len(o.Needy()) > 0) {
 		count = len(o.Needy())
 	}
 	c.needs.count.Store(int64(count))
@@ -43,7 +49,7 @@ func (c *Site) Needy(g machine.Glance) int64 {
 			defer c.Contain(&err)
 			ctx, cancel := context.WithTimeout(c.Life, c.Patience())
 			defer cancel()
-			_, err = c.Overview(ctx, g) // without an answer there is no badge
+			_, err = c.Overview(ctx, g)
 		})
 	}
 	return n.count.Load()

@@ -27,8 +27,7 @@ type queuePage struct {
 
 	Needs    []health.Problem // those that the title and the badge count
 	NeedsErr error
-	Usage    bool  // some isn't billed, and is no item
-	Differ   int64 // hours, from the provider's sums
+	Usage    bool // some isn't billed, and is no item
 	ReadOnly bool
 	Desks    []deskPart
 
@@ -79,7 +78,6 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 		return nil, err
 	}
 	p.ReadOnly = web.GlanceOf(r).ReadOnly
-	p.Differ = web.GlanceOf(r).Drifts
 	p.FormToken = web.UserOf(r).FormToken
 	if p.Items == 0 {
 		last, err := machine.Acts(ctx, c.Read, machine.ActFilter{Limit: 1})
