@@ -37,6 +37,20 @@ func TestInitRefusesAMeterThatItCannotServe(t *testing.T) {
 	c.run("init", "--old-job=yes", "--apply", "--meter=tokens=input_tokens").wants(exitOK)
 }
 
+func TestInitNamesTheSettingForAMetersOwnKeys(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	db.Exec(t, textOf(repository+"/examples/saas/schema.sql"))
+	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens", ValueKey: "quantity"}}})
+	dir := t.TempDir()
+	c.env = append(c.env, "WEIR_CONFIG="+saved(dir, "weir.yaml", ""))
+	command := []string{"init", "--old-job=no", "--apply", "--meter=tokens=input_tokens"}
+	_, setting, _ := strings.Cut(c.run(command...).wants(exitFailed, "nothing was changed").stderr, "again: ")
+	saved(dir, "weir.yaml", setting)
+	c.run(command...).wants(exitOK)
+	c.run("usage", "meters").wants(exitOK)
+}
+
 // cutoverPage returns the first match of a pattern in the page.
 func cutoverPage(pattern string) string {
 	return regexp.MustCompile(pattern).FindString(textOf(repository + "/docs/cutover.md"))

@@ -6,12 +6,19 @@ import (
 	"log/slog"
 
 	"github.com/weir-relay/weir/exporter/stripe/account"
+	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // Meters are the active meters in a lane's account, by their event names.
-type Meters map[string]*account.Meter
+type Meters map[string]*existing
+
+type existing struct {
+	account.Meter
+	lane string
+	sent payload.MeterConfig // the keys that the lane's events have
+}
 
 // ExistingMeters returns the meters of a lane. It knows only those of Stripe.
 func ExistingMeters(ctx context.Context, c *config.Config, lane string, log *slog.Logger) (Meters, error) {
@@ -26,7 +33,7 @@ func ExistingMeters(ctx context.Context, c *config.Config, lane string, log *slo
 	active := Meters{}
 	for _, m := range meters {
 		if m.Active {
-			active[m.Event] = &m
+			active[m.Event] = &existing{Meter: m, lane: lane, sent: e.Account().Keys(m.Event)}
 		}
 	}
 	return active, err
@@ -37,6 +44,10 @@ func (all Meters) Refuses(name, aggregate string) error {
 	if m := all[name]; m != nil {
 		if why, fix := m.Unfit(account.Use{Name: name, Aggregate: aggregate, Event: name}); why != "" {
 			return fmt.Errorf("%s: %s", why, fix)
+		}
+		if m.Problem(name, m.sent) != nil {
+			return fmt.Errorf("the meter %s reads other payload keys: add this to weir.yaml, and run the command again: "+
+				"lanes: {%s: {stripe: {meters: {%[1]s: {customer_key: %[3]q, value_key: %q}}}}}", name, m.lane, m.CustomerKey, m.ValueKey)
 		}
 	}
 	return nil

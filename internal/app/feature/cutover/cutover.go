@@ -155,7 +155,7 @@ func (o *cutover) run(ctx context.Context, a *kit.App) error {
 	case len(c.Changes) == 0:
 		w.Say("That holds already. There is nothing to do.")
 	case c.Done:
-		w.Say("The cutover is made. Any other job must report only the usage for which weir.bills() is false.")
+		w.Say("The cutover is made. Any other job on the same meter must report only the usage for which weir.bills() is false.")
 	default:
 		for _, risk := range slices.Concat(c.Warnings, c.Risks) {
 			w.Say("WARNING: %s.", risk)
