@@ -3,6 +3,7 @@ package count
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -20,6 +21,7 @@ type position struct {
 	failure  string          // why it lists committed transactions as running
 	moved    bool            // it isn't the one of the cut before
 	owed     bool            // an attached table has had writes, whose rows may be gone
+	started  time.Time       // the start of the server, if the cursor was written since
 }
 
 // beginSQL comes first in a cut.
@@ -51,7 +53,7 @@ var readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
        OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
-       ` + stateSQL + `, written_at < pg_postmaster_start_time(), %s
+       ` + stateSQL + `, written_at < pg_postmaster_start_time(), pg_postmaster_start_time(), %s
   FROM weir.cursors
  WHERE source = $1`
 
@@ -61,8 +63,9 @@ const owedSQL = `failure IS NULL AND (SELECT max(mark) FROM weir.tallies WHERE v
 // partsSQL is the tables that have the rows of weir.usage.
 const partsSQL = `SELECT c.* FROM weir.usage_partitions p JOIN pg_class c ON c.relname = p.name AND c.relnamespace = 'weir'::regnamespace`
 
-// read returns the cursor of a source, and the snapshot of the transaction.
-func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor.Snapshot, err error) {
+// read returns the cursor of a source, and the snapshot of the transaction. started is that of an earlier position, if
+// any: it tells a clock that was set back from a restart.
+func read(ctx context.Context, tx pgx.Tx, source string, started time.Time) (c position, now cursor.Snapshot, err error) {
 	tables, owed := partsSQL, "false"
 	if source != Own {
 		tables = catalog.Behind("'" + relation(source) + "'")
@@ -72,7 +75,7 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor
 	var was string
 	var rewritten, restarted bool
 	var state cursor.State
-	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables, owed), source).Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted, &c.owed); err != nil {
+	if err := tx.QueryRow(ctx, fmt.Sprintf(readSQL, tables, owed), source).Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted, &c.started, &c.owed); err != nil {
 		return c, now, fmt.Errorf("cursor: %w", err)
 	}
 	if rewritten {
@@ -81,7 +84,8 @@ func read(ctx context.Context, tx pgx.Tx, source string) (c position, now cursor
 	if err := stopped(source, state); err != nil {
 		return c, now, err
 	}
-	if restarted && source == Own {
+	if restarted && source == Own && !c.started.Equal(started) {
+		c.started = time.Time{}
 		if err := reused(ctx, tx, c.snapshot); err != nil {
 			return c, now, err
 		}

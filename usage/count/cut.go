@@ -45,6 +45,7 @@ type Cutter struct {
 	locks    time.Time     // until when windows may be locked
 	placed   bool          // a cut has tried to place strays since they were found locked
 	hurried  time.Time     // when it last tried to fulfil old requests for a flush
+	started  time.Time     // see position
 	span     uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 }
 
@@ -148,10 +149,11 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 	if _, err := tx.Exec(ctx, labelSQL(c.Label)+fmt.Sprintf(beginSQL, relation(source))); err != nil {
 		return done, err
 	}
-	at, now, err := read(ctx, tx, source)
+	at, now, err := read(ctx, tx, source, c.started)
 	if err != nil {
 		return done, err
 	}
+	c.started = at.started
 	c.unmapped = c.unmapped.still(at.snapshot, began)
 	var suspects []string
 	if search || began.After(c.aside.until) || at.failure == "" {

@@ -45,3 +45,17 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 		t.Errorf("after the adoption: got %+v, %v", done, err)
 	}
 }
+
+// A clock that is set back, as by a time service after a boot, makes the cursor look older than the server's start.
+func TestClockThatIsSetBackStopsNothing(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `UPDATE weir.cursors SET written_at = now(); ALTER TABLE weir.cursors ALTER copied DROP EXPRESSION`)
+	cutter := &Cutter{DB: db.Pool()}
+	for range 3 {
+		db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
+		if done, err := cutter.Cut(t.Context()); err != nil || done.Rows != 1 {
+			t.Fatalf("got %+v, %v", done, err)
+		}
+		db.Exec(t, `UPDATE weir.cursors SET written_at = pg_postmaster_start_time() - interval '1 hour'`)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -58,7 +59,7 @@ func (s *sum) read(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, fmt.Sprintf(beginSQL, relation(Own))); err != nil {
 		return err
 	}
-	at, now, err := read(ctx, tx, Own)
+	at, now, err := read(ctx, tx, Own, time.Time{})
 	if err != nil {
 		return err
 	}
