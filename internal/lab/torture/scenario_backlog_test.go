@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -23,7 +24,8 @@ func TestScenarioBacklog(t *testing.T) {
 	)
 	dir := t.TempDir()
 	a := open(t, Options{Program: build(t), Dir: dir})
-	ctx := t.Context()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+	defer cancel()
 	if err := a.database(ctx, "backlog"); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +77,7 @@ SELECT 'bulk', n::text, 'bulk', 'test', '1', '{}' FROM generate_series($1::int, 
 	}
 	took := time.Since(begun)
 	err = relay.Await(ctx, func() (bool, error) {
-		n, err := relay.Metric(ctx, "weir_items", `exporter="stripe",state="accepted"`)
+		n, err := relay.Metric(ctx, "weir_items", `exporter="bulk",state="accepted"`)
 		return n == waiting+large, err
 	})
 	if err != nil {
