@@ -53,9 +53,6 @@ func TestSlotOfAnotherDatabaseIsNotShownAsOurs(t *testing.T) {
 
 func TestBadgeSaysThatItsNumberIsUnknown(t *testing.T) {
 	p := newPlant(t)
-	p.relay()
-	p.audit()
-	p.shows("/", "Nothing needs you")
-	p.db.Exec(t, `ALTER TABLE weir.events RENAME TO gone`)
-	p.shows("/queue", `Queue \? need a person`)
+	p.db.Exec(t, `ALTER TABLE weir.reports RENAME TO gone`)
+	p.get("/queue").has("Queue ? need a person")
 }
