@@ -76,6 +76,7 @@ var invoiceMutants = []mutant{
 	{
 		name:   "a price change restarts the period of every meter",
 		trim:   []edit{{"migrations/schema/functions/period.sql", "<> 'price'", "<> ''"}},
+		first:  17,
 		notice: []string{"max", "unique"},
 	},
 	{
@@ -107,7 +108,7 @@ func TestInvoiceMutants(t *testing.T) {
 	for _, m := range invoiceMutants {
 		t.Run(m.name, func(t *testing.T) {
 			arena := simulate(t, invoices.Options{Program: m.build(t), Schema: m.schema()})
-			for seed := uint64(1); seed <= seeds; seed++ {
+			for seed := max(m.first, 1); seed <= seeds; seed++ {
 				_, err := arena.Run(t.Context(), seed)
 				for _, what := range m.notice {
 					if err != nil && (strings.Contains(err.Error(), "wrong bill: "+what+" of ") || strings.HasPrefix(what, "wrong ") && strings.Contains(err.Error(), what)) {
@@ -115,6 +116,7 @@ func TestInvoiceMutants(t *testing.T) {
 						return
 					}
 				}
+				t.Logf("seed %d: %v", seed, err)
 			}
 			t.Errorf("nothing was noticed in %d seeds", seeds)
 		})

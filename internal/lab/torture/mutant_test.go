@@ -20,6 +20,7 @@ type mutant struct {
 	strikes []string // the kinds that are drawn
 	relays  int      // one that stands by sweeps often, and would hide what is lost
 	seeds   uint64
+	first   uint64   // of the invoice simulation's seeds, if the earlier ones only take time
 	notice  []string // what is to be noticed, one of these
 }
 
