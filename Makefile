@@ -32,7 +32,7 @@ ITEMS     ?= 10000000
 # How PgBouncer pools in make poolers.
 MODES     ?= session transaction
 # More flags for go test, as in make test TESTFLAGS='-run Stale -v'.
-TESTFLAGS ?=
+TESTFLAGS ?= $(if $(WEIR_TEST_FULL),-timeout 90m)
 # What to test, as in make test PKG=./machine/...
 PKG       ?= ./...
 # Tests that take this long are listed after a run.
@@ -136,12 +136,12 @@ model: ## Check the formal model, and that the checks find its mutants (minutes;
 	docs/model/run.sh
 
 fuzz: need-tests ## Run each fuzz target for FUZZTIME
-	@set -e; for package in $$($(GO) list ./...); do \
-		for target in $$($(GO) test -list '^Fuzz' $$package | grep '^Fuzz' || true); do \
+	@code=0; for package in $$($(GO) list -f '{{.Dir}}' $(PKG)); do \
+		for target in $$(grep -hos '^func Fuzz[A-Za-z0-9_]*' $$package/*_test.go | cut -c6-); do \
 			echo "$$package $$target"; \
-			$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $$package; \
+			$(GO) test -vet=off -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $$package || code=1; \
 		done; \
-	done
+	done; exit $$code
 
 bench: build need-tests ## Measure weir and references in the same run (weir bench has more)
 	bin/weir bench latency
@@ -178,7 +178,7 @@ chaos: build need-tests ## Check the README's promises through failovers, restor
 	$(GO) run ./internal/lab/torture/cmd -chaos -program $(WEIR_BIN) -start $(START) -seeds $(SEEDS)
 
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
-	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 100m -v ./internal/lab/torture
+	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 100m -v $(TESTFLAGS) ./internal/lab/torture
 
 scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
 	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/app/console $(TESTFLAGS)
