@@ -100,7 +100,7 @@ func (l *lent) Conn() *pgx.Conn { return l.conn.Conn() }
 // Query runs a statement. The connection stays busy until the rows are read or closed. Only then is it known whether
 // the statement was committed.
 func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	return awake(func() (pgx.Rows, error) { return p.query(ctx, sql, args) })
+	return awake(func() (pgx.Rows, error) { return p.query(ctx, sql+label(ctx), args) })
 }
 
 // awake repeats what has met a session that idle_session_timeout had ended, and so has never run. Between transactions,

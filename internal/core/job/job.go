@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -22,7 +23,7 @@ import (
 
 // Job is a periodic task. It needs Run, and Every or Pause.
 type Job struct {
-	Name string // in the metrics; unique in its runner
+	Name string // in the metrics and in its statements; unique in its runner
 	Run  func(context.Context) error
 	// Failure says what doesn't happen while Run fails, as in "old rows aren't removed".
 	Failure string
@@ -165,6 +166,9 @@ func (r *Runner) call(ctx context.Context, j *running) error {
 	if j.Lock != nil {
 		j.Lock.Lock()
 		defer j.Lock.Unlock()
+	}
+	if j.Name != "" {
+		ctx = connect.ForJob(ctx, j.Name)
 	}
 	if j.Within > 0 {
 		var cancel context.CancelFunc
