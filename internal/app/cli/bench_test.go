@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/bench"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
@@ -71,6 +72,30 @@ func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 	if found.Worst > 2 {
 		t.Errorf("with ten times the history, a run reads %.2f times the pages:\n%+v", found.Worst, found.Sizes)
 	}
+}
+
+// The command itself fails unless each line is compared despite a kill, and each invoiced item is confirmed.
+func TestCompanyGetsThroughItsRenewal(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	if _, err := new(stage.Clock).Environment(); err != nil {
+		t.Skip(err)
+	}
+	var found bench.Company
+	measure(t, "company --quick --customers 100").json(&found)
+	size := found.Sizes[0]
+	if fetched := size.Fetched(); fetched < 0.5 || fetched > 3 {
+		t.Errorf("invoice rounds fetch %.2f items for each new one", fetched)
+	}
+	if size.Phases[0].Kills == 0 {
+		t.Error("the relay wasn't killed")
+	}
+	for _, name := range []string{"invoices/stripe", "sums/stripe", "periods", "payers", "audit/usage"} {
+		if job := size.Phases[0].Jobs[name]; job == nil || job.Pages == 0 {
+			t.Errorf("no statement has named the job %s", name)
+		}
+	}
+	t.Log(found.Rows())
 }
 
 // A bench fills the database that it is given, so that must be empty, or somebody must have said so.

@@ -12,6 +12,7 @@
 //	idle      nothing  an idle relay should send no statements
 //	databases one      a relay with a single database
 //	years     a year   the pages that an idle relay reads, with a tenth of the history
+//	company   a tenth  each job of a relay that weir init has set up, with a tenth of the customers
 //	memory    nothing  a relay's memory should not depend on the backlog
 //	usage     alone    producers of raw usage while nobody counts it, and a bare GROUP BY over the same rows
 //	soak      nothing  a load over time: what was lost, what was billed twice

@@ -60,18 +60,26 @@ WITH kept AS (
     INSERT INTO weir.usage (tenant_key, meter, value, at)
     SELECT tenant_key, meter, value, last_at FROM weir.windows WHERE next_at IS NULL AND to_at > now() - interval '7 days'
  RETURNING value
-)
-UPDATE weir.usage_partitions SET (rows, value) = (SELECT count(*), sum(value) FROM kept)
- WHERE name = coalesce((SELECT name FROM weir.usage_partitions WHERE lo <= pg_current_xact_id() AND hi > pg_current_xact_id()), 'usage_default')`,
+)` + keptSQL,
 }
 
-// addHistory fills the tables without their triggers, and builds the indexes afterwards, which is several times faster.
+// keptSQL notes that the rows of kept are counted.
+const keptSQL = `
+UPDATE weir.usage_partitions SET (rows, value) = (SELECT count(*), sum(value) FROM kept)
+ WHERE name = coalesce((SELECT name FROM weir.usage_partitions WHERE lo <= pg_current_xact_id() AND hi > pg_current_xact_id()), 'usage_default')`
+
 func addHistory(ctx context.Context, db *pgx.Conn, years int, o YearsOptions) error {
 	lane, confirmed := "stripe", 366*years
 	if o.Unconfirmed {
 		lane, confirmed = "broker", 61
 	}
 	values := strings.NewReplacer("{years}", fmt.Sprint(years), "{items}", fmt.Sprint(o.Items), "{lane}", lane, "{confirmed}", fmt.Sprint(confirmed))
+	return fill(ctx, db, values.Replace(strings.Join(fillSQL, ";"))+"; DROP VIEW history")
+}
+
+// fill runs statements without the tables' triggers, and builds the indexes afterwards, which is several times faster.
+// Each item that they add stands for one row of usage.
+func fill(ctx context.Context, db *pgx.Conn, statements string) error {
 	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 		var drop, create string
 		err := tx.QueryRow(ctx, `
@@ -84,18 +92,18 @@ SELECT string_agg('DROP INDEX ' || indexrelid::regclass, ';'), string_agg(pg_get
 		_, err = tx.Exec(ctx, `
 SET LOCAL session_replication_role = replica; SET LOCAL timezone = 'UTC'; SET LOCAL statement_timeout = 0; SET LOCAL jit = off;
 SET LOCAL maintenance_work_mem = '256MB'; SET LOCAL max_parallel_maintenance_workers = 0;
-ALTER TABLE weir.outbox DISABLE TRIGGER well_formed; ALTER TABLE weir.deliveries DISABLE TRIGGER check_added;`+drop+";"+values.Replace(strings.Join(fillSQL, ";"))+";"+create+`;
-ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER well_formed; ALTER TABLE weir.deliveries ENABLE ALWAYS TRIGGER check_added; DROP VIEW history`)
+ALTER TABLE weir.outbox DISABLE TRIGGER well_formed; ALTER TABLE weir.deliveries DISABLE TRIGGER check_added;`+drop+";"+statements+";"+create+`;
+ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER well_formed; ALTER TABLE weir.deliveries ENABLE ALWAYS TRIGGER check_added`)
 		return err
 	})
 	if err == nil {
-		_, err = db.Exec(ctx, `UPDATE weir.cursors SET snapshot = pg_current_snapshot(), rows = $1 WHERE source = 'usage'`, years*o.Items)
+		_, err = db.Exec(ctx, `UPDATE weir.cursors SET snapshot = pg_current_snapshot(), rows = (SELECT max(id) FROM weir.outbox) WHERE source = 'usage'`)
 	}
 	if err == nil {
 		_, err = db.Exec(ctx, `VACUUM (ANALYZE)`)
 	}
 	if err != nil {
-		return fmt.Errorf("add %d years of items: %w", years, err)
+		return fmt.Errorf("add the history: %w", err)
 	}
 	return nil
 }
@@ -109,7 +117,8 @@ type Bytes struct {
 
 func readBytes(ctx context.Context, db *pgx.Conn, items int) (b Bytes, err error) {
 	err = db.QueryRow(ctx, `
-SELECT (pg_total_relation_size('weir.outbox') + pg_total_relation_size('weir.deliveries')) / $1::float8, pg_total_relation_size('weir.windows') / $1::float8,
+SELECT (pg_total_relation_size('weir.outbox') + pg_total_relation_size('weir.deliveries')) / $1::float8,
+       pg_total_relation_size('weir.windows') / (SELECT count(*) FROM weir.windows)::float8,
        (SELECT sum(pg_total_relation_size(tableoid)) / sum(n) FROM (SELECT tableoid, count(*) AS n FROM weir.usage GROUP BY 1) p)::float8`, items).
 		Scan(&b.Item, &b.Window, &b.Usage)
 	return b, err

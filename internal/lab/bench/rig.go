@@ -53,6 +53,8 @@ type Options struct {
 	Log io.Writer
 	// Progress, if set, is called at each step.
 	Progress func(step string)
+
+	env []string // more variables for the private cluster
 }
 
 // Common returns the Options that those of a measurement embed.
@@ -137,7 +139,7 @@ func (s *server) private(ctx context.Context, o Options) (err error) {
 		"checkpoint_timeout":     "1h",
 	}
 	maps.Copy(settings, o.Settings)
-	s.cluster, err = postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "512MB", Settings: settings})
+	s.cluster, err = postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "512MB", Settings: settings, Env: o.env})
 	if err == nil {
 		s.url = s.cluster.URL("postgres")
 	}

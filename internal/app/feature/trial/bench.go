@@ -17,7 +17,7 @@ func benchCommand() *kit.Command {
 	o := &bench.Options{}
 	c := kit.Group("bench", "Measure latency, throughput and cost against a baseline on this machine",
 		benchLatency(o), benchDrain(o), benchCost(o), benchPoison(o), benchHotKey(o), benchIdle(o), benchMemory(o),
-		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o), benchTables(o))
+		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o), benchTables(o), benchCompany(o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
@@ -151,6 +151,21 @@ and their pages count as often as they fire in an hour. With the default size, u
 	c.IntVar(&y.Items, "items", 1_000_000, "number of `items` in a year, and of windows")
 	c.BoolVar(&y.Unconfirmed, "unconfirmed", false, "leave most items accepted: a broker's, and Stripe's that are older than 61 days")
 	c.BoolVar(&y.Quick, "quick", false, "leave out the timers that take a minute to measure")
+	return c
+}
+
+func benchCompany(o *bench.Options) *kit.Command {
+	c, k := measurement(o, bench.MeasureCompany, &kit.Command{
+		Use:   "company",
+		Short: "Measure each background job of a company, in an ordinary hour and when all customers renew",
+		Long: `Set a company up with weir init, give it a history, and run a relay through the end of a month.
+The command fails unless every invoice line is compared and settled, although the relay is killed.
+
+It needs libfaketime and pg_stat_statements. For 10,000 customers, use --dir with 20 GB of room.`,
+	})
+	c.IntSliceVar(&k.Customers, "customers", []int{1000, 10_000}, "`numbers` of paying customers, one for each run")
+	c.PositiveVar(&k.BusyOneIn, "one-busy-in", 100, "`number` of customers of whom one has usage every five minutes")
+	c.BoolVar(&k.Quick, "quick", false, "leave out the idle minute, and count each hour's usage at once")
 	return c
 }
 

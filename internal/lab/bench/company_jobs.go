@@ -1,0 +1,167 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/process"
+)
+
+// JobCost is what a job has cost Postgres.
+type JobCost struct {
+	Pages int64   `json:"pages"`
+	CPU   float64 `json:"cpu_seconds"`
+	Items int64   `json:"items_fetched"`
+}
+
+// Statement is one of those that have read the most pages.
+type Statement struct {
+	Job     string  `json:"job"`
+	Calls   int64   `json:"calls"`
+	Pages   int64   `json:"pages"`
+	Seconds float64 `json:"seconds"`
+	Text    string  `json:"text"`
+}
+
+// noJob has the statements that name none.
+const noJob = "counting, sending"
+
+var jobComment = regexp.MustCompile(`-- job "(.*)"$`)
+
+func jobOf(sql string) string {
+	if found := jobComment.FindStringSubmatch(sql); found != nil {
+		return found[1]
+	}
+	return noJob
+}
+
+func (p *Phase) job(name string) *JobCost {
+	if p.Jobs[name] == nil {
+		p.Jobs[name] = &JobCost{}
+	}
+	return p.Jobs[name]
+}
+
+// total adds up the jobs.
+func (p *Phase) total() (sum JobCost) {
+	for _, j := range p.Jobs {
+		sum.Pages += j.Pages
+		sum.CPU += j.CPU
+	}
+	return sum
+}
+
+// beside repeats step while do runs, after a pause each time.
+func beside(ctx context.Context, pause time.Duration, step, do func() error) error {
+	if err := step(); err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(ctx)
+	ended := make(chan error)
+	go func() {
+		var err error
+		for err == nil && wait.For(running, pause) == nil {
+			err = step()
+		}
+		ended <- err
+	}()
+	err := do()
+	stop()
+	return errors.Join(err, <-ended)
+}
+
+// account notes what weir's processes cost Postgres and Stripe while do runs.
+func (c *business) account(ctx context.Context, p *Phase, do func() error) error {
+	if err := c.exec(ctx, `SELECT public.pg_stat_statements_reset()`); err != nil {
+		return err
+	}
+	p.Jobs = map[string]*JobCost{}
+	began := time.Now()
+	reads := c.stripe.Reads()
+	used := map[int]time.Duration{}
+	if err := c.sample(ctx, &Phase{Jobs: map[string]*JobCost{}}, used); err != nil {
+		return err
+	}
+	err := beside(ctx, 25*time.Millisecond, func() error { return c.sample(ctx, p, used) }, do)
+	p.Seconds = time.Since(began).Seconds()
+	p.Requests = c.stripe.Reads() - reads
+	return errors.Join(err, c.readStatements(ctx, p))
+}
+
+const backendsSQL = `
+SELECT pid, backend_type = 'walsender', right(query, 80) FROM pg_stat_get_activity(NULL) WHERE usesysid = $1::text::regrole`
+
+// sample gives the CPU time that each backend has used since the last sample to the job of its latest statement.
+func (c *business) sample(ctx context.Context, p *Phase, used map[int]time.Duration) error {
+	var pid int
+	var streams bool
+	var sql string
+	rows, _ := c.pool.Query(ctx, backendsSQL, companyRole) // rows has the error
+	_, err := pgx.ForEachRow(rows, []any{&pid, &streams, &sql}, func() error {
+		name := jobOf(sql)
+		if streams {
+			name = "walsender"
+		}
+		if now, gone := process.ThreadCPU(pid); gone == nil {
+			p.job(name).CPU += (now - used[pid]).Seconds()
+			used[pid] = now
+		}
+		return nil
+	})
+	return err
+}
+
+const statementsSQL = `
+SELECT query, calls, shared_blks_hit + shared_blks_read, total_exec_time / 1000, rows
+  FROM public.pg_stat_statements
+ WHERE userid = $1::text::regrole
+ ORDER BY 3 DESC`
+
+// readStatements adds up the pages. A statement that several jobs share counts for the first that has run it.
+func (c *business) readStatements(ctx context.Context, p *Phase) error {
+	var s Statement
+	var returned int64
+	rows, _ := c.pool.Query(ctx, statementsSQL, companyRole) // rows has the error
+	_, err := pgx.ForEachRow(rows, []any{&s.Text, &s.Calls, &s.Pages, &s.Seconds, &returned}, func() error {
+		s.Job = jobOf(s.Text)
+		p.job(s.Job).Pages += s.Pages
+		if strings.HasPrefix(s.Text, "SELECT d.id, d.state, d.lease_token") { // the ledger's entries
+			p.job(s.Job).Items += returned
+		}
+		if len(p.Heaviest) < 10 {
+			s.Text = strings.Join(strings.Fields(s.Text), " ")
+			s.Text = s.Text[:min(len(s.Text), 200)]
+			p.Heaviest = append(p.Heaviest, s)
+		}
+		return nil
+	})
+	return err
+}
+
+// statementCPU returns the median CPU time of a statement, in seconds.
+func (c *business) statementCPU(ctx context.Context, sql string) (float64, error) {
+	db, err := c.connect(ctx, map[string]string{"max_parallel_workers_per_gather": "0", "jit": "off"})
+	if err != nil {
+		return 0, err
+	}
+	defer db.Close(ctx)
+	var times []float64
+	var before time.Duration
+	for range 21 {
+		_, err := db.Exec(ctx, c.sized(sql))
+		paused := wait.For(ctx, 20*time.Millisecond) // the kernel adds the time up when the backend sleeps
+		now, unread := process.ThreadCPU(int(db.PgConn().PID()))
+		if err := errors.Join(err, paused, unread); err != nil {
+			return 0, err
+		}
+		times = append(times, (now - before).Seconds())
+		before = now
+	}
+	return median(times), nil
+}
