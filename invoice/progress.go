@@ -28,6 +28,8 @@ type progress struct {
 	Expired   []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
 	Waits     map[int64]wait      `json:"waits,omitempty"`    // by line
 
+	CompareTurn int `json:"compare_turn,omitempty"` // see round.resting
+
 	// These say where a round was interrupted. If they are dropped, the next sweep does their work.
 	Stage      stage     `json:"stage,omitempty"`
 	SweepBegan time.Time `json:"sweep_began,omitzero"` // of one that hasn't compared all lines, or lacks new invoices

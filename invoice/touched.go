@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -108,10 +109,37 @@ func (r *round) touchWaiting(ctx context.Context) error {
 	return cmp.Or(err, r.touch(ctx, held))
 }
 
-// touchAll makes all customers with a recent line due.
+// sweepsPerTurn is in how many sweeps a customer has one turn, if nothing calls for more.
+const sweepsPerTurn = 7
+
+// restingSQL returns the customers whose recent lines are all equal, unless turn $5 of $4 is theirs.
+const restingSQL = `SELECT customer || ''` + recentSQL + `
+ GROUP BY 1
+HAVING every(status = 'equal' AND invoice <> '') AND abs(hashtext(min(customer)) % $4) <> $5`
+
+// resting counts a turn, and returns the customers whom it may leave out. New items and invoices make them due anyway.
+// It returns none if they are few.
+func (r *round) resting(ctx context.Context, turn *int) (map[string]bool, error) {
+	*turn = (*turn + 1) % sweepsPerTurn
+	names, err := fetch.Values[string](ctx, r.DB, "read invoice lines", restingSQL,
+		r.Lane, r.Mode, r.now.Add(-recent), sweepsPerTurn, *turn)
+	rests := map[string]bool{}
+	for _, name := range names {
+		rests[name] = len(names) > customersAtOnce && !r.SweptAt.IsZero()
+	}
+	return rests, err
+}
+
+// touchAll makes the customers of a sweep due.
 func (r *round) touchAll(ctx context.Context) error {
+	rests, err := r.resting(ctx, &r.CompareTurn)
+	return cmp.Or(err, r.touchAllBut(ctx, rests))
+}
+
+// touchAllBut makes the other customers with a recent line due.
+func (r *round) touchAllBut(ctx context.Context, rests map[string]bool) error {
 	customers, err := r.config.customers(ctx, r.now.Add(-recent))
-	r.Due = ledger.Names(r.Due, customers)
+	r.Due = ledger.Names(r.Due, slices.DeleteFunc(customers, func(name string) bool { return rests[name] }))
 	return err
 }
 
@@ -158,7 +186,7 @@ func (r *round) touchNewIn(ctx context.Context, d ledger.Part) error {
 		return err
 	})
 	if err == nil && (was[0] == 0 && top > 0 || top < was[1]) { // a failover takes ids back
-		err = r.touchAll(ctx)
+		err = r.touchAllBut(ctx, nil)
 	}
 	for from := was[0]; err == nil && 0 < from && from < top; {
 		var to int64
