@@ -2,10 +2,12 @@ package payers
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -25,25 +27,45 @@ const (
 type digests struct {
 	Parts map[int]string `json:"parts"` // nil if the view is small
 	Whole time.Time      `json:"whole"` // when all were last compared
+	// Glance is that of usage.customers_query, from a moment at which no part differed. It misses only new names of free
+	// tenants, and as many coming as going.
+	Glance string `json:"glance,omitempty"`
 }
 
 // digestSQL follows the definition of said.
 const digestSQL = `
-SELECT json_object_agg(part, digest) FROM (SELECT part, sum(hash)::text AS digest FROM said GROUP BY 1) d`
+SELECT json_object_agg(part, digest), %s FROM (SELECT part, sum(hash)::text AS digest FROM said GROUP BY 1) d`
 
-// changed returns the parts whose rows aren't those that were copied, or nil for all.
-func (d digests) changed(ctx context.Context, tx pgx.Tx, said string, lanes []string) ([]int, error) {
+const glanceSQL = `concat(weir.glance_at_customers(), $1::text[])`
+
+// sameSQL reports whether the glance is still $2, and nothing waits for a tenant that weir doesn't know.
+const sameSQL = `
+SELECT ` + glanceSQL + ` = $2 AND NOT EXISTS (
+       SELECT FROM (SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL
+                     UNION SELECT tenant_key FROM weir.windows WHERE held IS NOT NULL OR next_at < now() + interval '5s') t
+        WHERE NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = t.tenant_key OFFSET 0))`
+
+// changed returns the parts whose rows aren't those that were copied, or nil for all. It also returns the glance.
+func (m *Mirror) changed(ctx context.Context, tx pgx.Tx, said string, d digests) (differ []int, glance string, err error) {
 	if d.Parts == nil || time.Since(d.Whole).Abs() > wholeEvery {
-		return nil, nil
+		return nil, "", nil
 	}
-	now, err := fetch.Value[map[int]string](ctx, tx, "digest the view", said+digestSQL, lanes)
-	differ := []int{}
+	differ = []int{}
+	also := "''"
+	if m.View == follow.CustomersView {
+		also = glanceSQL
+		if same, err := fetch.Value[bool](ctx, tx, "glance at the view", sameSQL, m.Lanes, d.Glance); same || err != nil {
+			return differ, d.Glance, err
+		}
+	}
+	var now map[int]string
+	err = fetch.Rows(ctx, tx, "digest the view", said+fmt.Sprintf(digestSQL, also), m.Lanes).One(&now, &glance)
 	for part := range parts {
 		if now[part] != d.Parts[part] {
 			differ = append(differ, part)
 		}
 	}
-	return differ, err
+	return differ, glance, err
 }
 
 // portion is what mirror.sql has compared.
@@ -64,6 +86,7 @@ func (d digests) after(compared []int, p portion) digests {
 	case compared == nil:
 		return digests{Parts: p.Digests, Whole: time.Now()}
 	}
+	d.Glance = ""
 	for _, part := range compared {
 		d.Parts[part] = p.Digests[part]
 		if p.More {

@@ -4,9 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 const freeAccounts = 20_000
@@ -98,5 +100,55 @@ func TestFreeAccountsCostOneScan(t *testing.T) {
 	w.exec(`INSERT INTO weir.flushes (tenant_key) VALUES ('new')`)
 	if got := scans("public.accounts", prepare); got < 1 {
 		t.Error("a flush hasn't waited for its tenant")
+	}
+}
+
+// Of an idle usage.customers_query, only the rows with a customer are computed. What can change a bill still arrives at once.
+func TestIdleQueryIsOnlyGlancedAt(t *testing.T) {
+	t.Parallel()
+	w, _ := crowd(t)
+	w.mirror.View = follow.CustomersView
+	w.exec(`CREATE SEQUENCE named;
+		CREATE FUNCTION name_of(text) RETURNS text STABLE LANGUAGE plpgsql
+		    AS 'BEGIN PERFORM nextval(''public.named''); RETURN NULL; END';
+		INSERT INTO weir.customers_query VALUES ('', 'SELECT tenant_key, customer::text, paying, meters::text[], NULL::text,
+		                                                     public.name_of(tenant_key) FROM public.accounts')`)
+	copies := func(change, check string) {
+		t.Helper()
+		w.must(w.mirror.Copy(t.Context())) // it finds no difference
+		w.exec(change)
+		w.must(w.mirror.Copy(t.Context()))
+		if holds, err := fetch.Value[bool](t.Context(), w.pool, "check", check); !holds {
+			t.Errorf("after %s, this doesn't hold: %s (%v)", change, check, err)
+		}
+	}
+	const row = ` FROM weir.customers WHERE tenant_key = `
+	copies(`SELECT setval('named', 1)`, `SELECT last_value < 10 FROM public.named`)
+	copies(`UPDATE accounts SET paying = false WHERE customer = 'a'`, `SELECT NOT paying`+row+`'a'`)
+	copies(`UPDATE accounts SET customer = NULL WHERE customer = 'a'`, `SELECT customer IS NULL`+row+`'a'`)
+	copies(`INSERT INTO accounts VALUES ('b')`, `SELECT true`+row+`'b'`)
+	copies(`UPDATE accounts SET tenant_key = 'c' WHERE tenant_key = 'b'; INSERT INTO weir.flushes (tenant_key) VALUES ('c')`,
+		`SELECT true`+row+`'c'`)
+}
+
+// News of some tenants doesn't have the free usage of all others judged again.
+func TestNewsReadsNoFreeUsageOfOthers(t *testing.T) {
+	t.Parallel()
+	const active = 300
+	w, scans := crowd(t)
+	w.use("a", "tokens", -2*time.Hour, 1)
+	cut := func() {
+		_, err := (&count.Cutter{DB: w.mirror.DB.(*connect.Pool)}).Cut(t.Context())
+		w.must(err)
+	}
+	cut()
+	w.exec(`ANALYZE weir.windows`)
+	w.exec(`INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, last_at, free)
+		SELECT source, 'free_' || n, meter, from_at, dimensions, to_at, aggregate, 1, 1, 1, last_at, 1
+		  FROM weir.windows, generate_series(1, $1::int) n`, active)
+	w.exec(`INSERT INTO accounts VALUES ('b', 'b'), ('c', 'c')`)
+	w.must(w.mirror.Copy(t.Context()))
+	if rows := scans("weir.payers", cut) * freeAccounts; rows >= active {
+		t.Errorf("a pass has read %.0f rows of weir.payers", rows)
 	}
 }

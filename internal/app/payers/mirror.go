@@ -160,8 +160,12 @@ func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx) (large bool, unusab
 	if err := store.Recall(ctx, digestKind, &known); err != nil {
 		return false, "", err
 	}
-	differ, err := known.changed(ctx, tx, said, m.Lanes)
+	differ, glance, err := m.changed(ctx, tx, said, known)
 	if err != nil || differ != nil && len(differ) == 0 {
+		if err == nil && glance != known.Glance {
+			known.Glance = glance
+			err = store.Remember(ctx, digestKind, known)
+		}
 		return true, "", err
 	}
 	var p portion

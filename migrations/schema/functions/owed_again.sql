@@ -10,4 +10,5 @@ SELECT w.ctid
  WHERE EXISTS (SELECT FROM weir.payers y WHERE y.tenant_key = tenant)
    AND w.tenant_key = tenant AND (w.free IS NOT NULL OR w.shadowed IS NOT NULL) AND w.next_at IS NULL
    AND (SELECT a.configured ? 'shadow' FROM weir.address(w) a) IS NOT TRUE
+OFFSET 0 -- or a caller's join may ask for the address of every tenant's free windows
 $function$;
