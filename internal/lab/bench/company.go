@@ -292,6 +292,7 @@ func (c *business) rest(ctx context.Context, s *CompanySize, quick bool) (err er
 	if err := errors.Join(err, wait.For(ctx, 10*time.Second)); err != nil {
 		return err
 	}
+	c.step(fmt.Sprintf("the rest of the hour: p50 %.1f ms", s.phase(hourPhase).Latency.P50))
 	p := &Phase{Name: idlePhase}
 	s.Phases = append(s.Phases, p)
 	before, err := c.relay.Cost()
