@@ -84,8 +84,10 @@ func TestCompanyGetsThroughItsRenewal(t *testing.T) {
 	var found bench.Company
 	measure(t, "company --quick --customers 100").json(&found)
 	size := found.Sizes[0]
-	if fetched := size.Fetched(); fetched < 0.5 || fetched > 3 {
-		t.Errorf("invoice rounds fetch %.2f items for each new one", fetched)
+	renewal := slices.IndexFunc(size.Phases, func(p *bench.Phase) bool { return p.Name == "the renewal: invoices" })
+	month := int64(size.Items / 2)
+	if fetched := size.Phases[renewal].Jobs["invoices/stripe"].Items; fetched < month/4 || fetched > 3*month {
+		t.Errorf("the renewal has fetched %d items, for a month of %d", fetched, month)
 	}
 	if size.Phases[0].Kills == 0 {
 		t.Error("the relay wasn't killed")

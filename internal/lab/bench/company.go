@@ -95,7 +95,8 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick bool) error {
 		phase(renewalPhase, renewal.Add(time.Hour), 25*time.Minute, probed),
 		phase("the hour after", renewal.Add(3*time.Hour), 10*time.Minute, late),
 		phase("carrying late usage", renewal.Add(4*time.Hour), 25*time.Minute, c.finish),
-		phase(carriedPhase, renewal.Add(5*time.Hour), 40*time.Minute, c.finish),
+		phase("the hour after the carries", renewal.Add(5*time.Hour), 40*time.Minute, c.finish),
+		phase("the sweep after the carries", renewal.Add(23*time.Hour), 10*time.Minute, c.finish),
 		func() error { return c.conclude(ctx, s) },
 	} {
 		if err := step(); err != nil {

@@ -57,7 +57,6 @@ const (
 	sweepPhase   = "an hour with the daily sweep"
 	draftsPhase  = "the renewal: drafts"
 	renewalPhase = "the renewal: invoices"
-	carriedPhase = "the hour after the carries"
 )
 
 func (p *Phase) String() string {
@@ -87,8 +86,8 @@ func (s *CompanySize) phase(name string) *Phase {
 	return nil
 }
 
-// Fetched returns the items that a day's invoice rounds fetch, with its share of a renewal, over a day's new items.
-func (s *CompanySize) Fetched() float64 {
+// fetched returns the items that a day's invoice rounds fetch, with its share of a renewal, over a day's new items.
+func (s *CompanySize) fetched() float64 {
 	items := func(phase string) float64 { return float64(s.phase(phase).job("invoices/stripe").Items) }
 	days := historyEnd.Sub(founded).Hours() / 24
 	return (23*items(hourPhase) + items(sweepPhase) + items(renewalPhase)/28) / (float64(s.Items) / days)
@@ -145,7 +144,7 @@ func (c *Company) Rows() (rows [][]string) {
 	figure := func(name string, most float64, of func(*CompanySize) float64) {
 		add(name, func(s *CompanySize) string { return fmt.Sprintf("%.2f", of(s)) }, goal("≤", most, of(last) <= most))
 	}
-	figure("items that invoice rounds fetch, over new ones", 3, (*CompanySize).Fetched)
+	figure("items that invoice rounds fetch, over new ones", 3, (*CompanySize).fetched)
 	figure("MiB at the renewal", 150, (*CompanySize).renewalMiB)
 	if first != last {
 		figure("  over the first size", 1.5, func(s *CompanySize) float64 { return s.renewalMiB() / first.renewalMiB() })
@@ -159,6 +158,9 @@ func (c *Company) Rows() (rows [][]string) {
 	if last.phase(idlePhase) != nil {
 		figure("an idle minute, in plain scans of the accounts", 2, func(s *CompanySize) float64 {
 			return ratio(s.phase(idlePhase).total().CPU, s.PlainScan)
+		})
+		figure("  of that, for reading the accounts", 2, func(s *CompanySize) float64 {
+			return ratio(s.phase(idlePhase).job("payers").CPU, s.PlainScan)
 		})
 	}
 	figure("usage_so_far beside 100,000 uncounted rows, over none", 3, func(s *CompanySize) float64 {
