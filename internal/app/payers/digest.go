@@ -42,7 +42,8 @@ const glanceSQL = `concat(weir.glance_at_customers(), $1::text[])`
 const sameSQL = `
 SELECT ` + glanceSQL + ` = $2 AND NOT EXISTS (
        SELECT FROM (SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL
-                     UNION SELECT tenant_key FROM weir.windows WHERE held IS NOT NULL OR next_at < now() + interval '5s') t
+                     UNION SELECT tenant_key FROM weir.windows WHERE held IS NOT NULL
+                     UNION SELECT tenant_key FROM weir.windows WHERE next_at < now() + interval '5s') t
         WHERE NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = t.tenant_key OFFSET 0))`
 
 // changed returns the parts whose rows aren't those that were copied, or nil for all. It also returns the glance.
