@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/bench"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	simulation "github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
@@ -78,7 +78,7 @@ func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 func TestCompanyGetsThroughItsRenewal(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	if _, err := new(stage.Clock).Environment(); err != nil {
+	if _, err := new(simulation.Clock).Environment(); err != nil {
 		t.Skip(err)
 	}
 	var found bench.Company

@@ -13,22 +13,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
-// JobCost is what a job has cost Postgres.
-type JobCost struct {
-	Pages int64   `json:"pages"`
-	CPU   float64 `json:"cpu_seconds"`
-	Items int64   `json:"items_fetched"`
-}
-
-// Statement is one of those that have read the most pages.
-type Statement struct {
-	Job     string  `json:"job"`
-	Calls   int64   `json:"calls"`
-	Pages   int64   `json:"pages"`
-	Seconds float64 `json:"seconds"`
-	Text    string  `json:"text"`
-}
-
 // noJob has the statements that name none.
 const noJob = "counting, sending"
 
@@ -39,22 +23,6 @@ func jobOf(sql string) string {
 		return found[1]
 	}
 	return noJob
-}
-
-func (p *Phase) job(name string) *JobCost {
-	if p.Jobs[name] == nil {
-		p.Jobs[name] = &JobCost{}
-	}
-	return p.Jobs[name]
-}
-
-// total adds up the jobs.
-func (p *Phase) total() (sum JobCost) {
-	for _, j := range p.Jobs {
-		sum.Pages += j.Pages
-		sum.CPU += j.CPU
-	}
-	return sum
 }
 
 // beside repeats step while do runs, after a pause each time.
