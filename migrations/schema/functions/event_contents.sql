@@ -1,5 +1,5 @@
 -- Returns the content that is recorded under each id, or NULL. An id without a source may be recorded with one of nulls
--- as its source. The contents are followed by their signs: 1 for a negative value, 0 for another, or NULL.
+-- as its source.
 CREATE OR REPLACE FUNCTION weir.event_contents(sources text[], ids text[], nulls text[])
  RETURNS bigint[]
  LANGUAGE sql
@@ -8,10 +8,8 @@ CREATE OR REPLACE FUNCTION weir.event_contents(sources text[], ids text[], nulls
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
 AS $function$
-SELECT array_agg(e.content ORDER BY g.n) || array_agg(e.negative::integer::bigint ORDER BY g.n)
+SELECT array_agg(coalesce((SELECT content FROM weir.usage_events WHERE source = g.source AND event_id = g.id),
+                          (SELECT content FROM weir.usage_events WHERE g.source = '' AND source = ANY (nulls) AND event_id = g.id LIMIT 1))
+                 ORDER BY g.n)
   FROM unnest(sources, ids) WITH ORDINALITY g (source, id, n)
-  LEFT JOIN LATERAL (SELECT content, negative FROM weir.usage_events WHERE source = g.source AND event_id = g.id
-                      UNION ALL
-                     SELECT content, negative FROM weir.usage_events WHERE g.source = '' AND source = ANY (nulls) AND event_id = g.id
-                      LIMIT 1) e ON true
 $function$;

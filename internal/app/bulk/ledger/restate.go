@@ -66,7 +66,7 @@ func (l *Ledger) Reversed(content int64, sign Sign) bool {
 	return l.reversed[Trace{Content: content, Sign: sign}]
 }
 
-const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[])`
+const recordedSQL = `SELECT weir.event_contents($1::text[], $2::text[], $3::text[]), weir.event_signs($1, $2, $3)`
 
 // Recorded returns the latest version that is recorded under the id of each event, or nil.
 func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) ([]*Trace, error) {
@@ -88,17 +88,21 @@ func (l *Ledger) Recorded(ctx context.Context, db *connect.Pool, b *Batch) ([]*T
 			return latest, nil
 		}
 		var found []*int64
-		if err := db.QueryRow(ctx, recordedSQL, sources, ids, l.Nulls).Scan(&found); err != nil {
+		var negative []*bool
+		if err := db.QueryRow(ctx, recordedSQL, sources, ids, l.Nulls).Scan(&found, &negative); err != nil {
 			return nil, err
 		}
 		for n, i := range asked {
-			if found[n] != nil {
-				latest[i] = &Trace{Content: *found[n], Version: version}
+			if found[n] == nil {
+				continue
 			}
-		}
-		for n, negative := range found[len(asked):] {
-			if negative != nil {
-				latest[asked[n]].Sign = Sign("+-"[*negative])
+			latest[i] = &Trace{Content: *found[n], Version: version}
+			switch {
+			case negative[n] == nil:
+			case *negative[n]:
+				latest[i].Sign = '-'
+			default:
+				latest[i].Sign = '+'
 			}
 		}
 	}
