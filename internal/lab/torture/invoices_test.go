@@ -63,6 +63,7 @@ var invoiceMutants = []mutant{
 	{
 		name:   "a correction of -1 adds to a count",
 		edits:  []edit{{"usage/count/sql/fold.sql", "WHEN r.value < 0 THEN -1", "WHEN r.value < 0 THEN 1"}},
+		first:  8,
 		notice: []string{"count"},
 	},
 	{
