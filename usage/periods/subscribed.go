@@ -40,7 +40,9 @@ UPDATE weir.windows
        SELECT ctid FROM weir.windows
         WHERE ctid = ANY (ARRAY(
               SELECT place
-                FROM (SELECT DISTINCT tenant_key FROM weir.payers, jsonb_each_text(subscribed) s
+                FROM (SELECT DISTINCT tenant_key
+                        FROM (SELECT * FROM weir.payers WHERE hashtext(customer) IS NOT NULL OFFSET 0) p,
+                             jsonb_each_text(subscribed) s
                        WHERE exporter = $1 AND now() - interval '35 days' < ANY (
                              SELECT noted_at UNION ALL SELECT lower(unnest(s.value::tstzmultirange)))) y,
                      weir.owed_again(y.tenant_key) place))

@@ -54,7 +54,7 @@ func TestFreeAccountsCostOneScan(t *testing.T) {
 	w, scans := crowd(t)
 	idle := func() {
 		w.must(w.mirror.Copy(t.Context()))
-		w.exec(`UPDATE weir.audits SET next_at = now() WHERE kind = 'periods/stripe'`)
+		w.exec(`UPDATE weir.audits SET next_at = now(), result = result::jsonb - 'woken' WHERE kind = 'periods/stripe'`)
 		_, err := w.learner.RunIfDue(t.Context())
 		w.must(err)
 	}
