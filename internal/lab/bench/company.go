@@ -327,12 +327,12 @@ SELECT count(*) FILTER (WHERE status = 'equal' OR lacks = carried AND carries = 
 // conclude reads how the month has ended, and measures what needs no relay.
 func (c *business) conclude(ctx context.Context, s *CompanySize) error {
 	const soFar = `SELECT * FROM weir.usage_so_far('1', 'images')`
-	var errs [6]error
+	var errs [5]error
 	errs[0] = c.pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
 	s.PlainScan, errs[1] = c.statementCPU(ctx, `SELECT count(stripe_customer_id) FROM public.accounts`)
 	s.SoFar[0], errs[2] = c.statementCPU(ctx, soFar)
 	errs[3] = c.exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) SELECT 2 + n % 1000, 'images' FROM generate_series(1, 100000) n`)
 	s.SoFar[1], errs[4] = c.statementCPU(ctx, soFar)
-	s.YearsDisk, errs[5] = c.yearsDisk(s.Bytes)
+	s.YearsDisk = 1000 * 3 * 24 * 365 * (12*s.Bytes.Item + s.Bytes.Window) // an hour's window has twelve items
 	return errors.Join(errs[:]...)
 }

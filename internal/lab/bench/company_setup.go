@@ -323,8 +323,3 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 SELECT n, 'late', 'live', '1', jsonb_build_object(
        'customer', 'cus_' || n, 'meter', 'images', 'value', '5', 'timestamp', {renewal} - interval '30 minutes')
   FROM generate_series(40, {payers}, 40) n`
-
-// yearsDisk calculates the bytes of 1,000 busy customers' items and windows after a year, by the settings' retention.
-func (c *business) yearsDisk(b Bytes) (float64, error) {
-	return 1000 * 3 * 24 * 365 * (12*b.Item + b.Window), nil
-}
