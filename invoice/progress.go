@@ -29,6 +29,7 @@ type progress struct {
 	Waits     map[int64]wait      `json:"waits,omitempty"`    // by line
 
 	CompareTurn int `json:"compare_turn,omitempty"` // see round.resting
+	SurveyTurn  int `json:"survey_turn,omitempty"`
 
 	// These say where a round was interrupted. If they are dropped, the next sweep does their work.
 	Stage      stage     `json:"stage,omitempty"`

@@ -418,12 +418,12 @@ func (r *round) searchAll(ctx context.Context, search *planner) (listed bool, er
 		search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
 	}
 	if len(r.Unsurveyed) == 0 {
+		if r.Unsurveyed, err = r.unsteady(ctx, search); err != nil {
+			return true, err
+		}
 		r.Stage = searching
 		r.Watched = nil
 		r.Unasked = nil
-		if r.Unsurveyed, err = search.everybody(ctx); err != nil {
-			return true, err
-		}
 	} else {
 		r.followEvents(ctx) // the terms must be as recent as the subscriptions
 	}

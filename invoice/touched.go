@@ -143,6 +143,34 @@ func (r *round) touchAllBut(ctx context.Context, rests map[string]bool) error {
 	return err
 }
 
+// unsteady returns the customers whom a sweep searches for usage without a line. It leaves out a resting one whose
+// subscription bills each meter of the standing policy, as long as the provider's events would tell of a change.
+func (r *round) unsteady(ctx context.Context, search *planner) ([]string, error) {
+	all, err := search.everybody(ctx)
+	if err != nil || len(r.WriteOffUpTo) == 0 || !r.Events.known().Has(r.now.Add(-time.Hour)) {
+		return all, err
+	}
+	meters, unread := r.Records.MetersByEvent(ctx)
+	rests, err := r.resting(ctx, &r.SurveyTurn)
+	for _, customer := range slices.Concat(r.Watched, r.Unasked) {
+		delete(rests, customer)
+	}
+	for _, d := range r.Position.Drafts {
+		delete(rests, d.Customer)
+	}
+	billsAll := func(s Subscription) bool {
+		for name := range r.WriteOffUpTo {
+			if s.of(meters[name].ID, nil).Periods == nil {
+				return false
+			}
+		}
+		return s.charges(r.now)
+	}
+	return slices.DeleteFunc(all, func(customer string) bool {
+		return rests[customer] && slices.ContainsFunc(search.subscriptions[customer], billsAll)
+	}), cmp.Or(unread, err)
+}
+
 // touchNew makes the customers due who have new items in a line.
 func (r *round) touchNew(ctx context.Context) error {
 	for _, d := range r.config.ledger() {

@@ -1,6 +1,8 @@
 package invoice_test
 
 import (
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,5 +59,34 @@ func TestSweepReadsNoFreeTenants(t *testing.T) {
 		`SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'payers'`))
 	if rows == 0 || rows > free/10 {
 		t.Errorf("a sweep has read %d rows of weir.payers", rows)
+	}
+}
+
+// Under a standing policy, a sweep reads few items of steady customers, and still finds dropped usage at once.
+func TestSteadyCustomersTakeTurns(t *testing.T) {
+	pgtest.Long(t)
+	const customers = 140
+	r := newRigAt(t, sandbox.Readings{}, day+6*hour)
+	r.crowd(customers, "tokens")
+	sub := r.subscribe("tokens", plain, "billing_mode[type]=classic")
+	r.send("100", day+2*hour, day+2*hour)
+	for i := range customers {
+		r.customer = fmt.Sprintf("cus_x%05d", i)
+		r.send("1", day+2*hour, day+2*hour)
+	}
+	var fetched atomic.Int64
+	k := r.withPolicy()
+	k.Records = countedRecords{Records: k.Records, fetched: &fetched}
+	r.round(k)
+	r.round(k)
+	fetched.Store(0)
+	if r.round(k); fetched.Load() > customers*2/3 {
+		t.Errorf("a sweep has fetched %d items", fetched.Load())
+	}
+	r.post(time.Since(r.zero), "/v1/subscriptions/"+sub.ID,
+		"proration_behavior=none&items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))
+	r.round(k)
+	if got := r.text(`SELECT coalesce(sum(lacks), 0)::text FROM weir.invoice_lines WHERE invoice = ''`); got != "100" {
+		t.Errorf("%s is without a line, want 100", got)
 	}
 }
