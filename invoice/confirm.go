@@ -16,6 +16,7 @@ import (
 const (
 	proofsAtOnce = 150    // lines
 	itemsAtOnce  = 60_000 // that are held in memory, unless one line has more
+	usualItems   = 5_000  // after so many, a portion takes no further customer
 )
 
 // dueProofsSQL returns lines whose items are due to be confirmed, and the unsettled lines of their customers.
@@ -60,6 +61,9 @@ func (c *Config) confirm(ctx context.Context, by *reconcile.Reconciler, deadline
 		if err != nil || len(proofs) == 0 {
 			return false, refused.Or(err)
 		}
+		if proofs, err = c.fewEnough(ctx, proofs); err != nil {
+			return false, err
+		}
 		held, err := c.readProofs(ctx, proofs, limit > 1)
 		if err != nil {
 			return false, err
@@ -78,6 +82,32 @@ func (c *Config) confirm(ctx context.Context, by *reconcile.Reconciler, deadline
 			return true, refused.Or(nil)
 		}
 	}
+}
+
+// recentItemsSQL counts up to $3 items of the customers $1 that were enqueued since $2.
+const recentItemsSQL = `
+SELECT count(*)
+  FROM unnest($1::text[]) name, LATERAL (
+       SELECT FROM weir.outbox o
+        WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(name) AND o.inserted_at >= $2
+        LIMIT $3) o`
+
+// fewEnough leaves the lines of the first customers, so that a portion is seldom read in vain.
+func (c *Config) fewEnough(ctx context.Context, proofs []*proof) ([]*proof, error) {
+	taken := map[string]bool{}
+	var items int
+	for _, p := range proofs {
+		if taken[p.Customer] || p.unsettled || items >= usualItems {
+			continue
+		}
+		n, err := fetch.Value[int](ctx, c.DB, "count items", recentItemsSQL, p.names(), p.Start, usualItems)
+		if err != nil {
+			return nil, err
+		}
+		taken[p.Customer] = true
+		items += n
+	}
+	return slices.DeleteFunc(proofs, func(p *proof) bool { return !taken[p.Customer] }), nil
 }
 
 // readProofs gives lines their items, and counts those that wait. If it is bounded, it gives up above itemsAtOnce. No
@@ -129,6 +159,7 @@ func (c *Config) applyProofs(ctx context.Context, by *reconcile.Reconciler, proo
 	var items []*ledger.Entry
 	var ids []int64
 	var due, next []*time.Time
+	var refused machine.RowErrors
 	levels := map[string]bool{}
 	for _, p := range proofs {
 		if p.unsettled {
@@ -140,8 +171,14 @@ func (c *Config) applyProofs(ctx context.Context, by *reconcile.Reconciler, proo
 		ids = append(ids, p.id)
 		due = append(due, p.due)
 		next = append(next, p.next(now, len(offered) > 0 || p.disputed))
+		p.waiting = nil
+		if len(items) >= usualItems {
+			if err := refused.Keep(by.ConfirmInvoiced(ctx, items, levels)); err != nil {
+				return err
+			}
+			items = nil
+		}
 	}
-	var refused machine.RowErrors
 	if err := refused.Keep(by.ConfirmInvoiced(ctx, items, levels)); err != nil {
 		return err
 	}
