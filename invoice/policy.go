@@ -31,7 +31,7 @@ func (k *Keeper) policy(meter string) settle.Policy {
 // of the customer's lines since $3, or a subscription of one of the customers $4.
 const dueAccountsSQL = `
 SELECT DISTINCT customer, meter
-  FROM weir.invoice_lines l
+  FROM (SELECT * FROM weir.invoice_lines WHERE ` + openSQL + ` OR review_until > now() OFFSET 0) l
  WHERE exporter = $1 AND mode = $2
    AND (` + openSQL + ` OR review_until > now() AND (compared_at >= $3 OR customer = ANY ($4)
         OR decisions @? '$[*].floor' AND (SELECT max(compared_at) >= $3 FROM weir.invoice_lines o

@@ -2,6 +2,7 @@ package invoice_test
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -88,5 +89,33 @@ func TestSteadyCustomersTakeTurns(t *testing.T) {
 	r.round(k)
 	if got := r.text(`SELECT coalesce(sum(lacks), 0)::text FROM weir.invoice_lines WHERE invoice = ''`); got != "100" {
 		t.Errorf("%s is without a line, want 100", got)
+	}
+}
+
+// With a relay's planner settings, a round that is no sweep reads no settled line.
+func TestRoundReadsNoSettledLines(t *testing.T) {
+	const lines = 3000
+	r := newKept(t)
+	r.db.Exec(t, strings.Replace(linesSQL, "'other'", "'stripe'", 1), lines)
+	r.db.Exec(t, `UPDATE weir.invoice_lines SET lacks = 0 WHERE unsettled; ANALYZE weir.invoice_lines`)
+	k := r.keeper("sk_test_weir", 0)
+	k.Interval = hour
+	config := ok(pgxpool.ParseConfig(r.db.URL()))
+	config.MaxConns = 1
+	config.ConnConfig.RuntimeParams = machine.SessionParameters()
+	one := ok(pgxpool.NewWithConfig(t.Context(), config))
+	defer one.Close()
+	k.DB = one
+	r.db.Exec(t, `SELECT pg_stat_force_next_flush()`)
+	read := func() int {
+		r.due()
+		r.round(k)
+		ok(one.Exec(t.Context(), `SELECT pg_stat_force_next_flush()`))
+		return ok(fetch.Value[int](t.Context(), one, "count",
+			`SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'invoice_lines'`))
+	}
+	before := read()
+	if rows := read() - before; rows > lines/10 {
+		t.Errorf("a round has read %d of %d lines", rows, lines)
 	}
 }
