@@ -176,7 +176,7 @@
 // new invoice, late usage or an unsettled line. Once a day it reads those of all customers, for the lines that are
 // unsettled or ended in the last 80 days. An index keeps it from reading the items of earlier years, except for a
 // customer whose usage without a line is recent or unsettled. Usage that is on no line on purpose is added up over the
-// last 80 days.
+// last 80 days. If over a hundred customers have only equal lines, they take turns in seven such sweeps.
 //
 // The database adds up the items that were accepted in time. A round fetches the others: those that are late, unsent,
 // negative, in the minute of a bound or on no line, and once those that a line confirms. With several databases it

@@ -119,3 +119,25 @@ func TestRoundReadsNoSettledLines(t *testing.T) {
 		t.Errorf("a round has read %d of %d lines", rows, lines)
 	}
 }
+
+// The items of two busy customers aren't read for confirmation at once.
+func TestBusyCustomersAreConfirmedApart(t *testing.T) {
+	pgtest.Long(t)
+	r := newRigAt(t, sandbox.Readings{}, day+6*hour)
+	r.crowd(2, "tokens")
+	dense := strings.NewReplacer("'5 minutes'", "'10 seconds'", "'2'", "'0'", "SELECT 't'", "SELECT $1").Replace(busySQL)
+	tx := ok(r.db.Pool().Begin(t.Context()))
+	ok(tx.Exec(t.Context(), `SET LOCAL session_replication_role = replica`))
+	for _, customer := range []string{"cus_x00000", "cus_x00001"} {
+		ok(tx.Exec(t.Context(), dense, customer, r.zero.Add(hour), r.zero.Add(15*hour)))
+	}
+	ok(0, tx.Commit(t.Context()))
+	k := confirming(r.keeper("sk_test_weir", 0))
+	var portions int
+	k.DB = watchedDB{DB: k.DB, before: func(sql string) { portions += strings.Count(sql, "SET prove_at = p.next") }}
+	r.round(k)
+	confirmed := r.text(`SELECT count(confirmed_at)::text FROM weir.deliveries`)
+	if portions != 2 || confirmed != "10080" {
+		t.Errorf("%s items were confirmed in %d portions", confirmed, portions)
+	}
+}
