@@ -16,6 +16,7 @@ type Cost struct {
 	CPU    time.Duration
 	RSS    int64 // bytes now
 	MaxRSS int64 // bytes at most
+	Mapped int64 // the part of RSS that is the program's file; the file system decides how much of it is mapped
 	Calls  int64 // read and write system calls
 }
 
@@ -35,6 +36,8 @@ func (r *Relay) Cost() (Cost, error) {
 		switch name, value, _ := strings.Cut(line, ":"); name {
 		case "VmRSS":
 			c.RSS = kilobytes(value)
+		case "RssFile", "RssShmem":
+			c.Mapped += kilobytes(value)
 		case "VmHWM":
 			c.MaxRSS = kilobytes(value)
 		}

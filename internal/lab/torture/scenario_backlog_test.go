@@ -20,7 +20,7 @@ func TestScenarioBacklog(t *testing.T) {
 	const (
 		waiting = 1_000_000
 		large   = 200_000
-		bound   = 64 << 20
+		bound   = 36 << 20 // beside the program's file, of which 27 MiB or more are mapped
 	)
 	dir := t.TempDir()
 	a := open(t, Options{Program: build(t), Dir: dir})
@@ -88,7 +88,8 @@ SELECT 'bulk', n::text, 'bulk', 'test', '1', '{}' FROM generate_series($1::int, 
 		t.Skipf("what the relay takes can't be read here: %v", err)
 	}
 	t.Logf("%d items in %v; RSS %.1f MiB at most, CPU %v", waiting+large, took.Round(time.Millisecond), float64(cost.MaxRSS)/(1<<20), cost.CPU)
-	if cost.MaxRSS > bound {
-		t.Errorf("RSS of %d bytes at most, need less than %d", cost.MaxRSS, bound)
+	t.Logf("of those, the program's file has %d MiB", cost.Mapped>>20)
+	if own := cost.MaxRSS - cost.Mapped; own > bound {
+		t.Errorf("%d bytes of its own at most, need less than %d", own, bound)
 	}
 }
