@@ -53,7 +53,7 @@ const (
 	outcomeKind = "customers"
 	// A copy is followed by a pause that is restFactor times as long, up to longestRest.
 	restFactor  = 50
-	heavyFactor = 1000 // the same for a view that is large, or takes longer than slowView
+	heavyFactor = 200 // the same for a view that is large, or takes longer than slowView
 	slowView    = 2 * time.Second
 	longestRest = time.Minute
 )
