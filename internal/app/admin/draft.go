@@ -24,6 +24,8 @@ type draft struct {
 	sends   sends
 	word    word
 	risked  map[int64]bool // see machine.Risked
+
+	originals []int64 // of the items that would be sent again
 }
 
 func newDraft(db *Database, q Request) *draft {

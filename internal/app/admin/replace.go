@@ -68,6 +68,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	for _, id := range missing {
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
 	}
+	slices.SortStableFunc(ready, func(a, b Successor) int { return cmp.Compare(a.original, b.original) })
 	act.Show(ready)
 	out.Ready = len(ready)
 	out.Token = act.Token
@@ -106,7 +107,8 @@ type Successor struct {
 	Risky   bool        `json:"may_bill_twice,omitempty"` // the old item may be billed already
 	Why     string      `json:"why,omitempty"`            // it is risky
 
-	saw machine.Version
+	saw      machine.Version
+	original int64 // see originalOf
 }
 
 // Replacements are items that were replaced, or would be.
@@ -128,7 +130,7 @@ var Replace = &Action{
 
 // succeed returns the replacement of r.
 func (c *Correction) succeed(r *machine.Record) Successor {
-	s := Successor{Old: r.ID, saw: r.Version()}
+	s := Successor{Old: r.ID, saw: r.Version(), original: originalOf(r)}
 	from := r
 	if edited := c.Edited[r.ID]; edited != nil {
 		if edited.Identifier != r.Identifier {

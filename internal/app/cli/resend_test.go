@@ -108,6 +108,33 @@ SELECT 't', 'm' || n, 'events', 'test', '1', jsonb_build_object('n', n), 'orders
 	}
 }
 
+// Somebody tries a few messages while the consumer still rejects them. They keep their place among the others.
+func TestMessagesThatAreRejectedAgainKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	app := &consumer{}
+	server := httptest.NewServer(app)
+	t.Cleanup(server.Close)
+	c, db := onDatabase(t)
+	c.env = append(c.env, "WEIR_HTTP_LISTEN=off")
+	const lane = "lanes: {events: {type: webhook, order: per_key, webhook: {url: %q, format: cloudevents, networks: [127.0.0.0/8]}}}"
+	configure(t, c, fmt.Sprintf(lane, server.URL))
+	db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload, source, order_key)
+SELECT 't', 'm' || n, 'events', 'test', '1', jsonb_build_object('n', n), 'orders', 'k' FROM generate_series(1, 25) n`)
+	c.run("run", "--once")
+	for _, limit := range []string{"2", "5"} {
+		preview := c.run("replace", "--state", "rejected", "--limit", limit).wants(exitOK).stdout
+		c.run("replace", "--yes", "--token", tokenIn(preview), "--reason", "a try").wants(exitOK, "replaced "+limit)
+		c.run("run", "--once")
+		app.Lock()
+		app.fixed = true
+		app.Unlock()
+	}
+	if len(app.got) != 25 || !slices.IsSorted(app.got) {
+		t.Errorf("the consumer has %v", app.got)
+	}
+}
+
 func (b *billing) reject(id int64) string {
 	b.t.Helper()
 	claimed, err := b.store.Claim(b.t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{id})
