@@ -195,6 +195,9 @@ const maxPatience = time.Minute
 
 // count cuts until nothing is left.
 func (c *Counter) count(ctx context.Context, position uint64) {
+	if c.compared.IsZero() { // Prepare can take long, and missing meters would be a problem meanwhile
+		_ = c.compare(ctx) // the cut tries again, and reports the error
+	}
 	for {
 		if c.Prepare != nil {
 			c.Prepare(ctx)

@@ -246,6 +246,20 @@ func TestLockedMeterHoldsOnlyItsChange(t *testing.T) {
 	}
 }
 
+// The first copy of a large view of payers takes long. Meanwhile, weir doctor mustn't find the meters missing.
+func TestMetersAreStoredBeforePayersAreRead(t *testing.T) {
+	db := pgtest.Migrated(t)
+	meters := Describe(map[string]Meter{"api": {Aggregate: "sum", Window: time.Hour, Every: time.Hour, MaxSeries: 9, Lane: "stripe"}},
+		map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
+	c := &Counter{Cutter: *cutter(t, db.URL()), Plans: func() []Plan { return []Plan{{"one", meters}} }}
+	var stored string
+	c.Prepare = func(context.Context) { stored += text(t, db.Pool(), `SELECT count(*)::text FROM weir.meters`) }
+	c.count(t.Context(), 0)
+	if !strings.HasPrefix(stored, "1") {
+		t.Errorf("got %q meters", stored)
+	}
+}
+
 // No cut gets past a locked cursor. The error says whose lock that is.
 func TestLockThatStopsCutsIsNamed(t *testing.T) {
 	db := pgtest.Migrated(t)
