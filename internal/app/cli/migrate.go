@@ -153,6 +153,13 @@ func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act act
 		return act.Stale()
 	}
 	u.Settings, err = s.Apply(ctx, db.Pool, len(changes) > 0, wait)
+	if err != nil || len(u.Settings) == 0 {
+		return err
+	}
+	problems, err := s.Problems(ctx, db)
+	for _, p := range problems {
+		u.Notes = append(u.Notes, sanitize.Line("NOT BILLED: "+p.Text), "→ "+p.Fix)
+	}
 	return err
 }
 

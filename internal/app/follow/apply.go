@@ -74,7 +74,16 @@ func (s Settings) ToConfirm(ctx context.Context, db fetch.DB) ([]string, error) 
 		return nil, nil
 	}
 	const sql = `SELECT change FROM weir.to_confirm($1::text::jsonb)`
-	return fetch.Values[string](ctx, db, "compare the settings", sql, s.document())
+	changes, err := fetch.Values[string](ctx, db, "compare the settings", sql, s.document())
+	return changes, refusal(err)
+}
+
+// refusal reduces an error that weir's own SQL has raised to its message, which says what to do.
+func refusal(err error) error {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "P0001" {
+		return errors.New(pg.Message)
+	}
+	return err
 }
 
 // Apply makes the database agree, and names the settings that it has applied. Unless confirmed, it refuses what
@@ -89,10 +98,7 @@ func (s Settings) Apply(
 	if applied, err = patiently(ctx, db, lockTimeout, sql, s.document(), confirmed); err == nil {
 		_, err = patiently(ctx, db, lockTimeout, `SELECT weir.catch_up()::text`)
 	}
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "P0001" {
-		err = errors.New(pg.Message) // it is a whole sentence
-	}
-	return applied, err
+	return applied, refusal(err)
 }
 
 const (
