@@ -17,6 +17,9 @@ const (
 	lookup   = `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, where: ok, meters: {sum: {value: n}}`
 	runs     = `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, until: ended, meters: {time_weighted: {value: n}}`
 	spans    = `tenant: account, at: at, until: ended, where: ok, meters: {time_weighted: {value: n}}`
+	plans    = plain + `CREATE TABLE plans AS SELECT 2 AS price, true AS paid;`
+	priced   = `tenant: account, at: at, where: ok, meters: {sum: {value: n * (SELECT price FROM public.plans)}}`
+	ifPaid   = `tenant: account, at: at, where: ok AND (SELECT paid FROM public.plans), `
 )
 
 // Each line of a script is SQL, new settings, a relay's upkeep or a person's decision, and after an arrow what is then billed.
@@ -35,6 +38,71 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (2, 10, 'a', now() - interval '40d') → a 10
 		UPDATE jobs SET account = 'b' → a 10
 		follow tenant: account, at: at, meters: {sum: {value: n, since: 2020-01-01T00:00:00Z}} → a 10, b 2`},
+	"a price changes": {tables: plans, entry: priced, lines: `
+		INSERT INTO jobs VALUES (1, 100); INSERT INTO jobs VALUES (2, 10), (3, 1) → a 222
+		UPDATE plans SET price = 3; UPDATE jobs SET n = 50 WHERE id = 1 → a 72
+		upkeep → a 122
+		UPDATE jobs SET n = 60 WHERE id = 1 → a 152
+		UPDATE plans SET price = 1; UPDATE jobs SET account = 'b' WHERE id = 1 → a 92, b 60
+		upkeep → a 22, b 130
+		UPDATE jobs SET ok = false WHERE id = 1; DELETE FROM plans; UPDATE jobs SET ok = false WHERE id = 2 → a 22, b 70
+		upkeep → a 2
+		INSERT INTO plans VALUES (5) → a 2
+		trim → a 2
+		follow ` + events + ` → a 2
+		UPDATE jobs SET ok = false → a 2
+		upkeep →`},
+	"a price by a function": {tables: plans + `CREATE FUNCTION rate() RETURNS int RETURN (SELECT price FROM plans)`,
+		entry: `tenant: account, at: at, where: ok, meters: {count: {}, sum: {value: n * public.rate()}}`, lines: `
+		INSERT INTO jobs VALUES (1, 100); UPDATE plans SET price = 3; UPDATE jobs SET ok = false → a -100
+		upkeep →`},
+	"a plan changes": {tables: plans, entry: ifPaid + `meters: {sum: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10); UPDATE plans SET paid = false; INSERT INTO jobs VALUES (3, 1) → a 110
+		UPDATE jobs SET ok = false WHERE id = 1; UPDATE jobs SET n = 20, at = now() WHERE id = 2 → a 110
+		upkeep → a 10
+		UPDATE plans SET paid = true; UPDATE jobs SET ok = false WHERE id = 3 → a 9
+		upkeep → a 10
+		UPDATE jobs SET ok = id = 1 → a 90
+		upkeep → a 100`},
+	"a running row's plan changes": {tables: plans, entry: ifPaid + `until: ended, meters: {time_weighted: {value: n}}`, lines: `
+		INSERT INTO jobs SELECT generate_series(1, 4), 1, 'a', now() - interval '10h' → a 40
+		UPDATE plans SET paid = false; INSERT INTO jobs VALUES (5, 1, 'b', now() - interval '10h') → a 40
+		UPDATE jobs SET ended = at + '7h' WHERE id < 3 → a 34
+		UPDATE jobs SET ok = false WHERE id IN (2, 3) → a 17
+		UPDATE plans SET paid = true; UPDATE jobs SET ended = now() WHERE id > 3 → a 17
+		UPDATE jobs SET ok = id <> 1 AND id <> 3 → a 17
+		UPDATE jobs SET ok = false →`},
+	"a running row's filter narrows": {entry: spans, lines: `
+		INSERT INTO jobs SELECT generate_series(1, 2), 1, 'a', now() - interval '10h' → a 20
+		follow tenant: account, at: at, until: ended, where: ok AND n > 5, meters: {time_weighted: {value: n}} → a 20
+		UPDATE jobs SET ended = at + '7h' WHERE id = 1 → a 17
+		UPDATE jobs SET n = 9 WHERE id = 2 → a 17
+		UPDATE jobs SET ok = false WHERE id = 1 → a 10
+		UPDATE jobs SET ok = false →`},
+	"since, after a wider filter": {lines: `
+		INSERT INTO jobs (id, n, ok) VALUES (1, 100, true), (2, 10, true), (3, 1, false); UPDATE jobs SET ok = id = 1 → a 100
+		follow tenant: account, at: at, meters: {sum: {value: n * 2, since: 2020-01-01T00:00:00Z}} → a 100 !missed
+		follow tenant: account, at: at, meters: {sum: {value: n * 2, since: 2020-01-02T00:00:00Z}} → a 100 !missed
+		bill missed → a 122
+		follow tenant: account, at: at, meters: {sum: {value: n * 2, since: 2020-01-03T00:00:00Z}} → a 122
+		UPDATE jobs SET n = 0 WHERE id = 2 → a 122
+		upkeep → a 102`},
+	"since, after a wider filter and usage.keep": {lines: `
+		INSERT INTO jobs (id, n, ok) VALUES (1, 100, true), (2, 10, false) → a 100
+		trim → a 100
+		follow tenant: account, at: at, meters: {sum: {value: n, since: 2020-01-01T00:00:00Z}} → a 100 !unknown`},
+	"since, before two other settings": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10) → a 110
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: n, since: 2020-01-01T00:00:00Z}} → a 110
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: n * 2}} → a 110
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: n * 3}} → a 110
+		UPDATE jobs SET ok = id = 2 → a 110
+		upkeep → a 10`},
+	"another time after the parent has moved": {tables: plain + chats, entry: lookup, lines: `
+		INSERT INTO jobs VALUES (1, 100); UPDATE chats SET team = 'c'; UPDATE jobs SET at = at + '1 ms' → b 100
+		upkeep → b 100
+		UPDATE jobs SET ok = false → b 100, c -100
+		upkeep →`},
 	"since, a second time": {lines: `
 		INSERT INTO jobs VALUES (1, 5) → a 5
 		follow tenant: account, at: at, meters: {count: {}} → a 5
@@ -461,6 +529,26 @@ func TestRenamedEntryIsRefused(t *testing.T) {
 	_, err := a.settings.Apply(t.Context(), a.owner, true, time.Second)
 	if err == nil || !strings.Contains(err.Error(), `call it jobs again, and give it "table: public.tasks"`) {
 		t.Fatal(err)
+	}
+	_, err = a.settings.ToConfirm(t.Context(), a.owner)
+	if err == nil || !strings.HasSuffix(err.Error(), `"table: public.tasks"`) {
+		t.Fatal(err)
+	}
+}
+
+func TestOwnFilter(t *testing.T) {
+	a := newApp(t, plain)
+	for filter, want := range map[string]string{
+		`countable OR b`:                                 `(countable OR b)`,
+		`((a OR b) and p.f(x AND y)) AND c`:              `((a OR b) ) AND true AND ( c)`,
+		`a AND b OR p.f()`:                               `true`,
+		`NOT (a AND p.f())`:                              `true`,
+		`(SELECT a AND b FROM p.t)`:                      `true`,
+		`n BETWEEN p.f() AND 5 AND s = ' or ('`:          `true AND ( s = ' or (')`,
+		`CASE WHEN a AND b THEN p.f() END AND c -- or d`: `true AND ( c )`,
+		`p.f() = $$ AND $$`:                              `true`,
+	} {
+		a.is(`SELECT replace(weir.own_filter($f$`+filter+`$f$), chr(10), '')`, want)
 	}
 }
 

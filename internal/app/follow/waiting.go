@@ -56,8 +56,8 @@ func Settle(ctx context.Context, db fetch.DB, source, reason string, until time.
 var causes = map[string]string{
 	"unreadable": "its SQL in the settings has failed",
 	"invalid":    "rows lack a tenant, or have an impossible time, value or dimensions",
-	"unknown":    "counters lacked their triggers, or rows were changed over 90 days after their end",
-	"missed":     "its rows differ from what the triggers have recorded",
+	"unknown":    "counters lacked their triggers, rows were changed over 90 days after their end, or weir can't tell which rows after a new since an earlier filter has left unbilled",
+	"missed":     "its rows differ from what the triggers have recorded, as after a gap or under an earlier filter",
 	"loaded":     "rows came from a dump, or with session_replication_role = replica",
 	"old":        "old events came from before billing began, or by the thousand",
 	"reset":      "counters fell to almost 0 or left or entered where (see restarting_counters), restarting ones fell by less than half, or they got a first value after the settings changed",

@@ -46,6 +46,11 @@ BEGIN
             EXECUTE format('LOCK %s IN SHARE MODE', m.mapping ->> 'table');
             EXECUTE format('SELECT weir.end_spans($1, $2, ARRAY(SELECT key FROM %s t))', rows) USING m.source, m.meter;
             EXECUTE format($q$
+                SELECT weir.record_span(jsonb_populate_record(r, '{"kind": "drift"}'), clock_timestamp(), false)
+                  FROM %s t JOIN weir.spans s USING (meter, key)
+                 WHERE (seen ->> 'until')::timestamptz > now() AND (seen_at < $1 OR $2 AND kind = 'span')$q$, rows)
+              USING CASE WHEN lower(m.unread) < m.mapped_from THEN m.remapped_at END, weir.varies(m.mapping);
+            EXECUTE format($q$
                 SELECT weir.record_changes($1, array_agg(ROW(t.meter, kind, NULL, NULL, NULL, NULL, NULL, NULL, t.key,
                                                              NULL)::weir.reading), array_agg(r), clock_timestamp(),
                                            CASE WHEN seen IS NULL THEN $2 ELSE '' END)
@@ -93,5 +98,6 @@ BEGIN
         UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
     PERFORM weir.measure_changes(10000);
+    PERFORM weir.find_admitted(f) FROM weir.followed_meters f WHERE admitted IS NOT NULL AND unread IS NULL AND weir.is_followed(f);
 END
 $function$;

@@ -55,7 +55,7 @@ DECLARE
                        FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
                             CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
                                  THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
-                      WHERE e.mapping ->> 'kind' ~ 'sum|count');
+                      WHERE e.mapping ->> 'kind' ~ 'sum|count|span');
     looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
     body    text := format($body$
 #variable_conflict use_column

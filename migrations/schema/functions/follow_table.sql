@@ -90,12 +90,16 @@ BEGIN
              WHERE a.key <> b.key;
             IF EXISTS (SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[])
                         WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(m.mapping ->> key, renamed, '', 'g')) THEN
+                m.mapped_from := clock_timestamp();
                 m.remapped_at := greatest(clock_timestamp(), ahead);
                 m.earlier := to_jsonb(was) - 'earlier';
                 m.shared_from := NULL;
+            ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
+                m.mapped_from := m.began;
             END IF;
-            m.mapped_from := CASE WHEN was.began IS NULL THEN m.began
-                                  WHEN m.mapping = was.mapping THEN m.mapped_from ELSE clock_timestamp() END;
+            IF since IS NOT NULL AND greatest(since, was.began) < m.remapped_at AND NOT spans THEN
+                m.admitted := tstzrange(greatest(since, was.began), m.remapped_at);
+            END IF;
         END IF;
         INSERT INTO weir.followed_meters SELECT m.*;
     END LOOP;

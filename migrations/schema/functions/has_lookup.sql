@@ -6,5 +6,5 @@ CREATE OR REPLACE FUNCTION weir.has_lookup(sql text)
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET standard_conforming_strings TO 'on'
 AS $function$
-SELECT sql ~* '(select|table)\M|\.[\w\\"]+\s*\('
+SELECT sql ~* '(\m|\\[nrt])(select|table)\M|\.[\w\\"]+\s*\('
 $function$;

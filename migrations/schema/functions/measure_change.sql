@@ -2,7 +2,7 @@
 -- only what was billed for the row, from those who were billed. If that isn't known, it returns NULL and notes nothing.
 -- w.was has the old and the new reading. For a row of earlier settings, their old reading and new value follow.
 --
--- What weir.row_shares doesn't account for was billed as the settings of the row's time read it.
+-- What weir.row_shares doesn't account for was billed as the settings of the row's time read it, unless they vary.
 CREATE OR REPLACE FUNCTION weir.measure_change(m weir.followed_meters, w weir.waiting_usage)
  RETURNS weir.reading[]
  LANGUAGE plpgsql
@@ -14,6 +14,8 @@ DECLARE
     remapped  boolean := jsonb_array_length(w.was) > 2;
     base      weir.reading := jsonb_populate_record(NULL::weir.reading, coalesce(w.was -> 2, w.was -> 0));
     looked_up boolean := weir.has_lookup(m.mapping ->> 'tenant');
+    era       weir.followed_meters := jsonb_populate_record(m, CASE WHEN remapped THEN m.earlier ELSE '{}' END);
+    varies    boolean := weir.varies(era.mapping);
     expired   boolean := o.at < now() - interval '90 days';
     before    numeric := coalesce(o.value, 0);
     after     numeric := coalesce(n.value, 0);
@@ -23,6 +25,7 @@ DECLARE
     taken     numeric;
     moved     numeric;
     share     weir.reading;
+    arrival   weir.reading;
     shares    weir.reading[];
     bill      weir.reading[] := '{}';
 BEGIN
@@ -44,7 +47,9 @@ BEGIN
         END IF;
         base := o;
         remapped := false;
-    ELSIF expired OR looked_up AND NOT remapped THEN
+    ELSIF varies AND NOT expired AND (o.at >= era.mapped_from OR era.mapped_from = era.began) THEN
+        base.value := 0;
+    ELSIF expired OR varies OR looked_up AND NOT remapped THEN
         base.tenant_key := NULL;
     END IF;
     base.value := weir.clamp(coalesce(base.value, 0) - noted.seen, 0, coalesce(base.value, 0));
@@ -58,6 +63,12 @@ BEGIN
                       WHEN after BETWEEN 0 AND before -- a fall goes as far as either settings say
                       THEN least(after, weir.clamp(coalesce((w.was ->> 3)::numeric, after), noted.billed + after - before, noted.billed))
                       ELSE weir.clamp(noted.billed + after - before, 0, after) END;
+        before := noted.billed;
+    ELSIF varies AND m.row_key !~ 'epoch FROM' THEN -- a fall refunds its part of the cost, and a rise has today's price
+        after := CASE WHEN o.value IS NOT DISTINCT FROM n.value OR before = n.value THEN noted.billed
+                      WHEN before * after <= 0 THEN after
+                      WHEN after / before > 1 THEN noted.billed + after - before
+                      ELSE trunc(noted.billed * after / before, greatest(min_scale(noted.billed), min_scale(after))) END;
         before := noted.billed;
     ELSIF after = 0 AND before <> 0 AND noted.seen = 0 AND m.row_key !~ 'epoch FROM' THEN
         before := noted.billed;
@@ -86,7 +97,14 @@ BEGIN
         END IF;
         refund := refund - taken;
         staying := staying - moved;
-        n.value := n.value + moved;
+        IF o.tenant_key = n.tenant_key AND share.tenant_key <> n.tenant_key THEN -- only its parent has another tenant
+            arrival := n;
+            arrival.tenant_key := share.tenant_key;
+            arrival.value := moved;
+            bill := bill || arrival;
+        ELSE
+            n.value := n.value + moved;
+        END IF;
         shares := shares || share;
         share.value := -taken - moved;
         bill := bill || share;
@@ -108,7 +126,7 @@ BEGIN
            tenant_key, dimensions, value, seen
       FROM sums
      WHERE (value <> 0 OR place = cardinality(shares || bill))
-       AND (looked_up OR remapped OR n.at < m.remapped_at OR EXISTS (SELECT FROM sums WHERE value <> seen));
+       AND (looked_up OR varies OR remapped OR n.at < m.remapped_at OR EXISTS (SELECT FROM sums WHERE value <> seen));
     RETURN bill;
 END
 $function$;

@@ -10,8 +10,9 @@ CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], rela
 AS $function$
 SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
               string_agg(format(
-                  E'ROW(%L, %L, %L, weir_tenant, %s, (%s\n)::timestamptz, %s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
-                  meter, kind, began,
+                  E'ROW(%L, %L %s, %L, weir_tenant, %s, (%s\n)::timestamptz, %s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
+                  meter, kind, CASE WHEN weir.varies(mapping) THEN
+                                    format($$|| CASE WHEN NOT (%s) THEN '!' ELSE '' END$$, weir.own_filter("where")) END, began,
                   format(CASE WHEN kind LIKE '%counters' THEN E'(%2$s\n)::numeric'
                               WHEN kind IN ('sum', 'count') -- a column that isn't filled yet differs from a refund
                               THEN E'CASE coalesce((true AND (%s\n))::int, 2) WHEN 1 THEN coalesce((%s\n)::numeric, 0) WHEN 2 THEN 0 END'

@@ -29,17 +29,26 @@ DECLARE
     late    timestamptz := moment - CASE WHEN olds IS NULL THEN interval '72 hours' ELSE '24 hours' END;
     aged    int := 0;     -- new events from before then
     shared  jsonb;        -- for each meter of sums, the time before which its events need shares
+    drifts  jsonb;        -- the meters by which an unchanged row may read otherwise than it was billed
+    leaves  boolean;      -- the row leaves the filter, though today it would cost nothing anyway
 BEGIN
     SELECT jsonb_object_agg(meter, remapped_at) FILTER (WHERE remapped_at IS NOT NULL),
-           jsonb_object_agg(meter, until) FILTER (WHERE until IS NOT NULL AND mapping ->> 'kind' IN ('sum', 'count'))
-      INTO remaps, shared
-      FROM weir.followed_meters f, coalesce(CASE WHEN weir.has_lookup(mapping ->> 'tenant') THEN timestamptz 'infinity' END, remapped_at) until
+           jsonb_object_agg(meter, until) FILTER (WHERE until IS NOT NULL AND mapping ->> 'kind' IN ('sum', 'count')),
+           jsonb_agg(meter) FILTER (WHERE until IS NOT NULL AND (remapped_at IS NOT NULL
+                                       OR weir.varies(mapping) AND (unread IS NULL OR mapping ->> 'kind' <> 'span')))
+      INTO remaps, shared, drifts
+      FROM weir.followed_meters f,
+           coalesce(CASE WHEN weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
+                         THEN timestamptz 'infinity' END, remapped_at) until
      WHERE f.source = record_changes.source;
     IF olds IS NOT NULL AND total <= 20 AND current_setting('weir.backdated', true) = 'true' THEN
         late := NULL;
     END IF;
     FOR i IN 1..total LOOP
         n := news[i];
+        IF n.kind LIKE '%!' THEN
+            n.kind := rtrim(n.kind, '!');
+        END IF;
         IF olds IS NULL THEN
             IF n.at < n.began AND n.kind <> 'span' AND hold IS NULL THEN
                 n.began := CASE WHEN NOT weir.is_new_row(source, n, true) THEN n.began END;
@@ -52,6 +61,11 @@ BEGIN
             o := olds[i];
             was := olds[total + i];
             becomes := (olds[2 * total + i]).value;
+            IF o.kind LIKE '%!' THEN
+                o.kind := rtrim(o.kind, '!');
+            ELSIF n.value IS NULL AND ((news[i]).kind LIKE '%!' OR o.kind = 'span' AND was.value IS NOT NULL AND becomes IS NULL) THEN
+                o.value := coalesce(o.value, 0); -- it is refunded, even if something else has put it outside the filter before
+            END IF;
             CONTINUE WHEN o = n AND was.value IS NOT DISTINCT FROM becomes;
             IF o.kind <> 'span' THEN
                 CONTINUE WHEN news IS NULL OR hold = 'moving' AND (n.kind NOT IN ('sum', 'count') OR o.at < o.began
@@ -87,8 +101,9 @@ BEGIN
                     o.value := 0; -- it has waited as invalid
                 END IF;
                 -- All but a plain rise is measured by what the row has cost.
-                orphan := o.reason = n.reason AND o.value <> 0;
-                IF n.kind IN ('sum', 'count') AND (stale OR orphan OR hold IS NOT NULL OR o.at < day_ago OR cardinality(changes) > 1
+                leaves := o.value = 0 AND n.value IS NULL AND drifts ? n.meter;
+                orphan := o.reason = n.reason AND (o.value <> 0 OR leaves);
+                IF n.kind IN ('sum', 'count') AND (stale OR orphan OR leaves OR hold IS NOT NULL OR o.at < day_ago OR cardinality(changes) > 1
                        OR weir.clamp(o.value, 0, n.value) <> o.value OR (o.tenant_key, o.at, o.key) <> (n.tenant_key, n.at, n.key))
                    AND weir.measurable(o, stale OR orphan) AND weir.measurable(n, stale OR orphan) THEN
                     queued.meter := n.meter;
@@ -128,6 +143,10 @@ BEGIN
                     PERFORM weir.record_span(jsonb_populate_record(o, queued.usage), moment, false)
                       WHERE queued.reason = 'late' AND n.at >= o.until; -- a new run doesn't replace that one
                 END LOOP;
+                IF NOT FOUND AND drifts ? n.meter AND n.tenant_key IS NOT NULL AND hold IS DISTINCT FROM 'moving' THEN
+                    o.kind := 'drift';
+                    PERFORM weir.record_span(o, moment, false);
+                END IF;
                 UPDATE weir.spans SET key = n.key, seen = seen || jsonb_build_object('key', n.key)
                  WHERE (meter, key) = (o.meter, o.key) AND o.key <> n.key
                    AND NOT EXISTS (SELECT FROM weir.spans WHERE (meter, key) = (n.meter, n.key));

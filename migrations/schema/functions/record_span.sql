@@ -1,4 +1,5 @@
 -- Bills a row with a start and an end as it is now. These are the rules for such rows.
+-- The kind drift says that the row is unchanged. If a lookup or new settings give it another value, that holds from now on.
 CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, deleted boolean)
  RETURNS void
  LANGUAGE plpgsql
@@ -14,6 +15,9 @@ DECLARE
     steps weir.reading[]; -- the levels to record
     cut   timestamptz;    -- the new reading holds from here on
 BEGIN
+    IF n.kind = 'drift' AND NOT weir.measurable(n, false) THEN
+        RETURN;
+    END IF;
     -- Unlike a SELECT, this takes no predicate lock.
     INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
         ON CONFLICT (meter, key) DO UPDATE SET seen = s.seen RETURNING * INTO known;
@@ -24,6 +28,12 @@ BEGIN
     IF deleted THEN
         n := o;
         n.until := least(o.until, moment);
+    ELSIF n.kind = 'drift' THEN
+        IF o.value = n.value THEN
+            RETURN;
+        END IF;
+        n := jsonb_populate_record(n, CASE WHEN weir.measurable(o, false) THEN known.seen - 'value' ELSE '{}' END);
+        cut := moment;
     ELSIF n.kind = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
         IF o.value IS NOT NULL AND o.until > moment THEN
             n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
@@ -42,16 +52,18 @@ BEGIN
     n.kind := 'span';
     n.began := greatest(n.began, o.began);
     cut := CASE
+        WHEN cut IS NOT NULL THEN cut
         WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
         THEN least(o.until, n.until)
         WHEN n.at >= o.until THEN n.at -- started again
-        WHEN o.value IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
+        WHEN o.value IS NULL AND n.value IS NULL THEN n.until
+        WHEN o.value IS NULL AND known.pieces IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
         WHEN o.until > moment THEN least(moment, n.until)
         WHEN o.tenant_key <> n.tenant_key
         THEN least((SELECT begins FROM weir.period(o.tenant_key, o.meter, moment)), n.until)
         ELSE '-infinity' END;
     FOR piece IN SELECT * FROM jsonb_populate_recordset(NULL::weir.reading, known.pieces) LOOP
-        IF piece.until = cut AND cut < n.until AND piece.at > greatest(cut - interval '1 day', n.at) THEN
+        IF piece.until = cut AND cut < n.until AND piece.value = n.value AND piece.at > greatest(cut - interval '1 day', n.at) THEN
             cut := piece.at; -- an end that moves on every minute makes one piece a day
         END IF;
         IF piece.until > cut THEN

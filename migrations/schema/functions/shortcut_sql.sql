@@ -46,7 +46,8 @@ SELECT format($part$
        format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
               min(dimensions),
               string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric %s END, 0)', "where", value,
-                                CASE WHEN kind LIKE '%counters' THEN 'ELSE -1' END), ', ')),
+                                CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
+                                     WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
        min(row_key), min((parse_ident("table"))[2]),
        (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ') FROM generate_subscripts(meters, 1) i) ||
        CASE WHEN min(kind) LIKE '%counters' THEN
@@ -57,10 +58,11 @@ SELECT format($part$
        min($$weir_hold := set_config('lock_timeout', weir_wait, true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
        'WHERE (' || min(at) || E'\n)::timestamptz >= ' || quote_literal(max(remapped_at)),
        min('WITH billed AS (') FILTER (WHERE shared),
-       min('RETURNING *) INSERT INTO weir.row_shares
-            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed') FILTER (WHERE shared))
+       'RETURNING *) INSERT INTO weir.row_shares
+            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
+             WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
   FROM unnest(meters), jsonb_to_record(mapping)
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
-       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant)) s (shared)
+       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant) OR weir.varies(mapping)) s (shared)
 HAVING bool_and(kind ~ 'sum|count')
 $function$;

@@ -14,6 +14,7 @@ CREATE TABLE weir.followed_meters (
     remapped_at timestamptz,                                                 -- earlier events may have been billed otherwise than this mapping says
     earlier     jsonb,                                                       -- this row before then
     shared_from timestamptz,                                                 -- from here to remapped_at, weir.row_shares has all usage
+    admitted    tstzrange,                                                   -- the events that weir.find_admitted has yet to look at
 
     CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
 );

@@ -1,4 +1,4 @@
--- Who was billed how much for an event of a followed table, where the row itself can't tell: its tenant is looked up,
+-- Who was billed how much for an event of a followed table, where the row itself can't tell: the mapping has a lookup,
 -- the settings have changed, or a change wasn't billed. Triggers only insert here, so they conflict with nobody.
 CREATE TABLE weir.row_shares (
     row_at     timestamptz NOT NULL,                                         -- with meter and key, names the row
