@@ -13,7 +13,7 @@ CREATE TABLE IF NOT EXISTS weir.merged_items (
     CONSTRAINT merged_items_pkey PRIMARY KEY (id, inserted_at)
 );
 
--- Who was billed how much for an event of a followed table, where the row itself can't tell: its tenant is looked up,
+-- Who was billed how much for an event of a followed table, where the row itself can't tell: the mapping has a lookup,
 -- the settings have changed, or a change wasn't billed. Triggers only insert here, so they conflict with nobody.
 CREATE TABLE IF NOT EXISTS weir.row_shares (
     row_at     timestamptz NOT NULL,                                         -- with meter and key, names the row
@@ -33,6 +33,8 @@ ALTER TABLE weir.row_shares REPLICA IDENTITY FULL;
 ALTER TABLE weir.followed_meters ADD COLUMN IF NOT EXISTS earlier jsonb;
 
 ALTER TABLE weir.followed_meters ADD COLUMN IF NOT EXISTS shared_from timestamp with time zone;
+
+ALTER TABLE weir.followed_meters ADD COLUMN IF NOT EXISTS admitted tstzrange;
 
 ALTER TABLE weir.removals ADD COLUMN IF NOT EXISTS merged_in xid8;
 
@@ -132,6 +134,11 @@ BEGIN
             EXECUTE format('LOCK %s IN SHARE MODE', m.mapping ->> 'table');
             EXECUTE format('SELECT weir.end_spans($1, $2, ARRAY(SELECT key FROM %s t))', rows) USING m.source, m.meter;
             EXECUTE format($q$
+                SELECT weir.record_span(jsonb_populate_record(r, '{"kind": "drift"}'), clock_timestamp(), false)
+                  FROM %s t JOIN weir.spans s USING (meter, key)
+                 WHERE (seen ->> 'until')::timestamptz > now() AND (seen_at < $1 OR $2 AND kind = 'span')$q$, rows)
+              USING CASE WHEN lower(m.unread) < m.mapped_from THEN m.remapped_at END, weir.varies(m.mapping);
+            EXECUTE format($q$
                 SELECT weir.record_changes($1, array_agg(ROW(t.meter, kind, NULL, NULL, NULL, NULL, NULL, NULL, t.key,
                                                              NULL)::weir.reading), array_agg(r), clock_timestamp(),
                                            CASE WHEN seen IS NULL THEN $2 ELSE '' END)
@@ -179,6 +186,7 @@ BEGIN
         UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
     PERFORM weir.measure_changes(10000);
+    PERFORM weir.find_admitted(f) FROM weir.followed_meters f WHERE admitted IS NOT NULL AND unread IS NULL AND weir.is_followed(f);
 END
 $function$;
 
@@ -325,7 +333,7 @@ DECLARE
                        FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
                             CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
                                  THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
-                      WHERE e.mapping ->> 'kind' ~ 'sum|count');
+                      WHERE e.mapping ->> 'kind' ~ 'sum|count|span');
     looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
     body    text := format($body$
 #variable_conflict use_column
@@ -545,6 +553,32 @@ SELECT array_agg(coalesce((SELECT negative FROM weir.usage_events WHERE source =
 $function$;
 REVOKE ALL ON ROUTINE weir.event_signs(text[],text[],text[]) FROM PUBLIC;
 
+-- Sets aside the events that a new since asks for, and that earlier settings have left unbilled. A person decides,
+-- since those may have been right at the time. Where weir.row_shares can't tell, it reports a changed filter.
+CREATE OR REPLACE FUNCTION weir.find_admitted(m weir.followed_meters)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+AS $function$
+BEGIN
+    PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+    m.began := NULL; -- a dismissed event has cost nothing
+    EXECUTE format($q$
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage)
+        SELECT DISTINCT ON (CASE WHEN known THEN row_number() OVER () END)
+               $1, $2, CASE WHEN known THEN 'missed' ELSE 'unknown' END, CASE WHEN known THEN to_jsonb(r) END
+          FROM (%s) q (r), coalesce((r).at >= $4 AND (r).at > now() - interval '90 days', false) known
+         WHERE (r).at <@ $3 AND (r).value <> 0 AND (r).tenant_key IS NOT NULL AND (known OR $5)
+           AND NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = (r).key COLLATE "C" AND meter = $2)
+           AND NOT EXISTS (SELECT FROM weir.row_shares WHERE (key, meter) = ((r).key, $2) AND (value <> 0 OR tenant_key IS NULL))$q$,
+        weir.readings_sql(ARRAY[m], m.mapping ->> 'table'))
+      USING m.source, m.meter, m.admitted, m.shared_from, m.mapping -> 'where' <> m.earlier #> '{mapping,where}';
+    UPDATE weir.followed_meters SET admitted = NULL WHERE (source, meter) = (m.source, m.meter);
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.find_admitted(weir.followed_meters) FROM PUBLIC;
+
 -- Bills the rows whose lookup finds a tenant by now, as when a deferred foreign key let the parent come later. It marks
 -- the others as asked, and looks those up only if told to ask again.
 CREATE OR REPLACE FUNCTION weir.find_tenants(again boolean)
@@ -666,12 +700,16 @@ BEGIN
              WHERE a.key <> b.key;
             IF EXISTS (SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[])
                         WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(m.mapping ->> key, renamed, '', 'g')) THEN
+                m.mapped_from := clock_timestamp();
                 m.remapped_at := greatest(clock_timestamp(), ahead);
                 m.earlier := to_jsonb(was) - 'earlier';
                 m.shared_from := NULL;
+            ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
+                m.mapped_from := m.began;
             END IF;
-            m.mapped_from := CASE WHEN was.began IS NULL THEN m.began
-                                  WHEN m.mapping = was.mapping THEN m.mapped_from ELSE clock_timestamp() END;
+            IF since IS NOT NULL AND greatest(since, was.began) < m.remapped_at AND NOT spans THEN
+                m.admitted := tstzrange(greatest(since, was.began), m.remapped_at);
+            END IF;
         END IF;
         INSERT INTO weir.followed_meters SELECT m.*;
     END LOOP;
@@ -702,6 +740,17 @@ BEGIN
 END
 $function$;
 REVOKE ALL ON ROUTINE weir.glance_at_customers() FROM PUBLIC;
+
+-- Reports whether SQL of usage.tables may read another table: it has a query, or calls a function of the application's.
+CREATE OR REPLACE FUNCTION weir.has_lookup(sql text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT sql ~* '(\m|\\[nrt])(select|table)\M|\.[\w\\"]+\s*\('
+$function$;
 
 -- Records a batch of the file with a name, given as one array for each column. It returns the events that it didn't
 -- record, by their place from 1, with the reasons of weir.record_events().
@@ -869,7 +918,7 @@ REVOKE ALL ON ROUTINE weir.measurable(weir.reading,boolean) FROM PUBLIC;
 -- only what was billed for the row, from those who were billed. If that isn't known, it returns NULL and notes nothing.
 -- w.was has the old and the new reading. For a row of earlier settings, their old reading and new value follow.
 --
--- What weir.row_shares doesn't account for was billed as the settings of the row's time read it.
+-- What weir.row_shares doesn't account for was billed as the settings of the row's time read it, unless they vary.
 CREATE OR REPLACE FUNCTION weir.measure_change(m weir.followed_meters, w weir.waiting_usage)
  RETURNS weir.reading[]
  LANGUAGE plpgsql
@@ -881,6 +930,8 @@ DECLARE
     remapped  boolean := jsonb_array_length(w.was) > 2;
     base      weir.reading := jsonb_populate_record(NULL::weir.reading, coalesce(w.was -> 2, w.was -> 0));
     looked_up boolean := weir.has_lookup(m.mapping ->> 'tenant');
+    era       weir.followed_meters := jsonb_populate_record(m, CASE WHEN remapped THEN m.earlier ELSE '{}' END);
+    varies    boolean := weir.varies(era.mapping);
     expired   boolean := o.at < now() - interval '90 days';
     before    numeric := coalesce(o.value, 0);
     after     numeric := coalesce(n.value, 0);
@@ -890,6 +941,7 @@ DECLARE
     taken     numeric;
     moved     numeric;
     share     weir.reading;
+    arrival   weir.reading;
     shares    weir.reading[];
     bill      weir.reading[] := '{}';
 BEGIN
@@ -911,7 +963,9 @@ BEGIN
         END IF;
         base := o;
         remapped := false;
-    ELSIF expired OR looked_up AND NOT remapped THEN
+    ELSIF varies AND NOT expired AND (o.at >= era.mapped_from OR era.mapped_from = era.began) THEN
+        base.value := 0;
+    ELSIF expired OR varies OR looked_up AND NOT remapped THEN
         base.tenant_key := NULL;
     END IF;
     base.value := weir.clamp(coalesce(base.value, 0) - noted.seen, 0, coalesce(base.value, 0));
@@ -925,6 +979,12 @@ BEGIN
                       WHEN after BETWEEN 0 AND before -- a fall goes as far as either settings say
                       THEN least(after, weir.clamp(coalesce((w.was ->> 3)::numeric, after), noted.billed + after - before, noted.billed))
                       ELSE weir.clamp(noted.billed + after - before, 0, after) END;
+        before := noted.billed;
+    ELSIF varies AND m.row_key !~ 'epoch FROM' THEN -- a fall refunds its part of the cost, and a rise has today's price
+        after := CASE WHEN o.value IS NOT DISTINCT FROM n.value OR before = n.value THEN noted.billed
+                      WHEN before * after <= 0 THEN after
+                      WHEN after / before > 1 THEN noted.billed + after - before
+                      ELSE trunc(noted.billed * after / before, greatest(min_scale(noted.billed), min_scale(after))) END;
         before := noted.billed;
     ELSIF after = 0 AND before <> 0 AND noted.seen = 0 AND m.row_key !~ 'epoch FROM' THEN
         before := noted.billed;
@@ -953,7 +1013,14 @@ BEGIN
         END IF;
         refund := refund - taken;
         staying := staying - moved;
-        n.value := n.value + moved;
+        IF o.tenant_key = n.tenant_key AND share.tenant_key <> n.tenant_key THEN -- only its parent has another tenant
+            arrival := n;
+            arrival.tenant_key := share.tenant_key;
+            arrival.value := moved;
+            bill := bill || arrival;
+        ELSE
+            n.value := n.value + moved;
+        END IF;
         shares := shares || share;
         share.value := -taken - moved;
         bill := bill || share;
@@ -975,7 +1042,7 @@ BEGIN
            tenant_key, dimensions, value, seen
       FROM sums
      WHERE (value <> 0 OR place = cardinality(shares || bill))
-       AND (looked_up OR remapped OR n.at < m.remapped_at OR EXISTS (SELECT FROM sums WHERE value <> seen));
+       AND (looked_up OR varies OR remapped OR n.at < m.remapped_at OR EXISTS (SELECT FROM sums WHERE value <> seen));
     RETURN bill;
 END
 $function$;
@@ -1107,6 +1174,43 @@ SELECT w.ctid
 OFFSET 0 -- or a caller's join may ask for the address of every tenant's free windows
 $function$;
 
+-- Returns the conditions of a filter that AND joins and that have no lookup. In doubt it leaves one out.
+CREATE OR REPLACE FUNCTION weir.own_filter(sql text)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    token text;
+    depth int := 0;
+    top   text := ''; -- the last part's tokens outside brackets
+    part  text := '';
+    parts text[];
+BEGIN
+    IF NOT weir.has_lookup(sql) THEN
+        RETURN format(E'(%s\n)', sql);
+    END IF;
+    FOR token IN SELECT t[1] FROM regexp_matches(sql, $$'[^']*'|"[^"]*"|--[^\n]*|/\*|[\w.]+|.$$, 'g') t WHERE t[1] !~ '^--' LOOP
+        depth := depth + (lower(token) IN ('(', '[', 'case'))::int - (lower(token) IN (')', ']', 'end'))::int;
+        IF token ~ $$^[$]|^/\*|\\'$$ OR depth = 0 AND lower(token) IN ('or', 'select', 'table') THEN
+            RETURN 'true';
+        ELSIF depth = 0 AND lower(token) = 'and' AND top !~* ' between (?!.* and )' THEN
+            parts := parts || part;
+            part := '';
+            top := '';
+        ELSE
+            part := part || token;
+            top := top || CASE depth WHEN 0 THEN ' ' || token || ' ' ELSE '' END;
+        END IF;
+    END LOOP;
+    RETURN CASE WHEN parts IS NOT NULL THEN (SELECT string_agg(weir.own_filter(p), ' AND ') FROM unnest(parts || part) p)
+                WHEN top ~ '^\s*\)\s*$' THEN weir.own_filter(substring(part FROM '\((.*)\)')) ELSE 'true' END;
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.own_filter(text) FROM PUBLIC;
+
 -- Records the rows that a meter has set aside unread, in their order.
 CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])
  RETURNS void
@@ -1142,38 +1246,6 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.read_again(weir.followed_meters,text[]) FROM PUBLIC;
 
--- Returns a query with one column: the weir.reading of each meter, for each row of a relation in its order.
--- A line ends after each piece of the settings, which may end in a comment.
-CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], relation text)
- RETURNS text
- LANGUAGE sql
- STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET "DateStyle" TO 'ISO'
- SET standard_conforming_strings TO 'on'
-AS $function$
-SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
-              string_agg(format(
-                  E'ROW(%L, %L, %L, weir_tenant, %s, (%s\n)::timestamptz, %s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
-                  meter, kind, began,
-                  format(CASE WHEN kind LIKE '%counters' THEN E'(%2$s\n)::numeric'
-                              WHEN kind IN ('sum', 'count') -- a column that isn't filled yet differs from a refund
-                              THEN E'CASE coalesce((true AND (%s\n))::int, 2) WHEN 1 THEN coalesce((%s\n)::numeric, 0) WHEN 2 THEN 0 END'
-                              ELSE E'CASE WHEN (%s\n) THEN (%s\n)::numeric END' END, "where", value),
-                  at, CASE WHEN kind LIKE '%counters' THEN format(E'CASE WHEN (%s\n) IS NOT TRUE THEN now() END', "where") ELSE until END,
-                  dimensions, coalesce(key, row_key),
-                  CASE WHEN weir.has_lookup(tenant) THEN
-                       format(E'CASE WHEN %s THEN weir.named_texts(jsonb_build_object(%s), NULL, %L, 8)::text END',
-                              CASE kind WHEN 'span' THEN 'true' ELSE 'weir_tenant IS NULL' END,
-                              (SELECT string_agg(format('%L, %1$I', col), ', ') FROM jsonb_object_keys(columns) col
-                                WHERE tenant ~* format('\m%s\M', regexp_replace(col, '\W', '.+', 'g'))), tenant)
-                       ELSE 'NULL' END),
-                  ', ' ORDER BY meter),
-              min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
-  FROM unnest(meters), jsonb_to_record(mapping)
-    AS ("table" text, kind text, tenant text, "where" text, value text, at text, until text, dimensions text, key text)
-$function$;
-
 -- Records what rows of a followed table bill, or sets it aside. olds and news have their readings in the same order;
 -- olds is NULL for new rows, and news for deleted ones. hold is a reason to set all aside, '' if all are meant, or
 -- 'moving' for a data migration. It returns how many readings there are. olds may go on with what the earlier settings
@@ -1205,17 +1277,26 @@ DECLARE
     late    timestamptz := moment - CASE WHEN olds IS NULL THEN interval '72 hours' ELSE '24 hours' END;
     aged    int := 0;     -- new events from before then
     shared  jsonb;        -- for each meter of sums, the time before which its events need shares
+    drifts  jsonb;        -- the meters by which an unchanged row may read otherwise than it was billed
+    leaves  boolean;      -- the row leaves the filter, though today it would cost nothing anyway
 BEGIN
     SELECT jsonb_object_agg(meter, remapped_at) FILTER (WHERE remapped_at IS NOT NULL),
-           jsonb_object_agg(meter, until) FILTER (WHERE until IS NOT NULL AND mapping ->> 'kind' IN ('sum', 'count'))
-      INTO remaps, shared
-      FROM weir.followed_meters f, coalesce(CASE WHEN weir.has_lookup(mapping ->> 'tenant') THEN timestamptz 'infinity' END, remapped_at) until
+           jsonb_object_agg(meter, until) FILTER (WHERE until IS NOT NULL AND mapping ->> 'kind' IN ('sum', 'count')),
+           jsonb_agg(meter) FILTER (WHERE until IS NOT NULL AND (remapped_at IS NOT NULL
+                                       OR weir.varies(mapping) AND (unread IS NULL OR mapping ->> 'kind' <> 'span')))
+      INTO remaps, shared, drifts
+      FROM weir.followed_meters f,
+           coalesce(CASE WHEN weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
+                         THEN timestamptz 'infinity' END, remapped_at) until
      WHERE f.source = record_changes.source;
     IF olds IS NOT NULL AND total <= 20 AND current_setting('weir.backdated', true) = 'true' THEN
         late := NULL;
     END IF;
     FOR i IN 1..total LOOP
         n := news[i];
+        IF n.kind LIKE '%!' THEN
+            n.kind := rtrim(n.kind, '!');
+        END IF;
         IF olds IS NULL THEN
             IF n.at < n.began AND n.kind <> 'span' AND hold IS NULL THEN
                 n.began := CASE WHEN NOT weir.is_new_row(source, n, true) THEN n.began END;
@@ -1228,6 +1309,11 @@ BEGIN
             o := olds[i];
             was := olds[total + i];
             becomes := (olds[2 * total + i]).value;
+            IF o.kind LIKE '%!' THEN
+                o.kind := rtrim(o.kind, '!');
+            ELSIF n.value IS NULL AND ((news[i]).kind LIKE '%!' OR o.kind = 'span' AND was.value IS NOT NULL AND becomes IS NULL) THEN
+                o.value := coalesce(o.value, 0); -- it is refunded, even if something else has put it outside the filter before
+            END IF;
             CONTINUE WHEN o = n AND was.value IS NOT DISTINCT FROM becomes;
             IF o.kind <> 'span' THEN
                 CONTINUE WHEN news IS NULL OR hold = 'moving' AND (n.kind NOT IN ('sum', 'count') OR o.at < o.began
@@ -1263,8 +1349,9 @@ BEGIN
                     o.value := 0; -- it has waited as invalid
                 END IF;
                 -- All but a plain rise is measured by what the row has cost.
-                orphan := o.reason = n.reason AND o.value <> 0;
-                IF n.kind IN ('sum', 'count') AND (stale OR orphan OR hold IS NOT NULL OR o.at < day_ago OR cardinality(changes) > 1
+                leaves := o.value = 0 AND n.value IS NULL AND drifts ? n.meter;
+                orphan := o.reason = n.reason AND (o.value <> 0 OR leaves);
+                IF n.kind IN ('sum', 'count') AND (stale OR orphan OR leaves OR hold IS NOT NULL OR o.at < day_ago OR cardinality(changes) > 1
                        OR weir.clamp(o.value, 0, n.value) <> o.value OR (o.tenant_key, o.at, o.key) <> (n.tenant_key, n.at, n.key))
                    AND weir.measurable(o, stale OR orphan) AND weir.measurable(n, stale OR orphan) THEN
                     queued.meter := n.meter;
@@ -1304,6 +1391,10 @@ BEGIN
                     PERFORM weir.record_span(jsonb_populate_record(o, queued.usage), moment, false)
                       WHERE queued.reason = 'late' AND n.at >= o.until; -- a new run doesn't replace that one
                 END LOOP;
+                IF NOT FOUND AND drifts ? n.meter AND n.tenant_key IS NOT NULL AND hold IS DISTINCT FROM 'moving' THEN
+                    o.kind := 'drift';
+                    PERFORM weir.record_span(o, moment, false);
+                END IF;
                 UPDATE weir.spans SET key = n.key, seen = seen || jsonb_build_object('key', n.key)
                  WHERE (meter, key) = (o.meter, o.key) AND o.key <> n.key
                    AND NOT EXISTS (SELECT FROM weir.spans WHERE (meter, key) = (n.meter, n.key));
@@ -1521,6 +1612,7 @@ END
 $function$;
 
 -- Bills a row with a start and an end as it is now. These are the rules for such rows.
+-- The kind drift says that the row is unchanged. If a lookup or new settings give it another value, that holds from now on.
 CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, deleted boolean)
  RETURNS void
  LANGUAGE plpgsql
@@ -1536,6 +1628,9 @@ DECLARE
     steps weir.reading[]; -- the levels to record
     cut   timestamptz;    -- the new reading holds from here on
 BEGIN
+    IF n.kind = 'drift' AND NOT weir.measurable(n, false) THEN
+        RETURN;
+    END IF;
     -- Unlike a SELECT, this takes no predicate lock.
     INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
         ON CONFLICT (meter, key) DO UPDATE SET seen = s.seen RETURNING * INTO known;
@@ -1546,6 +1641,12 @@ BEGIN
     IF deleted THEN
         n := o;
         n.until := least(o.until, moment);
+    ELSIF n.kind = 'drift' THEN
+        IF o.value = n.value THEN
+            RETURN;
+        END IF;
+        n := jsonb_populate_record(n, CASE WHEN weir.measurable(o, false) THEN known.seen - 'value' ELSE '{}' END);
+        cut := moment;
     ELSIF n.kind = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
         IF o.value IS NOT NULL AND o.until > moment THEN
             n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
@@ -1564,16 +1665,18 @@ BEGIN
     n.kind := 'span';
     n.began := greatest(n.began, o.began);
     cut := CASE
+        WHEN cut IS NOT NULL THEN cut
         WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
         THEN least(o.until, n.until)
         WHEN n.at >= o.until THEN n.at -- started again
-        WHEN o.value IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
+        WHEN o.value IS NULL AND n.value IS NULL THEN n.until
+        WHEN o.value IS NULL AND known.pieces IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
         WHEN o.until > moment THEN least(moment, n.until)
         WHEN o.tenant_key <> n.tenant_key
         THEN least((SELECT begins FROM weir.period(o.tenant_key, o.meter, moment)), n.until)
         ELSE '-infinity' END;
     FOR piece IN SELECT * FROM jsonb_populate_recordset(NULL::weir.reading, known.pieces) LOOP
-        IF piece.until = cut AND cut < n.until AND piece.at > greatest(cut - interval '1 day', n.at) THEN
+        IF piece.until = cut AND cut < n.until AND piece.value = n.value AND piece.at > greatest(cut - interval '1 day', n.at) THEN
             cut := piece.at; -- an end that moves on every minute makes one piece a day
         END IF;
         IF piece.until > cut THEN
@@ -1741,6 +1844,87 @@ BEGIN
 END
 $function$;
 
+-- Lists what weir.configure would end or replace. A row with a source stands for a meter that it would remove.
+CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
+ RETURNS TABLE(change text, source text, meter text)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_column
+BEGIN
+    -- An entry's name is part of its rows' keys.
+    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
+                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
+      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
+     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
+       AND tgrelid = to_regclass(value -> meter ->> 'table');
+    IF FOUND THEN
+        RAISE EXCEPTION '%', change;
+    END IF;
+    RETURN QUERY
+    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
+      FROM weir.followed_meters
+     WHERE settings ? 'tables'
+       AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')
+           IS DISTINCT FROM replace(mapping ->> 'kind', 'restarting_', '')
+     UNION
+    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
+                  substr(view, 8), t #>> '{}'), NULL, NULL
+      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
+     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
+     UNION
+    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
+           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
+      FROM pg_views
+     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
+     ORDER BY 1;
+END
+$function$;
+
+-- Reports whether a mapping may give a row another quantity tomorrow, as by a price or a plan in another table.
+CREATE OR REPLACE FUNCTION weir.varies(mapping jsonb)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT mapping ->> 'kind' IN ('sum', 'count', 'span') AND weir.has_lookup((mapping ->> 'value') || ' ' || (mapping ->> 'where'))
+$function$;
+REVOKE ALL ON ROUTINE weir.varies(jsonb) FROM PUBLIC;
+
+-- Returns a query with one column: the weir.reading of each meter, for each row of a relation in its order.
+-- A line ends after each piece of the settings, which may end in a comment.
+CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], relation text)
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
+              string_agg(format(
+                  E'ROW(%L, %L %s, %L, weir_tenant, %s, (%s\n)::timestamptz, %s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
+                  meter, kind, CASE WHEN weir.varies(mapping) THEN
+                                    format($$|| CASE WHEN NOT (%s) THEN '!' ELSE '' END$$, weir.own_filter("where")) END, began,
+                  format(CASE WHEN kind LIKE '%counters' THEN E'(%2$s\n)::numeric'
+                              WHEN kind IN ('sum', 'count') -- a column that isn't filled yet differs from a refund
+                              THEN E'CASE coalesce((true AND (%s\n))::int, 2) WHEN 1 THEN coalesce((%s\n)::numeric, 0) WHEN 2 THEN 0 END'
+                              ELSE E'CASE WHEN (%s\n) THEN (%s\n)::numeric END' END, "where", value),
+                  at, CASE WHEN kind LIKE '%counters' THEN format(E'CASE WHEN (%s\n) IS NOT TRUE THEN now() END', "where") ELSE until END,
+                  dimensions, coalesce(key, row_key),
+                  CASE WHEN weir.has_lookup(tenant) THEN
+                       format(E'CASE WHEN %s THEN weir.named_texts(jsonb_build_object(%s), NULL, %L, 8)::text END',
+                              CASE kind WHEN 'span' THEN 'true' ELSE 'weir_tenant IS NULL' END,
+                              (SELECT string_agg(format('%L, %1$I', col), ', ') FROM jsonb_object_keys(columns) col
+                                WHERE tenant ~* format('\m%s\M', regexp_replace(col, '\W', '.+', 'g'))), tenant)
+                       ELSE 'NULL' END),
+                  ', ' ORDER BY meter),
+              min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
+  FROM unnest(meters), jsonb_to_record(mapping)
+    AS ("table" text, kind text, tenant text, "where" text, value text, at text, until text, dimensions text, key text)
+$function$;
+
 -- Returns the part of a trigger that records the usual statement at half the cost: one valid and recent row of sums,
 -- which is new or only raises its quantities. It leaves all else to weir.record_changes, whose rules it must follow.
 CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
@@ -1789,7 +1973,8 @@ SELECT format($part$
        format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
               min(dimensions),
               string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric %s END, 0)', "where", value,
-                                CASE WHEN kind LIKE '%counters' THEN 'ELSE -1' END), ', ')),
+                                CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
+                                     WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
        min(row_key), min((parse_ident("table"))[2]),
        (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ') FROM generate_subscripts(meters, 1) i) ||
        CASE WHEN min(kind) LIKE '%counters' THEN
@@ -1800,81 +1985,19 @@ SELECT format($part$
        min($$weir_hold := set_config('lock_timeout', weir_wait, true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
        'WHERE (' || min(at) || E'\n)::timestamptz >= ' || quote_literal(max(remapped_at)),
        min('WITH billed AS (') FILTER (WHERE shared),
-       min('RETURNING *) INSERT INTO weir.row_shares
-            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed') FILTER (WHERE shared))
+       'RETURNING *) INSERT INTO weir.row_shares
+            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
+             WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
   FROM unnest(meters), jsonb_to_record(mapping)
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
-       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant)) s (shared)
+       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant) OR weir.varies(mapping)) s (shared)
 HAVING bool_and(kind ~ 'sum|count')
-$function$;
-
--- Lists what weir.configure would end or replace. A row with a source stands for a meter that it would remove.
-CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
- RETURNS TABLE(change text, source text, meter text)
- LANGUAGE plpgsql
- STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-#variable_conflict use_column
-BEGIN
-    -- An entry's name is part of its rows' keys.
-    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
-                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
-      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
-     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
-       AND tgrelid = to_regclass(value -> meter ->> 'table');
-    IF FOUND THEN
-        RAISE EXCEPTION '%', change;
-    END IF;
-    RETURN QUERY
-    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
-      FROM weir.followed_meters
-     WHERE settings ? 'tables'
-       AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')
-           IS DISTINCT FROM replace(mapping ->> 'kind', 'restarting_', '')
-     UNION
-    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
-                  substr(view, 8), t #>> '{}'), NULL, NULL
-      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
-     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
-     UNION
-    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
-           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
-      FROM pg_views
-     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
-     ORDER BY 1;
-END
 $function$;
 -- +goose StatementEnd
 
 -- +goose Down
 
 -- +goose StatementBegin
-CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
- RETURNS TABLE(change text, source text, meter text)
- LANGUAGE sql
- STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-SELECT format('Stop billing %s from %s. Later refunds are lost: if the table is only renamed, keep the entry %s and set its table.',
-              meter, mapping ->> 'table', source), source, meter
-  FROM weir.followed_meters
- WHERE settings ? 'tables'
-   AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')
-       IS DISTINCT FROM replace(mapping ->> 'kind', 'restarting_', '')
- UNION
-SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
-              substr(view, 8), t #>> '{}'), NULL, NULL
-  FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
- WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
- UNION
-SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
-       || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
-  FROM pg_views
- WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
- ORDER BY 1
-$function$;
-
 CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
  RETURNS text
  LANGUAGE sql
@@ -1935,6 +2058,55 @@ SELECT format($part$
   FROM unnest(meters), jsonb_to_record(mapping)
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text)
 HAVING bool_and(kind ~ 'sum|count')
+$function$;
+
+CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], relation text)
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
+              string_agg(format(
+                  E'ROW(%L, %L, %L, weir_tenant, CASE WHEN (%s\n) THEN (%s\n)::numeric END, (%s\n)::timestamptz, '
+                  '%s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
+                  meter, kind, began, "where", value, at, until, dimensions, coalesce(key, row_key),
+                  CASE WHEN weir.has_lookup(tenant) THEN
+                       format(E'CASE WHEN weir_tenant IS NULL AND (%s\n) THEN weir.named_texts(to_jsonb(%I.*), NULL, %L, 8)::text END',
+                              "where", (parse_ident("table"))[2], tenant) ELSE 'NULL' END),
+                  ', ' ORDER BY meter),
+              min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
+  FROM unnest(meters), jsonb_to_record(mapping)
+    AS ("table" text, kind text, tenant text, "where" text, value text, at text, until text, dimensions text, key text)
+$function$;
+
+DROP ROUTINE IF EXISTS weir.varies(jsonb);
+
+CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
+ RETURNS TABLE(change text, source text, meter text)
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT format('Stop billing %s from %s. Later refunds are lost: if the table is only renamed, keep the entry %s and set its table.',
+              meter, mapping ->> 'table', source), source, meter
+  FROM weir.followed_meters
+ WHERE settings ? 'tables'
+   AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')
+       IS DISTINCT FROM replace(mapping ->> 'kind', 'restarting_', '')
+ UNION
+SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
+              substr(view, 8), t #>> '{}'), NULL, NULL
+  FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
+ WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
+ UNION
+SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
+       || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
+  FROM pg_views
+ WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
+ ORDER BY 1
 $function$;
 
 CREATE OR REPLACE FUNCTION weir.settle_waiting(name text, why text, up_to timestamp with time zone, bill boolean)
@@ -2327,29 +2499,9 @@ BEGIN
 END
 $function$;
 
-CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], relation text)
- RETURNS text
- LANGUAGE sql
- STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
- SET "DateStyle" TO 'ISO'
- SET standard_conforming_strings TO 'on'
-AS $function$
-SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
-              string_agg(format(
-                  E'ROW(%L, %L, %L, weir_tenant, CASE WHEN (%s\n) THEN (%s\n)::numeric END, (%s\n)::timestamptz, '
-                  '%s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
-                  meter, kind, began, "where", value, at, until, dimensions, coalesce(key, row_key),
-                  CASE WHEN weir.has_lookup(tenant) THEN
-                       format(E'CASE WHEN weir_tenant IS NULL AND (%s\n) THEN weir.named_texts(to_jsonb(%I.*), NULL, %L, 8)::text END',
-                              "where", (parse_ident("table"))[2], tenant) ELSE 'NULL' END),
-                  ', ' ORDER BY meter),
-              min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
-  FROM unnest(meters), jsonb_to_record(mapping)
-    AS ("table" text, kind text, tenant text, "where" text, value text, at text, until text, dimensions text, key text)
-$function$;
-
 DROP ROUTINE IF EXISTS weir.read_again(weir.followed_meters,text[]);
+
+DROP ROUTINE IF EXISTS weir.own_filter(text);
 
 CREATE OR REPLACE FUNCTION weir.owed_again(tenant text)
  RETURNS SETOF tid
@@ -2526,6 +2678,16 @@ BEGIN
 END
 $function$;
 
+CREATE OR REPLACE FUNCTION weir.has_lookup(sql text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT sql ~* '(select|table)\M|\.[\w\\"]+\s*\('
+$function$;
+
 DROP ROUTINE IF EXISTS weir.glance_at_customers();
 
 CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
@@ -2654,6 +2816,8 @@ BEGIN
     END LOOP;
 END
 $function$;
+
+DROP ROUTINE IF EXISTS weir.find_admitted(weir.followed_meters);
 
 DROP ROUTINE IF EXISTS weir.event_signs(text[],text[],text[]);
 
@@ -3077,6 +3241,8 @@ DROP INDEX IF EXISTS weir.row_shares_key_idx;
 ALTER TABLE weir.usage_events DROP COLUMN IF EXISTS negative;
 
 ALTER TABLE weir.removals DROP COLUMN IF EXISTS merged_in;
+
+ALTER TABLE weir.followed_meters DROP COLUMN IF EXISTS admitted;
 
 ALTER TABLE weir.followed_meters DROP COLUMN IF EXISTS shared_from;
 
