@@ -27,6 +27,14 @@ type mutant struct {
 // edit replaces each occurrence of a text in a source file.
 type edit struct{ file, old, new string }
 
+// A relay finds an item whose wake is lost in other ways, so a mutant that loses wakes must lack those too.
+var (
+	noLookout      = edit{"relay/lookout.go", "return time.Until(o.step(ctx))", "return time.Hour"}
+	noOverdueSweep = edit{"relay/watch.go", "if !sweeping && (", "if false && !sweeping && ("}
+	noPeersSweep   = edit{"relay/peers.go", "p.alteredAfter(swept) {", "false && p.alteredAfter(swept) {"}
+	noRepeatedPass = edit{"relay/schedule/sweep.go", "s.complete = xmin >= s.xidBarrier", "s.complete = true"}
+)
+
 var mutants = []mutant{
 	{
 		name:    "no item is ever old",
@@ -52,7 +60,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a lost wake, which only the slow sweep would find",
-		edits: []edit{{"relay/waker.go", "			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n",
+		edits: []edit{noLookout, noOverdueSweep, noPeersSweep, noRepeatedPass, {"relay/waker.go", "			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n",
 			"			if c.Kind != pgoutput.Insert || c.ID%16 != 0 {\n				l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n			}\n"}},
 		strikes: []string{"none"},
 		relays:  1,
@@ -61,7 +69,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a wake dropped because its row is not visible yet",
-		edits: []edit{{"relay/schedule/sweep.go", "	for _, w := range wakes {\n		q.requeue(w, now)\n	}\n",
+		edits: []edit{noLookout, noOverdueSweep, {"relay/schedule/sweep.go", "	for _, w := range wakes {\n		q.requeue(w, now)\n	}\n",
 			""}},
 		strikes: []string{"late-visibility"},
 		relays:  1,
@@ -81,7 +89,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "no sweep when the stream starts again",
-		edits:   []edit{{"relay/waker.go", "		l.streaming.Store(true)\n		l.queue.RequestSweep()\n", "		l.streaming.Store(true)\n"}, {"relay/run.go", "		l.queue.RequestSweep()\n		lanes.Go(", "		lanes.Go("}},
+		edits:   []edit{noLookout, noOverdueSweep, {"relay/waker.go", "		l.streaming.Store(true)\n		l.queue.RequestSweep()\n", "		l.streaming.Store(true)\n"}, {"relay/run.go", "		l.queue.RequestSweep()\n		lanes.Go(", "		lanes.Go("}},
 		strikes: []string{"drop-slot", "lose-slot", "kill", "kill-after-claim"},
 		relays:  1,
 		seeds:   12,
