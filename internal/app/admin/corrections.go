@@ -4,12 +4,34 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/machine"
 )
+
+// rejectedUsage is a rejected item of a lane that bills.
+type rejectedUsage struct {
+	Usage        // its Meter is the provider's, or "" if that is unknown
+	id, original int64
+	lane, mode   string
+	likeness     likeness
+}
+
+var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
+
+// originalOf returns the id of the first item that an item stands for, or its own.
+func originalOf(r *machine.Record) int64 {
+	if found := replaces.FindStringSubmatch(r.SubjectRef); found != nil {
+		if id, err := strconv.ParseInt(found[1], 10, 64); err == nil {
+			return min(id, r.ID)
+		}
+	}
+	return r.ID
+}
 
 // likeness is what a correction may have in common with the item that it corrects.
 type likeness struct {

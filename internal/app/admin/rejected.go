@@ -3,9 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
-	"strconv"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/machine"
@@ -16,26 +14,6 @@ import (
 type rejections struct {
 	settled   map[int64]bool   // items whose invoice line is written off
 	corrected map[int64]string // by item, why somebody may have inserted its correction
-}
-
-// rejectedUsage is a rejected item of a lane that bills.
-type rejectedUsage struct {
-	Usage        // its Meter is the provider's, or "" if that is unknown
-	id, original int64
-	lane, mode   string
-	likeness     likeness
-}
-
-var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
-
-// originalOf returns the id of the first item that an item stands for, or its own.
-func originalOf(r *machine.Record) int64 {
-	if found := replaces.FindStringSubmatch(r.SubjectRef); found != nil {
-		if id, err := strconv.ParseInt(found[1], 10, 64); err == nil {
-			return min(id, r.ID)
-		}
-	}
-	return r.ID
 }
 
 // rejectedUsage returns those among the items that f selects.
