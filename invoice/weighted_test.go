@@ -2,7 +2,7 @@ package invoice_test
 
 import "testing"
 
-// With several databases, a time-weighted window dates its items at its start. If a late edge splits it within that
+// Release 0.4.0 dates the items of a time-weighted window at its start. If a late edge splits it within that
 // minute, what it had sent may be on either invoice.
 func TestLevelsThatWereSplitInABoundsMinute(t *testing.T) {
 	a, b := newPair(t)

@@ -32,9 +32,8 @@
 // # Time-weighted meters
 //
 // A window gets its total when it ends, on a flush, and as often as "every" says. An item is dated at the end of the
-// time that it bills, or with several databases at its window's start. Two minutes before a billing period or a price
-// ends, weir bills the time up to that end. A late level or edge has the windows computed again, and the differences
-// sent.
+// time that it bills. Two minutes before a billing period or a price ends, weir bills the time up to that end. A late
+// level or edge has the windows computed again, and the differences sent.
 //
 // Totals have 9 decimals. A series' items between two edges add up to the exact level × time, rounded once. So a level
 // of 1 for 20 minutes, in three different hours, bills 0.333333333, 0.333333334 and 0.333333333.

@@ -153,7 +153,7 @@ func (s *scales) misweighed() (series int64) {
 //	level AT VALUE [KEY [REGION]]   records a level of the tenant t
 //	TIME = ITEMS                    sets the clock, counts, and expects new items as VALUE@TIMESTAMP
 //	TIME                            sets the clock and counts
-//	total VALUE                     expects the sum of all items
+//	total VALUE [BEFORE]            expects the sum of all items, or of those before a time
 func (s *scales) play(steps ...string) {
 	s.Helper()
 	for _, db := range s.dbs {
@@ -184,10 +184,12 @@ func (s *scales) play(steps ...string) {
 			}
 		case w[0] == "total":
 			var sums []string
+			before := moment(append(w, "12-31T00:00")[2])
 			for _, db := range s.dbs {
-				sums = append(sums, text(s.T, db, `SELECT coalesce(sum((payload ->> 'value')::numeric), 0)::text FROM weir.outbox`))
+				sums = append(sums, text(s.T, db, `SELECT coalesce(sum((payload ->> 'value')::numeric), 0)::text FROM weir.outbox
+				                                    WHERE (payload ->> 'timestamp')::timestamptz < $1`, before))
 			}
-			expect(w[1:], text(s.T, s.db, `SELECT trim_scale(sum(n::numeric))::text FROM unnest($1::text[]) n`, sums))
+			expect(w[1:2], text(s.T, s.db, `SELECT trim_scale(sum(n::numeric))::text FROM unnest($1::text[]) n`, sums))
 		case w[0] == "warns":
 			warnings, err := ReadWarnings(s.Context(), s.db)
 			s.must(err)
@@ -299,14 +301,18 @@ func TestLevelsInDetail(t *testing.T) {
 // Of several databases one bills a tenant's levels, and a move neither loses nor repeats any time.
 func TestLevelsMove(t *testing.T) {
 	pgtest.Long(t)
-	begin := []string{"level 08:00 4 a", "08:00", "09:02 = 4@08:00"}
+	begin := []string{"level 08:00 4 a", "08:00", "09:02 = 4@08:59:59"}
 	for name, steps := range map[string][]string{
-		"there and back": {"09:30", "flush", "09:30 = 2@09:00", "move a b", "09:31", "10:02 = 2@09:00", "move a b", "11:02 = 4@10:00",
-			"in b", "level 08:30 2 a", "11:03", "11:05 = -1@08:00 -2@09:00 -2@10:00", "move b c", "12:02", "12:04", "total 9", "move c a", "13:02", "13:04", "total 11"},
-		"the writes move first":  {"in b", "level 09:30 0 a", "level 09:30 2 b", "09:30", "11:02 = tenant_shared tenant_shared", "move a b", "11:03 = 3@09:00 2@10:00"},
-		"a level arrives behind": {"move a b", "09:03", "level 09:30 0 a", "09:31 = tenant_moved", "10:02 = tenant_moved 4@09:00", "move a b", "10:03", "10:05 = -2@09:00"},
+		"there and back": {"09:30", "flush", "09:30 = 2@09:29:59", "move a b", "09:31", "10:02 = 2@09:59:59", "move a b", "11:02 = 4@10:59:59",
+			"in b", "level 08:30 2 a", "11:03", "11:05 = -1@08:59:59 -2@09:59:59 -2@10:59:59", "move b c", "12:02", "12:04", "total 9", "move c a", "13:02", "13:04", "total 11"},
+		"the writes move first":  {"in b", "level 09:30 0 a", "level 09:30 2 b", "09:30", "11:02 = tenant_shared tenant_shared", "move a b", "11:03 = 3@09:59:59 2@10:59:59"},
+		"a level arrives behind": {"move a b", "09:03", "level 09:30 0 a", "09:31 = tenant_moved", "10:02 = tenant_moved 4@09:59:59", "move a b", "10:03", "10:05 = -2@09:59:59"},
 		"a correction goes to the old customer": {`INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'c')`, "09:03", "move a b", "in b",
-			"level 08:30 0 a", "09:04", "09:06 = -2@08:00"},
+			"level 08:30 0 a", "09:04", "09:06 = -2@08:29:59"},
+		"a late edge takes an item back": {"edge 08:45", "09:03 = 3@08:44:59 -4@08:59:59", "09:05 = 1@08:59:59"},
+		"after a move, the item stays where it is dated": {"move a b", "09:03", "edge 08:45", "in b", "edge 08:45",
+			"09:04 = 3@08:44:59", "09:06 = -3@08:59:59", "move b a", "in a", "09:07", "09:09", "total 3 08:45",
+			"level 08:50 10 a", "09:10", "09:12", "total 3 08:45", "total 5"},
 	} {
 		t.Run(name, func(t *testing.T) { newScales(t, "a", "b", "c").play(append(begin[:3:3], steps...)...) })
 	}

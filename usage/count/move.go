@@ -213,7 +213,8 @@ func (m Move) checkKnown(ctx context.Context) error {
 const staySQL = `
 WITH woken AS (
     UPDATE weir.windows
-       SET next_at = CASE WHEN next_at IS NOT NULL THEN now() END, carried = CASE WHEN $2 = 'moved' THEN carried END
+       SET next_at = CASE WHEN next_at IS NOT NULL THEN now() END, carried = CASE WHEN $2 = 'moved' THEN carried END,
+           undivided = CASE WHEN $2 = 'moved' OR aggregate <> 'time_weighted' THEN undivided END -- it can take items back again
      WHERE tenant_key = $1 AND ` + carriesSQL + ` AND (held IS NOT NULL OR CASE WHEN $2 = 'moved' THEN next_at IS NOT NULL ELSE carried IS NOT NULL END)
 )
 INSERT INTO weir.tenants AS t (tenant_key, state, moves, moved_at, other)

@@ -6,7 +6,7 @@
 --
 -- What other windows in its time have is deducted: those that another database has billed, or that began at an edge
 -- which is gone. If an edge is learnt late, divide.go takes back the items that are dated after it, and each side
--- sends its own difference.
+-- sends its own difference. After a move no database can take them back, so they count where they are dated.
 \set series '''[]'''
 WITH RECURSIVE settings AS MATERIALIZED (
     SELECT * FROM weir.weighted_meters
@@ -44,10 +44,18 @@ WITH RECURSIVE settings AS MATERIALIZED (
                                      FROM unnest(ARRAY[t.since, t.from_at, least(t.to_at, t.reached)]) m (at)) AS area
                             OFFSET 0) a) i,
            LATERAL (SELECT min(ctid) FILTER (WHERE own) AS place, min(total) FILTER (WHERE own) AS total,
-                           sum(total) FILTER (WHERE from_at >= t.from_at AND NOT own) AS others,
+                           sum(CASE WHEN from_at >= t.from_at AND NOT own THEN total ELSE 0 END + shifted) AS others,
                            -- A correction goes where the original went.
                            (array_agg(destination) FILTER (WHERE revision > 0 AND least(to_at, moved_at) > t.from_at))[1] AS destination
-                      FROM (SELECT ctid, from_at, to_at, moved_at, total, revision, destination, (source, from_at) = ('usage', t.from_at) AS own
+                      FROM (SELECT ctid, from_at, to_at, moved_at, total, revision, destination, (source, from_at) = ('usage', t.from_at) AS own,
+                                   CASE WHEN carried IS NULL AND brought IS NULL THEN 0 ELSE (
+                                   SELECT coalesce(sum(i.value * ((i.at <@ tstzrange(t.from_at, t.to_at))::int
+                                                                  - (w.from_at >= t.from_at)::int)), 0)
+                                     FROM (SELECT at, value FROM weir.window_items(w)
+                                            UNION ALL
+                                           SELECT * FROM jsonb_to_recordset(jsonb_path_query_array(brought, '$.*.items[*]'))
+                                                      AS (timestamp timestamptz, value numeric)) i
+                                    WHERE i.at >= (SELECT until FROM weir.period(w.tenant_key, w.meter, w.from_at))) END AS shifted
                               FROM weir.windows w
                              WHERE (w.tenant_key, w.meter, w.dimensions) = (t.tenant_key, t.meter, t.dimensions) AND w.aggregate = 'time_weighted'
                                AND w.from_at >= date_bin(t.width, t.from_at, '2000-01-01Z') AND w.from_at < t.to_at) w) w

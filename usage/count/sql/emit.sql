@@ -224,9 +224,7 @@ WITH due AS MATERIALIZED (
                  CASE WHEN safe THEN latest ELSE o.closes - interval '1 second' END) AS stamp
       FROM levels d,
            -- Like a sum, level × time is dated at its latest usage, so no line that has ended gets the time after it.
-           -- Of several databases, none could take another's item back at a late edge, so they date it at its start.
-           LATERAL (SELECT CASE WHEN d.aggregate = 'time_weighted' AND (current_setting('weir.label', true) <> '') IS NOT TRUE
-                           THEN greatest(d.from_at, d.billed_at, (
+           LATERAL (SELECT CASE WHEN d.aggregate = 'time_weighted' THEN greatest(d.from_at, d.billed_at, (
                            SELECT least(until, CASE WHEN l.total = 0 THEN l.at END) - interval '1 microsecond'
                              FROM weir.accruals a, least(a.reached, d.to_at, d.closes, d.moved_at) until, LATERAL (
                                   SELECT at, total FROM weir.levels l
