@@ -131,6 +131,7 @@ func TestRareStories(t *testing.T) {
 		"a carry on a line of unknown quantity":         7234783,
 		"a correction before the event of a new price":  7648622,
 		"a refund by hand, and then a void":             8990621,
+		"a void line that ended before its period":      11038572,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())

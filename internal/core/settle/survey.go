@@ -223,13 +223,14 @@ func voidLast(gaps []*Gap) []*Gap {
 
 // remember keeps as much of a period's peak or level covered as was recorded, once its windows may be gone.
 func (s *Survey) remember(gaps []*Gap) {
+	if !slices.ContainsFunc(gaps, func(g *Gap) bool { return s.Now.Sub(g.Closes) > windowsStay }) {
+		return
+	}
 	var forgotten decimal.Decimal
 	before := make([]Gap, len(gaps))
 	for i, g := range gaps {
-		if s.Now.Sub(g.Closes) > windowsStay {
-			before[i] = s.recorded(g.Used.Start, func(r *Gap) bool { return r.Peak || s.Level })
-			forgotten = forgotten.Add(before[i].Covered).Sub(g.Covered)
-		}
+		before[i] = s.recorded(g.Used.Start, func(r *Gap) bool { return r.Peak || s.Level })
+		forgotten = forgotten.Add(before[i].Covered).Sub(g.Covered)
 	}
 	for i, g := range gaps {
 		g.Peak = g.Peak || before[i].Peak
