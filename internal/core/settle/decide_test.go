@@ -85,3 +85,18 @@ func TestPeriodIsKnownBeforeItsInvoice(t *testing.T) {
 		t.Errorf("got %+v and %+v, want one period whose invoice is due", before, after)
 	}
 }
+
+// A credit of 82 is dropped with 8 units. It is given back, so it mustn't also make room among the included units.
+func TestDroppedCreditIsNoUsageOfItsPeriod(t *testing.T) {
+	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	change := start.Add(day)
+	s := Survey{Now: change, History: History{Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}}
+	dropped := Place{Cause: Dropped, Period: start, Closes: change.Add(day)}
+	s.Add(Usage{At: start, Amount: decimal.NewFromInt(8)}, dropped)
+	s.Add(Usage{At: start, Amount: decimal.NewFromInt(-82), From: "an invoice"}, dropped)
+	next := s.Add(Usage{At: change, Amount: decimal.NewFromInt(173)}, dropped)
+	s.Balance(nil)
+	if next.Beside.IntPart() != 8 || next.Owed().IntPart() != 173 {
+		t.Errorf("%s are owed on top of %s, want 173 on top of 8", next.Owed(), next.Beside)
+	}
+}

@@ -20,7 +20,7 @@ type Gap struct {
 	CarriedIn decimal.Decimal `json:"carried_in,omitzero"`
 	// Covered is the part of Total that isn't owed, since the rest of its period bills or corrects it.
 	Covered decimal.Decimal `json:"covered,omitzero"`
-	// Beside is what the period's lines bill, and its earlier gaps owe.
+	// Beside is what the period's lines bill, and its earlier gaps owe apart from credits.
 	Beside decimal.Decimal `json:"beside,omitzero"`
 	// Peak means that it has a maximum or unique keys, so that later usage may cover it.
 	Peak bool `json:"peak,omitempty"`
@@ -203,7 +203,7 @@ func (s *Survey) Balance(counts []Count) {
 		s.remember(gaps)
 		for _, g := range gaps {
 			g.Beside = invoiced
-			invoiced = invoiced.Add(g.Owed())
+			invoiced = invoiced.Add(g.Owed()).Sub(g.credits())
 		}
 	}
 }
