@@ -194,7 +194,9 @@ func (s *survey) add(u *unlinedUsage) {
 	if u.Due && u.Last {
 		s.early[it.Customer] = true
 	}
-	g := a.Add(s.usage(it), u.Place)
+	usage := s.usage(it)
+	usage.PassedOn = it.SubjectKind == ledger.Window && u.Next != "" && it.Attempted.After(u.End)
+	g := a.Add(usage, u.Place)
 	if g == nil {
 		return
 	}

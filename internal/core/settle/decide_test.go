@@ -100,3 +100,21 @@ func TestDroppedCreditIsNoUsageOfItsPeriod(t *testing.T) {
 		t.Errorf("%s are owed on top of %s, want 173 on top of 8", next.Owed(), next.Beside)
 	}
 }
+
+// No invoice bills a period with a flexible change. 90 seats were sent before the change, and another level for that
+// time after it. The new price has the gain over 90.
+func TestLevelThatMissedAChangeCountsOnce(t *testing.T) {
+	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	change := start.Add(day)
+	for _, tt := range []struct{ late, gain, owed int64 }{{161, 71, 161}, {80, 30, 120}, {80, 0, 80}} {
+		s := Survey{Now: change, History: History{Level: true, Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}}
+		p := Place{Cause: Uninvoiced, Period: start, Closes: change.Add(day), flexible: true}
+		s.Add(Usage{At: start, Amount: decimal.NewFromInt(90)}, p)
+		old := s.Add(Usage{At: start.Add(time.Hour), Amount: decimal.NewFromInt(tt.late), PassedOn: true}, p)
+		next := s.Add(Usage{At: change, Amount: decimal.NewFromInt(tt.gain)}, p)
+		s.Balance(nil)
+		if got := old.Owed().Add(next.Owed()); got.IntPart() != tt.owed {
+			t.Errorf("%+v: the period owes %s", tt, got)
+		}
+	}
+}

@@ -28,6 +28,7 @@ type Gap struct {
 	Of *Gap `json:"-"`
 
 	latest  time.Time
+	timely  Usage                      // the latest level that wasn't passed on
 	carried map[string]decimal.Decimal // by Usage.From
 }
 
@@ -107,6 +108,9 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 	} else if !u.At.Before(g.latest) {
 		g.Total = u.Amount
 		g.latest = u.At
+	}
+	if !u.PassedOn && !u.At.Before(g.timely.At) {
+		g.timely = u
 	}
 	return g
 }
@@ -189,9 +193,7 @@ func (s *Survey) Balance(counts []Count) {
 			own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
 			g.Covered = common(own, s.surplus(counts, g, order[:i]).Sub(s.surplus(counts, g, order[:i+1])))
 			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
-			if s.replaced(g, counts) {
-				g.Covered = g.Total
-			}
+			g.Covered = g.Covered.Add(s.replaced(g, counts))
 		}
 		for _, g := range slices.Backward(gaps) {
 			swallowed = swallowed.Sub(g.offset(swallowed))
@@ -260,10 +262,17 @@ func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.D
 	return decimal.Max(sum, decimal.Zero) // windows after a flexible change send only their gain
 }
 
-// replaced reports whether a later level of the period stands in for a gap's. One that follows a flexible change may
-// only be the gain.
-func (s *Survey) replaced(g *Gap, counts []Count) bool {
+// replaced returns for how much of a gap's level a later one of the period stands in. One that follows a flexible
+// change may only be the gain over what was sent before it.
+func (s *Survey) replaced(g *Gap, counts []Count) decimal.Decimal {
 	restarted := slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.End.Equal) })
-	next := s.levels[g.period()]
-	return next.At.After(g.latest) && (!g.flexible || restarted || g.Cause == Unprorated && !next.Amount.IsZero())
+	switch next := s.levels[g.period()]; {
+	case !next.At.After(g.latest):
+		return decimal.Zero
+	case !g.flexible, restarted, g.Cause == Unprorated && !next.Amount.IsZero():
+		return g.Total
+	case next.Amount.IsZero(): // no gain shows that the period has reached a level which was corrected
+		return decimal.Max(g.Total.Sub(g.timely.Amount), decimal.Zero)
+	}
+	return g.Total.Sub(g.timely.Amount)
 }
