@@ -77,7 +77,7 @@ func (b *book) followLevels(t *tally) (cause *window) {
 	var level decimal.Decimal
 	for i, w := range windows {
 		m := meter{w.tenant, w.meter}
-		left := i >= final[m] // the tenant takes its level along
+		left := i >= final[m] || i+1 == final[m] && w.source == "_repeat" // the tenant takes its level along
 		if left && w.last.After(latest) {
 			continue
 		}

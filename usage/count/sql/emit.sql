@@ -153,6 +153,8 @@ WITH due AS MATERIALIZED (
            WITH sent AS MATERIALIZED ( -- to the line so far. An item in the minute before its edge may be there too.
                SELECT max(from_at) AS from_at, max(billed_at) AS stamp,
                       greatest(d.last_at, max(last_at) FILTER (WHERE last_at < d.closes)) AS moment,
+                      greatest(CASE d.source WHEN '_repeat' THEN d.last_at END,
+                               max(last_at) FILTER (WHERE source = '_repeat')) AS vacated, -- see leave.sql
                       (max(ARRAY[extract(epoch FROM billed_at),
                                  CASE WHEN revision > 0 AND billed_at >= d.opens THEN emitted END]))[2] AS level
                  FROM weir.windows
@@ -160,9 +162,10 @@ WITH due AS MATERIALIZED (
                   AND aggregate || '' = 'last'
                   AND billed_at >= date_trunc('minute', d.opens) AND billed_at < d.closes
            ), reached AS (
-               SELECT sum(t.level) AS level, max((latest).last_at) AS at,
+               SELECT sum(CASE (latest).source WHEN '_repeat' THEN 0 ELSE t.level END) AS level, max((latest).last_at) AS at,
                       weir.billed_level(array_agg((latest).tenant_key), d.meter, d.address, max(moment)) AS billed
-                 FROM sent, weir.tenant_levels(d.tenant_key, d.meter, d.address, moment, d.closes) t
+                 FROM sent, weir.tenant_levels(d.tenant_key, d.meter, d.address, moment,
+                                               CASE moment WHEN vacated THEN moment + interval '1 microsecond' ELSE d.closes END) t
            ), owed AS MATERIALIZED (
                SELECT at, level - least(billed, greatest(level, 0)) AS level FROM reached
            )
@@ -195,6 +198,15 @@ WITH due AS MATERIALIZED (
                AND aggregate || '' = 'last' AND billed_at >= d.closes AND last_at >= d.closes
              ORDER BY billed_at
              LIMIT 1)) w
+     UNION ALL -- So may those that a tenant has since taken to another customer.
+    SELECT w.ctid
+      FROM levels d, LATERAL (
+           SELECT ctid FROM weir.windows
+            WHERE (tenant_key, meter, dimensions) = (d.tenant_key, d.meter, '{"": ""}') AND aggregate = 'last'
+              AND from_at > d.last_at AND destination <> d.address
+            ORDER BY from_at
+            LIMIT 1) w
+     WHERE d.aggregate = 'last' AND d.rows > 0
 ), continued AS ( -- A level holds across a change of price. A window without rows sends it there, as in repeat.sql.
     INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names,
                               first_at, last_at, next_at)

@@ -1,5 +1,7 @@
 -- A tenant that leaves a customer takes its last value along. Two windows without rows, as in repeat.sql, send the new
--- sums: one of that tenant, and one of a tenant that stays. If none stays, the old customer's line remains as it is.
+-- sums: one of that tenant, and one of a tenant that stays. If none stays, the tenant's last moment there gets a window
+-- of the source _repeat, in which its level counts as 0. That needs another payer, and a subscription that goes on: a
+-- customer who cancels owes the last level, and one who is gone can't be sent anything.
 -- It reads the requests that changed customers have left; reopen.sql takes them.
 \set aside false
 WITH changed AS MATERIALIZED (
@@ -15,6 +17,7 @@ WITH changed AS MATERIALIZED (
            weir.period(tenant, meter, least(at - interval '1 minute', now())) p,
            LATERAL (SELECT w FROM weir.windows w
                      WHERE tenant_key = tenant AND meter = m.meter AND aggregate = 'last' AND carried IS NULL
+                       AND source <> '_repeat'
                        AND from_at >= date_trunc('hour', p.begins, 'UTC') AND from_at <= at AND last_at >= p.begins
                        AND p.ends > now() - interval '1 day'
                      ORDER BY destination IS NULL, from_at DESC
@@ -25,11 +28,18 @@ WITH changed AS MATERIALIZED (
        AND (goes.configured ? 'free' OR goes.configured ->> 'customer' NOT IN (tenant, was.address ->> 'customer'))
 )
 INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, names,
-                          first_at, last_at, next_at)
-SELECT 'usage', (latest).tenant_key, meter, at, '{"": ""}', at + interval '1 second', 'last', 0, 0, 0, (latest).names,
-       at, at, now()
+                          first_at, last_at, next_at, destination)
+SELECT source, (latest).tenant_key, meter, dated, '{"": ""}', dated + interval '1 second', 'last', 0, 0, 0, (latest).names,
+       dated, dated, now(), CASE source WHEN '_repeat' THEN address END
   FROM leaving, LATERAL (
-       SELECT w
+       SELECT 'usage', at, w
         UNION ALL
-       (SELECT latest FROM weir.tenant_levels('', meter, address, at, 'infinity') LIMIT 1)) t (latest)
+       (SELECT 'usage', at, latest FROM weir.tenant_levels('', meter, address, at, 'infinity')
+         UNION ALL
+        SELECT '_repeat', at - interval '1 microsecond', w
+          FROM weir.customers c, weir.periods p
+         WHERE (c.tenant_key, c.exporter) = (tenant, address ->> 'lane') AND c.paying IS NOT FALSE
+           AND p.customer = address ->> 'customer' AND p.customer <> c.customer AND p.ends > at AND p.item <> ''
+         ORDER BY 2 DESC
+         LIMIT 1)) t (source, dated, latest)
     ON CONFLICT DO NOTHING

@@ -45,6 +45,10 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 			}
 		}
 		said.about(&o)
+		emptied := o.report != nil && o.billed.quantity == o.report.Difference
+		if l.vacated = l.losesLevel() && (w.vacates(l) || emptied); l.vacated {
+			o.owed = 0
+		}
 		o.floats = (l.removed && l.repeated(l.rows()) || l.meter.repeat && l.movesWithin()) && !w.repeats(l) || before.floats && before.removed
 		result.Carried += min(int(o.carried), 1)
 		problem := w.verdict(o, before)

@@ -21,6 +21,7 @@ type line struct {
 	fixed         time.Time // the provider counts it for the last time, unless it is regenerated
 	signed        bool      // a negative total is billed
 	removed       bool      // its price was replaced
+	vacated       bool      // its only tenant has taken its level to another customer
 	dropped       bool      // and Stripe makes no line of it
 	earlier       quantity  // of a last level: what the line of the period's earlier price bills, or is listed to lack
 }

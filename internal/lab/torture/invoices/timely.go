@@ -155,6 +155,17 @@ func (p *plan) staysBehind(l *line) bool {
 	return arrives && !p.restates(l) && !slices.ContainsFunc(l.rows(), l.bills)
 }
 
+func (l *line) losesLevel() bool { return l.meter.name == last && l.movesWithin() && !l.keepsTenant() }
+
+// vacates reports whether a line must bill nothing after its tenant has left: the subscription and a level of its period
+// were known by then, and a run follows in time. Otherwise it may also keep the level.
+func (p *plan) vacates(l *line) bool {
+	moved := l.tenant.moved
+	counted := func(r *row) bool { return l.has(r) && r.recorded.Before(moved.Add(-time.Minute)) }
+	return p.known(bound{told: l.start}).Before(moved) && slices.ContainsFunc(l.rows(), counted) &&
+		p.timely(&row{at: moved, recorded: moved}, l)
+}
+
 func (l *line) movesWithin() bool {
 	return l.tenant.moved.After(l.start) && l.tenant.moved.Before(l.end)
 }
@@ -164,7 +175,10 @@ func (p *plan) bounds(l *line) (least, most quantity) {
 	if l.meter.name == weighted {
 		return p.levelBounds(l)
 	}
-	if l.meter.name == last && l.repeated(l.rows()) && !p.repeats(l) {
+	if l.vacated && p.vacates(l) {
+		return 0, 0
+	}
+	if l.vacated || l.meter.name == last && l.repeated(l.rows()) && !p.repeats(l) {
 		return 0, math.MaxInt64
 	}
 	if l.meter.name == last && !p.restates(l) {
