@@ -25,6 +25,8 @@ type Counter struct {
 	Plans func() []Plan
 	// Prepare is called before each cut, if it is set.
 	Prepare func(context.Context)
+	// Prepared reports whether it is known who pays. Until then, cuts count but don't emit. Nil: it always is.
+	Prepared func() bool
 	// Interval is the time between cuts. Defaults to 1 s.
 	Interval time.Duration
 	// Position returns how far the server has written its log, or 0 if that isn't known. While it stands still and no
@@ -156,7 +158,7 @@ func (c *Counter) dividing() job.Job {
 func (c *Counter) tick(ctx context.Context) {
 	position := c.position()
 	switch {
-	case !c.due(position, time.Now()) || c.quiet(ctx):
+	case !c.due(position, time.Now()) || c.quiet(ctx) || c.early(ctx, position):
 		c.change(func(s *Status) { s.CountedAt = time.Now() })
 		if c.pacer.holder != "" {
 			c.pacer.rests(ctx, c.DB, c.log()) // to notice when it ends
@@ -190,6 +192,13 @@ func (c *Counter) quiet(ctx context.Context) bool {
 	return ok && time.Since(c.seenQuiet) < c.Sparing && quiet(ctx, db)
 }
 
+// early reports whether a window is due only by the relay's clock, which may be ahead of the database's.
+func (c *Counter) early(ctx context.Context, position uint64) bool {
+	db, ok := c.DB.(Queryer)
+	still := position != 0 && position == c.seen && c.again.IsZero()
+	return ok && still && time.Since(c.seenQuiet) < maxPatience && quiet(ctx, db)
+}
+
 // maxPatience limits the time between looks at a log that stands still.
 const maxPatience = time.Minute
 
@@ -202,6 +211,7 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		if c.Prepare != nil {
 			c.Prepare(ctx)
 		}
+		c.withholds = c.Prepared != nil && !c.Prepared()
 		began := time.Now()
 		c.seenQuiet = time.Time{}
 		done, err := c.cut(ctx)

@@ -12,7 +12,7 @@ type StrayCustomer struct{ Lane, Tenant, Unknown string }
 const strayCustomersSQL = `
 SELECT lane, c.tenant_key, c.exporter
   FROM (SELECT DISTINCT unnest($1::text[]) AS lane) l, LATERAL (
-       SELECT * FROM weir.customers c
+       SELECT * FROM (SELECT * FROM weir.customers WHERE hashtext(customer) IS NOT NULL OFFSET 0) c -- past the free tenants
         WHERE c.exporter <> ALL ($2::text[] || ARRAY(SELECT jsonb_object_keys(lanes) FROM weir.relays WHERE seen_at > now() - interval '5 minutes'))
           AND NOT EXISTS (SELECT FROM weir.customers o WHERE (o.tenant_key, o.exporter) = (c.tenant_key, l.lane))
         LIMIT 1) c

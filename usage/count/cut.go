@@ -35,18 +35,19 @@ type Cutter struct {
 	// Flushing gets a value, if it has room, whenever a cut leaves a request for a flush waiting.
 	Flushing chan<- struct{}
 
-	unmapped unmapped
-	aside    aside
-	large    large
-	torn     chan struct{} // wakes the job that divides windows; nil: none runs
-	wrote    bool          // the latest cut has got as far as its windows
-	refused  int           // how many such cuts in a row the database has refused
-	part     int           // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
-	locks    time.Time     // until when windows may be locked
-	placed   bool          // a cut has tried to place strays since they were found locked
-	hurried  time.Time     // when it last tried to fulfil old requests for a flush
-	started  time.Time     // see position
-	span     uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
+	unmapped  unmapped
+	aside     aside
+	large     large
+	torn      chan struct{} // wakes the job that divides windows; nil: none runs
+	withholds bool          // no window may emit yet
+	wrote     bool          // the latest cut has got as far as its windows
+	refused   int           // how many such cuts in a row the database has refused
+	part      int           // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
+	locks     time.Time     // until when windows may be locked
+	placed    bool          // a cut has tried to place strays since they were found locked
+	hurried   time.Time     // when it last tried to fulfil old requests for a flush
+	started   time.Time     // see position
+	span      uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 }
 
 // Cut is what a cut has done.
@@ -66,7 +67,7 @@ type Cut struct {
 	// now.
 	Running bool
 	// Large reports that large transactions were left for a later cut, and that therefore no window has emitted. Only the
-	// cuts of Counter.Run leave any.
+	// cuts of Counter.Run leave any. It is also set until Counter.Prepared.
 	Large bool
 
 	torn bool // windows wait to be divided
@@ -195,7 +196,8 @@ func (c *Cutter) cut(ctx context.Context, tx pgx.Tx, search bool) (done Cut, err
 		from.Xmax = work.first + 1 // no rows are visible before it
 	}
 	from = from.Ending(large.waiting)
-	done.Running, done.Large = work.others, len(large.waiting) > 0
+	done.Running = work.others
+	done.Large = len(large.waiting) > 0 || c.withholds
 	c.wrote = true
 	count := func(a aside, from cursor.Snapshot, strays bool) error {
 		if source == Own && work.first == 0 && !work.late && !strays && large.summed == nil {

@@ -1,6 +1,7 @@
 package count
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -46,5 +47,27 @@ func TestQuietSeesWork(t *testing.T) {
 	}
 	if c.seenQuiet = time.Now().Add(-time.Hour); c.quiet(t.Context()) {
 		t.Error("quiet for longer than Sparing")
+	}
+}
+
+// A relay whose clock is ahead doesn't cut each second for a window that the database doesn't find due.
+func TestEarlyClockCausesNoCut(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, api)
+	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('acme', 'api')`)
+	c := &Counter{Cutter: *cutter(t, db.URL()), Position: func() uint64 { return 1 }}
+	c.tick(t.Context())
+	for _, due := range []bool{false, true} {
+		db.Exec(t, `UPDATE weir.windows SET next_at = now() + interval '1 hour'`)
+		c.count(t.Context(), 1)
+		db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE $1`, due)
+		c.next = time.Now()
+		c.again = time.Time{} // other tests' transactions
+		cut := false
+		c.Prepare = func(context.Context) { cut = true }
+		c.tick(t.Context())
+		if cut != due {
+			t.Errorf("due: %t, but cut: %t", due, cut)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
@@ -16,17 +17,21 @@ import (
 //go:embed subscribed.sql
 var subscribedSQL string
 
-// completeSQL reads all tenants, so for many it works only once an hour. It also has ranges written so that every
-// session reads them alike.
-const completeSQL = `
+// completeSQL reads all tenants, so for many it works only once an hour, and after a write. It also has ranges
+// written so that every session reads them alike.
+var completeSQL = `
 WITH size AS (
     SELECT pg_relation_size('weir.customers') > 512 * 1024 AS large
 ), due AS (
-    INSERT INTO weir.audits AS a (kind, next_at)
-    SELECT 'payers/' || $1, now() + interval '1 hour' FROM size WHERE large
+    INSERT INTO weir.audits AS a (kind, next_at, result)
+    SELECT 'payers/' || $1, now() + interval '1 hour',
+           json_build_object('writes', ` + catalog.Writes("'{weir.customers}'::regclass[]") + `)
+      FROM size
+     WHERE large
         ON CONFLICT (kind) DO UPDATE
-       SET next_at = excluded.next_at
+       SET next_at = excluded.next_at, result = excluded.result
      WHERE a.next_at NOT BETWEEN now() AND excluded.next_at
+       AND (a.result ->> 'writes' = excluded.result ->> 'writes') IS NOT TRUE
  RETURNING 1
 )
 SELECT set_config('DateStyle', 'ISO', true), (SELECT weir.complete_payers($1) WHERE NOT large OR EXISTS (TABLE due))

@@ -31,13 +31,16 @@ func (w *work) followPayers(counter *count.Counter) {
 			mirror.Wake = make(chan struct{}, 1)
 		}
 		counter.Prepare = mirror.Prepare
+		counter.Prepared = mirror.Prepared
 		w.jobs = append(w.jobs, job.Job{
 			Name:    "payers",
-			Failure: "weir doesn't learn who pays", // payers.Problems says why
+			Failure: "weir doesn't learn who pays",
+			Code:    job.OverdueCode,
+			Bills:   true,
 			Every:   time.Minute,
 			Wake:    mirror.Wake,
 			Least:   2 * time.Second,
-			Run:     mirror.Copy,
+			Run:     mirror.Run,
 		})
 	}
 	if len(unread) > 0 {

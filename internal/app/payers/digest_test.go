@@ -1,12 +1,18 @@
 package payers_test
 
 import (
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -58,6 +64,7 @@ func TestFreeAccountsCostOneScan(t *testing.T) {
 		_, err := w.learner.RunIfDue(t.Context())
 		w.must(err)
 	}
+	idle() // it takes the first glance
 	for table, most := range map[string]float64{"public.accounts": 1.1, "weir.customers": 0.1, "weir.payers": 0.1} {
 		if got := scans(table, idle); got > most {
 			t.Errorf("%.1f scans of %s, want at most %v", got, table, most)
@@ -150,5 +157,97 @@ func TestNewsReadsNoFreeUsageOfOthers(t *testing.T) {
 	w.must(w.mirror.Copy(t.Context()))
 	if rows := scans("weir.payers", cut) * freeAccounts; rows >= active {
 		t.Errorf("a pass has read %.0f rows of weir.payers", rows)
+	}
+}
+
+// Between its minutes, a large view is only read after a write to its tables. Each hour, its copy is only compared after
+// a write to that.
+func TestUnwrittenTablesRest(t *testing.T) {
+	t.Parallel()
+	w, scans := crowd(t)
+	write := func(sql string) { w.exec(sql + `; SELECT pg_stat_force_next_flush()`) }
+	hour := func() {
+		w.exec(`UPDATE weir.audits SET result = result::jsonb - 'whole' WHERE kind = 'customers/digests'`)
+		w.must(w.mirror.Copy(t.Context()))
+		w.learn()
+		_, err := count.ReadStrayCustomers(t.Context(), w.mirror.DB.(*connect.Pool), w.mirror.Lanes, w.mirror.Lanes)
+		w.must(err)
+	}
+	w.mirror.Wake = make(chan struct{}, 1)
+	wakes := func() bool {
+		w.mirror.EndRest()
+		w.mirror.Prepare(t.Context())
+		select {
+		case <-w.mirror.Wake:
+			return true
+		default:
+			return false
+		}
+	}
+	pgtest.Eventually(t, time.Minute, func() error { // the statistics lag, and a day may end
+		if got := scans("weir.customers", hour); got > 0.1 || wakes() {
+			return fmt.Errorf("%.1f scans of weir.customers, or a wake without a write", got)
+		}
+		return nil
+	})
+	write(`UPDATE accounts SET customer = 'b' WHERE customer = 'a'`)
+	pgtest.Eventually(t, time.Minute, func() error {
+		if !wakes() {
+			return errors.New("no wake after a write")
+		}
+		return nil
+	})
+	write(`DELETE FROM weir.customers WHERE tenant_key = 'free_1'`)
+	pgtest.Eventually(t, time.Minute, func() error {
+		hour()
+		return w.pool.QueryRow(t.Context(), `SELECT FROM weir.customers WHERE tenant_key = 'free_1'`).Scan()
+	})
+}
+
+// Until the first copy has ended, usage is counted, and neither sent nor held.
+func TestCountingWaitsForNoFirstCopy(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.exec(`INSERT INTO accounts VALUES ('a', 'a', true)`)
+	w.use("a", "tokens", -2*time.Hour, 1)
+	w.mirror.Wake = make(chan struct{}, 1)
+	counter := &count.Counter{Cutter: count.Cutter{DB: w.pool}, Prepare: w.mirror.Prepare, Prepared: w.mirror.Prepared}
+	w.must(counter.Once(t.Context()))
+	waits, err := fetch.Value[bool](t.Context(), w.pool, "read the window",
+		`SELECT total = 1 AND held IS NULL AND next_at <= now() FROM weir.windows`)
+	if !waits || w.mirror.Prepared() {
+		t.Fatalf("the window doesn't wait, or the pass has copied the view (%v)", err)
+	}
+	w.must(w.mirror.Copy(t.Context()))
+	w.subscribe("a", -day, 29*day)
+	w.learn()
+	w.must(counter.Once(t.Context()))
+	if items := counter.Status().Items; items != 1 {
+		t.Errorf("got %d items after the copy", items)
+	}
+}
+
+// A locked view is no success, and in the end a failure. A renamed column isn't blamed on weir's schema.
+func TestJobTellsItsCause(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	tx, err := w.db.Pool().Begin(t.Context())
+	w.must(err)
+	_, err = tx.Exec(t.Context(), `LOCK accounts`)
+	w.must(err)
+	if err := w.mirror.Run(t.Context()); !errors.Is(err, job.ErrNotDue) {
+		t.Errorf("at first: got %v", err)
+	}
+	w.mirror.FailSince(time.Now().Add(-time.Hour))
+	if err := w.mirror.Run(t.Context()); !machine.IsLocked(err) {
+		t.Errorf("after an hour: got %v", err)
+	}
+	w.must(tx.Rollback(t.Context()))
+
+	w.mirror.View = follow.CustomersView
+	w.exec(`INSERT INTO weir.customers_query VALUES ('', 'SELECT t.customer FROM public.accounts t');
+		ALTER TABLE accounts RENAME customer TO payer`)
+	if fix := pgerr.Fix(w.mirror.Run(t.Context())); !strings.Contains(fix, "renamed") {
+		t.Errorf("got the fix %q", fix)
 	}
 }

@@ -22,8 +22,8 @@
 //   - A row that somebody has inserted into weir.customers stays, unless the view has the tenant and the row names no
 //     other customer. The view then takes it over.
 //
-// A view of 10,000 rows or more is read about once a minute. Edits of its copy are undone within an hour, and a
-// free tenant's new name may take as long.
+// A view of 10,000 rows or more is read once a minute, and sooner after a write. Edits of its copy are undone within
+// an hour, and a free tenant's new name may take as long.
 //
 // # Failure
 //

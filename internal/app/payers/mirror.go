@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,8 +15,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -33,13 +37,16 @@ type Mirror struct {
 
 	copying sync.Mutex
 	latest  atomic.Pointer[copied]
+	awaited sync.Once // the first copy
 }
 
 // copied is how a copy went.
 type copied struct {
-	rested time.Time // when the pause after it ends
-	failed bool
-	heavy  bool // the view is large or slow
+	rested  time.Time // when the pause after it ends
+	failing time.Time // since when copies do; zero if this one hasn't
+	heavy   bool      // the view is large or slow
+	tables  []uint32  // that the view reads
+	writes  string    // catalog.Writes of them, before the copy
 }
 
 // outcome is what the latest copy has found wrong. weir.audits keeps it.
@@ -56,6 +63,7 @@ const (
 	heavyFactor = 200 // the same for a view that is large, or takes longer than slowView
 	slowView    = 2 * time.Second
 	longestRest = time.Minute
+	longestLock = 5 * time.Minute
 )
 
 // beginSQL lets one relay copy at a time, so that an older state never replaces a newer one. The view is read whole,
@@ -75,18 +83,35 @@ SET LOCAL work_mem = '64MB';
 SELECT pg_advisory_xact_lock('weir.customers'::regclass::oid::int, 0)`
 
 // awaitedSQL reports whether a tenant without a row is being flushed, and whether its usage is about to be held.
-const awaitedSQL = `
+// It also reports whether the tables $2 may have changed since they had the writes $3.
+var awaitedSQL = `
 SELECT EXISTS (SELECT FROM weir.flushes f
                 WHERE done_at IS NULL AND edge IS NULL AND asked_at > now() - interval '5s'
                   AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = f.tenant_key)),
        EXISTS (SELECT FROM weir.windows w
                 WHERE next_at BETWEEN now() - interval '5s' AND now() + $1::interval AND held IS NULL
-                  AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = w.tenant_key))`
+                  AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = w.tenant_key)),
+       ` + catalog.Writes("$2::oid[]") + ` IS DISTINCT FROM $3`
+
+// tablesSQL returns the application's tables that the transaction has read, also through functions.
+const tablesSQL = `
+SELECT DISTINCT relation
+  FROM pg_locks
+ WHERE pid = pg_backend_pid() AND (SELECT relkind IN ('r', 'm') AND relnamespace <> ALL ('{weir,pg_catalog}'::regnamespace[])
+                                     FROM pg_class WHERE oid = relation)`
 
 // Prepare copies the view before an aggregation pass, unless that would take too much of the time. A view that is large
-// or slow is copied beside the pass, except at the start, and for the flush of a tenant that weir doesn't know yet.
-// Usage is counted whatever comes of it, and Problems reports a failure.
+// or slow is copied beside the pass, and only after a write to its tables, except for the flush of a tenant that weir
+// doesn't know yet. Usage is counted whatever comes of it, and Problems reports a failure.
 func (m *Mirror) Prepare(ctx context.Context) {
+	if m.Wake != nil && !m.Prepared() {
+		m.awaited.Do(func() { // most views are small, and the first pass should send their usage
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_ = wait.Until(ctx, 10*time.Millisecond, func() (bool, error) { return m.Prepared(), nil })
+		})
+		return
+	}
 	last := cmp.Or(m.latest.Load(), &copied{})
 	beside := last.heavy && m.Wake != nil
 	ahead := time.Second
@@ -94,10 +119,12 @@ func (m *Mirror) Prepare(ctx context.Context) {
 		ahead = 5 * time.Second
 	}
 	due := time.Now().After(last.rested)
-	var flushed, held bool
-	if !last.failed && (beside || !due) {
+	var flushed, held, written bool
+	if last.failing.IsZero() && (beside || !due) {
 		// The pass meets the same error.
-		_ = fetch.Rows(ctx, m.DB, "look for new tenants", awaitedSQL, ahead).One(&flushed, &held)
+		_ = fetch.Rows(ctx, m.DB, "look for new tenants", awaitedSQL, ahead, last.tables, last.writes).
+			One(&flushed, &held, &written)
+		due = due && written
 	}
 	switch {
 	case !due && !flushed && !held:
@@ -111,21 +138,33 @@ func (m *Mirror) Prepare(ctx context.Context) {
 	}
 }
 
+// Prepared reports whether the first copy has ended.
+func (m *Mirror) Prepared() bool { return m.latest.Load() != nil }
+
 // Copy copies the view now. It does nothing while somebody else has locked the view or the copy.
 func (m *Mirror) Copy(ctx context.Context) error {
+	if err := m.Run(ctx); !errors.Is(err, job.ErrNotDue) {
+		return err
+	}
+	return nil
+}
+
+// Run is Copy as a job. A lock is a failure once it has outlasted any other relay's copy.
+func (m *Mirror) Run(ctx context.Context) error {
 	m.copying.Lock()
 	defer m.copying.Unlock()
 	began := time.Now()
+	last := cmp.Or(m.latest.Load(), &copied{})
+	now := copied{tables: last.tables}
 	var found outcome
-	var large bool
 	err := pgx.BeginTxFunc(ctx, m.DB, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
-		large, found.Unusable, err = m.copyChanges(ctx, tx)
+		found.Unusable, err = m.copyChanges(ctx, tx, &now)
 		return err
 	})
 	took := time.Since(began)
-	now := copied{failed: err != nil, heavy: large || took > slowView}
-	if last := m.latest.Load(); err != nil && last != nil && last.heavy {
-		now.heavy = true
+	now.heavy = now.heavy || took > slowView || err != nil && last.heavy
+	if err != nil {
+		now.failing = cmp.Or(last.failing, began)
 	}
 	rest := restFactor * took
 	if now.heavy {
@@ -134,7 +173,10 @@ func (m *Mirror) Copy(ctx context.Context) error {
 	now.rested = time.Now().Add(min(rest, longestRest))
 	m.latest.Store(&now)
 	if machine.IsLocked(err) {
-		return nil
+		if time.Since(now.failing) < longestLock {
+			return job.ErrNotDue
+		}
+		return machine.Wrap("read "+m.View, err)
 	}
 	if err != nil {
 		found.Error = pgerr.Text(err)
@@ -146,35 +188,49 @@ func (m *Mirror) Copy(ctx context.Context) error {
 	return errors.Join(machine.Wrap("read "+m.View, err), m.record(ctx, found))
 }
 
-// copyChanges returns whether the view is large, and a tenant whose rows can't be used.
-func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx) (large bool, unusable string, err error) {
+// copyChanges returns a tenant whose rows can't be used.
+func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusable string, err error) {
 	if _, err := tx.Exec(ctx, beginSQL); err != nil {
-		return false, "", err
+		return "", err
 	}
 	said, err := rowsSQL(ctx, tx, m.View)
 	if err != nil {
-		return false, "", err
+		return "", err
 	}
 	store := machine.NewStore(tx, machine.DefaultPolicy())
 	var known digests
 	if err := store.Recall(ctx, digestKind, &known); err != nil {
-		return false, "", err
+		return "", err
 	}
-	differ, glance, err := m.changed(ctx, tx, said, known)
-	if err != nil || differ != nil && len(differ) == 0 {
-		if err == nil && glance != known.Glance {
-			known.Glance = glance
-			err = store.Remember(ctx, digestKind, known)
+	next := known
+	if known.Parts != nil {
+		if err := next.renew(ctx, tx, now); err != nil {
+			return "", err
 		}
-		return true, "", err
+	}
+	differ, err := m.changed(ctx, tx, said, &next)
+	if err != nil {
+		return "", err
 	}
 	var p portion
-	err = tx.QueryRow(ctx, said+mirrorSQL, m.Lanes, differ).Scan(&p.Rows, &p.Digests, &p.More, &p.Unusable)
-	if err != nil || known.Parts == nil && p.Rows < largeView {
-		return false, p.Unusable, err
+	if differ == nil || len(differ) > 0 {
+		err = tx.QueryRow(ctx, said+mirrorSQL, m.Lanes, differ).Scan(&p.Rows, &p.Digests, &p.More, &p.Unusable)
+		if err != nil {
+			return "", err
+		}
+		next = next.after(differ, p)
 	}
-	known = known.after(differ, p)
-	return known.Parts != nil, p.Unusable, store.Remember(ctx, digestKind, known)
+	now.heavy = next.Parts != nil
+	if now.heavy {
+		now.tables, err = fetch.Values[uint32](ctx, tx, "find the view's tables", tablesSQL)
+	}
+	if p.More {
+		now.writes = ""
+	}
+	if err != nil || reflect.DeepEqual(next, known) {
+		return p.Unusable, err
+	}
+	return p.Unusable, store.Remember(ctx, digestKind, next)
 }
 
 // record writes an outcome only if it is new, so that an idle database stays idle.
@@ -194,15 +250,15 @@ SELECT coalesce(v::text, ''), ARRAY(SELECT attname::text FROM pg_attribute WHERE
 // saidSQL takes the expressions for paying, meters and the lane, the view, and the expression for name. $1 has the
 // lanes of the rows that name none. The hash of a record is linear, so sums need a second one.
 const saidSQL = `
-WITH said AS (
+WITH said AS NOT MATERIALIZED (
     SELECT *, hashtext(tenant_key) & 255 AS part, hashint8extended(hash_record_extended(
            (tenant_key, exporter, customer, paying, meters, name), 0), (SELECT hashtext($1::text[]::text))) AS hash
       FROM (SELECT v.tenant_key::text COLLATE "C" AS tenant_key, %[3]s::text COLLATE "C" AS exporter,
                    nullif(v.customer::text COLLATE "default", '') AS customer,
                    %[1]s::boolean AS paying, %[2]s::text[] COLLATE "default" AS meters,
                    %[5]s::text COLLATE "default" AS name
-              FROM %[4]s v) v
-     WHERE tenant_key IS NOT NULL
+              FROM %[4]s v
+             WHERE v.tenant_key IS NOT NULL) v
 )`
 
 var errNoView = errors.New("there is no such view with the columns tenant_key and customer " +

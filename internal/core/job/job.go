@@ -56,6 +56,10 @@ const Never = time.Duration(math.MaxInt64)
 // ErrNotDue is what Run returns if it wasn't this relay's turn. It is neither a failure nor a recovery.
 var ErrNotDue = errors.New("not due")
 
+// ErrUnfinished is what Run returns if it has left work undone, for a reason that is intended or reported elsewhere.
+// It is no success, but it ends the job's failures.
+var ErrUnfinished = errors.New("unfinished")
+
 const (
 	// retryAfter is the longest pause after a failure.
 	retryAfter = time.Minute
@@ -131,6 +135,9 @@ func (r *Runner) run(ctx context.Context, j *running) time.Duration {
 		return readyEvery
 	}
 	err := r.call(ctx, j)
+	if errors.Is(err, ErrUnfinished) {
+		err = nil
+	}
 	pause := j.Every
 	if j.Pause != nil {
 		pause = j.Pause()
@@ -196,6 +203,14 @@ func (j *running) logNews(err error) {
 		j.log.Info("a job works again", "was", j.Failure)
 	}
 	j.logged = err != nil
+}
+
+// Reported returns the result of a run that has reported its own error, if any.
+func Reported(err error) error {
+	if err != nil {
+		return ErrUnfinished
+	}
+	return nil
 }
 
 // Infallible returns the Run of a job that reports its failures itself.

@@ -33,7 +33,7 @@ func TestFailingJob(t *testing.T) {
 		if want := []int{5, 65, 66, 67, 68, 128, 129, 189, 190}; !slices.Equal(minutes, want) {
 			t.Errorf("ran at the minutes %v, want %v", minutes, want)
 		}
-		if want := []int{0, 0, 0, 1, 1, 0, 0, 0, 0}; !slices.Equal(problems, want) {
+		if want := []int{0, 0, 0, 1, 1, 0, 0, 0, 1}; !slices.Equal(problems, want) {
 			t.Errorf("problems before each run: got %v, want %v", problems, want)
 		}
 		if strings.Count(log.String(), "level=WARN") != 2 || strings.Count(log.String(), "level=INFO") != 2 {

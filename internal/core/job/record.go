@@ -71,7 +71,9 @@ func (r *Runner) streakAfter(ctx context.Context, j *running, err error) (s stre
 	case err == nil && shared:
 		_ = query(endSQL, j.Name) // the next success tries again
 		return streak{}
-	case err == nil || idle:
+	case idle:
+		return j.streak
+	case err == nil:
 		return streak{}
 	case shared && query(extendSQL, j.Name, err.Error(), pgerr.Fix(err)) == nil:
 		return s

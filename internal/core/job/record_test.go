@@ -25,15 +25,25 @@ func verdicts(r *Runner) (all string) {
 func TestOverdueJob(t *testing.T) {
 	fails := func(context.Context) error { return errors.New("broken") }
 	hangs := Infallible(func(ctx context.Context) { <-ctx.Done() })
+	runs := 0
+	rests := func(ctx context.Context) error {
+		runs++
+		if runs%2 == 0 {
+			return ErrNotDue
+		}
+		return fails(ctx)
+	}
 	for name, tt := range map[string]struct {
 		job  Job
 		want string // after 5, 15 and 65 minutes
 	}{
-		"fails":       {Job{Run: fails}, ",warn it: broken,warn it: broken"},
-		"bills":       {Job{Run: fails, Bills: true}, ",warn it: broken,fail it: broken"},
-		"hangs":       {Job{Run: hangs, Bills: true}, ",,fail it: a run hasn't ended for an hour"},
-		"isn't ready": {Job{Run: fails, Bills: true, Ready: func() bool { return false }}, ",,"},
-		"isn't due":   {Job{Run: func(context.Context) error { return ErrNotDue }, Bills: true}, ",,"},
+		"fails":          {Job{Run: fails}, ",warn it: broken,warn it: broken"},
+		"bills":          {Job{Run: fails, Bills: true}, ",warn it: broken,fail it: broken"},
+		"hangs":          {Job{Run: hangs, Bills: true}, ",,fail it: a run hasn't ended for an hour"},
+		"fails when due": {Job{Run: rests}, ",warn it: broken,warn it: broken"},
+		"reports itself": {Job{Run: func(ctx context.Context) error { return Reported(fails(ctx)) }, Bills: true}, ",,"},
+		"isn't ready":    {Job{Run: fails, Bills: true, Ready: func() bool { return false }}, ",,"},
+		"isn't due":      {Job{Run: func(context.Context) error { return ErrNotDue }, Bills: true}, ",,"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := &Runner{}
