@@ -57,6 +57,15 @@ type LockedRow struct {
 // lockedFor is how long a transaction must last for LockedRows to report it.
 const lockedFor = time.Second
 
+// lockedRowSQL reads the items only for a transaction that has done more with them than read.
+const lockedRowSQL = `
+SELECT id
+  FROM weir.deliveries
+ WHERE xmax::text = $1 AND EXISTS (
+       SELECT FROM pg_locks
+        WHERE virtualtransaction = $2 AND relation = 'weir.deliveries'::regclass AND mode <> 'AccessShareLock')
+ LIMIT 1`
+
 // LockedRows returns some items whose rows are locked by transactions that last. If there is such a transaction, it may
 // have to read all of weir.deliveries, and gives that up after a few seconds.
 func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
@@ -77,8 +86,7 @@ func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
 			continue
 		}
 		_ = Try(ctx, db, Patience{Statement: wholePatience.Statement, Lock: partPatience.Lock}, func(db DB) error {
-			id, err := fetch.Value[int64](ctx, db, "find locked items",
-				`SELECT id FROM weir.deliveries WHERE xmax::text = $1 LIMIT 1`, t.xid)
+			id, err := fetch.Value[int64](ctx, db, "find locked items", lockedRowSQL, t.xid, t.ID)
 			if err == nil {
 				locked = append(locked, LockedRow{ID: id, By: t})
 			}

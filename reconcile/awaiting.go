@@ -19,6 +19,9 @@ import (
 //
 // Invariant: every item that was accepted up to weir.reconcilers.seen_until is listed, or has left accepted.
 
+// listedAtOnce is how many items are listed in one portion. Each may have a bucket of its own, which takes a kilobyte.
+const listedAtOnce = 10_000
+
 // The end of the next portion of time. Several items may have been accepted in its last microsecond: all belong to it.
 const portionEndSQL = `
 SELECT CASE WHEN count(*) = $3 THEN max(accepted_at) ELSE $2 END
@@ -56,7 +59,7 @@ func (r *site) enterAccepted(ctx context.Context) error {
 		return nil
 	}
 	for ; seen.Before(r.limit); seen = end {
-		if err := r.DB.QueryRow(ctx, portionEndSQL, seen, r.limit, r.config.MaxItems).Scan(&end); err != nil {
+		if err := r.DB.QueryRow(ctx, portionEndSQL, seen, r.limit, min(listedAtOnce, r.config.MaxItems)).Scan(&end); err != nil {
 			return machine.Wrap("list accepted items", err)
 		}
 		buckets := map[Key]*bucket{}

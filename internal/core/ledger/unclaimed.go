@@ -52,7 +52,8 @@ func (l Ledger) NoteUnclaimed(ctx context.Context, costs func(Unclaimed) bool) e
 	var payers []string // a customer's paying tenant may be in another database
 	for _, p := range l {
 		found, err := fetch.Values[string](ctx, p.DB, "read who pays",
-			`SELECT customer FROM weir.customers WHERE exporter = $1 AND customer <> '' AND paying IS NOT FALSE`, p.Lane)
+			`SELECT customer FROM weir.customers WHERE exporter = $1 AND hashtext(customer) IS NOT NULL AND paying IS NOT FALSE`,
+			p.Lane)
 		if err != nil {
 			return err
 		}

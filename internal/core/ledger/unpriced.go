@@ -23,7 +23,9 @@ type Unpriced struct {
 // unpricedSQL takes a lane, and since when each customer has paid. A sign-up may take an hour to be complete.
 const unpricedSQL = `
 WITH sold AS MATERIALIZED (
-    SELECT DISTINCT s.key FROM weir.payers y, jsonb_each_text(y.subscribed) s WHERE y.exporter = $1 AND s.value <> '{}'
+    SELECT DISTINCT s.key
+      FROM (SELECT * FROM weir.payers WHERE hashtext(customer) IS NOT NULL OFFSET 0) y, jsonb_each_text(y.subscribed) s
+     WHERE y.exporter = $1 AND s.value <> '{}'
 )
 SELECT c.customer, m.meter, min(c.tenant_key), trim_scale(sum(w.amount)), m.meter IN (TABLE sold)
   FROM jsonb_each_text($2::text::jsonb) paid,
