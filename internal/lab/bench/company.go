@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/machine"
 )
 
 // CompanyOptions are the options of MeasureCompany.
@@ -119,7 +120,7 @@ func (c *business) runPhase(ctx context.Context, p *Phase, hour time.Time, after
 		return err
 	}
 	return c.account(ctx, p, func() error {
-		if err := c.startRelay(); err != nil {
+		if err := c.startRelay(ctx); err != nil {
 			return err
 		}
 		return errors.Join(do(ctx, p), c.noteRelay(p), c.relay.Stop())
@@ -132,7 +133,17 @@ func (c *business) use(ctx context.Context, p *Phase) error {
 	return c.exec(ctx, requestsSQL, p.used.Add(-p.stride), p.used)
 }
 
-func (c *business) startRelay() error {
+// mergeAfter is what weir init writes.
+const mergeAfter = 36 * 24 * time.Hour
+
+// startRelay leaves the relay one hour of items to merge, as a relay has that runs all the time. The older ones stay.
+func (c *business) startRelay(ctx context.Context) error {
+	passed := c.clock.Now().Sub(founded) - mergeAfter - time.Hour
+	id := int(float64(c.items) * passed.Hours() / historyEnd.Sub(founded).Hours())
+	place := map[string]any{"rule": machine.Retention{Lane: "stripe", Keep: mergeAfter}, "first": id, "second": id, "round": id}
+	if err := machine.NewStore(c.pool, machine.DefaultPolicy()).Remember(ctx, "merge/stripe", place); err != nil {
+		return err
+	}
 	relay, err := process.Start(process.Options{
 		Program: c.options.Program, Config: c.path("weir.yaml"), Home: c.dir, Listen: c.listen, Log: c.options.Log,
 	})
@@ -191,12 +202,16 @@ func (c *business) done(ctx context.Context, p *Phase) (bool, error) {
 	if undone != "counting" && p.used.Minute() > 0 {
 		return false, c.use(ctx, p)
 	}
-	if undone == "" {
-		summed, err := c.relay.Metric(ctx, "weir_job_last_success_timestamp_seconds", "sums/")
-		if err == nil && summed > 0 {
-			return true, nil
+	for _, job := range []string{"sums/stripe", "retention/items", "payers"} {
+		if undone != "" {
+			break
 		}
-		undone = "sums"
+		if ran, err := c.relay.Metric(ctx, "weir_job_seconds_total", job); err != nil || ran == 0 {
+			undone = job
+		}
+	}
+	if undone == "" {
+		return true, nil
 	}
 	patience := 5*time.Minute + time.Duration(c.payers)*time.Second/2 + time.Duration(p.Kills)*killedLease
 	if c.clock.Now().Sub(p.began) > patience || p.Kills > mostKills {
@@ -235,7 +250,7 @@ SELECT EXISTS (SELECT FROM weir.invoice_lines), EXISTS (SELECT FROM weir.reconci
 		p.Kills++
 		err = errors.Join(c.noteRelay(p), c.relay.Kill(), c.jump(ctx, c.clock.Now().Add(killedLease)),
 			c.exec(ctx, `UPDATE weir.audits SET next_at = now() WHERE kind = 'usage' OR kind LIKE 'periods/%'`), // longer leases
-			c.startRelay())
+			c.startRelay(ctx))
 		started = time.Now()
 		return false, err
 	})
@@ -282,7 +297,7 @@ func (c *business) probe(ctx context.Context, p *Phase, do func() error) error {
 
 // rest measures the remainder of the ordinary hour: the latency of items, and then a minute in which nothing happens.
 func (c *business) rest(ctx context.Context, s *CompanySize, quick bool) (err error) {
-	if err := c.startRelay(); err != nil {
+	if err := c.startRelay(ctx); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.relay.Stop()) }()
@@ -324,15 +339,26 @@ SELECT count(*) FILTER (WHERE status = 'equal' OR lacks = carried AND carries = 
   FROM weir.invoice_lines
  WHERE period_end = {renewal}`
 
+// mergedSQL returns the bytes that a merged hour takes besides its one item. The other eleven leave gaps in the indexes
+// that are ordered by time, which no later item fills. It fails if the relays have merged nothing.
+const mergedSQL = `
+SELECT (SELECT (pg_relation_size('weir.merged_items') + pg_indexes_size('weir.merged_items')) / count(*)::float8
+          FROM weir.merged_items) + 11 * sum(pg_relation_size('weir.' || name)) / (SELECT max(id) FROM weir.outbox)
+  FROM unnest('{outbox_pkey,outbox_customer_idx,outbox_window_idx,deliveries_pkey}'::text[]) name`
+
 // conclude reads how the month has ended, and measures what needs no relay.
 func (c *business) conclude(ctx context.Context, s *CompanySize) error {
 	const soFar = `SELECT * FROM weir.usage_so_far('1', 'images')`
-	var errs [5]error
+	var errs [6]error
 	errs[0] = c.pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
 	s.PlainScan, errs[1] = c.statementCPU(ctx, `SELECT count(stripe_customer_id) FROM public.accounts`)
 	s.SoFar[0], errs[2] = c.statementCPU(ctx, soFar)
 	errs[3] = c.exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) SELECT 2 + n % 1000, 'images' FROM generate_series(1, 100000) n`)
 	s.SoFar[1], errs[4] = c.statementCPU(ctx, soFar)
-	s.YearsDisk = 1000 * 3 * 24 * 365 * (12*s.Bytes.Item + s.Bytes.Window) // an hour's window has twelve items
+	errs[5] = c.pool.QueryRow(ctx, mergedSQL).Scan(&s.MergedHour)
+	s.MergedHour += s.Bytes.Item
+	const year = 365 * 24 * time.Hour
+	series := mergeAfter.Hours()*12*s.Bytes.Item + (year-mergeAfter).Hours()*s.MergedHour + year.Hours()*s.Bytes.Window
+	s.YearsDisk = 1000 * float64(len(companyMeters)) * series
 	return errors.Join(errs[:]...)
 }

@@ -86,6 +86,6 @@ func (c *Company) Rows() (rows [][]string) {
 	figure("usage_so_far beside 100,000 uncounted rows, over none", 3, func(s *CompanySize) float64 {
 		return ratio(s.SoFar[1], s.SoFar[0])
 	})
-	figure("GB for a year of 1,000 busy customers, if all items stay", 100, func(s *CompanySize) float64 { return s.YearsDisk / 1e9 })
+	figure("GB for a year of 1,000 busy customers, by calculation", 100, func(s *CompanySize) float64 { return s.YearsDisk / 1e9 })
 	return rows
 }

@@ -44,6 +44,7 @@ type business struct {
 	*rig
 	payers int
 	busy   int // of them
+	items  int // of the history
 	clock  *stage.Clock
 	stripe stage.Stripe
 	api    *httptest.Server
@@ -272,6 +273,7 @@ func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 	if err := db.QueryRow(ctx, `SELECT max(id) FROM weir.outbox`).Scan(&into.Items); err != nil {
 		return err
 	}
+	c.items = into.Items
 	if into.Bytes, err = readBytes(ctx, db, into.Items); err != nil {
 		return err
 	}
