@@ -64,6 +64,8 @@ type Outcome struct {
 	Ran     bool
 	Carried []Decision
 	Problem string // why it couldn't read all that it needed from the provider, or ""
+	// Failure is why the provider hasn't listed the new invoices. It is nil if only permissions or requests are lacking.
+	Failure error
 	// WrittenOff is what the standing policy has written off.
 	WrittenOff []Decision
 	// Free is what it has recorded as free.
@@ -165,8 +167,12 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		saved, err = json.Marshal(&r.progress)
 	}
 	rest := k.Interval
-	if (errors.Is(r.unread, ErrPermission) || errors.Is(r.unread, reconcile.ErrDenied)) && !r.ReadAt.Equal(r.now) {
+	switch {
+	case r.ReadAt.Equal(r.now):
+	case errors.Is(r.unread, ErrPermission) || errors.Is(r.unread, reconcile.ErrDenied):
 		rest = task.Longest
+	case !errors.Is(r.unread, ErrBudget) && !errors.Is(r.unread, errMore):
+		out.Failure = r.unread
 	}
 	if more || r.unchecked || errors.Is(r.unread, errMore) {
 		rest = min(k.Interval, time.Minute)

@@ -31,6 +31,7 @@ type Reconciler struct {
 
 	events     sync.Map     // Found, by identifier and payload of items in doubt
 	remembered atomic.Int64 // how many were stored there
+	succeeded  atomic.Int64 // rounds
 
 	mu      sync.Mutex      // guards the fields below
 	warned  map[string]bool // meters that were logged as incomparable

@@ -47,8 +47,9 @@ func (r *Reconciler) Run(ctx context.Context) {
 		due = time.Now().Add(wait)
 	}
 	job.Run(ctx, r.config.Logger, job.Job{Name: "sums/" + r.config.Exporter, Run: func(ctx context.Context) error {
+		before := r.succeeded.Load()
 		run(ctx)
-		if r.Failure() != nil { // run has logged it, and keeps its own pace
+		if r.succeeded.Load() == before { // run has logged a failure, and keeps its own pace
 			return job.ErrNotDue
 		}
 		return nil
@@ -103,6 +104,7 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 			r.metrics.failed.Inc()
 		} else {
 			r.metrics.done.Inc()
+			r.succeeded.Add(1)
 		}
 	}
 	return min(taken.Wait, r.config.Interval), err

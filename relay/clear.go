@@ -20,20 +20,24 @@ func (l *lane) clearsOld() bool { return l.old != nil && l.old.sums != nil && !l
 
 // clearing clears old items whenever the lane finds some, and after first unless that is 0.
 func (l *lane) clearing(first time.Duration) job.Job {
-	when := job.Job{Name: "old_items/" + l.name, First: cmp.Or(first, job.Never), Wake: l.old.found}
-	return job.Paced(when, func(ctx context.Context) time.Duration {
-		if l.home.wait(ctx) == nil || !l.turn(ctx) {
-			return job.Never
-		}
-		done, err := l.clearOld(ctx)
-		if err != nil || done.Cleared+done.Uncertain == 0 {
-			wait(ctx, time.Second)
-		}
-		if done.Again <= 0 {
-			return job.Never
-		}
-		return done.Again
-	})
+	var done reconcile.Cleared
+	return job.Job{
+		Name:  "old_items/" + l.name,
+		First: cmp.Or(first, job.Never),
+		Wake:  l.old.found,
+		Pause: func() time.Duration { return cmp.Or(max(done.Again, 0), job.Never) },
+		Run: func(ctx context.Context) (err error) {
+			done.Again = 0
+			if l.home.wait(ctx) == nil || !l.turn(ctx) {
+				return job.ErrNotDue
+			}
+			done, err = l.clearOld(ctx)
+			if err != nil || done.Cleared+done.Uncertain == 0 {
+				wait(ctx, time.Second)
+			}
+			return job.Reported(err)
+		},
+	}
 }
 
 // awaitsSums returns a short time if an earlier process may have handed back old items, and otherwise zero.

@@ -41,6 +41,7 @@ func (r *Relay) watch() job.Job {
 	w := &watcher{Relay: r, every: r.checkEvery()}
 	return job.Job{
 		Name:    "audit/items",
+		Code:    job.OverdueCode,
 		Run:     w.check,
 		Failure: "items not audited; delivery doesn't need it",
 		Pause:   func() time.Duration { return w.every - time.Since(w.began) },

@@ -225,6 +225,40 @@ func TestFailingRoundsAreOverdue(t *testing.T) {
 	}
 }
 
+// A job that can't read from the provider has no success, and becomes overdue with the provider's error.
+func TestOutageIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	b.env = append(b.env, "WEIR_RECONCILE_INTERVAL=250ms", "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", "usage: {meters: {tokens: {}}}"))
+	for _, path := range []string{"/v1/invoices", "/v1/subscriptions", "/v1/events"} {
+		_, err := b.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: path}, Action: fault.Action{Kind: fault.Status}})
+		must(err)
+	}
+	b.enqueue("cus_1")
+	w := watchRelay(b.cli)
+	has := func(overdue bool, successes int) {
+		t.Helper()
+		pgtest.Eventually(t, 2*time.Minute, func() error {
+			b.db.Exec(t, `UPDATE weir.audits SET at = now() - interval '2 hours' WHERE kind = 'job/invoices/stripe'`)
+			var status admin.Status
+			b.run("status", "--json").json(&status)
+			found := slices.ContainsFunc(status.Needs, func(p health.Problem) bool {
+				return p.Code == "job.overdue" && p.Fails() && strings.Contains(p.Text, "HTTP 503")
+			})
+			metrics := w.get(w.metrics + "/metrics")
+			const success = `weir_job_last_success_timestamp_seconds{name="`
+			n := strings.Count(metrics, success+"invoices/") + strings.Count(metrics, success+"periods")
+			if found != overdue || n != successes {
+				return fmt.Errorf("%d jobs have succeeded, with the problems %+v", n, status.Needs)
+			}
+			return nil
+		})
+	}
+	has(true, 0)
+	b.sandbox.ClearFaults()
+	has(false, 2)
+}
+
 // A lower interval holds at once, for sums, invoices and periods.
 func TestLowerIntervalHoldsAtOnce(t *testing.T) {
 	t.Parallel()

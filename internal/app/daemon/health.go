@@ -34,6 +34,7 @@ type problemKey struct{ code, verdict, lane, meter string }
 func (w *healthWatch) job(lock *sync.Mutex) job.Job {
 	return job.Job{
 		Name:    "health",
+		Code:    job.OverdueCode,
 		Failure: "weir's problems can't be read; delivery doesn't need them",
 		First:   monitor.LookBusy,
 		Every:   monitor.LookBusy,

@@ -103,8 +103,11 @@ func (k *invoiceKeepers) round(ctx context.Context, keeper *invoice.Keeper) erro
 		return err
 	case !out.Ran:
 		return job.ErrNotDue
+	case out.Failure != nil:
+		return out.Failure
 	case out.Problem != "":
 		k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
+		return job.ErrUnfinished
 	}
 	return nil
 }

@@ -26,6 +26,7 @@ type calendar struct {
 	failing, conflicts *prometheus.GaugeVec
 	given              time.Time // when the latest periods that it has seen came from another database
 	learnAt, repeatAt  time.Time // when each is due
+	unlearnt           bool      // the latest round hasn't read the provider
 }
 
 // learnWithin is how long weir run --once lets counting wait for the provider's subscriptions.
@@ -84,6 +85,9 @@ func (k *calendar) round(ctx context.Context) error {
 		next = min(next, time.Minute)
 	}
 	k.learnAt = time.Now().Add(next)
+	if err == nil && k.unlearnt {
+		return job.ErrUnfinished // periods.failing has the cause
+	}
 	return err
 }
 
@@ -114,6 +118,7 @@ func (k *calendar) learnOnce(ctx context.Context) error {
 func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error) {
 	next = k.interval
 	ran := false
+	k.unlearnt = len(k.learners) > 0
 	for _, l := range k.learners {
 		if !k.Settings.First() { // the first database learns for all
 			failed = errors.Join(failed, periods.Await(ctx, k.Pool, l.Lane, k.Settings.Labels()[0], k.interval))
@@ -130,6 +135,7 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 	}
 	if ran {
 		states, _ := periods.States(ctx, k.Pool) // the round has said if the database fails
+		k.unlearnt = slices.ContainsFunc(states, func(s periods.State) bool { return s.Error != "" })
 		for _, s := range states {
 			k.failing.WithLabelValues(s.Lane).Set(metric.Flag(s.Error != "" || s.Unheard() > s.Every))
 			k.conflicts.WithLabelValues(s.Lane).Set(float64(len(s.Conflicts)))

@@ -44,7 +44,7 @@ func (w *work) follow(s *subscriptions) {
 		every = 30 * time.Second
 		w.loops = append(w.loops, func(ctx context.Context) { f.Run(ctx, w.relay.Position) })
 	}
-	w.jobs = append(w.jobs, job.Job{Name: "subscriptions", First: every, Every: every, Run: job.Infallible(s.look)})
+	w.jobs = append(w.jobs, job.Job{Name: "subscriptions", First: every, Every: every, Run: s.look})
 	w.enqueue = append(w.enqueue, s.once)
 	w.metrics.Add(metric.Scraped(s.scrape))
 }
@@ -54,15 +54,15 @@ func (s *subscriptions) once(ctx context.Context) (err error) {
 	for _, f := range s.followers {
 		err = errors.Join(err, f.Drain(ctx))
 	}
-	s.look(ctx)
+	_ = s.look(ctx) // it only logs
 	return err
 }
 
 // look reads the status, and logs problems that are new.
-func (s *subscriptions) look(ctx context.Context) {
+func (s *subscriptions) look(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	all, _ := subscription.ReadStatus(ctx, s.db) // a relay that follows none need not read them; a follower says what fails
+	all, err := subscription.ReadStatus(ctx, s.db) // a relay that follows none need not read them; a follower says what fails
 	was, now := *s.status.Load(), map[string]subscription.Status{}
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {
@@ -70,6 +70,7 @@ func (s *subscriptions) look(ctx context.Context) {
 		}
 	}
 	s.status.Store(&now)
+	return job.Reported(err)
 }
 
 func (s *subscriptions) scrape(m metric.Scrape) {

@@ -27,7 +27,7 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: w.Pool, plans: plans, log: w.log}
 		w.metrics.Add(metric.Scraped(func(m metric.Scrape) { usageFails(m, u.found.Load()) }))
-		w.jobs = append(w.jobs, job.Job{Name: "uncounted", First: uncountedFirst, Every: uncountedEvery, Run: job.Infallible(u.look)})
+		w.jobs = append(w.jobs, job.Job{Name: "uncounted", First: uncountedFirst, Every: uncountedEvery, Run: u.look})
 		w.enqueue = append(w.enqueue, u.once)
 		return
 	}
@@ -77,25 +77,26 @@ const (
 
 // once looks now, and returns an error if it finds any.
 func (u *uncounted) once(ctx context.Context) error {
-	if u.look(ctx); u.found.Load() {
+	if u.look(ctx) == nil && u.found.Load() {
 		return errors.New("raw usage isn't billed: add usage.meters to the configuration")
 	}
 	return nil
 }
 
-func (u *uncounted) look(ctx context.Context) {
+func (u *uncounted) look(ctx context.Context) error {
 	plans := u.plans()
 	if plans == nil {
-		return // the other relays aren't known now
+		return job.ErrNotDue // the other relays aren't known now
 	}
 	found, err := count.Uncounted(ctx, u.db, plans)
 	if err != nil {
-		return // the role need not read usage
+		return job.ErrUnfinished // the role need not read usage
 	}
 	if found && !u.found.Load() {
 		u.log.Error("raw usage isn't billed: no relay counts it", "hint", "add usage.meters to the configuration of a relay")
 	}
 	u.found.Store(found)
+	return nil
 }
 
 // usageFails gives the metric that says whether usage waits because something is wrong.

@@ -61,6 +61,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	every := cmp.Or(r.Interval, 2*time.Second)
 	job.Run(ctx, r.Logger, job.Job{
 		Name:    "recorder",
+		Code:    job.OverdueCode,
 		Failure: "the console's figures aren't recorded; delivery doesn't need them",
 		First:   every,
 		Every:   every,
@@ -131,14 +132,16 @@ func (r *Recorder) add(rollups []Rollup) {
 	}
 }
 
-// writeSQL waits neither for the disk nor for a standby. $6 is now by the relay's clock, so that events get the
-// database's time. All relays lock the rollups in the same order.
-const writeSQL = `
-WITH report AS (
+const writeReportSQL = `
     INSERT INTO weir.reports (started_at, owner, report)
     VALUES ($1, $2, $3::text::json)
         ON CONFLICT (started_at) DO UPDATE
-       SET at = excluded.at, report = excluded.report
+       SET at = excluded.at, report = excluded.report`
+
+// writeSQL waits neither for the disk nor for a standby. $6 is now by the relay's clock, so that events get the
+// database's time. All relays lock the rollups in the same order.
+const writeSQL = `
+WITH report AS (` + writeReportSQL + `
 ), rollups AS (
     INSERT INTO weir.rollups AS r (minutes, at, lane, committed, sent, retried, failed, probes, latency, answers,
                                    paused_seconds, oldest_seconds, usage_rows, lag_seconds, retained_bytes)
@@ -184,6 +187,9 @@ func (r *Recorder) write(ctx context.Context, s *sample, within time.Duration) e
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	if _, err := r.DB.Exec(ctx, writeSQL, s.StartedAt, s.Owner, texts[0], texts[1], texts[2], s.at); err != nil {
+		// The report has the relay's problems, and soon this one.
+		_, _ = r.DB.Exec(ctx, writeReportSQL, s.StartedAt, s.Owner, texts[0])
+		r.written = ""
 		return machine.Wrap("record", err)
 	}
 	clear(r.pending)

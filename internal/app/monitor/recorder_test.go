@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -109,6 +110,20 @@ func TestFailedWriteGoesWithTheNextAndIdleRelayWritesNothing(t *testing.T) {
 	p.ticks(100, func(l *relay.LaneStatus) { l.Progress = p.now.at; p.now.Stream.LagBytes++ })
 	if p.Changes() != changes {
 		t.Error("an idle relay asks for audits")
+	}
+}
+
+// The report has the problems of all jobs, the recorder's too.
+func TestProblemsAreReportedWithoutFigures(t *testing.T) {
+	db := pgtest.Migrated(t)
+	p := play(t, db, "a", replication.Streaming)
+	p.Problems = func() []health.Problem { return []health.Problem{{Code: "job.overdue"}} }
+	db.Exec(t, `ALTER TABLE weir.rollups RENAME TO away`)
+	if p.try(sendsTen) == nil {
+		t.Fatal("want an error without the table")
+	}
+	if err := db.Pool().QueryRow(t.Context(), `SELECT FROM weir.reports WHERE report::text ~ 'job.overdue'`).Scan(); err != nil {
+		t.Error(err)
 	}
 }
 

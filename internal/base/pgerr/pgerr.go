@@ -72,6 +72,10 @@ func Fix(err error) string {
 	if pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders") { // the routine is that of max_connections
 		return "raise max_wal_senders and restart the server, or stop another replication client"
 	}
+	// weir's functions come with its schema. What they miss is the application's, whose queries they run.
+	if Is(err, "3F000", "42P01", "42703", "42883") && pg.InternalQuery != "" && !strings.Contains(pg.Message, "weir") {
+		return "a query names something that was renamed or dropped: correct what weir doctor names, and run weir migrate up"
+	}
 	for _, m := range fixes {
 		if strings.HasPrefix(pg.Code, m.state) && (m.routine == "" || m.routine == pg.Routine) {
 			return fill(m.fix, err)
