@@ -39,7 +39,10 @@ func MeasureCompany(ctx context.Context, o CompanyOptions) (*Company, error) {
 		}
 		c.busy = n / o.BusyOneIn
 		size := &CompanySize{Customers: n}
-		if err := errors.Join(c.live(ctx, size, o.Quick), c.close()); err != nil {
+		if err = c.live(ctx, size, o.Quick); err != nil {
+			err = fmt.Errorf("%w\nThe server's log ends:\n%s", err, c.cluster.LogTail())
+		}
+		if err := errors.Join(err, c.close()); err != nil {
 			return nil, fmt.Errorf("%d customers: %w", n, err)
 		}
 		report.Sizes = append(report.Sizes, size)
@@ -76,6 +79,7 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick bool) error {
 	// Each phase begins later in its hour than the one before, so that the hourly turns are due.
 	for _, step := range []func() error{
 		func() error { return c.initialize(ctx) },
+		func() error { return c.jump(ctx, historyEnd) },
 		func() error {
 			c.step(fmt.Sprintf("adding the history of %d customers", c.payers))
 			return c.addPast(ctx, s)
@@ -213,7 +217,7 @@ func (c *business) done(ctx context.Context, p *Phase) (bool, error) {
 	if undone == "" {
 		return true, nil
 	}
-	patience := 5*time.Minute + time.Duration(c.payers)*time.Second/2 + time.Duration(p.Kills)*killedLease
+	patience := 5*time.Minute + time.Duration(c.payers)*time.Second/2
 	if c.clock.Now().Sub(p.began) > patience || p.Kills > mostKills {
 		return false, fmt.Errorf("the relay is still busy with %s", undone)
 	}
@@ -227,9 +231,12 @@ func (c *business) finish(ctx context.Context, p *Phase) error {
 const (
 	killEvery = 2 * time.Minute
 	mostKills = 30
-	// killedLease is how long the next relay would wait for the turns of one that was killed. The clock skips it.
-	killedLease = 10 * time.Minute
 )
+
+// endTurnsSQL saves the next relay the wait for the turns of one that was killed.
+const endTurnsSQL = `
+WITH lanes AS (UPDATE weir.reconcilers SET invoices_next_at = now(), next_pass_at = now())
+UPDATE weir.audits SET next_at = now() WHERE kind = 'usage' OR kind LIKE 'periods/%'`
 
 const equalSQL = `SELECT count(*) FROM weir.invoice_lines WHERE status = 'equal'`
 
@@ -248,9 +255,7 @@ SELECT EXISTS (SELECT FROM weir.invoice_lines), EXISTS (SELECT FROM weir.reconci
 			return c.done(ctx, p)
 		}
 		p.Kills++
-		err = errors.Join(c.noteRelay(p), c.relay.Kill(), c.jump(ctx, c.clock.Now().Add(killedLease)),
-			c.exec(ctx, `UPDATE weir.audits SET next_at = now() WHERE kind = 'usage' OR kind LIKE 'periods/%'`), // longer leases
-			c.startRelay(ctx))
+		err = errors.Join(c.noteRelay(p), c.relay.Kill(), c.exec(ctx, endTurnsSQL), c.startRelay(ctx))
 		started = time.Now()
 		return false, err
 	})

@@ -18,7 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/machine"
@@ -67,8 +67,8 @@ func openCompany(ctx context.Context, o Options, payers int) (_ *business, err e
 	if err := errors.Join(err, os.Chmod(folder, 0o755), c.clock.Jump(founded.Add(-time.Hour))); err != nil {
 		return nil, err
 	}
-	// Reading the clock's file at each look at the time would count as the jobs' CPU time.
-	o.env[slices.Index(o.env, "FAKETIME_NO_CACHE=1")] = "FAKETIME_CACHE_DURATION=1"
+	// The server reads the clock's file only as it starts. That costs CPU time, and isn't safe in a signal handler.
+	o.env[slices.Index(o.env, "FAKETIME_NO_CACHE=1")] = "FAKETIME_CACHE_DURATION=1000000"
 	settings := map[string]string{
 		"fsync": "off", "full_page_writes": "off", "max_wal_size": "1GB", "timezone": "UTC",
 		"shared_preload_libraries": "pg_stat_statements", "track_activity_query_size": "64kB",
@@ -97,9 +97,17 @@ func (c *business) close() (err error) {
 	return errors.Join(err, os.RemoveAll(filepath.Dir(c.clock.File)))
 }
 
-// jump sets the time, and waits until the server's processes have forgotten the old one.
+// jump sets the time, and restarts the server with it.
 func (c *business) jump(ctx context.Context, to time.Time) error {
-	return errors.Join(c.clock.Jump(to), wait.For(ctx, 2*time.Second))
+	c.pool.Close()
+	if err := errors.Join(c.clock.Jump(to), c.cluster.Restart(ctx)); err != nil {
+		return err
+	}
+	pool, err := connect.Open(ctx, c.url, producers+4, map[string]string{"application_name": applicationName})
+	if err == nil {
+		c.pool = pool
+	}
+	return err
 }
 
 // weir runs a command in the company's folder.
@@ -267,7 +275,7 @@ func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 		return err
 	}
 	defer db.Close(ctx)
-	if err := errors.Join(c.jump(ctx, historyEnd), fill(ctx, db, c.sized(pastSQL))); err != nil {
+	if err := fill(ctx, db, c.sized(pastSQL)); err != nil {
 		return err
 	}
 	if err := db.QueryRow(ctx, `SELECT max(id) FROM weir.outbox`).Scan(&into.Items); err != nil {
