@@ -251,3 +251,13 @@ func TestJobTellsItsCause(t *testing.T) {
 		t.Errorf("got the fix %q", fix)
 	}
 }
+
+func TestPayerOfUnknownLaneIsFound(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.exec(`INSERT INTO weir.customers VALUES ('a', 'stripe', 'a'), ('a', 'strype', 'a'), ('b', 'strype', 'b')`)
+	got, err := count.ReadStrayCustomers(t.Context(), w.pool, w.mirror.Lanes, w.mirror.Lanes)
+	if fmt.Sprint(got) != "[{stripe b strype}]" {
+		t.Errorf("got %v, %v", got, err)
+	}
+}

@@ -1,0 +1,39 @@
+package machine
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+)
+
+// A long transaction has the items searched only if it may have locked one.
+func TestLockedRowsAreSoughtOnlyForTheirHolders(t *testing.T) {
+	ctx := t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := newFixture(t, DefaultPolicy())
+	id := f.enqueue("a")
+	tx, err := f.db.Pool().Begin(ctx)
+	must(err)
+	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // the database is dropped
+	var xid, holder string
+	must(tx.QueryRow(ctx, `
+SELECT pg_current_xact_id()::xid::text, virtualtransaction FROM pg_locks, weir.deliveries WHERE pid = pg_backend_pid()`).
+		Scan(&xid, &holder))
+	plan, err := fetch.Values[string](ctx, f.pool, "explain", "EXPLAIN ANALYZE "+lockedRowSQL, xid, holder)
+	must(err)
+	if text := strings.Join(plan, "\n"); !strings.Contains(text, "never executed") {
+		t.Errorf("the items were read:\n%s", text)
+	}
+	_, err = tx.Exec(ctx, `SELECT FROM weir.deliveries FOR UPDATE`)
+	must(err)
+	if locked, err := LockedRows(ctx, f.pool); len(locked) != 1 || locked[0].ID != id {
+		t.Errorf("got %v, %v; want item %d", locked, err, id)
+	}
+}
