@@ -104,10 +104,11 @@ func (c *business) jump(ctx context.Context, to time.Time) error {
 		return err
 	}
 	pool, err := connect.Open(ctx, c.url, producers+4, map[string]string{"application_name": applicationName})
-	if err == nil {
-		c.pool = pool
+	if err != nil {
+		return err
 	}
-	return err
+	c.pool = pool
+	return c.exec(ctx, `UPDATE weir.home SET seen_at = now()`) // or the skipped time would look like a restore
 }
 
 // weir runs a command in the company's folder.
