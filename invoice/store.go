@@ -230,8 +230,7 @@ const recentSQL = `
 
 // customers returns those with a line that ends at since or later, or is unsettled.
 func (c *Config) customers(ctx context.Context, since time.Time) ([]string, error) {
-	// The expression keeps the planner from walking the table's key.
-	return fetch.Values[string](ctx, c.DB, "read invoice lines", `SELECT DISTINCT customer || ''`+recentSQL,
+	return fetch.Values[string](ctx, c.DB, "read invoice lines", `SELECT DISTINCT customer`+allRecentSQL,
 		c.Lane, c.Records.Mode(), since)
 }
 
