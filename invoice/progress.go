@@ -76,6 +76,14 @@ const (
 	customersAtOnce = 100
 )
 
+// allRecentSQL is recentSQL for all customers. It finds the lines by their age, where that would walk the table's key.
+const allRecentSQL = `
+  FROM (SELECT exporter, mode, customer, invoice, status FROM weir.invoice_lines WHERE period_end >= $3
+         UNION ALL
+        SELECT exporter, mode, customer, invoice, status FROM weir.invoice_lines WHERE unsettled
+        OFFSET 0) l
+ WHERE exporter = $1 AND mode = $2`
+
 // wait is the latest verdict about a line that is unsettled.
 type wait struct {
 	LastDay time.Time `json:"last_day,omitzero"` // see settle.Verdict

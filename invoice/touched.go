@@ -112,14 +112,6 @@ func (r *round) touchWaiting(ctx context.Context) error {
 // sweepsPerTurn is in how many sweeps a customer has one turn, if nothing calls for more.
 const sweepsPerTurn = 7
 
-// allRecentSQL is recentSQL for all customers. It finds the lines by their age, where that would walk the table's key.
-const allRecentSQL = `
-  FROM (SELECT exporter, mode, customer, invoice, status FROM weir.invoice_lines WHERE period_end >= $3
-         UNION ALL
-        SELECT exporter, mode, customer, invoice, status FROM weir.invoice_lines WHERE unsettled
-        OFFSET 0) l
- WHERE exporter = $1 AND mode = $2`
-
 // restingSQL returns the customers whose recent lines are all equal, unless turn $5 of $4 is theirs.
 const restingSQL = `SELECT customer` + allRecentSQL + `
  GROUP BY 1
