@@ -37,7 +37,9 @@ SELECT key, p.customer, m.id, p.price, m.name, min(c.tenant_key) AS tenant,
                    AND (tenant_key, meter) = (c.tenant_key, m.name) AND first_at >= p.begins AND first_at < p.ends
                  GROUP BY aggregate, dimensions) w
  WHERE a.kind = 'periods/' || $1 AND p.exporter = $1 AND p.meter = m.id
-   AND (p.subscription, p.price) IN (SELECT subscription, price FROM weir.periods WHERE ends > now())
+   AND EXISTS (SELECT FROM weir.periods
+                WHERE (exporter, subscription, price) = ($1, p.subscription, p.price) AND ends > now()
+               OFFSET 0)
  GROUP BY 1, 2, 3, 4, 5
 HAVING sum(w.amount) > 0
  ORDER BY amount DESC`
