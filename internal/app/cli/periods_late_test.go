@@ -175,7 +175,7 @@ func TestTenantsThatShareACustomerAddTheirLevels(t *testing.T) {
 	s.run("invoices").wants(exitOK, "1 equal, 0 differ")
 }
 
-// A tenant whose level never changes still owes it to its next customer.
+// A tenant whose level never changes still takes it to its next customer.
 func TestLevelFollowsATenantToAnotherCustomer(t *testing.T) {
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "disk")
@@ -187,6 +187,6 @@ func TestLevelFollowsATenantToAnotherCustomer(t *testing.T) {
 	s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_b'`)
 	s.db.Exec(t, `UPDATE weir.payers SET noted_at = $1, since = $1 WHERE customer = 'cus_b'`, s.zero.Add(5*time.Hour))
 	s.work()
-	s.invoiced("a[{50}] b[{50}]")
+	s.invoiced("a[{0}] b[{50}]")
 	s.run("invoices").wants(exitOK, "2 equal, 0 differ")
 }
