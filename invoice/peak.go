@@ -37,13 +37,14 @@ SELECT tenant_key, address, min(version), dates[1], dates, -count(*)
          GROUP BY tenant_key, meter, dimensions, address, key) keys
  GROUP BY tenant_key, address, dates
  UNION ALL
-SELECT e.tenant_key, a.address, a.mapping_version, e.at, ARRAY[e.at], 0
-  FROM weir.edges e, jsonb_each_text(e.kinds) k,
+SELECT e.tenant_key, a.address, a.mapping_version, e.at, CASE effect WHEN 'dropped' THEN ARRAY[e.at] END, 0
+  FROM weir.edges e, (SELECT DISTINCT meter FROM weir.meters) m, coalesce(e.kinds ->> m.meter, e.kind) effect,
        LATERAL (SELECT w FROM weir.windows w
-                 WHERE (w.tenant_key, w.meter, w.aggregate) = (e.tenant_key, k.key, 'last') AND w.from_at < e.at
+                 WHERE (w.tenant_key, w.meter, w.aggregate) = (e.tenant_key, m.meter, 'last') AND w.from_at < e.at
                  ORDER BY w.from_at DESC
                  LIMIT 1) latest, weir.address(w) a
- WHERE e.tenant_key = ANY ($3) AND e.at BETWEEN $4 AND $5 AND k.value = 'dropped' AND a.address ->> 'lane' = $1`
+ WHERE e.tenant_key = ANY ($3) AND e.at BETWEEN $4 AND $5 AND a.address ->> 'lane' = $1
+   AND (effect = 'dropped' OR effect = 'price' AND e.learnt IS NULL)`
 
 // counts returns what the windows of some tenants have counted for a customer's meter in the periods of its gaps.
 func (c *Config) counts(ctx context.Context, names []string, meter string, tenants []string, gaps []*settle.Gap,

@@ -160,7 +160,8 @@ func (s *Survey) boundBefore(at time.Time, c Cause) (bound time.Time) {
 
 // Count is a summand of how much too often some windows have counted a maximum or unique keys. It applies if any of
 // its windows is among them. What a window has sent is positive, and the seats or keys of some windows are negative.
-// For levels, each has only a time at which counting has started again.
+// For levels, each has only a time at which counting has started again. One without a time stands for a change of price
+// that the application has announced: weir can't tell when its line closed, so it has passed no level on.
 type Count struct {
 	Windows []time.Time
 	Amount  decimal.Decimal
@@ -271,6 +272,8 @@ func (s *Survey) replaced(g *Gap, counts []Count) decimal.Decimal {
 		return decimal.Zero
 	case !g.flexible, restarted, g.Cause == Unprorated && !next.Amount.IsZero():
 		return g.Total
+	case slices.ContainsFunc(counts, func(c Count) bool { return len(c.Windows) == 0 }):
+		return decimal.Zero
 	case next.Amount.IsZero(): // no gain shows that the period has reached a level which was corrected
 		return decimal.Max(g.Total.Sub(g.timely.Amount), decimal.Zero)
 	}
