@@ -149,7 +149,7 @@ func (d *Debt) OwnCost(amount decimal.Decimal) decimal.Decimal {
 func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 	own := d.Own.Line
 	own.Decided = d.settled(b)
-	if paid, corrects := d.carryLine(amount, b); corrects && paid.Adds(amount).GreaterThan(own.Adds(amount)) {
+	if paid, corrects := d.carryLine(amount, b); corrects && paid.Adds(amount).GreaterThanOrEqual(own.Adds(amount)) {
 		return paid
 	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier

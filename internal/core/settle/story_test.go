@@ -132,6 +132,8 @@ func TestRareStories(t *testing.T) {
 		"a correction before the event of a new price":  7648622,
 		"a refund by hand, and then a void":             8990621,
 		"a void line that ended before its period":      11038572,
+		"a corrected carry on a line of its own period": 13550129,
+		"the same, corrected in part":                   13552040,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
