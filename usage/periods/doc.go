@@ -8,6 +8,9 @@
 // of its own customers, derives its edges there, and leaves it a State. A database that has become the first takes over what the
 // others know, and lists all subscriptions, before it replaces any of their periods.
 //
+// A round digests the facts about all payers, and derives only the parts that have changed, in portions. Each part also
+// has one turn a day.
+//
 // Every step can be repeated, so a relay may die at any point. All times are the database's or the provider's.
 //
 // # Requests
@@ -33,9 +36,9 @@
 //
 // # Who pays
 //
-// Once a lane has free tenants, each round also notes in weir.payers when each payer has a subscription, and looks for
-// subscriptions whose customer no tenant names in any database. A change of who pays makes a round due early, and has
-// Metronome asked about that customer.
+// Once a lane has free tenants, rounds also note in weir.payers when each payer has a subscription, and look for
+// subscriptions whose customer no tenant names in any database: the more payers, the less often, but at least daily.
+// A change of who pays makes a round due early, and has Metronome asked about that customer.
 //
 // # Repeated levels
 //

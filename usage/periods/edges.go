@@ -4,6 +4,7 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -25,12 +26,7 @@ type Meter struct {
 	NeedsCustomer bool `json:"needs_customer"`
 }
 
-// plannerSQL keeps the work linear while the statistics still call the tables empty, as after the first listing.
-const plannerSQL = `
-SET LOCAL enable_seqscan = off;
-SET LOCAL enable_nestloop = off;
-SET LOCAL enable_hashjoin = on;
-SET LOCAL jit = off`
+const forgetSQL = `DELETE FROM weir.periods WHERE exporter = $1 AND ends < now() - interval '40 days'`
 
 // derive brings a database's weir.edges and weir.payers in line with its weir.periods and weir.customers.
 // With give, the database first gets the periods of its customers.
@@ -52,30 +48,44 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	if db == r.DB {
 		r.state.Meters = text
 	}
-	several, level := len(r.Databases) > 1, pgx.ReadCommitted
-	if several { // the edges of a tenant who is moved here meanwhile must not be judged without its periods
-		level = pgx.RepeatableRead
+	// weir.payers waits until weir.periods has all subscriptions.
+	subscribed := (give || db == r.DB) && !r.state.Listed.IsZero() && !r.denied
+	d := derivation{
+		lane: r.Lane, kind: "derived/" + r.Lane, level: pgx.ReadCommitted, settings: fmt.Sprint(string(text), subscribed),
+		own: r.ownCustomers(), read: r.readAt(), began: r.began,
 	}
-	err = locked(ctx, db, level, func(tx pgx.Tx) (err error) {
-		if _, err := tx.Exec(ctx, plannerSQL); err != nil {
-			return err
-		}
-		var customers []string // nil: all
-		_, err = tx.Exec(ctx, completeSQL, r.Lane)
+	several := len(r.Databases) > 1
+	if several { // the edges of a tenant who is moved here meanwhile must not be judged without its periods
+		d.level = pgx.RepeatableRead
+	}
+	d.prepare = func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, completeSQL, r.Lane)
 		if err == nil && several {
-			customers, err = r.customers(ctx, tx)
+			d.customers, err = r.customers(ctx, tx)
 		}
 		if err == nil && give {
-			err = r.copyPeriods(ctx, tx, customers)
+			err = r.copyPeriods(ctx, tx, d.customers)
 		}
 		if err == nil {
-			_, err = tx.Exec(ctx, edgesSQL, r.Lane, string(text), customers)
+			_, err = tx.Exec(ctx, forgetSQL, r.Lane)
 		}
-		if err == nil && (give || db == r.DB) {
-			err = r.noteSubscribed(ctx, tx, string(text))
+		if err == nil && subscribed && r.state.Woken.Equal(r.now) {
+			_, err = tx.Exec(ctx, wakeSQL, r.Lane)
 		}
 		return err
-	})
+	}
+	d.derive = func(tx pgx.Tx, tenants []string) ([]string, error) {
+		changed, err := fetch.Values[string](ctx, tx, "write edges", edgesSQL, r.Lane, string(text), d.customers, tenants)
+		if err != nil || !subscribed {
+			return changed, err
+		}
+		payers, err := d.noteSubscribed(ctx, tx, string(text), tenants)
+		return append(changed, payers...), err
+	}
+	err = d.run(ctx, db)
+	if db == r.DB {
+		r.size = d.size
+	}
 	return machine.Wrap("derive the tenants' edges", err)
 }
 

@@ -1,37 +1,39 @@
--- Derives the tenants' learnt edges from weir.periods, for the lane $1. $2 lists its meters: their name, the provider's
--- id, whether they are billed by the period, and whether a tenant needs a row in weir.customers. $3 has the
--- customers that matter to this database, or is NULL for all.
+-- Derives the learnt edges of the tenants $4 from weir.periods, for the lane $1. $2 lists its meters: their name, the
+-- provider's id, whether they are billed by the period, and whether a tenant needs a row in weir.customers. $3 has the
+-- customers that matter to this database, or is NULL for all. It returns the tenants whose edges have changed.
 --
 -- Removing an edge joins two periods, and takes back what the second has billed. So one that has passed stays, unless
 -- a subscription disproves it, or its customer had left the tenant by then.
 WITH meters AS MATERIALIZED (
     SELECT *, name IN (SELECT meter FROM weir.meters WHERE aggregate IN ('last', 'max', 'unique')) AS level
       FROM jsonb_to_recordset($2::text::jsonb) AS m (name text, id text, periodic bool, needs_customer bool)
+), named AS MATERIALIZED ( -- A former customer's periods hold while the tenant has no other, or if they were over by then.
+    SELECT t.tenant_key COLLATE "C", n.*
+      FROM unnest($4::text[]) t (tenant_key), LATERAL (
+           SELECT CASE count(*) WHEN 0 THEN t.tenant_key ELSE min(customer) END COLLATE "C" AS customer,
+                  count(*) = 0 AS itself, timestamptz 'infinity' AS until, NULL AS succeeded
+             FROM weir.customers
+            WHERE (tenant_key, exporter) = (t.tenant_key, $1)
+            UNION ALL
+           SELECT y.customer COLLATE "C", false, n.*
+             FROM weir.payers y, LATERAL (
+                  SELECT min(noted_at) AS until, min(noted_at) FILTER (WHERE customer <> y.customer) FROM weir.payers
+                   WHERE (tenant_key, exporter) = (y.tenant_key, $1) AND noted_at > y.noted_at) n
+            WHERE (y.tenant_key, y.exporter) = (t.tenant_key, $1) AND n.until IS NOT NULL
+           OFFSET 0) n
+     WHERE $3::text[] IS NULL OR n.customer IN (SELECT unnest($3::text[]) COLLATE "C")
 ), spans AS MATERIALIZED (
-    SELECT t.tenant_key, m.name AS meter, m.periodic, m.level, p.customer, p.subscription, p.item, p.added, p.begins, p.ends,
-           p.repriced, p.flexible, p.fate, p.ends < max(p.ends) OVER period AS replaced,
-           max(p.ends) OVER (period ORDER BY p.begins ROWS UNBOUNDED PRECEDING EXCLUDE CURRENT ROW) AS reached
-      FROM weir.periods p
-      JOIN meters m ON m.id = p.meter
-     CROSS JOIN LATERAL (
-           SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(p.customer) AND c.customer = p.customer COLLATE "default" AND c.exporter = $1
-            UNION
-           -- A former customer's periods hold while the tenant has no other, or if they were over by then.
-           SELECT y.tenant_key
-             FROM weir.payers y
-            WHERE hashtext(y.customer) = hashtext(p.customer) AND y.customer = p.customer COLLATE "default"
-              AND y.exporter = $1
-              AND (SELECT min(n.noted_at) > p.begins
-                          AND (min(n.noted_at) FILTER (WHERE n.customer <> y.customer) >= p.ends) IS NOT FALSE
-                     FROM weir.payers n
-                    WHERE (n.tenant_key, n.exporter) = (y.tenant_key, $1) AND n.noted_at > y.noted_at)
-            UNION
-           SELECT p.customer WHERE NOT m.needs_customer AND NOT EXISTS (SELECT FROM weir.customers c WHERE c.tenant_key = p.customer AND c.exporter = $1)) t
-     WHERE p.exporter = $1 AND p.ends > now() - interval '35 days' AND ($3::text[] IS NULL OR p.customer IN (SELECT unnest($3::text[]) COLLATE "C"))
-    WINDOW period AS (PARTITION BY t.tenant_key, m.name, p.subscription, coalesce(p.renews, p.ends))
+    SELECT *, ends < max(ends) OVER period AS replaced,
+           max(ends) OVER (period ORDER BY begins ROWS UNBOUNDED PRECEDING EXCLUDE CURRENT ROW) AS reached
+      FROM (SELECT DISTINCT t.tenant_key, m.name AS meter, m.periodic, m.level, p.customer, p.subscription, p.item, p.added,
+                   p.begins, p.ends, p.renews, p.repriced, p.flexible, p.fate
+              FROM named t, LATERAL (SELECT * FROM weir.periods p WHERE p.customer = t.customer OFFSET 0) p, meters m
+             WHERE p.exporter = $1 AND p.ends > now() - interval '35 days' AND m.id = p.meter
+               AND p.begins < t.until AND (p.ends <= t.succeeded) IS NOT FALSE AND NOT (t.itself AND m.needs_customer)) s
+    WINDOW period AS (PARTITION BY tenant_key, meter, subscription, coalesce(renews, ends))
 ), known AS MATERIALIZED (
     SELECT e.tenant_key, l.key AS meter, e.at, e.kind, coalesce(e.kinds ->> l.key, e.kind) AS effect, l.value AS customer
-      FROM (SELECT * FROM weir.edges WHERE learnt IS NOT NULL AND at > now() - interval '35 days'
+      FROM (SELECT * FROM weir.edges WHERE tenant_key = ANY ($4) AND at > now() - interval '35 days'
              UNION ALL
             SELECT e.*
               FROM (SELECT DISTINCT tenant_key, begins FROM spans WHERE begins <= now() - interval '35 days') s,
@@ -103,14 +105,16 @@ WITH meters AS MATERIALIZED (
 ), removed AS (
     DELETE FROM weir.edges e
      USING (SELECT tenant_key, at FROM known EXCEPT SELECT tenant_key, at FROM edges) gone
-     WHERE (e.tenant_key, e.at) = (gone.tenant_key, gone.at) AND e.learnt IS NOT NULL
-), forgotten AS (
-    DELETE FROM weir.periods WHERE exporter = $1 AND ends < now() - interval '40 days'
+     WHERE (e.tenant_key, e.at) = (gone.tenant_key, gone.at) AND e.learnt IS NOT NULL AND e.tenant_key = ANY ($4)
+ RETURNING e.tenant_key
+), written AS (
+    INSERT INTO weir.edges AS e (tenant_key, at, kind, meters, learnt, kinds)
+    SELECT n.*
+      FROM edges n
+      LEFT JOIN LATERAL (SELECT * FROM weir.edges o WHERE (o.tenant_key, o.at) = (n.tenant_key, n.at) LIMIT 1) o ON true -- by index
+     WHERE o.at IS NULL OR o.learnt IS NOT NULL AND (o.kind, o.meters, o.learnt, o.kinds) IS DISTINCT FROM (n.kind, n.meters, n.learnt, n.kinds)
+        ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = excluded.learnt, kinds = excluded.kinds
+     WHERE e.learnt IS NOT NULL
+ RETURNING tenant_key
 )
-INSERT INTO weir.edges AS e (tenant_key, at, kind, meters, learnt, kinds)
-SELECT n.*
-  FROM edges n
-  LEFT JOIN LATERAL (SELECT * FROM weir.edges o WHERE (o.tenant_key, o.at) = (n.tenant_key, n.at) LIMIT 1) o ON true -- by index
- WHERE o.at IS NULL OR o.learnt IS NOT NULL AND (o.kind, o.meters, o.learnt, o.kinds) IS DISTINCT FROM (n.kind, n.meters, n.learnt, n.kinds)
-    ON CONFLICT (tenant_key, at) DO UPDATE SET kind = excluded.kind, meters = excluded.meters, learnt = excluded.learnt, kinds = excluded.kinds
- WHERE e.learnt IS NOT NULL
+TABLE removed UNION TABLE written

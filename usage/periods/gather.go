@@ -10,9 +10,6 @@ import (
 // A listing shows neither an earlier change of price nor a subscription that has ended. So a database that has become the
 // first takes over what the others know, before it gives them anything.
 
-// gatherAtOnce is how many subscriptions are taken over in one transaction.
-const gatherAtOnce = 1000
-
 // gather takes over the histories that another database knows better, and reports whether it has any at all.
 func (l *Learner) gather(ctx context.Context, from DB) (some bool, err error) {
 	all, err := fetch.Values[string](ctx, from, "read billing periods",
@@ -20,7 +17,7 @@ func (l *Learner) gather(ctx context.Context, from DB) (some bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	for ids := range slices.Chunk(all, gatherAtOnce) {
+	for ids := range slices.Chunk(all, subscriptionsAtOnce) {
 		theirs, err := l.histories(ctx, from, ids)
 		if err == nil {
 			err = l.update(ctx, ids, func(id string, h *history) bool {

@@ -149,13 +149,22 @@ func (r *round) run(ctx context.Context) (err error) {
 		unread = r.findDropped(ctx)
 	}
 	r.denied = errors.Is(unread, ErrDenied)
-	if err = r.derive(ctx, r.DB, false); err == nil {
-		r.state.Conflicts, err = r.conflicts(ctx, r.DB)
+	if err = r.derive(ctx, r.DB, false); err != nil || !r.searchDue() {
+		return cmp.Or(err, unread)
 	}
+	r.state.Conflicts, err = r.conflicts(ctx, r.DB)
 	if err = cmp.Or(err, unread); err != nil {
 		return err
 	}
 	return r.findUnnamed(ctx)
+}
+
+// searchDue paces the checks that read all tenants, so that they cost no more than a portion each round. What they
+// have found is checked in every round, so that it ends with its cause.
+func (r *round) searchDue() bool {
+	s := r.state
+	rest := min(time.Duration(r.size/tenantsAtOnce)*r.Interval, wakeEvery)
+	return r.now.Sub(s.Searched).Abs() >= rest || len(s.Conflicts)+len(s.Unnamed) > 0
 }
 
 // note records the outcome of a round, logs it if it is new, and returns the time until the next.

@@ -28,6 +28,7 @@ type round struct {
 	now    time.Time // the same, cut off at the second
 	state  *State
 	left   int  // requests
+	size   int  // the tenants with a customer in the first database
 	denied bool // the key may not read subscriptions
 	again  bool // the next round is needed soon
 

@@ -3,6 +3,7 @@ package periods
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -41,10 +42,12 @@ SELECT subscription, item, begins, ends, customer, meter, price, added, repriced
  WHERE exporter = $1 AND subscription = ANY ($2::text[])
  ORDER BY begins, item`
 
+// saveSQL takes subscriptions, when each was seen, and its spans.
 const saveSQL = `
 INSERT INTO weir.periods
-SELECT $1, $2, item, begins, ends, customer, meter, price, added, repriced, flexible, $3, renews, fate
-  FROM jsonb_populate_recordset(NULL::weir.periods, $4::text::jsonb)`
+SELECT $1, id, item, begins, ends, customer, meter, price, added, repriced, flexible, seen, renews, fate
+  FROM unnest($2::text[], $3::timestamptz[], $4::text[]) h (id, seen, spans),
+       jsonb_populate_recordset(NULL::weir.periods, spans::jsonb)`
 
 func (l *Learner) histories(ctx context.Context, db machine.DB, ids []string) (map[string]history, error) {
 	known := map[string]history{}
@@ -61,34 +64,45 @@ func (l *Learner) histories(ctx context.Context, db machine.DB, ids []string) (m
 	})
 }
 
+// subscriptionsAtOnce is how many are stored in one transaction.
+const subscriptionsAtOnce = 250
+
 // update lets change work on the history of each of the subscriptions, and saves those that it has changed.
 func (l *Learner) update(ctx context.Context, ids []string, change func(id string, h *history) bool) error {
-	if len(ids) == 0 {
-		return nil
+	for some := range slices.Chunk(ids, subscriptionsAtOnce) {
+		err := locked(ctx, l.DB, pgx.ReadCommitted, func(tx pgx.Tx) error { return l.updateIn(ctx, tx, some, change) })
+		if err != nil {
+			return machine.Wrap("store billing periods", err)
+		}
 	}
-	return machine.Wrap("store billing periods", locked(ctx, l.DB, pgx.ReadCommitted, func(tx pgx.Tx) error {
-		known, err := l.histories(ctx, tx, ids)
+	return nil
+}
+
+func (l *Learner) updateIn(ctx context.Context, tx pgx.Tx, ids []string, change func(string, *history) bool) error {
+	known, err := l.histories(ctx, tx, ids)
+	if err != nil {
+		return err
+	}
+	var changed, spans []string
+	var seen []time.Time
+	for _, id := range ids {
+		h := known[id]
+		if !change(id, &h) {
+			continue
+		}
+		text, err := json.Marshal(append([]span{}, h.spans...))
 		if err != nil {
 			return err
 		}
-		for _, id := range ids {
-			h := known[id]
-			if !change(id, &h) {
-				continue
-			}
-			spans, err := json.Marshal(append([]span{}, h.spans...))
-			if err != nil {
-				return err
-			}
-			if _, err := tx.Exec(ctx, `DELETE FROM weir.periods WHERE exporter = $1 AND subscription = $2`, l.Lane, id); err != nil {
-				return err
-			}
-			if _, err := tx.Exec(ctx, saveSQL, l.Lane, id, h.seenAt, string(spans)); err != nil {
-				return err
-			}
-		}
-		return nil
-	}))
+		changed = append(changed, id)
+		seen = append(seen, h.seenAt)
+		spans = append(spans, string(text))
+	}
+	_, err = tx.Exec(ctx, `DELETE FROM weir.periods WHERE exporter = $1 AND subscription = ANY ($2)`, l.Lane, changed)
+	if err == nil {
+		_, err = tx.Exec(ctx, saveSQL, l.Lane, changed, seen, spans)
+	}
+	return err
 }
 
 // Database is one of several that bill to the same account.

@@ -17,8 +17,7 @@ import (
 //go:embed subscribed.sql
 var subscribedSQL string
 
-// completeSQL reads all tenants, so for many it works only once an hour, and after a write. It also has ranges
-// written so that every session reads them alike.
+// completeSQL reads all tenants, so for many it works only once an hour, and after a write.
 var completeSQL = `
 WITH size AS (
     SELECT pg_relation_size('weir.customers') > 512 * 1024 AS large
@@ -34,8 +33,7 @@ WITH size AS (
        AND (a.result ->> 'writes' = excluded.result ->> 'writes') IS NOT TRUE
  RETURNING 1
 )
-SELECT set_config('DateStyle', 'ISO', true), (SELECT weir.complete_payers($1) WHERE NOT large OR EXISTS (TABLE due))
-  FROM size`
+SELECT weir.complete_payers($1) FROM size WHERE NOT large OR EXISTS (TABLE due)`
 
 // wakeSQL makes up for a relay of an earlier release, which takes a new payer's request and leaves its windows unsent.
 const wakeSQL = `
@@ -56,42 +54,35 @@ UPDATE weir.windows
 // wakeEvery is how often wakeSQL runs.
 const wakeEvery = 24 * time.Hour
 
-// noteSubscribed brings weir.payers in line with weir.periods, once that has all subscriptions.
-func (r *round) noteSubscribed(ctx context.Context, tx pgx.Tx, meters string) error {
-	s := r.state
-	if s.Listed.IsZero() || r.denied {
+// readAt returns when all subscriptions were last read, or nil if each customer's are read by themselves.
+func (r *round) readAt() *time.Time {
+	switch s := r.state; {
+	case r.Schedules != nil:
 		return nil
+	case s.Blind == "" && s.Followed.After(s.Listed):
+		return &s.Followed
+	default:
+		return &s.Listed
 	}
-	if s.Woken.Equal(r.now) {
-		if _, err := tx.Exec(ctx, wakeSQL, r.Lane); err != nil {
-			return err
-		}
-	}
-	read := &s.Listed
-	if r.Schedules != nil {
-		read = nil
-	} else if s.Blind == "" && s.Followed.After(s.Listed) {
-		read = &s.Followed
-	}
-	_, err := tx.Exec(ctx, subscribedSQL, r.Lane, meters, read, r.began)
-	return err
+}
+
+// noteSubscribed brings some tenants' rows of weir.payers in line with weir.periods, and returns those that it changes.
+func (d *derivation) noteSubscribed(ctx context.Context, tx pgx.Tx, meters string, tenants []string) ([]string, error) {
+	return fetch.Values[string](ctx, tx, "note subscriptions", subscribedSQL, d.lane, meters, d.read, d.began, tenants)
 }
 
 // assumeSubscribed takes each of a lane's customers to have a subscription from now on.
 func assumeSubscribed(ctx context.Context, db DB, lane string) error {
-	return machine.Wrap("note who pays", locked(ctx, db, pgx.ReadCommitted, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, plannerSQL); err != nil {
-			return err
-		}
+	d := derivation{lane: lane, kind: "assumed/" + lane, level: pgx.ReadCommitted}
+	d.read = &d.began
+	d.prepare = func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, completeSQL, lane); err != nil {
 			return err
 		}
-		now, err := fetch.Value[time.Time](ctx, tx, "read the time", `SELECT clock_timestamp()`)
-		if err == nil {
-			_, err = tx.Exec(ctx, subscribedSQL, lane, "[]", now, now)
-		}
-		return err
-	}))
+		return tx.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&d.began)
+	}
+	d.derive = func(tx pgx.Tx, tenants []string) ([]string, error) { return d.noteSubscribed(ctx, tx, "[]", tenants) }
+	return machine.Wrap("note who pays", d.run(ctx, db))
 }
 
 const unlearntSQL = `

@@ -1,6 +1,6 @@
 -- Notes in weir.payers when each payer of the lane $1 has a subscription for each meter. $2 lists the meters as for
 -- edges.sql. All subscriptions were last read at $3; if that is NULL, each customer's own were at its latest visit. The
--- round began at $4, and those times are cut off at the second.
+-- round began at $4, and those times are cut off at the second. It reads the tenants $5, and returns those that it changes.
 --
 -- A subscription goes on until it is known to have ended, so usage never waits for news of a renewal. A meter that
 -- can't be followed any more counts as subscribed from then on. weir.periods forgets, so what lies more than 35 days
@@ -33,8 +33,7 @@ WITH meters AS MATERIALIZED (
               FROM (SELECT *, lag(since) OVER w AS before,
                            lag(customer) OVER w IS DISTINCT FROM customer OR NOT lag(paying) OVER w AS arrives
                       FROM weir.payers
-                     WHERE exporter = $1 AND tenant_key = ANY (ARRAY( -- the index leads past the free tenants
-                           SELECT tenant_key FROM weir.payers WHERE hashtext(customer) IS NOT NULL))
+                     WHERE exporter = $1 AND tenant_key = ANY ($5)
                     WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
             WINDOW w AS (PARTITION BY tenant_key ORDER BY noted_at)) y
      WHERE customer IS NOT NULL AND paying IS NOT FALSE
@@ -75,3 +74,5 @@ UPDATE weir.payers y
    SET subscribed = j.subscribed
   FROM judged j
  WHERE (y.tenant_key, y.exporter, y.noted_at) = (j.tenant_key, $1, j.noted_at) AND (j.was IS NULL OR j.changed)
+   AND y.tenant_key = ANY ($5)
+RETURNING y.tenant_key

@@ -138,6 +138,7 @@ func (r *round) findUnnamed(ctx context.Context) error {
 	if named == nil {
 		if unread == nil {
 			r.state.Unnamed = nil
+			r.state.Searched = r.now
 		}
 		return nil
 	}

@@ -117,13 +117,16 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 	return slices.SortedFunc(maps.Keys(customers), func(a, b string) int { return cmp.Or(customers[a].Compare(customers[b]), cmp.Compare(a, b)) }), err
 }
 
-// mappedSQL returns the tenants that are known not to be customers themselves.
-const mappedSQL = `
-SELECT tenant_key::text COLLATE "C" FROM weir.customers WHERE exporter = $1
-EXCEPT
-SELECT customer COLLATE "C" FROM weir.customers WHERE exporter = $1
-EXCEPT
-SELECT customer COLLATE "C" FROM weir.payers WHERE exporter = $1`
+// askedSQL is customersSQL without the tenants that are known not to be customers themselves.
+const askedSQL = `
+SELECT name
+  FROM (` + customersSQL + `) c (name)
+ WHERE NOT EXISTS (SELECT FROM weir.customers WHERE (tenant_key, exporter) = (name, $1) OFFSET 0)
+    OR EXISTS (SELECT FROM (SELECT customer, exporter FROM weir.customers
+                             UNION ALL
+                            SELECT customer, exporter FROM weir.payers) n
+                WHERE hashtext(customer) = hashtext(name) AND (customer, exporter) = (name, $1)
+               OFFSET 0)`
 
 // hint is a sign that a customer's subscription may have begun or ended.
 type hint struct {
@@ -151,7 +154,7 @@ func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, map[str
 			if _, err := tx.Exec(ctx, plannerSQL); err != nil {
 				return err
 			}
-			customers, err := r.customers(ctx, tx)
+			customers, err := fetch.Values[string](ctx, tx, "read the tenants' customers", askedSQL, r.Lane, r.ownCustomers())
 			if err != nil {
 				return err
 			}
@@ -164,13 +167,10 @@ func (r *round) allCustomers(ctx context.Context) (map[string]time.Time, map[str
 					news[h.Customer] = h
 				}
 			}
-			mapped, err := fetch.Values[string](ctx, tx, "read the tenants' customers", mappedSQL+` ORDER BY 1`, r.Lane)
 			for _, name := range customers {
-				if _, is := slices.BinarySearch(mapped, name); !is {
-					all[name] = time.Time{}
-				}
+				all[name] = time.Time{}
 			}
-			return err
+			return nil
 		})
 	}
 	for _, d := range r.Databases[min(1, len(r.Databases)):] {

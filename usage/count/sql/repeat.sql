@@ -6,23 +6,48 @@
 --
 -- A maximum gets one for each series, of a source that no table can have. A period bills the highest of its windows. A
 -- late row that changes the level changes that window, which sends the difference.
+--
+-- Tenants with a recent learnt edge or a new payer come at once. The others take turns: 5,000 in a run, and five more
+-- for each second since the last one. Their last time is then the start of the previous lap.
 \set meter '''storage'''
-WITH RECURSIVE noted AS (
-    INSERT INTO weir.audits (kind, next_at, at) VALUES ('repeat/' || :meter, now(), now()) ON CONFLICT (kind) DO UPDATE SET at = excluded.at
-), tenants (tenant_key) AS (
-    SELECT min(tenant_key) FROM weir.windows WHERE aggregate IN ('last', 'max', 'unique')
+WITH RECURSIVE lap AS (
+    SELECT at, coalesce((result ->> 'since')::timestamptz, at) AS since, result ->> 'after' AS after,
+           (result ->> 'began')::timestamptz AS began,
+           5000 + abs(extract(epoch FROM now() - at)) * 5 AS portion
+      FROM (SELECT) one LEFT JOIN weir.audits ON kind = 'repeat/' || :meter
+), turns (tenant_key, n) AS (
+    SELECT (SELECT min(tenant_key) FROM weir.windows
+             WHERE aggregate IN ('last', 'max', 'unique') AND tenant_key >= coalesce(after, '')), 1
+      FROM lap
      UNION ALL
-    SELECT (SELECT min(w.tenant_key) FROM weir.windows w WHERE w.aggregate IN ('last', 'max', 'unique') AND w.tenant_key > t.tenant_key)
-      FROM tenants t
-     WHERE t.tenant_key IS NOT NULL
+    SELECT (SELECT min(w.tenant_key) FROM weir.windows w WHERE w.aggregate IN ('last', 'max', 'unique') AND w.tenant_key > t.tenant_key),
+           n + 1
+      FROM turns t, lap
+     WHERE t.tenant_key IS NOT NULL AND (n < portion) IS NOT FALSE
+), noted AS (
+    INSERT INTO weir.audits (kind, next_at, at, result)
+    SELECT 'repeat/' || :meter, now(), now(),
+           CASE WHEN tenant_key IS NULL THEN json_build_object('since', began)
+                ELSE json_build_object('since', since, 'began', coalesce(began, now()), 'after', tenant_key) END
+      FROM lap, (SELECT tenant_key FROM turns ORDER BY n DESC LIMIT 1) latest
+        ON CONFLICT (kind) DO UPDATE SET at = excluded.at, result = excluded.result
+), tenants AS (
+    SELECT tenant_key FROM turns
+     UNION
+    SELECT tenant_key FROM weir.edges
+     WHERE learnt IS NOT NULL AND at BETWEEN (SELECT at - interval '1 hour' FROM lap) AND now()
+     UNION
+    SELECT tenant_key FROM weir.payers
+     WHERE hashtext(exporter) = ANY (ARRAY(SELECT hashtext(exporter) FROM weir.meters WHERE meter = :meter))
+       AND noted_at > (SELECT at - interval '1 hour' FROM lap) AND customer IS NOT NULL
 ), periods AS MATERIALIZED (
     SELECT DISTINCT ON (t.tenant_key, p.begins, m.aggregate) t.tenant_key, m.aggregate, m.dimensions AS names,
            paid.begins, p.ends, greatest(p.since, paid.begins) AS since, greatest(p.since, paid.begins, m.valid_from) AS opens
       FROM tenants t,
            LATERAL (SELECT now() UNION ALL
-                    SELECT a.at FROM weir.audits a WHERE a.kind = 'repeat/' || :meter UNION ALL -- its period may have been learnt since
-                    SELECT e.at FROM weir.edges e, weir.audits a
-                     WHERE a.kind = 'repeat/' || :meter AND e.tenant_key = t.tenant_key AND e.at > a.at AND e.at < now() AND (:meter = ANY (e.meters)) IS NOT FALSE) moments (at),
+                    SELECT since FROM lap WHERE since IS NOT NULL UNION ALL -- its period may have been learnt since
+                    SELECT e.at FROM weir.edges e, lap
+                     WHERE e.tenant_key = t.tenant_key AND e.at > lap.since AND e.at < now() AND (:meter = ANY (e.meters)) IS NOT FALSE) moments (at),
            weir.period(t.tenant_key, :meter, moments.at) p,
            (SELECT *, tstzrange(valid_from, lead(valid_from) OVER (ORDER BY valid_from)) AS valid
               FROM weir.meters WHERE meter = :meter) m,
