@@ -323,6 +323,19 @@ func TestLevelInTheMinuteOfACancellation(t *testing.T) {
 	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 0")
 }
 
+// If the line lacks that level, only the difference is owed.
+func TestMissedLevelOfACancellationIsOwedOnce(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("seats", plain, "")
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('seats', 'last', 'test', '0')`)
+	r.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', $1)`, r.customer)
+	r.countAndSend(7, hour, hour)
+	r.cancelNow(sub, 2*hour, "invoice_now=true")
+	r.countAndSend(9, 2*hour-10*time.Second, 4*hour)
+	r.db.Exec(t, `INSERT INTO weir.edges VALUES ('t', $1)`, r.zero.Add(2*hour))
+	r.policyDoes(r.withPolicy(), "carried 0, off 2, policy 0, person 0")
+}
+
 // While the invoice of a later period is awaited, usage that was written off or carried stays so.
 func TestComingInvoiceUndoesNoDecision(t *testing.T) {
 	r := newKept(t)

@@ -37,6 +37,28 @@ func TestLevelAfterANewPrice(t *testing.T) {
 	}
 }
 
+// A level from the minute of a late edge reaches its line, whether the provider cuts at the minute or at the second.
+func TestLevelInTheLastMinute(t *testing.T) {
+	db := pgtest.Migrated(t)
+	minute := time.Now().UTC().Truncate(time.Hour).Add(-150 * time.Minute).Format("2006-01-02T15:04:")
+	c := cutter(t, db.URL())
+	bills := func(want string, steps ...string) {
+		t.Helper()
+		play(t, db, steps...)
+		emitted(t, db, c, "")
+		got := text(t, db.Pool(), `
+			SELECT string_agg(concat(payload ->> 'value', right(payload ->> 'timestamp', 4)), ' ' ORDER BY id) FROM weir.outbox`)
+		if got != want {
+			t.Errorf("got the items %s, want %s", got, want)
+		}
+	}
+	edge := `INSERT INTO weir.edges VALUES ('t', '` + minute + `30Z')`
+	bills("9:10Z", everyAggregate, "t last 9 "+minute+"10Z")
+	bills("9:10Z 9:59Z", edge)
+	bills("9:10Z 9:59Z 4:20Z 4:59Z", "t last 4 "+minute+"20Z")
+	bills("9:10Z 9:59Z 4:20Z 4:59Z", `UPDATE weir.windows SET next_at = now()`)
+}
+
 func TestRepeatedMaximumAfterADroppedPart(t *testing.T) {
 	db := pgtest.Migrated(t)
 	play(t, db, everyAggregate, `INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'), ('t', '2199-01-01Z')`,

@@ -52,6 +52,7 @@ type Invoiced struct {
 	Period              time.Time // when its billing period began
 	Fixed               time.Time
 	Quantity            decimal.Decimal
+	Lacks               decimal.Decimal // its own debt
 	Swallowed           decimal.Decimal // by how much its usage is below 0
 	Void                bool
 	Interim             bool // its period went on
@@ -282,8 +283,6 @@ func (h *History) cause(s *Subscription, u Usage, price pricing, final bool) Cau
 	adjoins := func(l *Invoiced) bool { return l.End.Equal(minute(u.At)) && l.End.Equal(minute(s.Ended)) }
 	itemized := s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.End.Equal(minute(price.End)) })
 	switch {
-	case h.Level && has(func(l *Invoiced) bool { return adjoins(l) && l.Quantity.Equal(u.Amount) }):
-		return Billed
 	case has(adjoins):
 		return Unshown
 	case s.Eventless && !price.once && h.cameAfterInvoice(s, u): // a removed price looks like a line that was left out

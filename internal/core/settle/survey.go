@@ -267,7 +267,12 @@ func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.D
 // change may only be the gain over what was sent before it.
 func (s *Survey) replaced(g *Gap, counts []Count) decimal.Decimal {
 	restarted := slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.End.Equal) })
+	onLastLine := func(l Invoiced) bool { // it bills the level of its last minute, or is known to lack it
+		return l.End.Equal(g.Used.Start) && (l.Quantity.Equal(g.Total) || l.Quantity.Add(l.Lacks).Equal(g.Total))
+	}
 	switch next := s.levels[g.period()]; {
+	case s.Level && g.Cause == Unshown && slices.ContainsFunc(s.Lines, onLastLine):
+		return g.Total
 	case !next.At.After(g.latest):
 		return decimal.Zero
 	case !g.flexible, restarted, g.Cause == Unprorated && !next.Amount.IsZero():

@@ -168,13 +168,26 @@ WITH due AS MATERIALIZED (
                                                CASE moment WHEN vacated THEN moment + interval '1 microsecond' ELSE d.closes END) t
            ), owed AS MATERIALIZED (
                SELECT at, level - least(billed, greatest(level, 0)) AS level FROM reached
+           -- A level that was dated in its period's last minute, before that was known, may be on no line. So it is also
+           -- sent with an earlier time, while the invoice can still be a draft.
+           ), echo AS (
+               SELECT (SELECT second
+                        WHERE sent.stamp > second AND second > d.opens AND d.closes = d.period_ends
+                          AND d.closes > now() - interval '3 days' AND owed.level IS DISTINCT FROM (
+                              SELECT i.value FROM weir.windows w, weir.window_items(w) i
+                               WHERE hashtext(meter || destination::text) = hashtext(d.meter || d.address::text)
+                                 AND destination = d.address AND aggregate || '' = 'last'
+                                 AND billed_at >= second AND i.at = second
+                               ORDER BY i.id DESC
+                               LIMIT 1)) AS at
+                 FROM sent, owed, date_trunc('minute', d.closes, 'UTC') m, LATERAL (SELECT m - interval '1 second') s (second)
            )
            SELECT CASE WHEN owed.level = d.written_off THEN NULL
-                       WHEN owed.level = sent.level AND d.from_at <= sent.from_at THEN NULL
+                       WHEN owed.level = sent.level AND d.from_at <= sent.from_at AND echo.at IS NULL THEN NULL
                        WHEN owed.level = 0 AND d.rows = 0 AND sent.stamp IS NULL THEN NULL -- an empty line bills 0
                        ELSE owed.level END AS level,
-                  owed.at, sent.stamp AS previous
-             FROM sent, owed
+                  owed.at, sent.stamp AS previous, echo.at AS echo, owed.level = sent.level AS unchanged
+             FROM sent, owed, echo
             WHERE d.aggregate = 'last' AND d.sends AND d.shadow IS NOT TRUE
            OFFSET 0) l ON true
 
@@ -233,7 +246,7 @@ WITH due AS MATERIALIZED (
            -- free for that.
            least(greatest(least(date_trunc('second', coalesce(d.at, accrued.at, d.last_at)), CASE WHEN safe AND d.aggregate = 'last' THEN latest - interval '59 seconds' END),
                           d.previous + interval '1 second', CASE WHEN safe THEN o.opens + interval '1 second' END),
-                 CASE WHEN safe THEN latest ELSE o.closes - interval '1 second' END) AS stamp
+                 CASE WHEN safe THEN latest ELSE o.closes - interval '1 second' END, CASE WHEN unchanged THEN echo END) AS stamp
       FROM levels d,
            -- Like a sum, level × time is dated at its latest usage, so no line that has ended gets the time after it.
            LATERAL (SELECT CASE WHEN d.aggregate = 'time_weighted' THEN greatest(d.from_at, d.billed_at, (
@@ -320,7 +333,8 @@ WITH due AS MATERIALIZED (
     UPDATE weir.windows w
        SET emitted = CASE WHEN j.verdict IS NOT NULL THEN w.emitted WHEN w.aggregate = 'last' THEN j.item ELSE w.emitted + j.item END,
            revision = w.revision + (j.verdict IS NULL)::int,
-           billed_at = CASE WHEN j.verdict IS NULL THEN j.stamp ELSE w.billed_at END,
+           billed_at = CASE WHEN j.verdict IS NOT NULL THEN w.billed_at
+                            WHEN j.stamp = j.echo AND w.billed_at < j.closes THEN greatest(j.stamp, w.billed_at) ELSE j.stamp END,
            destination = CASE WHEN j.shadow THEN CASE WHEN w.revision > 0 THEN w.destination END
                               WHEN j.verdict <> 'nothing' THEN w.destination ELSE j.address END,
            shadowed = CASE WHEN j.overdue THEN coalesce(w.shadowed, 0) WHEN j.shadow AND NOT j.free THEN w.total END,
@@ -334,7 +348,8 @@ WITH due AS MATERIALIZED (
            -- A held window rests until a change wakes it. The daily retry is for changes that leave no request.
            next_at = CASE WHEN j.verdict = 'nothing' THEN NULL
                           WHEN j.verdict IS NOT NULL THEN now() + interval '24 hours'
-                          WHEN abs(j.change - j.item) >= 1e-12 THEN now() END
+                          WHEN abs(j.change - j.item) >= 1e-12 THEN now()
+                          WHEN j.stamp > j.echo AND (j.stamp, j.item) IS DISTINCT FROM (w.billed_at, w.emitted) THEN now() END
       FROM judged j
      WHERE (w.source, w.tenant_key, w.meter, w.from_at, w.dimensions) = (j.source, j.tenant_key, j.meter, j.from_at, j.dimensions)
  RETURNING 1
