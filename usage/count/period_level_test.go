@@ -59,6 +59,19 @@ func TestLevelInTheLastMinute(t *testing.T) {
 	bills("9:10Z 9:59Z 4:20Z 4:59Z", `UPDATE weir.windows SET next_at = now()`)
 }
 
+// One pass takes two requests that concern the same window. Beside a flush, they would otherwise stay for ever.
+func TestEdgeThatHasComeAndGone(t *testing.T) {
+	db := pgtest.Migrated(t)
+	play(t, db, everyAggregate, "t last 9 2026-03-10T14:00:00Z", "= t last 03 9",
+		`INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:30Z')`, `DELETE FROM weir.edges`)
+	if _, err := cutter(t, db.URL()).Cut(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if left := text(t, db.Pool(), `SELECT count(*)::text FROM weir.flushes`); left != "0" {
+		t.Errorf("%s requests are left", left)
+	}
+}
+
 func TestRepeatedMaximumAfterADroppedPart(t *testing.T) {
 	db := pgtest.Migrated(t)
 	play(t, db, everyAggregate, `INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'), ('t', '2199-01-01Z')`,

@@ -40,8 +40,9 @@ WITH changed AS MATERIALIZED (
     -- Usage that seemed free may be owed after all.
     SELECT f.place, c.tenant_key, NULL, now()
       FROM (SELECT DISTINCT tenant_key FROM changed WHERE edge = 'infinity') c, weir.owed_again(c.tenant_key) f (place)
-), tried AS MATERIALIZED (
-    SELECT a.*, EXISTS (SELECT FROM weir.windows WHERE ctid = a.place FOR UPDATE SKIP LOCKED OFFSET 0) AS free FROM affected a
+), tried AS MATERIALIZED ( -- once for each window: one that this statement has updated would pass for locked
+    SELECT a.*, EXISTS (SELECT FROM weir.windows WHERE ctid = a.place FOR UPDATE SKIP LOCKED OFFSET 0) AS free
+      FROM (SELECT place, tenant_key, min(due) AS due FROM affected GROUP BY 1, 2) a
 ), taken AS (
     DELETE FROM weir.flushes
      WHERE id = ANY (ARRAY(SELECT id FROM changed WHERE tenant_key = '' OR tenant_key NOT IN (SELECT tenant_key FROM tried WHERE NOT free)))
