@@ -91,6 +91,11 @@ func TestStandingPolicy(t *testing.T) {
 			readings: sandbox.Readings{WholePeriodLines: true}, change: upgrade,
 			want: "carried 7, off 0, policy 0, person 0",
 		},
+		"the same, once weir.periods has forgotten the change": {
+			readings: sandbox.Readings{WholePeriodLines: true}, change: upgrade,
+			then: func(r *rig, _ object) { r.db.Exec(r, `DELETE FROM weir.periods`) },
+			want: "carried 7, off 0, policy 0, person 0",
+		},
 		"an invoice item without a quantity has billed what came in time": {
 			readings: sandbox.Readings{BareInvoiceItems: true}, change: upgrade,
 			want: "carried 0, off 7, policy 0, person 0",

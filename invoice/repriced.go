@@ -24,15 +24,21 @@ SELECT l.n, price.begins,
            (SELECT s.period_start FROM weir.invoice_lines s
              WHERE (s.exporter, s.mode, s.customer, s.invoice, s.part) = ($1, $2, l.customer, l.invoice, l.part)
                AND (s.carries > 0 OR s.written_off <> 0 OR s.period_start > l.begins)),
-           (SELECT date_trunc('minute', max(p.begins), 'UTC') FROM weir.periods p
-             WHERE (p.exporter, p.subscription, p.price) = ($1, l.subscription, l.price) AND p.begins < l.ends
-               AND (p.repriced OR p.begins = p.added) AND ($10::bool[])[l.n]))) AS begins
+           (SELECT date_trunc('minute', max(at), 'UTC')
+              FROM (SELECT p.begins FROM weir.periods p -- it forgets within a long period, but needs no events
+                     WHERE (p.exporter, p.subscription, p.price) = ($1, l.subscription, l.price)
+                       AND (p.repriced OR p.begins = p.added)
+                     UNION ALL
+                    SELECT t.ends FROM weir.terms t
+                     WHERE (t.exporter, t.subscription, t.next_price) = ($1, l.subscription, l.price)
+                       AND t.price <> l.price) began (at)
+             WHERE at < l.ends AND ($10::bool[])[l.n]))) AS begins
         OFFSET 0) price`
 
 // startAtPrices moves the start of each line to that of its price, and notes the second of that start.
 func (c *Config) startAtPrices(ctx context.Context, lines []Result) error {
 	may, err := fetch.Value[bool](ctx, c.DB, "read privileges",
-		`SELECT has_table_privilege('weir.periods', 'SELECT') AND has_table_privilege('weir.invoice_lines', 'SELECT')`)
+		`SELECT every(has_table_privilege('weir.' || t, 'SELECT')) FROM unnest('{periods,terms,invoice_lines}'::text[]) t`)
 	if err != nil || !may {
 		return err
 	}
