@@ -72,14 +72,17 @@ WITH meters AS MATERIALIZED (
                         WHERE b.periodic AND (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique') AND w.last_at >= b.at
                           AND a.address ->> 'customer' <> b.customer
                        OFFSET 0)
+), unwanted AS MATERIALIZED ( -- and not disproved by the tenant's subscriptions
+    SELECT *
+      FROM known k
+     WHERE NOT EXISTS (SELECT FROM wanted w WHERE (w.tenant_key, w.meter, w.at) = (k.tenant_key, k.meter, k.at))
+       AND NOT EXISTS (SELECT FROM spans s WHERE (s.tenant_key, s.meter, s.customer) = (k.tenant_key, k.meter, k.customer) AND s.begins < k.at AND k.at < s.ends)
 ), kept AS (
     SELECT k.*, coalesce(m.periodic, true) AS periodic
-      FROM known k
+      FROM unwanted k
       LEFT JOIN meters m ON m.name = k.meter
-     WHERE NOT EXISTS (SELECT FROM wanted w WHERE (w.tenant_key, w.meter, w.at) = (k.tenant_key, k.meter, k.at))
-       AND (m.name IS NULL -- another lane's
+     WHERE (m.name IS NULL -- another lane's
             OR k.at <= now()
-           AND NOT EXISTS (SELECT FROM spans s WHERE (s.tenant_key, s.meter, s.customer) = (k.tenant_key, k.meter, k.customer) AND s.begins < k.at AND k.at < s.ends)
            AND NOT EXISTS (SELECT FROM weir.periods p -- A customer who has left disproves it too, unless that would take something back.
                             WHERE NOT m.periodic AND (p.customer, p.meter, p.exporter) = (k.customer, m.id, $1) AND p.begins < k.at AND k.at < p.ends
                            OFFSET 0)

@@ -35,11 +35,14 @@ func locked(ctx context.Context, db DB, level pgx.TxIsoLevel, do func(pgx.Tx) er
 const namedSQL = `exporter = $1
        AND tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.payers WHERE hashtext(customer) IS NOT NULL))`
 
+// spansSQL finds the rows of the subscriptions $2 by their key, also while the statistics call the table empty.
+const spansSQL = `
+  FROM unnest($2::text[]) id,
+       LATERAL (SELECT ctid AS place, * FROM weir.periods WHERE (exporter, subscription) = ($1, id) OFFSET 0) p`
+
 const historiesSQL = `
 SELECT subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at,
-       coalesce(renews, ends), coalesce(fate, '')
-  FROM weir.periods
- WHERE exporter = $1 AND subscription = ANY ($2::text[])
+       coalesce(renews, ends), coalesce(fate, '')` + spansSQL + `
  ORDER BY begins, item`
 
 // saveSQL takes subscriptions, when each was seen, and its spans.
@@ -98,7 +101,7 @@ func (l *Learner) updateIn(ctx context.Context, tx pgx.Tx, ids []string, change 
 		seen = append(seen, h.seenAt)
 		spans = append(spans, string(text))
 	}
-	_, err = tx.Exec(ctx, `DELETE FROM weir.periods WHERE exporter = $1 AND subscription = ANY ($2)`, l.Lane, changed)
+	_, err = tx.Exec(ctx, `DELETE FROM weir.periods WHERE ctid = ANY (ARRAY(SELECT place`+spansSQL+`))`, l.Lane, changed)
 	if err == nil {
 		_, err = tx.Exec(ctx, saveSQL, l.Lane, changed, seen, spans)
 	}
