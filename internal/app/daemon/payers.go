@@ -37,6 +37,7 @@ func (w *work) followPayers(counter *count.Counter) {
 			Failure: "weir doesn't learn who pays",
 			Code:    job.OverdueCode,
 			Bills:   true,
+			Shared:  true,
 			Every:   time.Minute,
 			Wake:    mirror.Wake,
 			Least:   2 * time.Second,
@@ -49,6 +50,7 @@ func (w *work) followPayers(counter *count.Counter) {
 			Failure: "the usage of new payers waits",
 			Code:    job.OverdueCode,
 			Bills:   true,
+			Shared:  true,
 			Every:   time.Minute,
 			Run:     func(ctx context.Context) error { return readPayers(ctx, w.Pool, nil, unread) },
 		})

@@ -31,7 +31,7 @@ type Job struct {
 	Code string
 	// Bills reports that bills depend on the job, so that its problem fails weir doctor after an hour.
 	Bills bool
-	// Shared reports that relays take turns. Their failures add up, across restarts, until any of them succeeds.
+	// Shared reports that any relay's run will do. Their failures add up, across restarts, until any of them succeeds.
 	Shared bool
 
 	First  time.Duration        // the pause before the first run
