@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,4 +42,16 @@ func TestDoctorReportsASubscriberWhoStaysFree(t *testing.T) {
 	s.db.Exec(t, `UPDATE weir.customers SET paying = true`)
 	s.work()
 	s.has("4321", sentTotalSQL)
+}
+
+func TestSteadyLevelHasNotFallenSilent(t *testing.T) {
+	s := newSubscribed(t, sandbox.Readings{})
+	s.subscribe(-60*time.Hour, "a", "classic", "tokens")
+	s.use(-50*time.Hour, "a", "tokens", 1)
+	s.use(-50*time.Hour, "a", "disk", 0)
+	s.work()
+	said := s.run("doctor", "--json").stdout
+	if !strings.Contains(said, "tokens has fallen silent") || strings.Contains(said, "disk has fallen silent") {
+		t.Errorf("want only the sum to be silent, got %s", said)
+	}
 }

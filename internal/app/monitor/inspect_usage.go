@@ -137,7 +137,8 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 func checkOddUsage(ctx context.Context, in *Inspection) error {
 	warnings, err := count.ReadWarnings(ctx, in.DB)
 	for _, w := range warnings {
-		if _, configured := in.Settings.Usage.Meters[w.Meter]; configured || w.Kind != "silent" {
+		// A level that is repeated need only be recorded when it changes.
+		if m, configured := in.Settings.Usage.Meters[w.Meter]; configured && !m.Repeat || w.Kind != "silent" {
 			found := in.Add("usage."+w.Kind, health.Warn, w.Fix, "%s", w.Problem)
 			found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
 		}
