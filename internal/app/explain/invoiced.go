@@ -60,7 +60,9 @@ func (b *book) invoiced(t *tally) *Invoice {
 	if usage := steps.after(t.Sent); usage.IsNegative() && l.Quantity.IsZero() {
 		steps.add(BelowZero, usage.Neg())
 	}
-	if b.mayHaveArrived(rest(), doubtful) || b.levelled() && slices.ContainsFunc(b.items, b.mayBeTheLevel) {
+	// The items show only each hour's latest level. The comparison knows if an earlier one may be the line's.
+	someLevel := slices.ContainsFunc(b.items, b.mayBeTheLevel) || !l.caused(possibly, unaccepted...).IsZero()
+	if b.mayHaveArrived(rest(), doubtful) || b.levelled() && someLevel {
 		steps.add(Arrived, rest())
 	}
 	if gone := l.Expected.Decimal.Sub(t.Total); l.Expected.Valid && gone.IsPositive() && rest().IsPositive() && b.lostItems() {
