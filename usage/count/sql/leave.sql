@@ -5,7 +5,7 @@
 -- It reads the requests that changed customers have left; reopen.sql takes them.
 \set aside false
 WITH changed AS MATERIALIZED (
-    SELECT tenant_key AS tenant,
+    SELECT tenant_key AS tenant, greatest(min(asked_at), now() - interval '30 days') AS asked,
            coalesce((SELECT max(since) FROM weir.payers WHERE tenant_key = f.tenant_key AND isfinite(since)),
                     date_trunc('second', max(asked_at)) + interval '1 second') AS at
       FROM weir.flushes f
@@ -19,7 +19,7 @@ WITH changed AS MATERIALIZED (
                      WHERE tenant_key = tenant AND meter = m.meter AND aggregate = 'last' AND carried IS NULL
                        AND source <> '_repeat'
                        AND from_at >= date_trunc('hour', p.begins, 'UTC') AND from_at <= at AND last_at >= p.begins
-                       AND p.ends > now() - interval '1 day'
+                       AND p.ends > asked - interval '1 day'
                      ORDER BY destination IS NULL, from_at DESC
                      LIMIT 1) latest,
            LATERAL (SELECT jsonb_populate_record(w, jsonb_build_object('first_at', at, 'rows', 0)) OFFSET 0) n (next),
