@@ -43,7 +43,8 @@
 // # Repeated levels
 //
 // Stripe bills nothing for a period without an event, and Metronome may not. So "repeat: true" sends each tenant's
-// level again, within reconcile.interval of a period's start, until the level is 0 or the subscription ends.
+// level again, within reconcile.interval of a period's start, until the level is 0 or the subscription ends. Tenants
+// without a learnt edge take turns, about 40,000 an hour.
 //
 // If a whole period passes while no relay runs or the provider can't be read, or if the key may not read subscriptions
 // and you insert no edges, a period's level can be missed. The comparison of invoices reports that as missed_level.
