@@ -37,7 +37,7 @@
 // # Who pays
 //
 // Once a lane has free tenants, rounds also note in weir.payers when each payer has a subscription, and look for
-// subscriptions whose customer no tenant names in any database: the more payers, the less often, but at least daily.
+// subscriptions whose customer no tenant names in any database: the more payers, the less often, but at least hourly.
 // A change of who pays makes a round due early, and has Metronome asked about that customer.
 //
 // # Repeated levels

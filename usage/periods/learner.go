@@ -159,11 +159,11 @@ func (r *round) run(ctx context.Context) (err error) {
 	return r.findUnnamed(ctx)
 }
 
-// searchDue paces the checks that read all tenants, so that they cost no more than a portion each round. What they
+// searchDue paces the checks that read all tenants: the more there are, the rarer, down to once an hour. What they
 // have found is checked in every round, so that it ends with its cause.
 func (r *round) searchDue() bool {
 	s := r.state
-	rest := min(time.Duration(r.size/tenantsAtOnce)*r.Interval, wakeEvery)
+	rest := min(time.Duration(r.size/tenantsAtOnce)*r.Interval, time.Hour)
 	return r.now.Sub(s.Searched).Abs() >= rest || len(s.Conflicts)+len(s.Unnamed) > 0
 }
 
