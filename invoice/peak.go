@@ -16,7 +16,9 @@ import (
 // send. A maximum is a stack of layers, each of which is in the windows that reach it.
 const countsSQL = `
 WITH counted AS MATERIALIZED (
-    SELECT w.*, a.address, a.mapping_version, coalesce(w.billed_at, w.last_at) AS dated
+    SELECT w.*, a.address, a.mapping_version, coalesce(w.billed_at, (
+           SELECT least(w.last_at, date_trunc('minute', until, 'UTC') - interval '1 second') -- as an item would be
+             FROM weir.period(w.tenant_key, w.meter, w.last_at))) AS dated
       FROM weir.windows w, weir.address(w) a
      WHERE w.tenant_key = ANY ($3) AND w.aggregate IN ('max', 'unique') AND w.last_at >= $4 AND w.from_at < $5
        AND w.free IS NULL AND a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2

@@ -341,6 +341,25 @@ func TestMissedLevelOfACancellationIsOwedOnce(t *testing.T) {
 	r.policyDoes(r.withPolicy(), "carried 0, off 2, policy 0, person 0")
 }
 
+// A window that has sent nothing belongs to its own period, even if it has usage in that period's last minute.
+func TestPeakOfTheLastMinuteStaysInItsPeriod(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", plain, classicMode)
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('tokens', 'max', 'test', '0')`)
+	r.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', $1)`, r.customer)
+	for at, kind := range map[time.Duration]string{
+		0: "period", 2 * hour: "price", day: "period", day + 2*hour: "period", 2 * day: "period",
+	} {
+		r.db.Exec(t, `INSERT INTO weir.edges VALUES ('t', $1, $2)`, r.zero.Add(at), kind)
+	}
+	r.countAndSend(71, hour, hour)
+	r.countAndSend(71, day-5*time.Second, day)
+	r.countAndSend(62, day+hour, day+hour)
+	r.upgrade(sub, day+2*hour, "")
+	r.countAndSend(60, day+3*hour, day+3*hour)
+	r.policyDoes(r.withPolicy(), "carried 2, off 0, policy 0, person 0")
+}
+
 // While the invoice of a later period is awaited, usage that was written off or carried stays so.
 func TestComingInvoiceUndoesNoDecision(t *testing.T) {
 	r := newKept(t)
