@@ -77,6 +77,7 @@ func TestPeriodOwesItsLevelOnce(t *testing.T) {
 		{"falls", "flexible", "disk", "8 | swap 5 | swap 9", "[{8} {0} {0} {1}]"},
 		{"missed", "flexible", "disk", "8 | 11 swap", "[{8} {0} {3}]"},
 		{"dips", "flexible", "disk", "8 | 5 swap | 11", "[{8} {0} {3}]"},
+		{"recovers", "flexible", "disk", "8 | 5 swap | 11 swap 3", "[{8} {0} {0} {0}]"},
 		{"replaced", "flexible", "disk", "8 | replace 11", "[{8} {0} {3}]"},
 		{"peak", "flexible", "seats", "8 | replace 11", "[{8} {0} {3}]"},
 		{"keys", "flexible", "users", "@a @b | replace @b @c", "[{2} {0} {1}]"},
