@@ -97,7 +97,7 @@ func (r reading) explain() (causes []Cause, explained bool) {
 			}
 		}
 		switch v := r.value(c); {
-		case r.matches(v) && (!explained || len(c) < len(fit) || len(c) == len(fit) && c.inTime() < fit.inTime()):
+		case r.matches(v) && (!explained || len(c) < len(fit) || len(c) == len(fit) && r.doubts(c) < r.doubts(fit)):
 			fit, explained = c, true
 		case v.LessThan(r.value(least)):
 			least = c
@@ -137,11 +137,15 @@ func (r reading) explain() (causes []Cause, explained bool) {
 	return causes, false
 }
 
-// inTime counts the groups that were accepted in time. Of several that fit, they are the least likely to lack.
-func (c choice) inTime() (n int) {
+// doubts orders the choices that fit. Groups that were accepted in time are unlikely to lack. That a line has usage of
+// the next one comes last, since that excuses an excess which may be owed to the customer.
+func (r reading) doubts(c choice) (n int) {
 	for _, g := range c {
-		if g.code == JustBefore || g.code == DuringGrace {
+		switch {
+		case g.code == JustBefore, g.code == DuringGrace:
 			n++
+		case g.code == AtEnd && r.formula != reconcile.Last && r.value(choice{g}).GreaterThan(r.value(nil)):
+			n += 2
 		}
 	}
 	return n

@@ -112,6 +112,11 @@ func TestStandingPolicy(t *testing.T) {
 			},
 			want: "carried 12, off 0, policy 0, person 0",
 		},
+		"a correction of as much as the new price's first minute has": {
+			change: upgrade, last: "-7",
+			then: func(r *rig, _ object) { r.send("7", at+20*time.Second, 3*hour) },
+			want: "carried -7, off 0, policy 0, person 0",
+		},
 		"classic, to a yearly price": {
 			form: classicMode,
 			change: func(r *rig, sub object) {
