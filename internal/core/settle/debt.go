@@ -84,6 +84,7 @@ type balance struct {
 	waived      decimal.Decimal
 	corrected   decimal.Decimal // how much more was waived before a correction
 	unclear     decimal.Decimal // written off, and perhaps billed by hand
+	free        decimal.Decimal // with the amends
 	amends      decimal.Decimal
 	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
 
@@ -97,6 +98,7 @@ func (d *Debt) balance() (b balance) {
 	for i := range d.Decisions {
 		made := &d.Decisions[i]
 		b.owed = b.owed.Sub(made.Carried).Sub(made.WrittenOff)
+		b.free = b.free.Add(made.Free)
 		b.amends = b.amends.Add(made.Amends)
 		b.carried = b.carried.Add(made.Carried)
 		b.cost = b.cost.Add(made.Cost.Decimal)

@@ -138,6 +138,8 @@ func (h *hearing) decide() (State, string) {
 	}
 	if h.owed.IsNegative() && rule.Priced { // whatever the cause, the customer gets back what was paid
 		obstacle = Worst(d.Obstacles...)
+		// A part of a credit is only free as long as the rest is given, so both are priced together.
+		h.record(Split{Free: decimal.Max(h.amends.Sub(h.free), decimal.Zero)})
 	}
 	return h.price(obstacle)
 }
@@ -188,6 +190,7 @@ func (h *hearing) record(s Split) {
 	h.made.Carried = h.made.Carried.Add(s.Fits)
 	h.carried = h.carried.Add(s.Fits)
 	h.made.Free = h.made.Free.Add(s.Free)
+	h.free = h.free.Add(s.Free)
 	h.made.WrittenOff = h.made.WrittenOff.Add(s.Free)
 	h.owed = h.owed.Sub(s.Fits).Sub(s.Free)
 	open := &cmp.Or(h.account.Open, &Opening{}).Quote

@@ -134,6 +134,8 @@ func TestRareStories(t *testing.T) {
 		"a void line that ended before its period":      11038572,
 		"a corrected carry on a line of its own period": 13550129,
 		"the same, corrected in part":                   13552040,
+		"a partly free credit among included units":     15075279,
+		"the same at another price":                     15940917,
 	} {
 		if w := play(draw(seed)); w.wrong != "" {
 			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
