@@ -28,12 +28,9 @@ func (r *round) eachAccount(ctx context.Context, due []account,
 			return err
 		}
 	}
-	if !pass.Began.Equal(r.now) {
-		pass.Failed = append(pass.Failed, r.Updated[pass.Updated:]...)
-	}
 	maps.DeleteFunc(pass.Waits, func(_ int64, w wait) bool { return w.State == "" })
 	r.Waits = pass.Waits
-	r.Updated = pass.Failed
+	r.Updated = append(pass.Failed, r.Updated[pass.Updated:]...)
 	r.SettledAt = pass.Began
 	r.Settling = nil
 	return nil

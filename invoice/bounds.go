@@ -71,7 +71,7 @@ func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
 
 // doubtBounds takes back the verdict of equal lines whose windows don't fit their bounds, and adds a note to those that differ.
 func (c *comparison) doubtBounds(ctx context.Context) error {
-	found, err := c.find(ctx, crossingSQL, nil)
+	found, err := c.find(ctx, crossingSQL, c.tallies)
 	noted := map[*tally]bool{}
 	for _, f := range found {
 		f.line.facts.Dividing = f.line.facts.Dividing || f.meter != ""
@@ -86,7 +86,7 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 		}
 		switch l := f.line; l.Status {
 		case Equal:
-			if terms, _ := c.terms(l); !terms.Trial { // the comparison notes the error
+			if terms, _ := c.terms(ctx, l); !terms.Trial { // the comparison notes the error
 				l.doubt(AcrossBound, total, why)
 			}
 		case Differs:

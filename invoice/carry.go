@@ -70,11 +70,11 @@ func (c *Config) drawShare(ctx context.Context, plan *Settlement, part share, at
 	} else if err != nil {
 		return err
 	}
-	u, kind := holder.Count(it)
-	if kind == ledger.Used && u.Meter != plan.Meter {
-		plan.Refused = "the usage's feature is mapped to the meter " + u.Meter + ", which would bill it instead"
-	} else if kind != ledger.Used || !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value) {
+	switch u, _ := holder.Count(it); { // an item that the lane can't read has no customer
+	case !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value):
 		plan.Refused = "the lane couldn't send an item with this amount"
+	case u.Meter != plan.Meter:
+		plan.Refused = "the usage's feature is mapped to the meter " + u.Meter + ", which would bill it instead"
 	}
 	*plan.items = append(*plan.items, carriedItem{Item: it, copies: copies})
 	return nil

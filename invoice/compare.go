@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
@@ -21,79 +22,72 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 		meters, noMeters = c.Records.MetersByEvent(ctx)
 	}
 	lines, incomplete := c.Provider.Lines(ctx, q, budget)
-	incomplete = cmp.Or(incomplete, noMeters)
 
-	report := &Report{Lines: results(lines, meters, noMeters, q.Meter)}
-	items := ledger.OfAll // so that those without a customer are counted
-	if q.Customer != "" || q.Invoice != "" {
-		items = ledger.OfCustomers(namesOf(report.Lines))
+	all := c.comparison(results(lines, meters, machine.Wrap("the meters couldn't be read", noMeters), q.Meter), budget)
+	if q.Customer == "" && q.Invoice == "" {
+		all.items = ledger.OfAll // so that those without a customer are counted
 	}
-	var unread error
-	err := c.Check(ctx)
-	if err == nil {
-		unread, err = c.judgeAll(ctx, report, items, budget)
-	}
+	err := inOrder(ctx, c.Check, all.run)
+	report := all.report
 	if isAbsent(err) {
-		report, incomplete, err = &Report{Lines: results(lines, meters, noMeters, q.Meter)}, err, nil
-		for i := range report.Lines {
-			report.Lines[i].Why = cmp.Or(report.Lines[i].Why, incomplete.Error())
-		}
-	}
-	if err != nil {
+		report = &Report{Lines: results(lines, meters, err, q.Meter)}
+	} else if err != nil {
 		return nil, fmt.Errorf("compare invoices: %w", err)
 	}
-	if report.Requests, incomplete = budget.Used, cmp.Or(incomplete, unread); incomplete != nil {
-		report.Incomplete = incomplete.Error()
+	report.Requests = budget.Used
+	if why := cmp.Or(err, incomplete, noMeters, all.unread); why != nil {
+		report.Incomplete = why.Error()
 	}
 	return report, ctx.Err()
 }
 
-// judgeLines is judgeAll for lines whose periods are decided.
-func (c *Config) judgeLines(ctx context.Context, report *Report, items ledger.Selection,
-	budget *Budget) (unread, err error) {
-	all := &comparison{Config: c, tallies: tallies(report.Lines), tenants: map[string]map[string]bool{}}
-	all.terms = func(t *tally) (Terms, error) {
-		if t.facts.Terms != nil {
-			return *t.facts.Terms, nil
+// run gives each line its result.
+func (c *comparison) run(ctx context.Context) error {
+	return inOrder(ctx, c.startAtPrices, c.judgeLines, c.judgeAsShown)
+}
+
+func (c *comparison) judgeLines(ctx context.Context) error {
+	return inOrder(ctx, c.count, c.addLevels, c.moveSurpluses, c.addReported, c.judgeTallies, c.doubtBounds)
+}
+
+// judgeAsShown judges a line by the period that it shows, if it has more than the usage since its price began.
+func (c *comparison) judgeAsShown(ctx context.Context) error {
+	hasMore := func(l Result) bool {
+		return l.Start.After(l.facts.Line.Start) && (l.hasCause(MoreAtProvider) || l.Status == NotCompared && !l.flawed())
+	}
+	lines := c.report.Lines
+	if !slices.ContainsFunc(lines, hasMore) {
+		return nil
+	}
+	for i, l := range lines {
+		lines[i] = l.facts.fresh()
+		lines[i].exactStart = l.exactStart
+		if !hasMore(l) {
+			lines[i].Start = l.Start
 		}
-		terms, err := c.Provider.Terms(ctx, &t.Line, budget)
-		if unread = cmp.Or(unread, err); err == nil {
-			t.facts.Terms = &terms
-		}
-		return terms, err
 	}
-	forgotten, err := all.count(ctx, items, report)
-	if err == nil {
-		err = all.addLevels(ctx)
-	}
-	if err == nil {
-		err = all.moveSurpluses(ctx)
-	}
-	if err == nil {
-		err = all.addReported(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, t := range all.tallies {
+	return c.judgeLines(ctx)
+}
+
+func (c *comparison) judgeTallies(ctx context.Context) error {
+	for _, t := range c.tallies {
 		switch {
-		case !t.Start.After(forgotten):
+		case !t.Start.After(c.forgotten):
 			t.Why = "retention may have removed items of this period"
 			t.forgotten = true
 		case t.revoked():
 			t.judgeReplaced()
 		default:
-			judgeShared(t, func(*Line) (Terms, error) { return all.terms(t) })
+			judgeShared(t, func(*Line) (Terms, error) { return c.terms(ctx, t) })
 		}
 	}
-	all.judgeOverlaps()
-	err = all.doubtBounds(ctx)
-	return unread, err
+	c.judgeOverlaps(ctx)
+	return nil
 }
 
-// results names the meter of each line, and says why a line can't be compared at all. If only isn't "", it leaves out
-// the lines of other meters.
-func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, only string) []Result {
+// results names the meter of each line, and says why a line can't be compared at all, such as for a failure. If only
+// isn't "", it leaves out the lines of other meters.
+func results(lines []Line, meters map[string]reconcile.Meter, failure error, only string) []Result {
 	names := map[string]string{}
 	for name, m := range meters {
 		names[m.ID] = name
@@ -106,8 +100,8 @@ func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, on
 		case only != "" && f.Meter != "" && f.Meter != only:
 			continue
 		case f.Why != "":
-		case noMeters != nil:
-			f.Why = "the meters couldn't be read: " + noMeters.Error()
+		case failure != nil:
+			f.Why = failure.Error()
 		case f.Meter == "":
 			f.Why = "the meter " + l.MeterID + " no longer takes events, or is unknown"
 		case f.Formula == "":
@@ -118,60 +112,53 @@ func results(lines []Line, meters map[string]reconcile.Meter, noMeters error, on
 	return out
 }
 
-// tallies returns an empty tally for each line that can be compared.
-func tallies(results []Result) (all []*tally) {
-	open := map[string][]*tally{} // by customer
-	for i := range results {
-		r := &results[i]
-		if r.Why != "" && !r.Void {
-			continue
-		}
-		t := &tally{Result: r, formula: r.facts.Formula, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
-		for _, other := range open[r.Customer] {
-			if other.Meter == t.Meter && other.Start.Before(t.End) && t.Start.Before(other.End) && !other.revoked() && !t.revoked() {
-				pair(t, other)
-			}
-		}
-		open[r.Customer] = append(open[r.Customer], t)
-		all = append(all, t)
+// follow notes that what an earlier line of the invoice's period bills isn't before this one's.
+func (t *tally) follow(other *tally) {
+	if other.Start.Before(t.Start) && other.End.After(t.from) {
+		t.from = other.End
+		t.credited = true
 	}
-	for _, t := range all {
-		for _, other := range open[t.Customer] { // what another line bills isn't before this one's
-			if other.Meter == t.Meter && other.Start.Before(t.Start) && other.End.After(t.InvoiceStart) && !t.InvoiceStart.IsZero() {
-				t.InvoiceStart = other.End
-				t.credited = true
-			}
-		}
-	}
-	return all
 }
 
-// count adds the lane's items to the tallies. It returns the time up to which items may have been removed.
-func (c *comparison) count(ctx context.Context, items ledger.Selection, report *Report) (time.Time, error) {
+// count gives each line that can be compared a tally of the lane's items.
+func (c *comparison) count(ctx context.Context) (err error) {
+	c.tallies = nil
+	c.unread = nil
+	c.report.Unreadable = 0
 	var starts []time.Time
 	var lines []*Result
 	named := map[string][]*tally{}
-	for _, t := range c.tallies {
-		lines = append(lines, t.Result)
+	accounts := map[account][]*tally{}
+	for i := range c.report.Lines {
+		r := &c.report.Lines[i]
+		if r.Why != "" && !r.Void {
+			continue
+		}
+		t := newTally(r)
+		of := account{Customer: r.Customer, Meter: r.Meter}
+		for _, other := range accounts[of] {
+			pair(t, other)
+			t.follow(other)
+			other.follow(t)
+		}
 		for _, name := range t.names() {
 			named[name] = append(named[name], t)
+			c.tenants[name] = map[string]bool{}
 		}
-		if starts = append(starts, t.Start); !t.InvoiceStart.IsZero() {
-			starts = append(starts, t.InvoiceStart)
-		}
+		accounts[of] = append(accounts[of], t)
+		c.tallies = append(c.tallies, t)
+		lines = append(lines, r)
+		starts = append(starts, t.Start, t.from)
 	}
-	if starts == nil {
-		return time.Time{}, nil
+	if lines == nil {
+		return nil
 	}
-	return c.eachRun(ctx, ledger.Earlier(starts...), items, lineRuns(lines, false), func(e *ledger.Entry) {
-		if e.Kind == ledger.Unreadable && !e.Abandoned && !markUnreadable(e, named) {
-			report.Unreadable++
+	c.forgotten, err = c.eachRun(ctx, ledger.Earlier(starts...), c.items, lineRuns(lines, false), func(e *ledger.Entry) {
+		if e.Kind == ledger.Unreadable && !e.Abandoned {
+			c.markUnreadable(e, named)
 		}
 		for _, t := range named[e.Customer] {
 			if e.SubjectKind == ledger.Window {
-				if c.tenants[e.Customer] == nil {
-					c.tenants[e.Customer] = map[string]bool{}
-				}
 				c.tenants[e.Customer][e.TenantKey] = true
 			}
 			if t.Meter == e.Meter {
@@ -179,61 +166,30 @@ func (c *comparison) count(ctx context.Context, items ledger.Selection, report *
 			}
 		}
 	})
+	return err
 }
 
-// markUnreadable marks the lines to which an item may belong, by what can be read of its payload. It returns false if
-// the item names no customer.
-func markUnreadable(it *ledger.Entry, named map[string][]*tally) bool {
-	f, p := payload.Parse(it.Payload)
-	if p != nil {
-		return false
+// markUnreadable marks the lines to which an item may belong, by what can be read of its payload.
+func (c *comparison) markUnreadable(it *ledger.Entry, named map[string][]*tally) {
+	f, _ := payload.Parse(it.Payload) // it then has no fields
+	customer, noCustomer := f.Text("customer")
+	if noCustomer != nil {
+		c.report.Unreadable++
 	}
-	customer, p := f.Text("customer")
-	if p != nil {
-		return false
+	used := Span{End: it.InsertedAt}
+	if second, noTime := f.Time("timestamp"); noTime == nil {
+		used = Span{Start: time.Unix(second, 0), End: time.Unix(second+1, 0)}
 	}
 	meter, noMeter := f.Text("meter")
-	second, noTime := f.Time("timestamp")
 	for _, t := range named[customer] {
-		inside := t.Start.Unix() <= second && second < t.End.Unix()
-		if (noMeter != nil || meter == t.Meter) && (noTime == nil && inside || noTime != nil && it.InsertedAt.After(t.Start)) {
+		if (noMeter != nil || meter == t.Meter) && t.span().overlaps(used) {
 			t.unreadable = it.Name()
 		}
 	}
-	return true
 }
 
 // Ago returns the time that lies so far back by the database's clock, for Query.Since.
 func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time, err error) {
 	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
 	return now.Add(-age), machine.Wrap("read the database's clock", err)
-}
-
-// judgeAll gives each line of a report its result. unread is why the provider couldn't tell the terms of some line.
-// A line that has more than the usage since its price began is judged by the period that it shows.
-func (c *Config) judgeAll(ctx context.Context, report *Report, items ledger.Selection, b *Budget) (unread, err error) {
-	if err := c.startAtPrices(ctx, report.Lines); err != nil {
-		return nil, err
-	}
-	if unread, err = c.judgeLines(ctx, report, items, b); err != nil {
-		return unread, err
-	}
-	again := false
-	for i := range report.Lines {
-		l := &report.Lines[i]
-		if l.Start.After(l.facts.Line.Start) && (l.hasCause(MoreAtProvider) || l.Status == NotCompared && !l.flawed()) {
-			l.Start = l.facts.Line.Start
-			again = true
-		}
-	}
-	if !again {
-		return unread, nil
-	}
-	for i, l := range report.Lines {
-		report.Lines[i] = l.facts.fresh()
-		report.Lines[i].Start = l.Start
-		report.Lines[i].exactStart = l.exactStart
-	}
-	report.Unreadable = 0
-	return c.judgeLines(ctx, report, items, b)
 }

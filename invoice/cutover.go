@@ -52,7 +52,7 @@ SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
 
 // addReported notes in each tally what another job has reported to its line.
 func (c *comparison) addReported(ctx context.Context) error {
-	found, err := c.find(ctx, reportedSQL, nil)
+	found, err := c.find(ctx, reportedSQL, c.tallies)
 	for _, f := range found {
 		o := cmp.Or(f.line.reported, &reported{})
 		o.amount = o.amount.Add(f.amount)

@@ -39,11 +39,12 @@ func (r *Result) noteCarry(it *ledger.Entry) {
 // waiver is what one database has written off for a line.
 type waiver struct {
 	amount decimal.Decimal
-	shared *shared
+	shared shared
+	joined bool // it was compared with the total of several databases
 }
 
 const waiversSQL = `
-SELECT customer, invoice, part, written_off, facts -> 'Shared'
+SELECT customer, invoice, part, written_off, coalesce(facts -> 'Shared', '{}'), facts ? 'Shared'
   FROM weir.invoice_lines
  WHERE exporter = $1 AND mode = $2 AND customer = ANY ($3)
    AND (written_off <> 0 OR (facts #>> '{Shared,Seen}')::numeric <> 0)`
@@ -57,8 +58,9 @@ func (c *Config) waivers(ctx context.Context, customers []string) ([]map[[3]stri
 		var w waiver
 		rows := fetch.Rows(ctx, d.DB, "read what was written off",
 			waiversSQL, c.Lane, c.Records.Mode(), customers)
-		return rows.Each([]any{&key[0], &key[1], &key[2], &w.amount, &w.shared}, func() error {
-			all[i][key], w.shared = w, nil
+		return rows.Each([]any{&key[0], &key[1], &key[2], &w.amount, &w.shared, &w.joined}, func() error {
+			all[i][key] = w
+			w = waiver{}
 			return nil
 		})
 	})
@@ -67,23 +69,18 @@ func (c *Config) waivers(ctx context.Context, customers []string) ([]map[[3]stri
 // waive returns what the first database has written off for the line, and what all have.
 func (r *Result) waive(all []map[[3]string]waiver) (own, total decimal.Decimal) {
 	key := [3]string{r.Customer, r.Invoice, r.part()}
-	var before shared
 	first := all[0][key]
-	if first.shared != nil {
-		before = *first.shared
-	}
+	before := first.shared
 	var others decimal.Decimal
 	for _, of := range all[1:] {
-		if others = others.Add(of[key].amount); of[key].shared != nil {
-			others = others.Sub(of[key].shared.Taken)
-		}
+		others = others.Add(of[key].amount).Sub(of[key].shared.Taken)
 	}
 	if others.IsZero() { // the database may have left the list
 		others = before.Seen
 	}
 	total = first.amount.Add(others).Sub(before.Seen)
 	// A database that ran alone has taken the others' usage for a difference, and a clone repeats its original's decisions.
-	if r.spread && (first.shared == nil || !others.Equal(before.Seen)) {
+	if r.spread && (!first.joined || !others.Equal(before.Seen)) {
 		open := r.lacks().Sub(r.carried)
 		total = decimal.Min(decimal.Max(total, decimal.Min(open, decimal.Zero)), decimal.Max(open, decimal.Zero))
 	}

@@ -43,6 +43,9 @@ const (
 	expiredInTime = "it is too old to send, and is carried within its billing period"
 )
 
+// neverSent reports whether an item was abandoned before any attempt.
+func neverSent(it *ledger.Entry) bool { return it.Abandoned && it.Attempted.IsZero() }
+
 func expired(it *ledger.Entry) bool { return it.GivenUp == expiredLater || standsAlone(it) }
 
 // standsAlone reports whether an item is a debt of its own. Its line was still open, and gets the carry in its place.

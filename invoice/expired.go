@@ -14,9 +14,9 @@ import (
 // An item can be too old for the provider, but a debt has no timestamp. So the policy abandons such an item, which
 // stays owed, and settles it like other usage that has missed its line.
 
-// takeExpired abandons the expired items that the policy can settle, and returns their customers. Others are only
+// takeExpired abandons the expired items that the policy can settle, and makes their customers due. Others are only
 // looked at again in a sweep.
-func (r *round) takeExpired(ctx context.Context, sweep bool) (customers []string, err error) {
+func (r *round) takeExpired(ctx context.Context) error {
 	p := r.planner()
 	ids := r.Position.ids()
 	before := append(r.Expired, make([]int64, len(p.ledger()))...)
@@ -31,8 +31,8 @@ func (r *round) takeExpired(ctx context.Context, sweep bool) (customers []string
 			}
 		})
 		if err != nil {
-			return nil, err
-		} else if !sweep && r.Expired[i] == before[i] {
+			return err
+		} else if !r.sweeping() && r.Expired[i] == before[i] {
 			continue
 		}
 		for of, items := range due {
@@ -40,10 +40,11 @@ func (r *round) takeExpired(ctx context.Context, sweep bool) (customers []string
 				r.unread = cmp.Or(r.unread, fmt.Errorf("settle items that are too old to send: %w", err))
 				r.Expired[i] = 0
 			}
-			customers = append(customers, of.Customer)
+			r.Watched = append(r.Watched, of.Customer)
+			r.Due = append(r.Due, of.Customer)
 		}
 	}
-	return customers, nil
+	return nil
 }
 
 func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, items []*ledger.Entry) error {
@@ -60,9 +61,10 @@ func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, i
 		by := machine.Operator{Actor: policyActor, Reason: expiredLater}
 		switch place := history.Place(settle.Usage{At: it.At, Accepted: p.now}); {
 		case place.Cause == settle.Pause, place.Cause == settle.Trial:
-		case history.Level && place.Cause == settle.Current: // no carry can stand in for it
-			continue
 		case place.Cause == settle.Current:
+			if history.Level { // no carry can stand in for it
+				continue
+			}
 			by.Reason = expiredInTime
 		case place.Cause != settle.Billed && it.At.Before(p.From), !place.Period.After(forgotten):
 			continue // no comparison would find it

@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -39,11 +40,7 @@ func (r reading) scale(usage decimal.Decimal) decimal.Decimal {
 	if !r.divided {
 		return usage
 	}
-	units, rest := usage.QuoRem(decimal.NewFromInt(r.DivideBy), 0)
-	if r.RoundUp && rest.IsPositive() {
-		return units.Add(decimal.NewFromInt(1))
-	}
-	return units
+	return settle.Packs(usage, decimal.NewFromInt(r.DivideBy), r.RoundUp)
 }
 
 func (r reading) value(c choice) decimal.Decimal { return r.scale(r.usage(c)) }
@@ -87,30 +84,22 @@ func (t *tally) choices() (sure, open choice) {
 // the groups that are present, which are few.
 func (r reading) explain() (causes []Cause, explained bool) {
 	sure, open := r.choices()
-	var fit choice
-	least, most := sure, sure
-	for set := range 1 << len(open) {
-		c := slices.Clone(sure)
-		for i, g := range open {
-			if set&(1<<i) != 0 {
-				c = append(c, g)
-			}
-		}
-		switch v := r.value(c); {
-		case r.matches(v) && (!explained || len(c) < len(fit) || len(c) == len(fit) && r.doubts(c) < r.doubts(fit)):
-			fit, explained = c, true
-		case v.LessThan(r.value(least)):
-			least = c
-		case v.GreaterThan(r.value(most)):
-			most = c
+	all := []choice{sure}
+	for _, g := range open {
+		for _, c := range all {
+			all = append(all, append(slices.Clone(c), g))
 		}
 	}
+	byValue := func(a, b choice) int { return r.value(a).Cmp(r.value(b)) }
+	least := slices.MinFunc(all, byValue)
+	most := slices.MaxFunc(all, byValue)
 	rest := func(code Code, c choice) []Cause {
 		return append(r.causes(c), Cause{Code: code, Quantity: r.Quantity.Sub(r.value(c)), Why: meanings[code]})
 	}
-	switch {
-	case explained:
-		return r.causes(fit), true
+	switch fit := slices.DeleteFunc(all, func(c choice) bool { return !r.matches(r.value(c)) }); {
+	case len(fit) > 0:
+		likelier := func(a, b choice) int { return cmp.Or(len(a)-len(b), r.doubts(a)-r.doubts(b)) }
+		return r.causes(slices.MinFunc(fit, likelier)), true
 	case slices.ContainsFunc(r.total(sure).Latest, func(e ledger.Event) bool { return r.matches(r.scale(e.Value)) }):
 		return rest(SameSecond, sure), true
 	case r.formula == reconcile.Last && slices.ContainsFunc(open, func(g group) bool { return g.code != AtStart && g.code != AtEnd }):

@@ -1,11 +1,8 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"time"
-
-	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Feed is a Provider that can be followed.
@@ -63,17 +60,6 @@ type Price struct {
 	RoundUp  bool   `json:"round_up,omitempty"`
 }
 
-// Span is a time from Start up to End, which it excludes.
-type Span struct{ Start, End time.Time }
-
-func (s Span) has(t time.Time) bool { return !t.Before(s.Start) && t.Before(s.End) }
-
-// including returns the span that also has the minute of a time. The zero Span is empty.
-func (s Span) including(t time.Time) Span {
-	minute := t.UTC().Truncate(time.Minute)
-	return Span{Start: ledger.Earlier(cmp.Or(s.Start, minute), minute), End: ledger.Later(s.End, minute.Add(time.Minute))}
-}
-
 // Subscription says which usage a customer can expect on invoices.
 type Subscription struct {
 	ID             string `json:",omitempty"` // as in Line.Subscription; "" if it is unknown
@@ -98,9 +84,4 @@ type SubscriptionItem struct {
 	Period  Span   // the current one
 	// Added is when the item was added, perhaps with another price; zero if the provider doesn't tell.
 	Added time.Time `json:",omitzero"`
-}
-
-// lasts reports whether the subscription has begun at a time, and hasn't ended.
-func (s *Subscription) lasts(at time.Time) bool {
-	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
 }

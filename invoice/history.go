@@ -33,7 +33,7 @@ type surveyor struct {
 	*progress
 	now           time.Time
 	subscriptions map[string][]Subscription // by customer, of those that it is asked about
-	said          payers
+	said          func() (payers, error)
 }
 
 // read returns the records of some customers, with the lines that are unsettled or end at since or later.
@@ -76,9 +76,6 @@ func (c *surveyor) read(ctx context.Context, customers []string, since time.Time
 	all.terms, err = c.endedTerms(ctx, ids...)
 	return all, err
 }
-
-// account names a customer's meter.
-type account struct{ Customer, Meter string }
 
 // survey returns an account's history, and its recorded gaps.
 func (all *records) survey(a account) *settle.Survey {

@@ -22,16 +22,16 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	if !equal {
 		causes, explained = r.explain()
 	}
-	lacks := !equal && t.Quantity.LessThan(expected)
+	lacks := t.Quantity.LessThan(expected)
 	switch {
 	case explained:
 	case t.unreadable != "":
 		t.Why = fmt.Sprintf("%s may belong to this line, but the lane can't read it", t.unreadable)
-	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
-	case !equal && t.Doubt != "":
-		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)
 	case equal && t.Roundings > 1 && t.groups[group{code: Late}] != nil && r.matches(r.value(choice{{code: Late}})):
 		t.Why = "some usage came late, and rounding hides whether the line has it"
+	case equal, slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
+	case t.Doubt != "":
+		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)
 	case lacks && t.shared:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
 	}
@@ -56,9 +56,9 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	t.Status, t.Expected = Equal, decimal.NewNullDecimal(expected)
 	if !equal {
 		t.Status, t.Difference, t.Causes = Differs, decimal.NewNullDecimal(t.Quantity.Sub(expected)), causes
+		t.facts.Rounded = !explained && t.Truncated && t.fractions
 	}
 	t.foreign, t.facts.Divided = len(t.cells) == 0, r.divided || t.Roundings > 0
-	t.facts.Rounded = !equal && !explained && t.Truncated && t.fractions
 	for _, c := range t.Causes {
 		if c.Code == Late && (c.group.sure || t.Estimated) && explained {
 			t.facts.Late = t.facts.Late.Sub(c.Quantity)

@@ -81,12 +81,12 @@ type round struct {
 	config Config
 	feed   Feed
 	budget *Budget
+	said   func() (payers, error)
 	now    time.Time // the database's
 	unread error     // the first thing that the provider didn't tell
 
 	carried, writtenOff, free []Decision
 
-	resumed    bool  // it continues an interrupted one
 	recount    bool  // lines may have been deleted since they were counted
 	unchecked  bool  // a database was missing from the start
 	followed   bool  // it has asked for events
@@ -135,11 +135,12 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		from := r.now.Add(-lookBack)
 		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
 	}
-	if r.resumed = r.Stage != starting; r.SettledAt.IsZero() && !r.resumed {
+	if r.SettledAt.IsZero() && r.Stage == starting {
 		r.Upgraded = r.ReadAt
 	}
 	working, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
+	r.said = r.config.payersOnce(working)
 	halfway := time.Now().Add(cmp.Or(k.worksFor, lease/2))
 	r.saving = saving{turn: taken, deadline: halfway, saved: time.Now()}
 	err = cmp.Or(r.run(working), ctx.Err())

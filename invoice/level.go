@@ -74,25 +74,23 @@ SELECT tenants[1], address, version, greatest(opens, last_at), n, meter, last_at
 
 // addLevels adds a line's level to its tally if no item has it.
 func (c *comparison) addLevels(ctx context.Context) error {
-	found, err := c.find(ctx, levelsSQL, func(t *tally) bool { return t.formula == reconcile.Last && !t.byHand })
+	found, err := c.find(ctx, levelsSQL, c.without(func(t *tally) bool { return t.formula != reconcile.Last || t.byHand }))
 	// A tenant who has moved has a level in several databases. The one with the latest usage holds.
 	slices.SortStableFunc(found, func(a, b finding) int { return b.at.Compare(a.at) })
-	levels := map[*tally][]finding{} // one for each database's meter
+	levels := map[*tally]decimal.Decimal{}
+	senders := map[*tally][][2]string{} // databases and meters
 	seen := map[finding]bool{}
 	for _, f := range found {
 		if of := (finding{line: f.line, tenant: f.tenant, meter: f.meter}); !seen[of] {
 			seen[of] = true
-			levels[f.line] = append(levels[f.line], f)
+			levels[f.line] = levels[f.line].Add(f.amount)
+			senders[f.line] = append(senders[f.line], [2]string{f.database, f.meter})
 		}
 	}
-	for t, all := range levels {
-		var level decimal.Decimal
+	for t, level := range levels {
 		cause := MissedLevel
-		for _, f := range all {
-			level = level.Add(f.amount)
-			if f.database != all[0].database || f.meter != all[0].meter {
-				cause = SharedLevel
-			}
+		if len(slices.Compact(senders[t])) > 1 {
+			cause = SharedLevel
 		}
 		if !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
 			t.addLacking(cause, level)

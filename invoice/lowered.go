@@ -27,7 +27,7 @@ SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens,
 
 // moveSurpluses takes each such surplus from the tally of the old price, and adds it to that of the new one.
 func (c *comparison) moveSurpluses(ctx context.Context) error {
-	found, err := c.find(ctx, surplusSQL, func(t *tally) bool { return t.formula == reconcile.Sum })
+	found, err := c.find(ctx, surplusSQL, c.without(func(t *tally) bool { return t.formula != reconcile.Sum }))
 	for _, f := range found {
 		if !f.flag {
 			f.amount = f.amount.Neg()

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -15,8 +16,11 @@ import (
 // One that is no older than that was a double sign-up.
 const handover = time.Hour
 
-// pair notes that the periods of two lines overlap.
+// pair notes whether the periods of two lines of an account overlap.
 func pair(a, b *tally) {
+	if !a.span().overlaps(b.span()) || a.revoked() || b.revoked() {
+		return
+	}
 	a.shared = true
 	b.shared = true
 	// A revision or a removed price continues the same item.
@@ -57,11 +61,11 @@ func (t *tally) twice(o overlap) decimal.Decimal {
 }
 
 // judgeOverlaps takes from each line's expected quantity what an earlier line has already billed.
-func (c *comparison) judgeOverlaps() {
+func (c *comparison) judgeOverlaps(ctx context.Context) {
 	for _, t := range c.tallies {
 		for _, o := range t.overlaps {
 			amount := decimal.Min(t.twice(o), t.Expected.Decimal)
-			if !amount.IsPositive() || c.mayBeFree(t) || c.mayBeFree(o.earlier) {
+			if !amount.IsPositive() || c.mayBeFree(ctx, t) || c.mayBeFree(ctx, o.earlier) {
 				continue
 			}
 			t.Status = Differs
@@ -76,7 +80,7 @@ func (c *comparison) judgeOverlaps() {
 }
 
 // mayBeFree reports whether the line is a trial, or that can't be read now.
-func (c *comparison) mayBeFree(t *tally) bool {
-	terms, err := c.terms(t)
+func (c *comparison) mayBeFree(ctx context.Context, t *tally) bool {
+	terms, err := c.terms(ctx, t)
 	return terms.Trial || err != nil
 }

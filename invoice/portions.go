@@ -20,13 +20,8 @@ const (
 
 // nextPortion returns how many customers follow a portion of some size that began at a time.
 func nextPortion(size int, began time.Time) int {
-	switch took := time.Since(began); {
-	case took < portionTakes/2:
-		return min(2*size, customersAtOnce)
-	case took > portionTakes:
-		return max(1, size/2)
-	}
-	return size
+	fit := size * int(portionTakes.Milliseconds()) / int(time.Since(began).Milliseconds()+1)
+	return max(1, min(fit, 2*size, customersAtOnce))
 }
 
 // drain empties a list of the progress, a portion at a time.

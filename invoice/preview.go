@@ -21,7 +21,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	if s.mode != c.Records.Mode() {
 		return refused(s, "the line is from mode "+s.mode+", and the lane's key isn't"), nil
 	}
-	p := &planner{surveyor: surveyor{Config: &c, progress: &progress{}}, feed: feed, budget: b}
+	p := &planner{surveyor: surveyor{Config: &c, progress: &progress{}, said: c.payersOnce(ctx)}, feed: feed, budget: b}
 	err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress)
 	if err := cmp.Or(machine.Wrap("read how far invoices are compared", err), c.Check(ctx)); err != nil {
 		return nil, err

@@ -11,12 +11,12 @@ type progress struct {
 	From     time.Time `json:"from"` // all invoices that were created since then are read
 	Position Position  `json:"position"`
 	Events   events    `json:"events,omitzero"`
-	// Seen has the highest item id at the last two rounds. Each item is looked at twice, since ids commit in any order.
-	// The sweep finds what commits later still.
-	Seen      [2]int64            `json:"seen"`
-	SeenIn    map[string][2]int64 `json:"seen_in,omitempty"` // the same by label, for several databases
-	ActiveAt  time.Time           `json:"active_at"`         // when a round last saw a new item
-	ReadAt    time.Time           `json:"read_at"`           // when one last read all new invoices
+	// SeenIn has each database's highest item id at the last two rounds, by label. Each item is looked at twice, since
+	// ids commit in any order. The sweep finds what commits later still.
+	SeenIn    map[string][2]int64 `json:"seen_in,omitempty"`
+	Seen      [2]int64            `json:"seen"`      // the same, as an earlier release stores it for one database
+	ActiveAt  time.Time           `json:"active_at"` // when a round last saw a new item
+	ReadAt    time.Time           `json:"read_at"`   // when one last read all new invoices
 	SweptAt   time.Time           `json:"swept_at"`
 	SettledAt time.Time           `json:"settled_at"`
 	Upgraded  time.Time           `json:"upgraded,omitzero"`  // ReadAt, as an earlier release has left it
@@ -64,6 +64,11 @@ type settling struct {
 	Waits   map[int64]wait `json:"waits"`
 	Failed  []string       `json:"failed"` // customers
 }
+
+func (p *progress) sweeping() bool { return !p.SweepBegan.IsZero() }
+
+// surveying reports whether a sweep has yet to list the subscriptions, or to search some customers.
+func (p *progress) surveying() bool { return p.Unlisted < 0 || len(p.Unsurveyed) > 0 }
 
 // predates reports whether a period that has ended at some time was invoiced under an earlier release.
 func (p *progress) predates(end time.Time) bool { return end.Add(time.Hour).Before(p.Upgraded) }

@@ -15,14 +15,13 @@ import (
 // proof is a stored line, and the items of its period. It asks what the provider has counted, not what is owed.
 type proof struct {
 	Result
-	id        int64
-	due       *time.Time // weir.invoice_lines.prove_at, if that has come
-	unsettled bool
+	id       int64
+	due      *time.Time // weir.invoice_lines.prove_at, if that has come
+	disputes []Span     // of the unsettled lines of its account
 
-	sent     ledger.Total    // of the accepted items that may be on the line
-	unclear  bool            // so may one that isn't accepted, which could make up for a missing one
-	waiting  []*ledger.Entry // those that aren't confirmed
-	disputed bool            // some are left out, since they are also on an unsettled line
+	sent    ledger.Total    // of the accepted items that may be on the line
+	unclear bool            // so may one that isn't accepted, which could make up for a missing one
+	waiting []*ledger.Entry // those that aren't confirmed, unless they are disputed
 }
 
 // waits reports whether an entry, its cancellation, or perhaps a twin of it, waits for confirmation.
@@ -32,38 +31,40 @@ func waits(e *ledger.Entry) bool {
 
 // mayHave reports whether an item may have reached the provider before the line was fixed.
 func (p *proof) mayHave(e *ledger.Entry) bool {
-	if e == nil || e.State == machine.Rejected || e.Abandoned && e.Attempted.IsZero() {
-		return false
-	}
-	return !fate(e, &p.Line).sure
+	return e != nil && e.State != machine.Rejected && !neverSent(e) && !fate(e, &p.Line).sure
 }
 
+// add adds an item, if it is of the line's period.
 func (p *proof) add(e *ledger.Entry) {
-	if !p.mayHave(e) {
+	if e.Meter != p.Meter || e.Lacking != "" || !p.span().has(e.At) || !slices.Contains(p.names(), e.Customer) {
 		return
 	}
-	if p.mayHave(e.Cancel) {
-		p.unclear = p.unclear || !e.Cancel.Arrived()
+	if waits(e) && !slices.ContainsFunc(p.disputes, func(s Span) bool { return s.has(e.At) }) {
+		p.waiting = append(p.waiting, e)
+	}
+	switch {
+	case !p.mayHave(e):
 		return
+	case p.mayHave(e.Cancel):
+		e = e.Cancel
+	default:
+		p.sent.Plus(totalOf(e, p.facts.Formula))
 	}
 	p.unclear = p.unclear || !e.Arrived()
-	p.sent.Plus(totalOf(e, p.facts.Formula))
 }
 
 // shows reports whether the line may stand for some usage, whether or not it shows that divided.
 func (p *proof) shows(usage decimal.Decimal) bool {
-	if !p.Quantity.IsNegative() {
-		usage = decimal.Max(usage, decimal.Zero)
-	}
+	usage = p.billable(usage)
 	r := reading{tally: &tally{Result: &p.Result}, divided: p.DivideBy > 1}
 	return r.matches(usage) || r.matches(r.scale(usage))
 }
 
 // proven returns the waiting items that the provider must have counted: the line equals all that can be on it, and
 // wouldn't without the item. A level proves the earlier ones with it, since they can't change the bill.
-func (p *proof) proven() (items []*ledger.Entry) {
+func (p *proof) proven(forgotten time.Time) (items []*ledger.Entry) {
 	formula := p.facts.Formula
-	if p.Invoice == "" || p.facts.Why != "" || p.ReplacedBy != "" || p.unclear {
+	if p.Invoice == "" || p.facts.Why != "" || p.ReplacedBy != "" || p.unclear || !p.Start.After(forgotten) {
 		return nil
 	}
 	all := p.sent.Numbers(formula)[0]
@@ -71,22 +72,17 @@ func (p *proof) proven() (items []*ledger.Entry) {
 		return nil
 	}
 	for _, e := range p.waiting {
-		part := e.Value
-		switch formula {
-		case reconcile.Count:
-			part = decimal.NewFromInt(1)
-		case reconcile.Last:
+		both := []*ledger.Entry{e}
+		part := unitsOf(e, formula)
+		if formula == reconcile.Last {
 			part = all
 		}
 		if p.mayHave(e.Cancel) {
+			both = append(both, e.Cancel)
 			part = part.Neg()
 		}
-		if !p.mayHave(e) || p.shows(all.Sub(part)) && !e.Value.IsZero() {
-			continue
-		}
-		items = append(items, e)
-		if p.mayHave(e.Cancel) {
-			items = append(items, e.Cancel)
+		if p.mayHave(e) && (e.Value.IsZero() || !p.shows(all.Sub(part))) {
+			items = append(items, both...)
 		}
 	}
 	return items

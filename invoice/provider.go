@@ -87,6 +87,27 @@ type Line struct {
 // names returns all names by which items may mean the line's customer.
 func (l *Line) names() []string { return append([]string{l.Customer}, l.Aliases...) }
 
+func (l *Line) span() Span { return Span{Start: l.Start, End: l.End} }
+
+// margin returns for how long after a bound usage may be on either side of it.
+func (l *Line) margin() time.Duration {
+	if l.Sharp {
+		return 0
+	}
+	return time.Minute
+}
+
+// billable returns what some usage would bill. A negative amount bills 0, unless the line shows one.
+func (l *Line) billable(usage decimal.Decimal) decimal.Decimal {
+	if l.Quantity.IsNegative() {
+		return usage
+	}
+	return decimal.Max(usage, decimal.Zero)
+}
+
+// account names a customer's meter.
+type account struct{ Customer, Meter string }
+
 // Terms are the reasons for which a line may have less than its period's usage.
 type Terms struct {
 	Trial bool

@@ -36,7 +36,8 @@ SELECT l.n, price.begins,
         OFFSET 0) price`
 
 // startAtPrices moves the start of each line to that of its price, and notes the second of that start.
-func (c *Config) startAtPrices(ctx context.Context, lines []Result) error {
+func (c *comparison) startAtPrices(ctx context.Context) error {
+	lines := c.report.Lines
 	may, err := fetch.Value[bool](ctx, c.DB, "read privileges",
 		`SELECT every(has_table_privilege('weir.' || t, 'SELECT')) FROM unnest('{periods,terms,invoice_lines}'::text[]) t`)
 	if err != nil || !may {
@@ -61,11 +62,8 @@ func (c *Config) startAtPrices(ctx context.Context, lines []Result) error {
 	rows := fetch.Rows(ctx, c.DB, "read when prices began", pricedFromSQL,
 		c.Lane, c.Records.Mode(), customers, invoices, parts, subscriptions, prices, starts, ends, wanted)
 	return rows.Each([]any{&n, &begins, &exact}, func() error {
-		l := &lines[n-1]
-		if begins.After(l.Start) {
-			l.Start = begins.UTC()
-		}
-		l.exactStart = exact
+		lines[n-1].Start = begins.UTC()
+		lines[n-1].exactStart = exact
 		return nil
 	})
 }

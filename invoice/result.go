@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -135,10 +136,9 @@ const maxExamples = 5
 // add counts an item, and names it if it is among those with the lowest ids.
 func (c *Cause) add(it *ledger.Entry) {
 	c.Items++
-	i := 0
-	for i < len(c.Examples) && cmp.Or(cmp.Compare(c.Examples[i], it.ID), cmp.Compare(c.DatabaseOf(i), it.Database)) < 0 {
-		i++
-	}
+	i := sort.Search(len(c.Examples), func(i int) bool {
+		return cmp.Or(cmp.Compare(c.Examples[i], it.ID), cmp.Compare(c.DatabaseOf(i), it.Database)) >= 0
+	})
 	c.Examples = slices.Insert(c.Examples, i, it.ID)[:min(c.Items, maxExamples)]
 	if it.Database != "" {
 		c.Databases = slices.Insert(c.Databases, i, it.Database)[:len(c.Examples)]

@@ -3,51 +3,27 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math/bits"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
 func (r *round) run(ctx context.Context) error {
-	if err := r.config.Check(ctx); err != nil {
-		r.unchecked = true
-		return err
-	}
-	if err := r.config.takeOver(ctx); err != nil {
-		return err
-	}
-	if err := r.start(ctx); err != nil {
-		return err
-	}
-	if err := r.touchNew(ctx); err != nil {
-		return err
-	}
-	sweep := !r.SweepBegan.IsZero()
-	// The invoices of a lane without recent items are read only by sweeps.
-	active := r.now.Sub(r.ActiveAt) < lookBack
-	if sweep || active || r.ReadAt.Before(r.SweptAt) || len(r.Unsurveyed) > 0 {
-		if err := r.compareNews(ctx, sweep && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0); err != nil {
-			return err
-		}
-	}
-	if err := r.compareDue(ctx); err != nil {
-		return err
-	}
-	if r.ReadAt.Equal(r.now) {
-		if err := r.findDebts(ctx, sweep); err != nil {
-			return err
-		}
-	}
-	if err := r.settle(ctx); err != nil {
-		return err
-	}
+	return inOrder(ctx, r.check, r.config.takeOver, r.start, r.touchNew, r.touchUnseen, r.prepareVisits, r.compareNews,
+		r.compareDue, r.findDebts, r.settle, r.finish)
+}
+
+func (r *round) check(ctx context.Context) error {
+	err := r.config.Check(ctx)
+	r.unchecked = err != nil
+	return err
+}
+
+func (r *round) finish(ctx context.Context) error {
 	r.Stage = starting
 	return noteCounts(ctx, r.DB, r.recount)
 }
@@ -73,29 +49,23 @@ func (r *round) start(ctx context.Context) error {
 }
 
 // findDebts finds what the comparison of new lines and items doesn't. It needs all new invoices.
-func (r *round) findDebts(ctx context.Context, sweep bool) error {
-	owing, err := r.takeExpired(ctx, sweep)
-	if err != nil {
-		return err
+func (r *round) findDebts(ctx context.Context) error {
+	if !r.ReadAt.Equal(r.now) {
+		return nil
 	}
-	r.Watched = append(r.Watched, owing...)
-	r.Due = ledger.Names(r.Due, owing)
-	if err := r.compareDue(ctx); err != nil {
-		return err
-	}
-	if err := r.reread(ctx); err != nil {
-		return err
-	}
-	if err := r.findUnlined(ctx, sweep); err != nil {
-		return err
-	}
+	return inOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchWatched, r.dropGaps)
+}
+
+func (r *round) dropGaps(ctx context.Context) error {
 	dropped, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane)
 	r.recount = dropped.RowsAffected() > 0
 	return machine.Wrap("remove usage that has got its line", err)
 }
 
 func (r *round) planner() *planner {
-	return &planner{surveyor: surveyor{Config: &r.config, progress: &r.progress, now: r.now}, feed: r.feed, budget: r.budget}
+	s := surveyor{Config: &r.config, progress: &r.progress, now: r.now, said: r.said}
+	s.subscriptions = map[string][]Subscription{}
+	return &planner{surveyor: s, feed: r.feed, budget: r.budget}
 }
 
 // carriedSQL returns up to $3 invoices whose carries aren't invoiced yet: those with credits first, and then those that
@@ -150,12 +120,14 @@ type follower interface {
 // invoicesAtOnce is after how many invoices a portion ends, even if it has few customers or only drafts.
 const invoicesAtOnce = 500
 
-// compareNews compares the lines of the invoices that were finalized since the last round. It reads the events first,
-// if they are wanted.
-func (r *round) compareNews(ctx context.Context, withEvents bool) error {
-	if err := r.prepareVisits(ctx); err != nil {
-		return err
+// compareNews compares the lines of the invoices that were finalized since the last round. Those of a lane without
+// recent items are read only by sweeps.
+func (r *round) compareNews(ctx context.Context) error {
+	active := r.now.Sub(r.ActiveAt) < lookBack
+	if !r.sweeping() && !active && !r.surveying() {
+		return nil
 	}
+	withEvents := r.sweeping() && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0
 	if r.budget.Max == 0 {
 		r.unread = ErrBudget
 		return nil
@@ -164,47 +136,46 @@ func (r *round) compareNews(ctx context.Context, withEvents bool) error {
 	if r.unread = unread; unread != nil {
 		return nil
 	}
-	var lines []Line
+	var news []Result
 	var invoices int
 	size := firstPortion
-	var failed error
-	customers := map[string]bool{}
-	take := func(more []Line) error {
-		lines = append(lines, more...)
-		for i := range more {
-			customers[more[i].Customer] = true
-		}
-		if invoices++; invoices < invoicesAtOnce && len(customers) < size {
-			return nil
-		}
-		if withEvents {
+	compare := func(ctx context.Context) error {
+		if withEvents && unread == nil {
 			r.followEvents(ctx)
 		}
 		began := time.Now()
-		if failed = r.compare(ctx, results(lines, meters, nil, "")); failed == nil {
-			size = nextPortion(size, began)
-			failed = r.checkpoint(ctx, true)
-		}
-		lines = nil
+		compared := customersOf(news)
+		err := r.compare(ctx, news, compared)
+		r.Due = slices.DeleteFunc(r.Due, func(customer string) bool { return slices.Contains(compared, customer) })
+		size = nextPortion(size, began)
+		news = nil
 		invoices = 0
-		clear(customers)
+		return err
+	}
+	var failed error
+	take := func(lines []Line) error {
+		news = append(news, results(lines, meters, nil, "")...)
+		invoices++
+		if invoices >= invoicesAtOnce || len(customersOf(news)) >= size {
+			failed = inOrder(ctx, compare, func(ctx context.Context) error { return r.checkpoint(ctx, true) })
+		}
 		return failed
 	}
 	if feed, follows := r.feed.(follower); follows {
 		unread = feed.Follow(ctx, &r.Position, r.now, r.budget, take)
 	} else {
+		var lines []Line
 		lines, unread = r.feed.News(ctx, &r.Position, r.now, r.budget)
+		news = results(lines, meters, nil, "")
 	}
 	if failed != nil {
 		return failed
 	}
-	if r.unread = cmp.Or(unread, r.unread); unread == nil {
+	r.unread = cmp.Or(unread, r.unread)
+	if unread == nil {
 		r.ReadAt = r.now
-		if withEvents {
-			r.followEvents(ctx)
-		}
 	}
-	return r.compare(ctx, results(lines, meters, nil, ""))
+	return compare(ctx)
 }
 
 // watchedSQL returns the customers for whom it matters soon if an invoice is regenerated, and from when on.
@@ -231,28 +202,12 @@ func (r *round) prepareVisits(ctx context.Context) error {
 	})
 }
 
-// compare compares new lines, and again the recent ones of their customers, who are then no longer due.
-func (r *round) compare(ctx context.Context, news []Result) error {
-	slices.SortStableFunc(news, func(a, b Result) int { return cmp.Compare(a.Customer, b.Customer) })
-	for some := range slices.Chunk(ledger.Names(customersOf(news)), customersAtOnce) {
-		n := sort.Search(len(news), func(i int) bool { return news[i].Customer > some[len(some)-1] })
-		if err := r.compareAmong(ctx, news[:n], some); err != nil {
-			return err
-		}
-		news = news[n:]
-		r.Due = slices.DeleteFunc(r.Due, func(customer string) bool {
-			_, compared := slices.BinarySearch(some, customer)
-			return compared
-		})
-	}
-	return nil
-}
-
 func (r *round) compareDue(ctx context.Context) error {
-	return r.drain(ctx, &r.Due, func(some []string) error { return r.compareAmong(ctx, nil, some) })
+	return r.drain(ctx, &r.Due, func(some []string) error { return r.compare(ctx, nil, some) })
 }
 
-func (r *round) compareAmong(ctx context.Context, news []Result, customers []string) error {
+// compare compares new lines, and again the recent ones of some customers.
+func (r *round) compare(ctx context.Context, news []Result, customers []string) error {
 	stored, err := r.config.load(ctx, customers, r.now.Add(-recent))
 	if err != nil {
 		return err
@@ -270,11 +225,11 @@ func (r *round) compareAmong(ctx context.Context, news []Result, customers []str
 		}
 	}
 	for _, lines := range byAge(lines, r.now) {
-		unread, err := r.config.judgeAll(ctx, &Report{Lines: lines}, ledger.OfCustomers(namesOf(lines)), r.budget)
-		if err != nil {
+		all := r.config.comparison(lines, r.budget)
+		if err := all.run(ctx); err != nil {
 			return err
 		}
-		r.unread = cmp.Or(r.unread, unread)
+		r.unread = cmp.Or(r.unread, all.unread)
 		for i := range lines {
 			l := &lines[i]
 			if isNew[l.key()] && (l.before > 0 || l.Void || l.lacksTimely() || hasGap[l.Customer]) {
@@ -290,19 +245,17 @@ func (r *round) compareAmong(ctx context.Context, news []Result, customers []str
 }
 
 // byAge groups customers by the age of their oldest line, so that one old line doesn't have everybody's old items read.
-func byAge(lines []Result, now time.Time) (groups [][]Result) {
+func byAge(lines []Result, now time.Time) map[int][]Result {
 	ages := map[string]int{}
 	for i := range lines {
 		l := &lines[i]
 		ages[l.Customer] = max(ages[l.Customer], bits.Len64(uint64(max(0, now.Sub(l.Start)/(3*lookBack)))))
 	}
+	groups := map[int][]Result{}
 	for _, l := range lines {
-		for len(groups) <= ages[l.Customer] {
-			groups = append(groups, nil)
-		}
 		groups[ages[l.Customer]] = append(groups[ages[l.Customer]], l)
 	}
-	return slices.DeleteFunc(groups, func(g []Result) bool { return g == nil })
+	return groups
 }
 
 // share returns the requests for one listing. What is left must last for a month of sweeps.
@@ -329,114 +282,4 @@ func (r *round) followEvents(ctx context.Context) {
 			r.Watched = append(r.Watched, u.Customer)
 		}
 	}
-}
-
-// listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
-const listingsLeft = 90
-
-// listingsTried is how often a sweep begins to list them. A listing can't be continued, and settling waits for it.
-const listingsTried = 3
-
-var errInterrupted = errors.New("the relay keeps stopping while it lists the subscriptions: find out why it restarts")
-
-// findUnlined looks for usage without a line: in a sweep among all customers, otherwise among the watched ones.
-func (r *round) findUnlined(ctx context.Context, sweep bool) (err error) {
-	search := r.planner()
-	search.subscriptions = map[string][]Subscription{}
-	lists := sweep && r.Unlisted <= 0 || len(r.Unsurveyed) > 0
-	if lists && r.resumed {
-		r.Listings++
-		if err := r.save(ctx); err != nil {
-			return err
-		}
-	}
-	if sweep {
-		r.SweptAt = r.now
-		r.SweepBegan = time.Time{}
-		r.Unlisted = max(0, r.Unlisted-1)
-		r.Unsurveyed = nil
-	}
-	if lists {
-		if listed, err := r.searchAll(ctx, search); listed || err != nil {
-			return err
-		}
-	}
-	if r.Stage < searching {
-		r.Stage = searching
-		r.Unasked = ledger.Names(r.Unasked, r.Watched)
-		r.Watched = nil
-	}
-	drafted := map[string]bool{}
-	for _, d := range r.Position.Drafts {
-		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*settle.DraftLag
-	}
-	return r.drain(ctx, &r.Unasked, func(some []string) error {
-		clear(search.subscriptions)
-		var asked []string
-		for _, customer := range some {
-			if drafted[customer] || r.unread != nil {
-				r.Watched = append(r.Watched, customer)
-			} else if found, unread := r.feed.Subscriptions(ctx, customer, r.budget); unread != nil {
-				r.Watched = append(r.Watched, customer)
-				r.unread = unread
-			} else {
-				asked = append(asked, customer)
-				search.subscriptions[customer] = found
-			}
-		}
-		if asked == nil {
-			return nil
-		}
-		r.followEvents(ctx)
-		early, err := search.unlined(ctx, asked)
-		r.Watched = append(r.Watched, early...)
-		return err
-	})
-}
-
-// searchAll lists all subscriptions, and searches all customers, or those whom an interrupted sweep has left. It returns
-// false if the provider hasn't listed them.
-func (r *round) searchAll(ctx context.Context, search *planner) (listed bool, err error) {
-	if search.said, err = r.config.payers(ctx); err != nil || r.ActiveAt.IsZero() && len(search.said) == 0 {
-		return true, err
-	}
-	share := &Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
-	var subscriptions []Subscription
-	unread := errInterrupted
-	if r.Listings <= listingsTried {
-		subscriptions, unread = r.feed.Subscriptions(ctx, "", share)
-	}
-	r.Listings = 0
-	r.budget.Used += share.Used
-	r.Unlisted = max(0, share.Used-1) * listingsLeft / max(r.budget.Max, 1)
-	if r.Unswept = ""; unread != nil {
-		r.Unswept = "usage without a line isn't looked for: " + words(unread)
-		r.Unsurveyed = nil
-		return false, nil
-	}
-	for _, s := range subscriptions {
-		search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
-	}
-	if len(r.Unsurveyed) == 0 {
-		if r.Unsurveyed, err = r.unsteady(ctx, search); err != nil {
-			return true, err
-		}
-		r.Stage = searching
-		r.Watched = nil
-		r.Unasked = nil
-	} else {
-		r.followEvents(ctx) // the terms must be as recent as the subscriptions
-	}
-	err = r.drain(ctx, &r.Unsurveyed, func(some []string) error {
-		early, err := search.sweep(ctx, some)
-		r.Watched = append(r.Watched, early...)
-		return err
-	})
-	if err != nil && !errors.Is(err, errPaused) || len(r.Unsurveyed) > 0 {
-		return true, err
-	}
-	search.budget = r.share()
-	unnoted := search.noteUnpriced(ctx, subscriptions)
-	r.budget.Used += search.budget.Used
-	return true, cmp.Or(unnoted, err)
 }

@@ -67,10 +67,7 @@ func (all *records) runs(customers []string, since time.Time) *ledger.Runs {
 		h := all.survey(account{Customer: customer, Meter: e.Meter})
 		first := h.Place(settle.Usage{At: e.Run.First, Accepted: all.now})
 		last := h.Place(settle.Usage{At: e.Run.Last, Accepted: all.now})
-		billed := slices.ContainsFunc(h.Lines, func(l settle.Invoiced) bool {
-			return l.Has(e.Run.First) && l.Has(e.Run.Last) && !l.Void && !l.Interim
-		})
-		current := first.Cause == settle.Current && last.Cause == settle.Current && first.Subscription == last.Subscription
-		return (billed || current) && !(h.Level && e.Run.Tied)
+		lined := first.Cause.Rule().Gap == "" && first.Cause == last.Cause && first.Subscription == last.Subscription
+		return lined && !(h.Level && e.Run.Tied)
 	}}
 }

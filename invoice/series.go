@@ -43,7 +43,7 @@ func (all *shares) plus(others shares) {
 		}
 		before := (*all)[of]
 		sum := before.Amount.Add(s.Amount)
-		if before.Model != 0 && latestFirst(before, s) < 0 {
+		if latestFirst(before, s) < 0 {
 			s = before
 		}
 		s.Amount = sum

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -115,11 +116,14 @@ func (c *Config) notePricing(ctx context.Context, r *Result, known settle.Span) 
 			r.facts.Repriced = true
 		}
 	}
-	if r.lacksTimely() && !(known.Has(r.Start) && known.Has(r.End.Add(-lag))) {
+	if err != nil || !r.lacksTimely() {
+		return err
+	}
+	if !known.Has(r.Start) || !known.Has(r.End.Add(-lag)) {
 		r.facts.Pricing = unproven
 	}
-	if err != nil || !r.lacksTimely() || r.model == nil {
-		return err
+	if r.model == nil {
+		return nil
 	}
 	whole := &settle.Gap{Place: settle.Place{Cause: settle.Late, Period: r.Start, Closes: r.End}}
 	counts, err := c.counts(ctx, r.names(), r.Meter, []string{r.model.TenantKey}, []*settle.Gap{whole})
@@ -205,12 +209,9 @@ func (c *Config) store(ctx context.Context, lines []Result, read *events) (err e
 			before, total := r.waive(waivers)
 			own, more = new(before.String()), total.Sub(before)
 		}
-		result, err := json.Marshal(r)
-		if err != nil {
-			return err
-		}
+		result, unwritten := json.Marshal(r)
 		facts, err := json.Marshal(r.facts)
-		if err != nil {
+		if err := cmp.Or(unwritten, err); err != nil {
 			return err
 		}
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
@@ -266,7 +267,7 @@ const coveredGapsSQL = emptySQL + `
                   AND l.period_start <= g.period_start AND l.period_end >= g.period_end)`
 
 // uncarried returns what each series lacks on the line and hasn't had carried, the latest first.
-func (r *Result) uncarried() (list []share) {
+func (r *Result) uncarried() []share {
 	var all shares
 	all.plus(r.carriedShares)
 	for _, c := range r.Causes {
@@ -274,11 +275,6 @@ func (r *Result) uncarried() (list []share) {
 			all.plus(c.shares)
 		}
 	}
-	for _, s := range all {
-		if !s.Amount.IsZero() {
-			list = append(list, s)
-		}
-	}
-	slices.SortFunc(list, latestFirst)
-	return list
+	maps.DeleteFunc(all, func(_ series, s share) bool { return s.Amount.IsZero() })
+	return slices.SortedFunc(maps.Values(all), latestFirst)
 }

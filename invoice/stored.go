@@ -146,23 +146,22 @@ func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stor
 // Recall adds to a report what only the stored results know: which differences are settled, and which usage has no line.
 func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter})
-	settled := map[string]decimal.Decimal{}
-	settling := map[string]bool{}
+	lines := map[string]Stored{}
 	for _, s := range stored {
-		settling[s.key()] = s.Settling
-		if s.Invoice == "" && s.Status == NotCompared && !s.Unsettled {
-			report.Excused = append(report.Excused, s)
-		} else if !s.Unsettled {
-			settled[s.key()] = s.Lacks
-		} else if s.Invoice == "" {
+		switch {
+		case s.Invoice != "":
+			lines[s.key()] = s
+		case s.Unsettled:
 			report.Unlined = append(report.Unlined, s)
+		case s.Status == NotCompared:
+			report.Excused = append(report.Excused, s)
 		}
 	}
 	for i := range report.Lines {
 		r := &report.Lines[i]
-		r.Settling = settling[r.key()]
-		lacks, known := settled[r.key()]
-		r.Settled = known && r.flawed() && lacks.Equal(r.lacks())
+		s, known := lines[r.key()]
+		r.Settling = s.Settling
+		r.Settled = known && !s.Unsettled && r.flawed() && s.Lacks.Equal(r.lacks())
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,7 +14,8 @@ import (
 
 // fate returns the group of an item for a line.
 func fate(it *ledger.Entry, l *Line) group {
-	untried := it.Attempted.IsZero() || !l.Estimated && it.Attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
+	tooLate := !l.Estimated && it.Attempted.After(l.Fixed.Add(time.Second)) // the provider's times are whole seconds
+	untried := it.Attempted.IsZero() || tooLate
 	switch {
 	case it.Lacking != "":
 		return group{code: Code(it.Lacking), sure: true}
@@ -30,9 +32,9 @@ func fate(it *ledger.Entry, l *Line) group {
 	case it.State == machine.Rejected:
 		return group{code: Rejected, sure: true}
 	case it.Accepted.IsZero(): // without an attempt, another copy of the database may have sent it
-		return group{code: Uncertain, sure: untried && !it.Attempted.IsZero()}
+		return group{code: Uncertain, sure: tooLate}
 	case it.Accepted.After(l.Fixed):
-		return group{code: Late, sure: untried && !it.Attempted.IsZero()}
+		return group{code: Late, sure: tooLate}
 	case it.Accepted.After(l.Fixed.Add(-lag)):
 		return group{code: JustBefore}
 	case it.Accepted.After(l.Drafted):
@@ -63,6 +65,7 @@ func (c choice) counts(k class) bool {
 type tally struct {
 	*Result
 	formula    reconcile.Formula
+	from       time.Time // from then until its start, usage is of its invoice's period and on no line
 	cells      map[class]ledger.Total
 	groups     map[group]*Cause // with their items
 	unreadable string           // an item that may belong to the line, or ""
@@ -75,6 +78,13 @@ type tally struct {
 	size       decimal.Decimal // the sum of the items' absolute values
 }
 
+func newTally(r *Result) *tally {
+	return &tally{
+		Result: r, formula: r.facts.Formula, from: cmp.Or(r.InvoiceStart, r.Start),
+		cells: map[class]ledger.Total{}, groups: map[group]*Cause{},
+	}
+}
+
 // add adds an item's usage, if it concerns the line.
 func (t *tally) add(it *ledger.Entry) {
 	cancel := it.Cancel
@@ -82,27 +92,24 @@ func (t *tally) add(it *ledger.Entry) {
 		t.noteCarry(it)
 	}
 	k := class{usage: fate(it, &t.Line), cancelled: cancel != nil}
-	if it.Lacking == "" && (it.SubjectKind != ledger.Window || it.Abandoned || cancel != nil) && (Span{t.Start, t.End}).has(it.At) {
-		t.byHand = true
-	}
-	if (Span{t.Start, t.End}).has(it.At) {
+	takenBack := it.Abandoned || k.cancelled
+	if t.span().has(it.At) {
+		t.byHand = t.byHand || takenBack || it.Lacking == "" && it.SubjectKind != ledger.Window
 		t.noteWithdrawn(it)
 	}
 	switch {
-	case standsAlone(it):
+	case standsAlone(it), neverSent(it), !it.At.Before(t.End.Add(t.margin())):
 		return
 	case it.At.Before(t.Start):
-		if !t.InvoiceStart.IsZero() && !it.At.Before(t.InvoiceStart) && !it.Abandoned && cancel == nil {
+		if !it.At.Before(t.from) && !takenBack {
 			t.before += 1 + int(it.Rest().Events)
 		}
-		return
-	case !it.At.Before(t.End.Add(time.Minute)), t.Sharp && !it.At.Before(t.End), it.Abandoned && it.Attempted.IsZero():
 		return
 	case !it.At.Before(t.End):
 		if k.cut.code = AtEnd; k.usage.sure {
 			return
 		}
-	case !t.Sharp && it.At.Before(t.Start.Add(time.Minute)) && (t.exactStart.IsZero() || !it.At.After(t.exactStart)):
+	case it.At.Before(t.Start.Add(t.margin())) && !it.At.After(cmp.Or(t.exactStart, t.End)):
 		k.cut.code = AtStart
 	}
 	if cancel != nil {
@@ -159,14 +166,8 @@ func (t *tally) total(c choice) (total ledger.Total) {
 	return total
 }
 
-// usage applies the meter's formula to that total. A negative one bills 0, unless the line shows one.
-func (t *tally) usage(c choice) decimal.Decimal {
-	value := t.total(c).Numbers(t.formula)[0]
-	if t.Quantity.IsNegative() {
-		return value
-	}
-	return decimal.Max(value, decimal.Zero)
-}
+// usage applies the meter's formula to that total.
+func (t *tally) usage(c choice) decimal.Decimal { return t.billable(t.total(c).Numbers(t.formula)[0]) }
 
 // reported is another job's part of a line.
 type reported struct {
@@ -184,7 +185,7 @@ type overlap struct {
 // addOverlap adds an item of the line's period to the first earlier line whose period has it too.
 func (t *tally) addOverlap(it *ledger.Entry, own group) {
 	for _, o := range t.overlaps {
-		if (Span{Start: o.earlier.Start, End: o.earlier.End}).has(it.At) {
+		if o.earlier.span().has(it.At) {
 			fates := [2]group{own, fate(it, &o.earlier.Line)}
 			cell := o.cells[fates]
 			cell.Plus(totalOf(it, t.formula))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -19,7 +20,7 @@ const newItemsAtOnce = 100_000
 // noteDatabases makes a sweep due if the databases aren't those of the last round.
 func (r *round) noteDatabases() {
 	before := r.SeenIn
-	if before == nil && !r.config.several() {
+	if before == nil {
 		before = map[string][2]int64{"": r.Seen}
 	}
 	seen := map[string][2]int64{}
@@ -31,32 +32,7 @@ func (r *round) noteDatabases() {
 		r.SweepBegan = time.Time{}
 		r.Stage = starting
 	}
-	r.Seen = seen[""]
-	r.SeenIn = nil
-	if r.config.several() {
-		r.SeenIn = seen
-	}
-}
-
-func (r *round) see(label string, twice, once int64) {
-	if r.config.several() {
-		r.SeenIn[label] = [2]int64{twice, once}
-	} else {
-		r.Seen = [2]int64{twice, once}
-	}
-}
-
-// in calls do with a snapshot of one database.
-func (r *round) in(ctx context.Context, label string, do func(ledger.Part) error) error {
-	return r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
-		if d.Label != label {
-			return nil
-		}
-		return d.Snapshot(ctx, func(tx pgx.Tx) error {
-			d.DB = tx
-			return do(d)
-		})
-	})
+	r.SeenIn = seen
 }
 
 // firstUse has the time of each customer's earliest usage among some items.
@@ -74,10 +50,17 @@ SELECT DISTINCT l.customer
   FROM unnest($3::text[], $4::timestamptz[]) u (customer, at)
   JOIN weir.invoice_lines l ON (l.exporter, l.mode, l.customer) = ($1, $2, u.customer) AND l.period_end + interval '1 minute' > u.at`
 
-// touch makes the customers due whose lines may get another result by some usage.
-func (r *round) touch(ctx context.Context, used firstUse) error {
-	if len(used) == 0 {
-		return nil
+// touch makes the customers due whose lines may get another result by the usage that read notes in each database.
+func (r *round) touch(ctx context.Context, read func(ledger.Part, firstUse) error) error {
+	used := firstUse{}
+	var mu sync.Mutex
+	err := r.config.ledger().AtOnce(ctx, func(_ context.Context, _ int, d ledger.Part) error {
+		mu.Lock()
+		defer mu.Unlock()
+		return read(d, used)
+	})
+	if err != nil || len(used) == 0 {
+		return err
 	}
 	var names []string
 	var times []time.Time
@@ -98,15 +81,10 @@ SELECT DISTINCT customer || '' FROM weir.invoice_lines WHERE unsettled AND expor
 
 // touchWaiting makes the customers due who have an unsettled line, or a held window in a line.
 func (r *round) touchWaiting(ctx context.Context) error {
-	held := firstUse{}
-	for _, d := range r.config.ledger() {
-		if err := r.in(ctx, d.Label, func(d ledger.Part) error { return d.EachHeld(ctx, r.From, held.note) }); err != nil {
-			return err
-		}
-	}
+	unread := r.touch(ctx, func(d ledger.Part, held firstUse) error { return d.EachHeld(ctx, r.From, held.note) })
 	customers, err := fetch.Values[string](ctx, r.DB, "read invoice lines", unsettledSQL, r.Lane, r.Mode)
 	r.Due = ledger.Names(r.Due, customers)
-	return cmp.Or(err, r.touch(ctx, held))
+	return cmp.Or(unread, err)
 }
 
 // sweepsPerTurn is in how many sweeps a customer has one turn, if nothing calls for more.
@@ -171,87 +149,75 @@ func (r *round) unsteady(ctx context.Context, search *planner) ([]string, error)
 	}), cmp.Or(unread, err)
 }
 
+// allRuns lets the database add up all runs.
+var allRuns = &ledger.Runs{Suffices: func(*ledger.Entry) bool { return true }}
+
+// portionEndSQL returns the id that ends a portion after $1, and the highest one.
+const portionEndSQL = `
+SELECT least((SELECT id FROM weir.deliveries WHERE id > $1 AND $1 > 0 ORDER BY id OFFSET $2 LIMIT 1), top), top
+  FROM (SELECT coalesce(max(id), 0) AS top FROM weir.deliveries) d`
+
 // touchNew makes the customers due who have new items in a line.
 func (r *round) touchNew(ctx context.Context) error {
-	for _, d := range r.config.ledger() {
-		if err := r.touchNewIn(ctx, d); err != nil {
+	var more bool
+	portion := func(d ledger.Part, used firstUse) error {
+		was := r.SeenIn[d.Label]
+		var to, top int64
+		if err := fetch.Rows(ctx, d.DB, "read new items", portionEndSQL, was[0], newItemsAtOnce).One(&to, &top); err != nil {
+			return err
+		}
+		r.SeenIn[d.Label] = [2]int64{min(was[1], top), top}
+		switch {
+		case was[0] == 0 && top > 0, top < was[1]: // years of items may be new, or a failover has taken ids back
+			names, err := ledger.Ledger{d}.Customers(ctx, r.now.Add(-lookBack))
+			r.Unseen = ledger.Names(r.Unseen, names)
+			return cmp.Or(err, r.touchAllBut(ctx, nil))
+		case to < top:
+			more = true
+			r.SeenIn[d.Label] = [2]int64{to, max(to, was[1])}
+		}
+		return r.noteItems(ctx, d, ledger.Between(was[0], to).Since(r.From), used)
+	}
+	for {
+		more = false
+		if err := r.touch(ctx, portion); err != nil || !more {
+			return err
+		}
+		if err := r.checkpoint(ctx, true); err != nil {
 			return err
 		}
 	}
+}
+
+// touchUnseen is touchNew for the recent items of the customers whom no round has seen.
+func (r *round) touchUnseen(ctx context.Context) error {
 	_, visits := r.feed.(*visitor)
 	return r.drain(ctx, &r.Unseen, func(some []string) error {
 		if !visits && r.ActiveAt.Equal(r.now) { // it only has to know that there are items
 			return nil
 		}
-		for _, d := range r.config.ledger() {
-			used, err := r.touchItems(ctx, d, ledger.OfCustomers(some).Since(r.now.Add(-lookBack)))
-			if err != nil {
-				return err
-			} else if used {
-				r.ActiveAt = r.now
-			}
-		}
-		return nil
-	})
-}
-
-// portionEndSQL returns the id that ends a portion after $1, or $3.
-const portionEndSQL = `SELECT least((SELECT id FROM weir.deliveries WHERE id > $1 ORDER BY id OFFSET $2 LIMIT 1), $3)`
-
-func (r *round) touchNewIn(ctx context.Context, d ledger.Part) error {
-	was := cmp.Or(r.SeenIn[d.Label], r.Seen)
-	var top int64
-	err := r.in(ctx, d.Label, func(d ledger.Part) (err error) {
-		top, err = fetch.Value[int64](ctx, d.DB, "read the latest item", `SELECT coalesce(max(id), 0) FROM weir.deliveries`)
-		if err != nil {
-			return err
-		} else if was[0] > 0 {
-			newest := ledger.Between(was[1], top).Since(r.From).Latest(1)
-			return d.Each(ctx, newest, func(*ledger.Entry) { r.ActiveAt = r.now })
-		}
-		names, err := ledger.Ledger{d}.Customers(ctx, r.now.Add(-lookBack)) // all items are new, and may be years' worth
-		r.Unseen = ledger.Names(r.Unseen, names)
-		return err
-	})
-	if err == nil && (was[0] == 0 && top > 0 || top < was[1]) { // a failover takes ids back
-		err = r.touchAllBut(ctx, nil)
-	}
-	for from := was[0]; err == nil && 0 < from && from < top; {
-		var to int64
-		err = r.in(ctx, d.Label, func(d ledger.Part) (err error) {
-			to, err = fetch.Value[int64](ctx, d.DB, "read new items", portionEndSQL, from, newItemsAtOnce, top)
-			return err
+		return r.touch(ctx, func(d ledger.Part, used firstUse) error {
+			return r.noteItems(ctx, d, ledger.OfCustomers(some).Since(r.now.Add(-lookBack)), used)
 		})
-		if err == nil {
-			_, err = r.touchItems(ctx, d, ledger.Between(from, to).Since(r.From))
-		}
-		if from = to; err == nil && to < top {
-			r.see(d.Label, to, max(to, was[1]))
-			err = r.checkpoint(ctx, true)
-		}
-	}
-	r.see(d.Label, min(was[1], top), top)
-	return err
+	})
 }
 
-// touchItems is touch for some items of a database, and for the usage that they cancel. It reports whether there are any.
-func (r *round) touchItems(ctx context.Context, d ledger.Part, items ledger.Selection) (found bool, err error) {
-	used := firstUse{}
+// noteItems notes the usage of some items of a database, and the usage that they cancel.
+func (r *round) noteItems(ctx context.Context, d ledger.Part, items ledger.Selection, used firstUse) error {
 	var cancellations []int64
-	err = r.in(ctx, d.Label, func(d ledger.Part) error {
-		return d.EachRun(ctx, items, &ledger.Runs{Suffices: func(*ledger.Entry) bool { return true }}, func(e *ledger.Entry) {
-			found = true
+	err := d.Snapshot(ctx, func(tx pgx.Tx) error {
+		still := d
+		still.DB = tx
+		return still.EachRun(ctx, items, allRuns, func(e *ledger.Entry) {
+			r.ActiveAt = r.now
 			used.note(e)
 			if e.Kind == ledger.Cancellation {
 				cancellations = append(cancellations, e.ID)
 			}
 		})
 	})
-	if err == nil && cancellations != nil {
-		err = r.config.ledger().Changes(ctx, d, ledger.ByID(cancellations), used.note)
+	if err != nil || cancellations == nil {
+		return err
 	}
-	if err != nil {
-		return false, err
-	}
-	return found, r.touch(ctx, used)
+	return r.config.ledger().Changes(ctx, d, ledger.ByID(cancellations), used.note)
 }

@@ -3,6 +3,7 @@ package invoice
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,12 +21,13 @@ func (p *planner) noteUnpriced(ctx context.Context, subscriptions []Subscription
 		}
 	}
 	says := map[string]bool{}
-	for key := range p.said {
+	said, unread := p.said()
+	for key := range said {
 		says[key[0]] = true
 	}
 	parts := slices.DeleteFunc(p.ledger(), func(d ledger.Part) bool { return !says[d.Label] })
 	err := parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error { return d.NoteUnpriced(ctx, paid) })
-	return cmp.Or(err, parts.NoteUnclaimed(ctx, p.wouldCost(ctx, p.subscriptions, p.now)))
+	return cmp.Or(unread, err, parts.NoteUnclaimed(ctx, p.wouldCost(ctx, maps.Clone(p.subscriptions), p.now)))
 }
 
 // wouldCost returns a test of whether usage is known to cost money if it were sent. listed has subscriptions by
@@ -60,5 +62,5 @@ func (p *planner) wouldCost(ctx context.Context, listed map[string][]Subscriptio
 
 // charges reports whether the subscription's prices are meant to be paid at a time.
 func (s *Subscription) charges(at time.Time) bool {
-	return s.lasts(at) && !s.Trial.has(at) && !s.Pause.has(at) && !s.CollectionPaused
+	return new(s.of("", nil)).Lasts(at) && !s.Trial.has(at) && !s.Pause.has(at) && !s.CollectionPaused
 }

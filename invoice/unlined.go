@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
@@ -39,7 +38,7 @@ type surveyed struct {
 	*settle.Survey
 	results map[*settle.Gap]*Result
 	tenants map[string]bool // with windows in a gap
-	carries []*ledger.Entry // from gaps
+	carries []*ledger.Entry
 }
 
 // depth says how much of a customer's past is read, and which gaps call for more.
@@ -50,11 +49,6 @@ type depth struct {
 
 // unlined stores the usage without a line of some customers. It returns those for whom it is too early to tell.
 func (c *surveyor) unlined(ctx context.Context, customers []string, first ...depth) (early []string, err error) {
-	if c.said == nil {
-		if c.said, err = c.payers(ctx); err != nil {
-			return nil, err
-		}
-	}
 	for _, d := range append(first, depth{usage: c.From, needsMore: func(*settle.Gap) bool { return false }}) {
 		var rest []string
 		for some := range slices.Chunk(customers, customersAtOnce) {
@@ -79,14 +73,11 @@ func (c *surveyor) everybody(ctx context.Context) ([]string, error) {
 	since := ledger.Later(c.now.Add(-recent), c.From)
 	names, err := c.ledger().Customers(ctx, since)
 	stored, unread := c.customers(ctx, since)
-	if err := cmp.Or(err, unread); err != nil {
-		return nil, err
-	}
 	ids := c.Position.ids()
 	for _, name := range names {
 		stored = append(stored, cmp.Or(ids[name], name))
 	}
-	return ledger.Names(stored), nil
+	return ledger.Names(stored), cmp.Or(err, unread)
 }
 
 // sweep is unlined, but reads old lines only of the customers with a gap, and old usage only for a debt.
@@ -112,8 +103,9 @@ func (s *survey) without(meets func(*settle.Gap) bool) (customers []string) {
 }
 
 func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*survey, error) {
+	said, unread := c.said()
 	known, err := c.read(ctx, customers, d.lines)
-	if err != nil {
+	if err := cmp.Or(unread, err); err != nil {
 		return nil, err
 	}
 	s := &survey{
@@ -134,13 +126,13 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 			return
 		}
 		a := s.of(it.Customer, it.Meter)
-		if it.SubjectKind == CarryKind && strings.HasPrefix(it.SubjectRef, it.Customer+"//") {
+		if it.SubjectKind == CarryKind {
 			a.carries = append(a.carries, it)
 		}
 		if it.At.Before(s.since) && !standsAlone(it) || it.Abandoned && a.Level || it.Cancel != nil && !it.Cancel.Abandoned {
 			return
 		}
-		says, mayVouch := c.said.of(it)
+		says, mayVouch := said.of(it)
 		u := &unlinedUsage{Entry: it, Place: c.excuse(it, a.Place(s.usage(it)), says)}
 		if mayVouch && graces[u.Cause].lasts > 0 && !u.Due && !a.Exempts(it.At) {
 			claims = append(claims, u)
@@ -219,7 +211,7 @@ const lastCall = 3 * time.Minute
 
 // keep stores the gaps of a survey, and empties those that it no longer has. It can't judge one that began before its time.
 func (c *surveyor) keep(ctx context.Context, s *survey) error {
-	found := map[[2]string]*Result{} // by customer and part
+	found := map[[2]string]Result{} // by customer and part
 	for of, a := range s.accounts {
 		names := append([]string{of.Customer}, s.aliases[of.Customer]...)
 		counts, err := c.counts(ctx, names, of.Meter, slices.Collect(maps.Keys(a.tenants)), a.Gaps)
@@ -241,28 +233,26 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 				c.appointments = append(c.appointments, g.Closes.Add(-lastCall), g.Closes)
 			}
 			if !g.Total.IsZero() {
-				found[[2]string{r.Customer, r.Item}] = r
+				found[[2]string{r.Customer, r.Item}] = *r
 			}
 		}
 	}
 	var names, parts []string
 	for _, before := range s.lines() {
 		precedes := before.Start.Before(s.since.Truncate(time.Minute))
-		switch r := found[[2]string{before.Customer, before.Item}]; {
+		key := [2]string{before.Customer, before.Item}
+		switch r, exists := found[key]; {
 		case before.Invoice != "":
-		case r != nil:
+		case exists:
 			r.forgotten = !before.Start.After(s.forgotten) ||
 				precedes && r.Start.After(before.Start) && !r.End.After(before.End)
+			found[key] = r
 		case !precedes:
 			names = append(names, before.Customer)
 			parts = append(parts, before.Item)
 		}
 	}
-	var results []Result
-	for _, r := range found {
-		results = append(results, *r)
-	}
-	slices.SortFunc(results, func(a, b Result) int { return a.Start.Compare(b.Start) })
+	results := slices.SortedFunc(maps.Values(found), func(a, b Result) int { return a.Start.Compare(b.Start) })
 	if err := c.store(ctx, results, &c.Events); err != nil {
 		return err
 	}

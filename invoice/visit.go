@@ -105,9 +105,7 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 			continue
 		}
 		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-lookBack))
-		if oldest, watched := v.watched[id]; watched {
-			since = ledger.Earlier(since, oldest)
-		}
+		since = ledger.Earlier(since, cmp.Or(v.watched[id], since))
 		a, failed := v.Account(ctx, id, since, b)
 		if failed == nil {
 			read = true
@@ -174,9 +172,7 @@ func (p *Position) note(name string, a Account, now time.Time) []Line {
 		if !d.Due.After(now) {
 			d.Due = now.Add(min(now.Sub(d.Due)/2+time.Second, idleFor))
 		}
-		if c.Due.IsZero() || d.Due.Before(c.Due) {
-			c.Due = d.Due
-		}
+		c.Due = ledger.Earlier(cmp.Or(c.Due, d.Due), d.Due)
 		if d.Created.Before(now) {
 			p.Drafts[invoice] = d
 		}

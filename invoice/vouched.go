@@ -43,6 +43,11 @@ SELECT tenant_key, min(noted_at) FILTER (WHERE paying)
 // first vouched for each, or nil.
 type payers map[[2]string]*time.Time
 
+// payersOnce returns a function that reads them when they are first needed.
+func (c *Config) payersOnce(ctx context.Context) func() (payers, error) {
+	return sync.OnceValues(func() (payers, error) { return c.payers(ctx) })
+}
+
 func (c *Config) payers(ctx context.Context) (payers, error) {
 	var mu sync.Mutex
 	all := payers{}

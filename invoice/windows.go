@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -39,14 +40,6 @@ WITH lines AS MATERIALIZED (
             LIMIT 1) e ON true
 )`
 
-// comparison is the lines that are compared together.
-type comparison struct {
-	*Config
-	tallies []*tally
-	tenants map[string]map[string]bool // by customer, those whose raw usage went there
-	terms   func(*tally) (Terms, error)
-}
-
 // finding is a row of a statement that begins with linesSQL.
 type finding struct {
 	line     *tally
@@ -58,13 +51,13 @@ type finding struct {
 	amount   decimal.Decimal
 }
 
-// find runs a statement that begins with linesSQL in all databases, for the wanted lines, or all for nil. Its rows have
-// the columns of ledger.Windows, a line's number, and the fields of a finding from meter on. It returns those that
-// the lane sends to the line's customer and meter.
-func (c *comparison) find(ctx context.Context, sql string, wanted func(*tally) bool) ([]finding, error) {
+// find runs a statement that begins with linesSQL in all databases. Its rows have the columns of ledger.Windows, a
+// line's number, and the fields of a finding from meter on. It returns those that the lane sends to the line's customer
+// and meter.
+func (c *comparison) find(ctx context.Context, sql string, lines []*tally) ([]finding, error) {
 	var all []finding
-	for some := range slices.Chunk(c.tallies, linesAtOnce) {
-		found, err := c.findAmong(ctx, some, sql, wanted)
+	for some := range slices.Chunk(lines, linesAtOnce) {
+		found, err := c.findAmong(ctx, some, sql)
 		if err != nil {
 			return nil, err
 		}
@@ -84,8 +77,7 @@ type extent struct {
 	sharp      bool
 }
 
-func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
-	wanted func(*tally) bool) ([]finding, error) {
+func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string) ([]finding, error) {
 	tenants := map[string]map[string]bool{}
 	var lines [][]*tally // by the number of their extent
 	numbers := map[extent]int{}
@@ -93,16 +85,10 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
 	var starts, ends []time.Time
 	var whole, sharp []bool
 	for _, t := range some {
-		if wanted != nil && !wanted(t) {
-			continue
-		}
-		first := t.facts.Line.InvoiceStart
 		for _, name := range t.names() {
-			if c.tenants[name] != nil {
-				tenants[name] = c.tenants[name]
-			}
+			tenants[name] = c.tenants[name]
 			e := extent{customer: name, start: t.Start, end: t.End, sharp: t.Sharp}
-			e.whole = first.IsZero() || !first.Before(t.Start)
+			e.whole = !cmp.Or(t.InvoiceStart, t.Start).Before(t.Start)
 			if n, known := numbers[e]; known {
 				lines[n] = append(lines[n], t)
 				continue
@@ -115,9 +101,6 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string,
 			whole = append(whole, e.whole)
 			sharp = append(sharp, t.Sharp)
 		}
-	}
-	if lines == nil {
-		return nil, nil
 	}
 	named, _ := json.Marshal(tenants) // texts: it can't fail
 	found := make([][]finding, len(c.ledger()))

@@ -96,7 +96,8 @@ func (p *Place) inPeriodOf(other *Place) bool {
 	return p.period() == other.period() && !p.Period.IsZero()
 }
 
-func (s *Subscription) lasts(at time.Time) bool {
+// Lasts reports whether the subscription has begun at a time, and hasn't ended.
+func (s *Subscription) Lasts(at time.Time) bool {
 	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
 }
 
@@ -126,7 +127,7 @@ func (h *History) Place(u Usage, now time.Time) Place {
 	found := Place{Cause: Unsubscribed}
 	for i := range h.Subscriptions {
 		s := &h.Subscriptions[i]
-		if !s.lasts(u.At) {
+		if !s.Lasts(u.At) {
 			continue
 		}
 		switch p := h.placeIn(s, u, now); {
@@ -315,6 +316,6 @@ func (h *History) cameAfterInvoice(s *Subscription, u Usage) bool {
 // Exempts reports whether a time is in a trial or a pause of any subscription, with or without a price.
 func (h *History) Exempts(at time.Time) bool {
 	return slices.ContainsFunc(h.Subscriptions, func(s Subscription) bool {
-		return s.lasts(at) && (s.Trial.Has(at) || h.pricing(&s, at).paused)
+		return s.Lasts(at) && (s.Trial.Has(at) || h.pricing(&s, at).paused)
 	})
 }

@@ -22,11 +22,7 @@ type Tier struct {
 // Cost returns what a quantity costs before discounts. A negative one has the rate of the first tier.
 func (p Price) Cost(quantity decimal.Decimal) decimal.Decimal {
 	if p.Pack.IsPositive() {
-		packs, rest := quantity.QuoRem(p.Pack, 0)
-		if p.RoundUp && rest.IsPositive() {
-			packs = packs.Add(one)
-		}
-		quantity = packs
+		quantity = Packs(quantity, p.Pack, p.RoundUp)
 	}
 	var cost, below decimal.Decimal
 	for i, t := range p.Tiers {
@@ -39,6 +35,15 @@ func (p Price) Cost(quantity decimal.Decimal) decimal.Decimal {
 		}
 	}
 	return cost
+}
+
+// Packs returns how many packs of a size are billed for a quantity.
+func Packs(quantity, size decimal.Decimal, roundUp bool) decimal.Decimal {
+	packs, rest := quantity.QuoRem(size, 0)
+	if roundUp && rest.IsPositive() {
+		return packs.Add(one)
+	}
+	return packs
 }
 
 func (t Tier) cost(units decimal.Decimal) decimal.Decimal { return units.Mul(t.Unit).Add(t.Flat) }

@@ -1,0 +1,121 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
+)
+
+// listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
+const listingsLeft = 90
+
+// listingsTried is how often a sweep begins to list them. A listing can't be continued, and settling waits for it.
+const listingsTried = 4
+
+var errInterrupted = errors.New("the relay keeps stopping while it lists the subscriptions: find out why it restarts")
+
+// searchAll looks for usage without a line among all customers, or those whom an interrupted sweep has left.
+func (r *round) searchAll(ctx context.Context) error {
+	if r.sweeping() {
+		r.SweptAt = r.now
+		r.SweepBegan = time.Time{}
+		r.Unlisted--
+		r.Unsurveyed = nil
+	}
+	if !r.surveying() {
+		return nil
+	}
+	r.Listings++
+	said, err := r.said()
+	if err := cmp.Or(err, r.save(ctx)); err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
+		r.Listings = 0
+		r.Unlisted = 0
+		return err
+	}
+	subscriptions, unread := r.listSubscriptions(ctx)
+	if unread != nil {
+		r.Unswept = "usage without a line isn't looked for: " + words(unread)
+		r.Unsurveyed = nil
+		return nil
+	}
+	r.Unswept = ""
+	search := r.planner()
+	for _, s := range subscriptions {
+		search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
+	}
+	if len(r.Unsurveyed) > 0 {
+		r.followEvents(ctx) // the terms must be as recent as the subscriptions
+	} else if err := r.beginSurvey(ctx, search, subscriptions); err != nil {
+		return err
+	}
+	return r.drain(ctx, &r.Unsurveyed, func(some []string) error {
+		early, err := search.sweep(ctx, some)
+		r.Watched = append(r.Watched, early...)
+		return err
+	})
+}
+
+// listSubscriptions lists those of all customers, and notes how many sweeps must then do without.
+func (r *round) listSubscriptions(ctx context.Context) (all []Subscription, unread error) {
+	share := &Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
+	unread = errInterrupted
+	if r.Listings <= listingsTried {
+		all, unread = r.feed.Subscriptions(ctx, "", share)
+	}
+	r.Listings = 0
+	r.budget.Used += share.Used
+	r.Unlisted = max(0, share.Used-1) * listingsLeft / max(r.budget.Max, 1)
+	return all, unread
+}
+
+// beginSurvey lists the customers of a sweep, who include the watched ones.
+func (r *round) beginSurvey(ctx context.Context, search *planner, subscriptions []Subscription) (err error) {
+	r.Unsurveyed, err = r.unsteady(ctx, search)
+	r.Stage = searching
+	r.Watched = nil
+	r.Unasked = nil
+	search.budget = r.share()
+	unnoted := search.noteUnpriced(ctx, subscriptions)
+	r.budget.Used += search.budget.Used
+	return cmp.Or(err, unnoted)
+}
+
+// searchWatched looks for usage without a line among the watched customers, unless a sweep has.
+func (r *round) searchWatched(ctx context.Context) error {
+	search := r.planner()
+	if r.Stage < searching {
+		r.Stage = searching
+		r.Unasked = ledger.Names(r.Unasked, r.Watched)
+		r.Watched = nil
+	}
+	drafted := map[string]bool{}
+	for _, d := range r.Position.Drafts {
+		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*settle.DraftLag
+	}
+	return r.drain(ctx, &r.Unasked, func(some []string) error {
+		clear(search.subscriptions)
+		var asked []string
+		for _, customer := range some {
+			if drafted[customer] || r.unread != nil {
+				r.Watched = append(r.Watched, customer)
+			} else if found, unread := r.feed.Subscriptions(ctx, customer, r.budget); unread != nil {
+				r.Watched = append(r.Watched, customer)
+				r.unread = unread
+			} else {
+				asked = append(asked, customer)
+				search.subscriptions[customer] = found
+			}
+		}
+		if asked == nil {
+			return nil
+		}
+		r.followEvents(ctx)
+		early, err := search.unlined(ctx, asked)
+		r.Watched = append(r.Watched, early...)
+		return err
+	})
+}
