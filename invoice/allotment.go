@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"maps"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/allowance"
@@ -21,12 +22,9 @@ func (p *Position) allotment(feed Feed, now time.Time) int {
 	}
 	payments := 0
 	oldest := now.Add(-paidFor).UTC().Format(time.DateOnly)
-	for day, n := range p.Paid {
-		if day > oldest {
-			payments += n
-		} else {
-			delete(p.Paid, day)
-		}
+	maps.DeleteFunc(p.Paid, func(day string, _ int) bool { return day <= oldest })
+	for _, n := range p.Paid {
+		payments += n
 	}
 	return allowance.PerPayment * payments
 }

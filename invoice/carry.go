@@ -91,17 +91,10 @@ func (s *Stored) divide(amount decimal.Decimal) (parts []share) {
 		return s.facts.Shares
 	}
 	for _, part := range s.facts.Shares {
-		if part.Amount.Sign() != amount.Sign() {
-			continue
-		}
-		if part.Amount.Abs().GreaterThan(amount.Abs()) {
-			part.Amount = amount
-		}
+		part.Amount = settle.Common(part.Amount, amount)
 		parts = append(parts, part)
 		amount = amount.Sub(part.Amount)
 	}
-	if !amount.IsZero() {
-		parts = append(parts, share{Amount: amount, Model: s.facts.Model, ModelIn: s.facts.ModelIn})
-	}
-	return parts
+	parts = append(parts, share{Amount: amount, Model: s.facts.Model, ModelIn: s.facts.ModelIn})
+	return slices.DeleteFunc(parts, func(part share) bool { return part.Amount.IsZero() })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -97,7 +98,7 @@ func results(lines []Line, meters map[string]reconcile.Meter, failure error, onl
 		f := facts{Line: lineFacts(l), Meter: names[l.MeterID], Why: l.Skip}
 		f.Formula = meters[f.Meter].Formula
 		switch {
-		case only != "" && f.Meter != "" && f.Meter != only:
+		case !settle.MayMatch(f.Meter, only):
 			continue
 		case f.Why != "":
 		case failure != nil:
@@ -180,9 +181,9 @@ func (c *comparison) markUnreadable(it *ledger.Entry, named map[string][]*tally)
 	if second, noTime := f.Time("timestamp"); noTime == nil {
 		used = Span{Start: time.Unix(second, 0), End: time.Unix(second+1, 0)}
 	}
-	meter, noMeter := f.Text("meter")
+	meter, _ := f.Text("meter")
 	for _, t := range named[customer] {
-		if (noMeter != nil || meter == t.Meter) && t.span().overlaps(used) {
+		if settle.MayMatch(meter, t.Meter) && t.span().overlaps(used) {
 			t.unreadable = it.Name()
 		}
 	}

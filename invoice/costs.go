@@ -22,6 +22,14 @@ type planner struct {
 	surveyor
 	feed   Feed
 	budget *Budget
+
+	compared []Result // by compareAgain
+}
+
+// ask reads a customer's subscriptions.
+func (p *planner) ask(ctx context.Context, customer string) (err error) {
+	p.subscriptions[customer], err = p.feed.Subscriptions(ctx, customer, p.budget)
+	return err
 }
 
 func (p *planner) prices() (priceReader, error) {

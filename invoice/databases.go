@@ -12,13 +12,16 @@ import (
 // checkWithin is how long a database may take to show that it is there.
 const checkWithin = 10 * time.Second
 
-// ledger returns the parts of all databases, the first one first. A single one has no label.
-func (c *Config) ledger() (all ledger.Ledger) {
-	databases := c.Databases
-	if !c.several() {
-		databases = []Database{{DB: c.DB}}
+// databases returns all, the first one first. A single one has no label.
+func (c *Config) databases() []Database {
+	if c.several() {
+		return c.Databases
 	}
-	for _, d := range databases {
+	return []Database{{DB: c.DB}}
+}
+
+func (c *Config) ledger() (all ledger.Ledger) {
+	for _, d := range c.databases() {
 		all = append(all, ledger.Part{DB: d.DB, Label: d.Label, Lane: c.Lane, Records: c.Records})
 	}
 	return all
@@ -29,7 +32,7 @@ func (c *Config) several() bool { return len(c.Databases) > 1 }
 // Check returns an error that names a database without which no line can be compared, or nil.
 func (c *Config) Check(ctx context.Context) error {
 	return c.ledger().AtOnce(ctx, func(ctx context.Context, i int, _ ledger.Part) error {
-		if !c.several() || c.Databases[i].Check == nil {
+		if c.databases()[i].Check == nil {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, checkWithin)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -81,8 +82,7 @@ func (r *Result) waive(all []map[[3]string]waiver) (own, total decimal.Decimal) 
 	total = first.amount.Add(others).Sub(before.Seen)
 	// A database that ran alone has taken the others' usage for a difference, and a clone repeats its original's decisions.
 	if r.spread && (!first.joined || !others.Equal(before.Seen)) {
-		open := r.lacks().Sub(r.carried)
-		total = decimal.Min(decimal.Max(total, decimal.Min(open, decimal.Zero)), decimal.Max(open, decimal.Zero))
+		total = settle.Common(total, r.lacks().Sub(r.carried))
 	}
 	r.facts.Shared = &shared{Seen: others, Taken: before.Taken.Add(total).Sub(first.amount)}
 	return first.amount, total

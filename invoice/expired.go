@@ -48,8 +48,7 @@ func (r *round) takeExpired(ctx context.Context) error {
 }
 
 func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, items []*ledger.Entry) error {
-	subscriptions, unread := p.feed.Subscriptions(ctx, of.Customer, p.budget)
-	p.subscriptions = map[string][]Subscription{of.Customer: subscriptions}
+	unread := p.ask(ctx, of.Customer)
 	known, err := p.read(ctx, []string{of.Customer}, time.Time{})
 	forgotten, failed := p.eachEntry(ctx, p.now, ledger.OfCustomers(nil), func(*ledger.Entry) {})
 	if err := cmp.Or(unread, err, failed); err != nil {

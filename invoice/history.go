@@ -85,7 +85,7 @@ func (all *records) survey(a account) *settle.Survey {
 	}}
 	for _, r := range all.stored[a.Customer] {
 		switch {
-		case cmp.Or(r.Meter, a.Meter) != a.Meter: // a meter that was replaced has no name
+		case !settle.MayMatch(r.Meter, a.Meter): // a meter that was replaced has no name
 		case r.Invoice == "":
 			s.Recorded = append(s.Recorded, r.gap())
 		case r.Bare:
@@ -137,6 +137,8 @@ func (r *Result) gap() settle.Gap {
 	}
 	return g
 }
+
+func (s *Subscription) charges(at time.Time) bool { return new(s.of("", nil)).Charges(at) }
 
 // of returns what the subscription says about a meter.
 func (s *Subscription) of(meterID string, terms []settle.Term) settle.Subscription {

@@ -3,7 +3,6 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -52,12 +51,10 @@ const (
 	roundsIfDenied = 6
 )
 
-// outcomeSQL is written at the end of a turn. It keeps the progress only if $4 isn't empty.
+// outcomeSQL is written at the end of a turn.
 const outcomeSQL = `,
-       invoices_progress = coalesce(nullif($4, '')::jsonb, invoices_progress),
-       allotment = $6,
-       invoices_problem = nullif($5, ''),
-       invoices_at = CASE WHEN $5 = '' THEN now() ELSE invoices_at END`
+       invoices_problem = nullif($4, ''),
+       invoices_at = CASE WHEN $4 = '' THEN now() ELSE invoices_at END`
 
 // Outcome is what a round has done.
 type Outcome struct {
@@ -145,7 +142,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	r.saving = saving{turn: taken, deadline: halfway, saved: time.Now()}
 	err = cmp.Or(r.run(working), ctx.Err())
 	var more bool
-	var unconfirmed error // it doesn't cost the round its progress
+	var unconfirmed error
 	if err == nil && k.Reconciler != nil {
 		more, unconfirmed = r.config.confirm(working, k.Reconciler, halfway)
 	}
@@ -162,11 +159,6 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		return out, cmp.Or(spent, machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, "")))
 	}
 	out.Problem = cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)
-	allotment := r.Position.allotment(r.feed, r.now)
-	var saved []byte
-	if err == nil {
-		saved, err = json.Marshal(&r.progress)
-	}
 	rest := k.Interval
 	switch {
 	case r.ReadAt.Equal(r.now):
@@ -183,7 +175,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 			rest = min(rest, at.Sub(r.now))
 		}
 	}
-	ended := taken.End(ctx, rest, outcomeSQL, string(saved), out.Problem, allotment)
+	ended := taken.End(ctx, rest, outcomeSQL, out.Problem)
 	r.config.tell(ctx, out.Problem)
 	unconfirmed = machine.Wrap("confirm invoiced items", unconfirmed)
 	return out, cmp.Or(err, spent, unconfirmed, machine.Wrap("end the turn to compare invoices", ended))

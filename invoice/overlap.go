@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -24,7 +25,7 @@ func pair(a, b *tally) {
 	a.shared = true
 	b.shared = true
 	// A revision or a removed price continues the same item.
-	sameItem := a.Subscription == b.Subscription && (a.Item == b.Item || a.Item == "" || b.Item == "")
+	sameItem := a.Subscription == b.Subscription && settle.MayMatch(a.Item, b.Item)
 	if sameItem || a.Unbillable || b.Unbillable {
 		return
 	}

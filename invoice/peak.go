@@ -53,7 +53,7 @@ func (c *Config) counts(ctx context.Context, names []string, meter string, tenan
 ) (all []settle.Count, err error) {
 	var times []time.Time
 	for _, g := range gaps {
-		if g.Cause.Rule().Owed && !g.Period.IsZero() {
+		if g.OwedForPeriod() {
 			times = append(times, g.Period, ledger.Later(g.Closes, g.Used.End))
 		}
 	}

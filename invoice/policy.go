@@ -63,8 +63,8 @@ func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored,
 		s := &lines[i]
 		d := s.debt()
 		d.LastDay = r.Waits[s.ID].LastDay
-		if s.facts.Rounded && d.Missed.IsPositive() {
-			d.Missed = decimal.Max(d.Missed.Sub(decimal.NewFromInt(1)), decimal.Zero)
+		if s.facts.Rounded {
+			d.Missed = d.Missed.Sub(settle.Common(d.Missed, decimal.NewFromInt(1)))
 		}
 		coming := r.Events.Page != "" || r.now.Sub(a.Known) < 2*day && a.Known.Before(s.End.Add(settle.EventLag))
 		d.Obstacles = append(d.Obstacles,
@@ -131,7 +131,7 @@ func (r *round) loadAnew(ctx context.Context, p *planner, of account, some []*St
 	if r.unfollowed != nil {
 		return settle.Account{}, nil, r.unfollowed
 	}
-	credited, unread := p.refresh(ctx, some)
+	unread := p.refresh(ctx, some)
 	a, lines, err := r.load(ctx, of)
 	if err := cmp.Or(unread, err); err != nil {
 		return a, nil, err
@@ -140,7 +140,7 @@ func (r *round) loadAnew(ctx context.Context, p *planner, of account, some []*St
 	for i := range lines {
 		s := &lines[i]
 		if err == nil && slices.ContainsFunc(some, func(asked *Stored) bool { return asked.ID == s.ID }) {
-			a.Debts[i].Credited = credited[s.Invoice]
+			a.Debts[i].Credited = p.credited(s)
 			err = p.examine(ctx, s, &a.Debts[i])
 		}
 	}
@@ -153,6 +153,7 @@ func (r *round) apply(ctx context.Context, p *planner, s *Stored, v *settle.Verd
 ) error {
 	plan := PlanWriteOff(s)
 	plan.Amount = made.Carried
+	plan.byHand = made.Amends.IsPositive()
 	if !made.Carried.IsZero() {
 		plan.until = open.Closes.Add(time.Duration(made.Floor.Sign()) * recent) // see settle.Decision.Floor
 		plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}

@@ -22,6 +22,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 		return refused(s, "the line is from mode "+s.mode+", and the lane's key isn't"), nil
 	}
 	p := &planner{surveyor: surveyor{Config: &c, progress: &progress{}, said: c.payersOnce(ctx)}, feed: feed, budget: b}
+	p.subscriptions = map[string][]Subscription{}
 	err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress)
 	if err := cmp.Or(machine.Wrap("read how far invoices are compared", err), c.Check(ctx)); err != nil {
 		return nil, err
@@ -29,7 +30,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	if _, err := c.followEvents(ctx, &p.Events, p.now, b); err != nil {
 		return nil, err
 	}
-	credited, unread := p.refresh(ctx, []*Stored{s})
+	unread := p.refresh(ctx, []*Stored{s})
 	found, err := reload(ctx, c.DB, s.ID)
 	switch err := cmp.Or(unread, err); {
 	case err != nil:
@@ -39,7 +40,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	case !found.Unsettled:
 		return refused(&found, cmp.Or(found.Why, "the line is settled")), nil
 	}
-	found.facts.Line.Credited = credited[s.Invoice]
+	found.facts.Line.Credited = p.credited(s)
 	return p.preview(ctx, &found)
 }
 

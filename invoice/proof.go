@@ -36,7 +36,7 @@ func (p *proof) mayHave(e *ledger.Entry) bool {
 
 // add adds an item, if it is of the line's period.
 func (p *proof) add(e *ledger.Entry) {
-	if e.Meter != p.Meter || e.Lacking != "" || !p.span().has(e.At) || !slices.Contains(p.names(), e.Customer) {
+	if e.Meter != p.Meter || !p.span().has(e.At) || !slices.Contains(p.names(), e.Customer) {
 		return
 	}
 	if waits(e) && !slices.ContainsFunc(p.disputes, func(s Span) bool { return s.has(e.At) }) {

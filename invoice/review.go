@@ -11,46 +11,42 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 )
 
-// refresh compares some lines of an account again with what the provider says now, and stores the results. It returns
-// the invoices with credit notes, since a result isn't stored again once retention has removed its items.
-func (p *planner) refresh(ctx context.Context, lines []*Stored) (credited map[string]bool, err error) {
-	customer := lines[0].Customer
-	subscriptions, err := p.feed.Subscriptions(ctx, customer, p.budget)
-	if err != nil {
-		return nil, err
-	}
-	p.subscriptions = map[string][]Subscription{customer: subscriptions}
-	q := Query{Invoice: lines[0].Invoice, Customer: customer, Since: lines[0].Start}
+// refresh compares some lines of an account again with what the provider says now, and stores the results.
+func (p *planner) refresh(ctx context.Context, lines []*Stored) (err error) {
+	q := Query{Invoice: lines[0].Invoice, Customer: lines[0].Customer, Since: lines[0].Start}
 	if len(lines) > 1 {
 		q.Invoice = ""
 	}
-	compared, err := p.compareAgain(ctx, q)
-	if err != nil {
-		return nil, err
+	if err := p.ask(ctx, q.Customer); err != nil {
+		return err
 	}
-	credited = map[string]bool{}
-	for _, l := range compared {
-		credited[l.Invoice] = l.Credited
-	}
+	unread := p.compareAgain(ctx, q)
 	p.now, err = Ago(ctx, p.DB, 0)
-	if err == nil && q.Invoice == "" {
-		_, err = p.unlined(ctx, []string{customer})
+	if err := cmp.Or(unread, err); err != nil || q.Invoice != "" {
+		return err
 	}
-	return credited, err
+	return p.unlined(ctx, []string{q.Customer})
 }
 
 // compareAgain compares and stores the lines that a query selects.
-func (p *planner) compareAgain(ctx context.Context, q Query) ([]Result, error) {
+func (p *planner) compareAgain(ctx context.Context, q Query) error {
 	q.MaxRequests = p.budget.Max - p.budget.Used
 	report, err := Compare(ctx, *p.Config, q)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	p.budget.Used += report.Requests
 	if report.Incomplete != "" {
-		return nil, errors.New(report.Incomplete)
+		return errors.New(report.Incomplete)
 	}
-	return report.Lines, p.store(ctx, report.Lines, &p.Events)
+	p.compared = report.Lines
+	return p.store(ctx, report.Lines, &p.Events)
+}
+
+// credited reports whether a line's invoice has credit notes now. Its result isn't stored again once retention has
+// removed its items.
+func (p *planner) credited(s *Stored) bool {
+	return slices.ContainsFunc(p.compared, func(l Result) bool { return l.Invoice == s.Invoice && l.Credited })
 }
 
 // rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced, or a gap

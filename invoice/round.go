@@ -14,7 +14,7 @@ import (
 
 func (r *round) run(ctx context.Context) error {
 	return inOrder(ctx, r.check, r.config.takeOver, r.start, r.touchNew, r.touchUnseen, r.prepareVisits, r.compareNews,
-		r.compareDue, r.findDebts, r.settle, r.finish)
+		r.compareDue, r.findDebts, r.settle, r.finish, r.save)
 }
 
 func (r *round) check(ctx context.Context) error {
@@ -95,13 +95,14 @@ func (r *round) reread(ctx context.Context) error {
 		r.Revised = append(r.Revised, q.Invoice)
 	}
 	for _, q := range due {
-		lines, unread := r.planner().compareAgain(ctx, q)
+		p := r.planner()
+		unread := p.compareAgain(ctx, q)
 		r.unread = cmp.Or(r.unread, unread)
 		if r.Revised = r.Revised[1:]; unread != nil {
 			r.Revised = append(r.Revised, q.Invoice)
 			continue
 		}
-		if slices.ContainsFunc(lines, func(l Result) bool { return l.Void }) {
+		if slices.ContainsFunc(p.compared, func(l Result) bool { return l.Void }) {
 			r.Watched = append(r.Watched, q.Customer)
 		}
 		if err := r.checkpoint(ctx, false); err != nil {

@@ -52,11 +52,7 @@ func (r *round) searchAll(ctx context.Context) error {
 	} else if err := r.beginSurvey(ctx, search, subscriptions); err != nil {
 		return err
 	}
-	return r.drain(ctx, &r.Unsurveyed, func(some []string) error {
-		early, err := search.sweep(ctx, some)
-		r.Watched = append(r.Watched, early...)
-		return err
-	})
+	return r.drain(ctx, &r.Unsurveyed, func(some []string) error { return search.sweep(ctx, some) })
 }
 
 // listSubscriptions lists those of all customers, and notes how many sweeps must then do without.
@@ -102,20 +98,16 @@ func (r *round) searchWatched(ctx context.Context) error {
 		for _, customer := range some {
 			if drafted[customer] || r.unread != nil {
 				r.Watched = append(r.Watched, customer)
-			} else if found, unread := r.feed.Subscriptions(ctx, customer, r.budget); unread != nil {
+			} else if r.unread = search.ask(ctx, customer); r.unread != nil {
 				r.Watched = append(r.Watched, customer)
-				r.unread = unread
 			} else {
 				asked = append(asked, customer)
-				search.subscriptions[customer] = found
 			}
 		}
 		if asked == nil {
 			return nil
 		}
 		r.followEvents(ctx)
-		early, err := search.unlined(ctx, asked)
-		r.Watched = append(r.Watched, early...)
-		return err
+		return search.unlined(ctx, asked)
 	})
 }

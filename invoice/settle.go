@@ -36,9 +36,10 @@ type Decision struct {
 // Settlement is a Decision that isn't applied yet.
 type Settlement struct {
 	Decision
-	line  *Stored        // as it was when this was planned
-	items *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
-	until time.Time      // when the line ends that gets the items
+	line   *Stored        // as it was when this was planned
+	items  *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
+	until  time.Time      // when the line ends that gets the items
+	byHand bool           // the customer may have paid for what is written off: see openSQL
 }
 
 // carriedItem is enqueued once, or once for each event that a meter counts.
@@ -100,6 +101,7 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 	d := s.line.debt()
 	made := d.WriteOff(settle.Intent(s.Intent))
 	made.WrittenOff = s.Amount
+	s.byHand = made.Intent == settle.BilledByHand || made.Intent == "" && s.line.Missed().IsPositive()
 	if !made.Stuck.IsZero() {
 		s.until = s.End.Add(recent)
 	}
@@ -117,10 +119,8 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 		return machine.Wrap("settle an invoice line", err)
 	}
 	text, _ := json.Marshal(d) // texts, a time and numbers: it can't fail
-	byHand := d.Intent == settle.BilledByHand || d.Amends.IsPositive() ||
-		d.Intent == "" && s.items == nil && l.Missed().IsPositive()
 	err := change(1, settleSQL, l.ID, d.Carried, d.WrittenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried,
-		by.Actor, by.Reason, d.Free, string(text), byHand, s.until)
+		by.Actor, by.Reason, d.Free, string(text), s.byHand, s.until)
 	if err != nil || s.items == nil {
 		return err
 	}

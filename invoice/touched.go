@@ -59,7 +59,7 @@ func (r *round) touch(ctx context.Context, read func(ledger.Part, firstUse) erro
 		defer mu.Unlock()
 		return read(d, used)
 	})
-	if err != nil || len(used) == 0 {
+	if err != nil {
 		return err
 	}
 	var names []string
@@ -216,7 +216,7 @@ func (r *round) noteItems(ctx context.Context, d ledger.Part, items ledger.Selec
 			}
 		})
 	})
-	if err != nil || cancellations == nil {
+	if err != nil {
 		return err
 	}
 	return r.config.ledger().Changes(ctx, d, ledger.ByID(cancellations), used.note)

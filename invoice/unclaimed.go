@@ -59,8 +59,3 @@ func (p *planner) wouldCost(ctx context.Context, listed map[string][]Subscriptio
 		})
 	}
 }
-
-// charges reports whether the subscription's prices are meant to be paid at a time.
-func (s *Subscription) charges(at time.Time) bool {
-	return new(s.of("", nil)).Lasts(at) && !s.Trial.has(at) && !s.Pause.has(at) && !s.CollectionPaused
-}

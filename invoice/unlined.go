@@ -47,25 +47,25 @@ type depth struct {
 	needsMore    func(*settle.Gap) bool
 }
 
-// unlined stores the usage without a line of some customers. It returns those for whom it is too early to tell.
-func (c *surveyor) unlined(ctx context.Context, customers []string, first ...depth) (early []string, err error) {
+// unlined stores the usage without a line of some customers. It watches those for whom it is too early to tell.
+func (c *surveyor) unlined(ctx context.Context, customers []string, first ...depth) error {
 	for _, d := range append(first, depth{usage: c.From, needsMore: func(*settle.Gap) bool { return false }}) {
 		var rest []string
 		for some := range slices.Chunk(customers, customersAtOnce) {
 			s, err := c.survey(ctx, some, d)
 			if err != nil {
-				return nil, err
+				return err
 			}
 			rest = append(rest, s.without(d.needsMore)...)
 			rest = slices.AppendSeq(rest, maps.Keys(s.others))
 			if err := c.keep(ctx, s); err != nil {
-				return nil, err
+				return err
 			}
-			early = slices.AppendSeq(early, maps.Keys(s.early))
+			c.Watched = slices.AppendSeq(c.Watched, maps.Keys(s.early))
 		}
 		customers = ledger.Names(rest)
 	}
-	return ledger.Names(early), nil
+	return nil
 }
 
 // everybody returns the customers with recent usage or lines.
@@ -81,7 +81,7 @@ func (c *surveyor) everybody(ctx context.Context) ([]string, error) {
 }
 
 // sweep is unlined, but reads old lines only of the customers with a gap, and old usage only for a debt.
-func (c *surveyor) sweep(ctx context.Context, customers []string) (early []string, err error) {
+func (c *surveyor) sweep(ctx context.Context, customers []string) error {
 	since := ledger.Later(c.now.Add(-recent), c.From)
 	owed := func(g *settle.Gap) bool { return g.Cause.Rule().Owed }
 	return c.unlined(ctx, customers,

@@ -1,6 +1,10 @@
 package settle
 
-import "github.com/shopspring/decimal"
+import (
+	"cmp"
+
+	"github.com/shopspring/decimal"
+)
 
 var one = decimal.NewFromInt(1)
 
@@ -69,6 +73,14 @@ func (l Line) floor(debt decimal.Decimal) decimal.Decimal {
 	}))
 }
 
+// CoveredUnlike says that the customer might not have paid for more usage on this line, unlike on another, or is "".
+func (l Line) CoveredUnlike(open Line) string {
+	if cmp.Or(l.Balance, open.Balance) == open.Balance {
+		return ""
+	}
+	return "in its own period it might have been covered by " + l.Balance
+}
+
 // Split has the parts of a debt that need nobody. Both have its sign, and must be recorded together.
 type Split struct{ Free, Fits decimal.Decimal }
 
@@ -79,11 +91,13 @@ func Bound(debt decimal.Decimal, own Line, open *Line) Split {
 	if cost.Sign() != debt.Sign() {
 		return Split{Free: debt}
 	}
-	if debt.IsNegative() {
+	free := own.included(decimal.Max(debt, decimal.Zero))
+	switch {
+	case open == nil || open.Currency != own.Currency:
+		return Split{Free: free}
+	case debt.IsNegative():
 		return boundCredit(debt, own, open)
-	}
-	free := own.included(debt)
-	if open == nil || open.Currency != own.Currency || own.Balance != "" && own.Balance != open.Balance {
+	case own.CoveredUnlike(*open) != "":
 		return Split{Free: free}
 	}
 	fits := largest(debt.Sub(free), func(units decimal.Decimal) bool {
@@ -100,9 +114,6 @@ func Bound(debt decimal.Decimal, own Line, open *Line) Split {
 
 // boundCredit gives back all units that the customer has paid for, or none.
 func boundCredit(credit decimal.Decimal, own Line, open *Line) Split {
-	if open == nil || open.Currency != own.Currency {
-		return Split{}
-	}
 	corrected := own
 	corrected.Decided = own.Decided.Add(credit)
 	free := corrected.included(credit.Neg()).Neg()

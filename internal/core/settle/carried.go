@@ -18,9 +18,6 @@ func (s *Survey) carryIn(g *Gap, u Usage) {
 	if u.From == "" || slices.ContainsFunc(s.Recorded, own) {
 		return
 	}
-	if g.carried == nil {
-		g.carried = map[string]decimal.Decimal{}
-	}
 	g.carried[u.From] = g.carried[u.From].Add(u.Amount)
 	g.CarriedIn = g.CarriedIn.Add(u.Amount)
 }

@@ -39,7 +39,6 @@ type Rule struct {
 	Gap    string // a part of the name of its gaps; "" if it has a line
 	Owed   bool   // it is a debt
 	Priced bool   // the provider shows what it would have cost
-	Chosen bool   // it may be a waiver, so the seller chooses
 	Obstacle
 
 	rank int // of the causes that several subscriptions give, the highest holds
@@ -64,11 +63,8 @@ func (r Rule) priced() Rule {
 	return r
 }
 
-func chosen(why string) Rule {
-	r := owed(noLine, Bars.Warn(why+waives)).priced()
-	r.Chosen = true
-	return r
-}
+// chosen is the rule for what may be a waiver. The seller can choose to carry it.
+func chosen(why string) Rule { return owed(noLine, Bars.Warn(why+waives)).priced() }
 
 var rules = map[Cause]Rule{
 	Billed:       {rank: 7},

@@ -65,8 +65,8 @@ func (d *Decision) Empty() bool {
 	return d.Carried.IsZero() && d.WrittenOff.IsZero() && d.Free.IsZero()
 }
 
-// common returns the amount that is nearer to 0, or 0 if their signs differ.
-func common(a, b decimal.Decimal) decimal.Decimal {
+// Common returns the amount that is nearer to 0, or 0 if their signs differ.
+func Common(a, b decimal.Decimal) decimal.Decimal {
 	switch {
 	case a.Sign() != b.Sign():
 		return decimal.Zero
@@ -115,8 +115,8 @@ func (d *Debt) balance() (b balance) {
 			b.unclear = b.unclear.Add(rest)
 		}
 	}
-	unstuck := stuck.Sub(common(stuck, d.Stuck))
-	b.lapsed = common(unstuck, d.Withdrawn.Sub(withdrawn))
+	unstuck := stuck.Sub(Common(stuck, d.Stuck))
+	b.lapsed = Common(unstuck, d.Withdrawn.Sub(withdrawn))
 	b.unclear = b.unclear.Add(unstuck).Sub(b.lapsed)
 	b.stuck = d.Stuck.Sub(stuck).Add(unstuck)
 	b.owed = b.owed.Add(b.lapsed).Sub(b.stuck)
@@ -129,7 +129,7 @@ func (d *Debt) settled(b balance) decimal.Decimal { return d.Amount.Sub(d.Stuck)
 
 // within returns what is undecided of a part of the debt. Decisions count against that part first.
 func (d *Debt) within(part decimal.Decimal, b balance) decimal.Decimal {
-	return common(common(part.Sub(d.settled(b)), b.owed), b.owed.Add(b.stuck))
+	return Common(Common(part.Sub(d.settled(b)), b.owed), b.owed.Add(b.stuck))
 }
 
 // Carriable returns what a person may carry, unless an obstacle refuses it.

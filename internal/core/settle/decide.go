@@ -33,7 +33,7 @@ type Policy struct {
 	Carry bool
 	// Limit is the most that is written off for a billing period. Without one, only Debt.Late is settled.
 	Limit   decimal.NullDecimal
-	Choices map[Cause]Choice
+	Choices map[Cause]Choice // only for Unprorated and Uninvoiced
 }
 
 // State is what becomes of the undecided part of a debt.
@@ -68,9 +68,7 @@ const patience = 80 * day
 // Decide returns a verdict and a decision for each debt of an account. Most decisions are empty.
 func Decide(a Account, p Policy, now time.Time) (verdicts []Verdict, made []Decision) {
 	a.Debts = slices.Clone(a.Debts)
-	if a.Open != nil {
-		a.Open = new(*a.Open)
-	}
+	a.Open = new(*cmp.Or(a.Open, &Opening{}))
 	for i := range a.Debts {
 		d := &a.Debts[i]
 		outdated := slices.ContainsFunc(made, func(earlier Decision) bool { return d.Used.Has(earlier.Dated) })
@@ -109,14 +107,14 @@ func (e Effect) Halts() State {
 func (h *hearing) decide() (State, string) {
 	d := h.debt
 	rule := d.Cause.Rule()
-	carries := rule.Chosen && h.policy.Choices[d.Cause] == Carry
+	carries := h.policy.Choices[d.Cause] == Carry
 	obstacle := Worst(rule.If(!carries), Worst(d.Obstacles...))
 	if obstacle.Effect >= Doubts {
 		return h.conclude(obstacle.Effect.Halts(), obstacle.Why)
 	}
 	h.followCorrections()
 	h.makeAmends()
-	if d.Own != nil {
+	if d.Own != nil && h.policy.Carry {
 		h.recall()
 		h.shrinkCarry()
 	}
@@ -193,7 +191,7 @@ func (h *hearing) record(s Split) {
 	h.free = h.free.Add(s.Free)
 	h.made.WrittenOff = h.made.WrittenOff.Add(s.Free)
 	h.owed = h.owed.Sub(s.Fits).Sub(s.Free)
-	open := &cmp.Or(h.account.Open, &Opening{}).Quote
+	open := &h.account.Open.Quote
 	open.Quantity = open.Quantity.Add(s.Fits)
 }
 
@@ -212,8 +210,8 @@ func (h *hearing) followCorrections() {
 		h.made.Withdrawn = h.debt.Withdrawn
 		h.Reversed = "usage that was written off has been abandoned"
 	}
-	less := common(h.owed, decimal.Min(h.waived.Neg(), decimal.Zero))
-	if change := less.Add(common(h.owed, h.corrected)); !change.IsZero() {
+	less := Common(h.owed, decimal.Min(h.waived.Neg(), decimal.Zero))
+	if change := less.Add(Common(h.owed, h.corrected)); !change.IsZero() {
 		h.waive(change)
 		h.Reversed = "usage that was written off has been corrected"
 	}
@@ -249,14 +247,14 @@ func (h *hearing) makeAmends() {
 func (h *hearing) recall() {
 	d := h.debt
 	open := h.account.Open
-	if open.Obstacle.Refuses || h.account.Counts || !h.policy.Carry {
+	if open.Obstacle.Refuses || h.account.Counts {
 		return
 	}
 	carried := d.carriedIn(open.span(), d.Void || d.Credited)
 	back := Split{Fits: carried.Carried.Neg(), Free: carried.Free.Neg()}
 	cost := carried.Cost.Decimal
-	if open.Quote.Quantity.IsZero() && carried.Carried.IsPositive() { // it is unknown, but has the carry
-		open.Quote.Quantity = carried.Carried
+	if open.Quote.Quantity.IsZero() { // it is unknown, but has the carry
+		open.Quote.Quantity = decimal.Max(carried.Carried, decimal.Zero)
 	}
 	without := open.Quote.Line
 	without.Quantity = without.Quantity.Add(back.Fits)
@@ -286,9 +284,9 @@ const backdating = 30 * day
 func (h *hearing) shrinkCarry() {
 	d := h.debt
 	carried := d.carriedIn(Span{Start: later(d.Period, h.now.Add(-backdating)), End: d.Closes}, false)
-	back := common(h.owed, carried.Carried.Neg())
+	back := Common(h.owed, carried.Carried.Neg())
 	paid, corrects := d.carryLine(back, h.balance)
-	if !d.Peak || !corrects || !h.made.Carried.IsZero() || !h.policy.Carry {
+	if !d.Peak || !corrects || !h.made.Carried.IsZero() {
 		return
 	}
 	h.made.Carried = back
@@ -302,7 +300,7 @@ func (h *hearing) shrinkCarry() {
 func (h *hearing) price(obstacle Obstacle) (State, string) {
 	d := h.debt
 	open := h.account.Open
-	amount := common(d.within(d.Missed, h.balance), h.responsibleFor())
+	amount := Common(d.within(d.Missed, h.balance), h.responsibleFor())
 	sameLine := d.Cause == Expired && d.Used.End.After(open.Start)
 	obstacle = Worst(obstacle,
 		Bars.Warn("").If(!h.policy.Carry || amount.IsZero()),
@@ -313,9 +311,8 @@ func (h *hearing) price(obstacle Obstacle) (State, string) {
 	if obstacle.Effect >= Doubts {
 		return obstacle.Effect.Halts(), obstacle.Why
 	}
-	priced := d.Own.Tiers != nil
 	switch {
-	case priced && d.Lined && h.owed.IsPositive() && d.ownLine(h.owed, h.balance).lowers(h.owed):
+	case d.Lined && h.owed.IsPositive() && d.ownLine(h.owed, h.balance).lowers(h.owed):
 		return Asking, "it would have lowered the price of the whole line, so the customer is owed a refund"
 	case obstacle.Effect != Allows:
 	case sameLine:
@@ -323,7 +320,7 @@ func (h *hearing) price(obstacle Obstacle) (State, string) {
 	default:
 		obstacle.Why = h.carry(amount)
 	}
-	if rest := h.responsibleFor(); priced && !rest.IsZero() {
+	if rest := h.responsibleFor(); d.Own.Tiers != nil {
 		h.record(Bound(rest, d.ownLine(rest, h.balance), nil))
 	}
 	state := h.remainder(obstacle)
@@ -363,14 +360,6 @@ func (h *hearing) carry(amount decimal.Decimal) string {
 	}
 	return cmp.Or(own.CoveredUnlike(open), fmt.Sprintf("it would have cost %s %s in its own period, and may cost %s %s now",
 		own.Adds(amount).Round(4), own.Currency, open.AddsAtMost(amount.Sub(split.Free)).Round(4), open.Currency))
-}
-
-// CoveredUnlike says that the customer might not have paid for more usage on this line, unlike on another, or is "".
-func (l Line) CoveredUnlike(open Line) string {
-	if cmp.Or(l.Balance, open.Balance) == open.Balance {
-		return ""
-	}
-	return "in its own period it might have been covered by " + l.Balance
 }
 
 // remainder waits while a line may still take what is owed. Then it writes that off, or asks.
@@ -416,7 +405,7 @@ func (h *hearing) waivable() bool {
 		other := &h.account.Debts[i]
 		if other != h.debt && other.inPeriodOf(&h.debt.Place) && h.policy.Choices[other.Cause] != Waive {
 			b := other.balance()
-			total = total.Add(decimal.Max(common(b.waived, b.waived.Add(b.owed)), decimal.Zero)) // its corrections are waived too
+			total = total.Add(decimal.Max(Common(b.waived, b.waived.Add(b.owed)), decimal.Zero)) // its corrections are waived too
 		}
 	}
 	return total.LessThanOrEqual(h.policy.Limit.Decimal)

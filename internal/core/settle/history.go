@@ -96,15 +96,24 @@ func (p *Place) inPeriodOf(other *Place) bool {
 	return p.period() == other.period() && !p.Period.IsZero()
 }
 
-// Lasts reports whether the subscription has begun at a time, and hasn't ended.
-func (s *Subscription) Lasts(at time.Time) bool {
+func (s *Subscription) lasts(at time.Time) bool {
 	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
 }
+
+func (s *Subscription) free(at time.Time) bool { return s.Trial.Has(at) || s.Pause.Has(at) }
+
+// Charges reports whether the subscription's prices are meant to be paid at a time.
+func (s *Subscription) Charges(at time.Time) bool {
+	return s.lasts(at) && !s.free(at) && !s.CollectionPaused
+}
+
+// MayMatch reports whether two names are the same, or one of them is "" and so unknown.
+func MayMatch(a, b string) bool { return cmp.Or(a, b) == cmp.Or(b, a) }
 
 // hasLine reports whether a line that may be the subscription's meets a condition.
 func (s *Subscription) hasLine(lines []Invoiced, meets func(*Invoiced) bool) bool {
 	return slices.ContainsFunc(lines, func(l Invoiced) bool {
-		return cmp.Or(l.Subscription, s.ID) == cmp.Or(s.ID, l.Subscription) && meets(&l)
+		return MayMatch(l.Subscription, s.ID) && meets(&l)
 	})
 }
 
@@ -127,7 +136,7 @@ func (h *History) Place(u Usage, now time.Time) Place {
 	found := Place{Cause: Unsubscribed}
 	for i := range h.Subscriptions {
 		s := &h.Subscriptions[i]
-		if !s.Lasts(u.At) {
+		if !s.lasts(u.At) {
 			continue
 		}
 		switch p := h.placeIn(s, u, now); {
@@ -316,6 +325,6 @@ func (h *History) cameAfterInvoice(s *Subscription, u Usage) bool {
 // Exempts reports whether a time is in a trial or a pause of any subscription, with or without a price.
 func (h *History) Exempts(at time.Time) bool {
 	return slices.ContainsFunc(h.Subscriptions, func(s Subscription) bool {
-		return s.Lasts(at) && (s.Trial.Has(at) || h.pricing(&s, at).paused)
+		return s.lasts(at) && (s.Trial.Has(at) || h.pricing(&s, at).paused)
 	})
 }

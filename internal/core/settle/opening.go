@@ -30,7 +30,7 @@ func (h *History) Opening(now time.Time) (o Opening) {
 		for _, period := range s.Periods {
 			o.Subscribed = true
 			switch {
-			case s.Trial.Has(now), s.Pause.Has(now):
+			case s.free(now):
 				continue
 			case !inside:
 				lines = 1

@@ -35,6 +35,9 @@ type Gap struct {
 // Owed returns what the gap adds to its period's aggregate.
 func (g *Gap) Owed() decimal.Decimal { return g.Total.Sub(g.Covered) }
 
+// OwedForPeriod reports whether the gap is a debt of a known billing period.
+func (g *Gap) OwedForPeriod() bool { return g.Cause.Rule().Owed && !g.Period.IsZero() }
+
 // apart reports whether the gap has only some of the items of its time.
 func (g *Gap) apart() bool { return g.Cause == Expired || g.Cause == Credit }
 
@@ -86,16 +89,16 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 		s.levels[p.period()] = u
 	}
 	rule := p.Cause.Rule()
-	listed := func(g *Gap) bool { return g.Cause.Rule().Owed && rule.Owed }
-	if rule.Gap == "" || p.Due && s.holder(u.At, &p, listed) == "" {
+	if rule.Gap == "" || p.Due && s.holder(u.At, &p, func(g *Gap) bool { return g.Cause.Rule().Owed }) == "" {
 		return nil
 	}
-	name := s.holder(u.At, &p, func(g *Gap) bool { return g.Decided && rule.Owed && p.Cause != Expired })
+	name := s.holder(u.At, &p, func(g *Gap) bool { return g.Decided && p.Cause != Expired })
 	name = cmp.Or(name, fmt.Sprintf("%s/%d", rule.Gap, max(s.boundBefore(u.At, p.Cause).Unix(), 0)))
 	i := slices.IndexFunc(s.Gaps, func(g *Gap) bool { return g.Name == name })
 	if i < 0 {
 		i = len(s.Gaps)
-		s.Gaps = append(s.Gaps, &Gap{Name: name, Place: p, Used: Span{Start: minute(u.At)}})
+		used := Span{Start: minute(u.At)}
+		s.Gaps = append(s.Gaps, &Gap{Name: name, Place: p, Used: used, carried: map[string]decimal.Decimal{}})
 	}
 	g := s.Gaps[i]
 	if rule.Owed && (g.Cause != p.Cause || !g.End.Equal(p.End)) {
@@ -115,8 +118,11 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 	return g
 }
 
-// holder names the recorded gap that meets a condition, and has the time of some usage or else its term. It may be "".
+// holder names the recorded gap that meets a condition, and has the time of owed usage or else its term. It may be "".
 func (s *Survey) holder(at time.Time, p *Place, meets func(*Gap) bool) string {
+	if !p.Cause.Rule().Owed {
+		return ""
+	}
 	name := s.recorded(at, meets).Name
 	for i := range s.Recorded {
 		if g := &s.Recorded[i]; meets(g) && g.Cause == p.Cause && g.inPeriodOf(p) && g.End.Equal(p.End) {
@@ -177,7 +183,7 @@ func (s *Survey) Balance(counts []Count) {
 	slices.SortStableFunc(s.Gaps, func(a, b *Gap) int { return a.Used.Start.Compare(b.Used.Start) })
 	periods := map[period][]*Gap{}
 	for _, g := range s.Gaps {
-		if g.Cause.Rule().Owed && !g.Period.IsZero() {
+		if g.OwedForPeriod() {
 			periods[g.period()] = append(periods[g.period()], g)
 		}
 	}
@@ -192,7 +198,7 @@ func (s *Survey) Balance(counts []Count) {
 		order := voidLast(gaps)
 		for i, g := range order {
 			own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
-			g.Covered = common(own, s.surplus(counts, g, order[:i]).Sub(s.surplus(counts, g, order[:i+1])))
+			g.Covered = Common(own, s.surplus(counts, g, order[:i]).Sub(s.surplus(counts, g, order[:i+1])))
 			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
 			g.Covered = g.Covered.Add(s.replaced(g, counts))
 		}
@@ -237,14 +243,14 @@ func (s *Survey) remember(gaps []*Gap) {
 	}
 	for i, g := range gaps {
 		g.Peak = g.Peak || before[i].Peak
-		lacks := common(before[i].Covered, before[i].Covered.Sub(g.Covered))
-		forgotten = forgotten.Sub(g.offset(common(lacks, forgotten)))
+		lacks := Common(before[i].Covered, before[i].Covered.Sub(g.Covered))
+		forgotten = forgotten.Sub(g.offset(Common(lacks, forgotten)))
 	}
 }
 
 // offset covers up to an amount of what a gap owes apart from credits, and returns how much.
 func (g *Gap) offset(amount decimal.Decimal) decimal.Decimal {
-	amount = common(decimal.Max(amount, decimal.Zero), g.Owed().Sub(g.credits()))
+	amount = Common(decimal.Max(amount, decimal.Zero), g.Owed().Sub(g.credits()))
 	g.Covered = g.Covered.Add(amount)
 	return amount
 }
