@@ -141,14 +141,17 @@ func (c cycle) value(rows []row) (total int64) {
 }
 
 // parts returns a line's aggregate for each tenant or key. A last level holds until its period ends, and a repeated one
-// for ever. Of two with the same time, the later row holds.
+// for ever. Of two with the same time, the later row holds. A level that ends as the line begins never holds in it.
 func (l *line) parts(rows []row) map[string]int64 {
 	parts := map[string]int64{}
+	since := map[string]time.Time{} // by tenant
 	for _, r := range rows {
+		replaces := l.meter.repeat && r.at.Equal(l.from) && since[r.tenant].Before(l.from)
+		since[r.tenant] = r.at
 		holds := l.meter.repeat || l.meter.aggregate == last && !r.at.Before(l.begins)
 		switch aggregate := l.meter.aggregate; {
 		case !r.at.Before(l.to), r.at.Before(l.from) && !holds:
-		case aggregate == last, r.at.Before(l.from):
+		case aggregate == last, r.at.Before(l.from), replaces:
 			parts[r.tenant] = r.value
 		case aggregate == maximum:
 			parts[r.tenant] = max(parts[r.tenant], r.value)
