@@ -547,3 +547,21 @@ func TestQueryForEarlierCarries(t *testing.T) {
 		t.Errorf("it lists %v", got)
 	}
 }
+
+// A credit is partly free. Its other part is worth nothing once the open line falls back into its included units.
+func TestCreditAmongIncludedUnitsIsARefund(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", twoTiers(100, 0, 2), "")
+	r.use("104", hour)
+	r.use("117", today)
+	r.late("-4")
+	r.settle(fullKey)
+	r.late("-4")
+	r.settle(fullKey)
+	r.hasBooks(books{Free: -4})
+	r.send("-93", today, present)
+	r.post(time.Since(r.zero), "/v1/subscriptions/"+r.text(`SELECT min(result ->> 'subscription') FROM weir.invoice_lines`), "metadata[a]=b")
+	r.settle(fullKey)
+	r.pays(8)
+	r.hasBooks(books{Asked: -8})
+}

@@ -375,3 +375,36 @@ func TestCarryWarnsAfterARestore(t *testing.T) {
 		t.Errorf("warnings: %q before the restore, %q after it", before, after)
 	}
 }
+
+// watching returns a keeper that has seen all items twice, and whose next round is due and no sweep.
+func (r *rig) watching() *invoice.Keeper {
+	k := r.keeper(fullKey, 0)
+	k.Interval = hour
+	for range 2 {
+		r.round(k)
+		r.due()
+	}
+	return k
+}
+
+func TestKeeperFollowsCancellations(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	it := r.send("100", hour, hour)
+	k := r.watching()
+	r.insert("adjustment", fmt.Sprintf(`{"meter": "tokens", "cancel": %q}`, it.Identifier()))
+	r.round(k)
+	r.unsettled("-100 unsent")
+}
+
+// A program's own Feed has only the exported methods.
+func TestKeeperFollowsAnyFeed(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.late("7")
+	k := r.keeper(fullKey, 0)
+	feed := k.Feed
+	k.Feed = func() invoice.Feed { return struct{ invoice.Feed }{feed()} }
+	r.round(k)
+	r.unsettled("7 late")
+}

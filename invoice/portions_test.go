@@ -225,3 +225,47 @@ func liveHeap() uint64 {
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
+
+// flood adds an accepted item of 0 for each second of some time.
+func (r *rig) flood(customer string, from, to time.Duration) {
+	dense := strings.NewReplacer("'5 minutes'", "'1 second'", "'2'", "'0'").Replace(busySQL)
+	tx := ok(r.db.Pool().Begin(r.Context()))
+	ok(tx.Exec(r.Context(), `SET LOCAL session_replication_role = replica`))
+	ok(tx.Exec(r.Context(), dense, customer, r.zero.Add(from), r.zero.Add(to)))
+	ok(0, tx.Commit(r.Context()))
+}
+
+// Late usage is found before and after more new items than one statement reads, though each portion ends a turn.
+func TestManyNewItemsHideNone(t *testing.T) {
+	pgtest.Long(t)
+	r := newKept(t)
+	r.crowd(1, "tokens")
+	r.subscribe("tokens", plain, "")
+	r.use("100", hour)
+	k := r.watching()
+	r.late("7")
+	r.flood("cus_free", 0, 28*hour)
+	r.customer = "cus_x00000"
+	r.late("7")
+	k.PauseAfter(time.Nanosecond)
+	for range 5 {
+		r.round(k)
+	}
+	r.unsettled("7 late", "7 late")
+}
+
+// A customer's lines are confirmed one by one if together they have too many items.
+func TestLongLinesAreConfirmedApart(t *testing.T) {
+	pgtest.Long(t)
+	r := newRigAt(t, sandbox.Readings{}, 2*day+6*hour)
+	r.subscribe("tokens", plain, "")
+	r.flood(r.customer, hour, 10*hour)
+	r.flood(r.customer, day+hour, day+9*hour)
+	k := confirming(r.keeper(fullKey, 0))
+	var portions int
+	k.DB = watchedDB{DB: k.DB, before: func(sql string) { portions += strings.Count(sql, "SET prove_at = p.next") }}
+	r.round(k)
+	if confirmed := r.text(`SELECT count(confirmed_at)::text FROM weir.deliveries`); portions < 2 || confirmed != "61200" {
+		t.Errorf("%s items were confirmed in %d portions", confirmed, portions)
+	}
+}

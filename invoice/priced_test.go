@@ -262,3 +262,14 @@ func TestChangedPricesRaiseNoFalseAlarm(t *testing.T) {
 		})
 	}
 }
+
+// If the line of a new price does bill the earlier usage, carrying that would bill it twice.
+func TestLineThatBillsItsWholePeriodOwesNothing(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{WholePeriodLines: true}, present)
+	sub := r.subscribe("tokens", plain, classicMode)
+	r.use("100", hour)
+	r.upgrade(sub, 2*hour, "")
+	r.use("7", 3*hour)
+	r.post(3*hour, "/v1/billing/meter_events", "event_name=tokens&payload[value]=100&payload[stripe_customer_id]="+r.customer)
+	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 0")
+}

@@ -171,3 +171,16 @@ func TestRemovalAfterAnInvoice(t *testing.T) {
 	}
 	r.wants("equal 100/100", "equal", "equal")
 }
+
+// One of two subscriptions has an equal line. Its items wait while the other line bills them twice.
+func TestDisputedItemsAreNotConfirmed(t *testing.T) {
+	r := newKept(t)
+	first := r.subscribe("tokens", plain, "")
+	r.use("100", hour)
+	r.subscribeAgain(2*hour, "")
+	r.use("40", 3*hour)
+	r.cancelNow(first, 5*hour, "invoice_now=true")
+	r.round(confirming(r.keeper(fullKey, 0)))
+	r.unsettled("-40 billed_twice")
+	r.confirmed("100")
+}
