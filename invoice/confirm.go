@@ -111,7 +111,7 @@ func (c *confirmation) trim(ctx context.Context) error {
 	return nil
 }
 
-// read gives the lines their items. If too many wait, it goes on with one line, and the others stay due.
+// read gives the lines their items. While too many wait, it drops the last line, which stays due.
 func (c *confirmation) read(ctx context.Context) (err error) {
 	var names []string
 	var starts []time.Time
@@ -130,7 +130,7 @@ func (c *confirmation) read(ctx context.Context) (err error) {
 			held += len(p.waiting)
 		}
 		if held > itemsAtOnce {
-			c.proofs = c.proofs[:1]
+			c.proofs = slices.Delete(c.proofs, max(1, len(c.proofs)-1), len(c.proofs))
 		}
 	})
 	return err
@@ -141,16 +141,21 @@ func (c *confirmation) apply(ctx context.Context) error {
 	var ids []int64
 	var due, next []*time.Time
 	levels := map[string]bool{}
-	for _, p := range c.proofs {
+	for i, p := range c.proofs {
 		offered := append(p.proven(c.forgotten), p.lapsed(c.now)...)
 		items = append(items, offered...)
 		levels[p.Meter] = levels[p.Meter] || p.facts.Formula == reconcile.Last
 		ids = append(ids, p.id)
 		due = append(due, p.due)
 		next = append(next, p.next(c.now, len(offered) > 0 || slices.ContainsFunc(p.disputes, p.span().overlaps)))
-	}
-	if err := c.refused.Keep(c.by.ConfirmInvoiced(ctx, items, levels)); err != nil {
-		return err
+		p.waiting = nil
+		if len(items) < usualItems && i < len(c.proofs)-1 {
+			continue
+		}
+		if err := c.refused.Keep(c.by.ConfirmInvoiced(ctx, items, levels)); err != nil {
+			return err
+		}
+		items = nil
 	}
 	_, err := c.DB.Exec(ctx, postponeProofsSQL, ids, due, next)
 	return machine.Wrap("note the lines whose items are confirmed", err)

@@ -22,8 +22,6 @@ type planner struct {
 	surveyor
 	feed   Feed
 	budget *Budget
-
-	compared []Result // by compareAgain
 }
 
 // ask reads a customer's subscriptions.

@@ -32,12 +32,13 @@ func (c *Config) several() bool { return len(c.Databases) > 1 }
 // Check returns an error that names a database without which no line can be compared, or nil.
 func (c *Config) Check(ctx context.Context) error {
 	return c.ledger().AtOnce(ctx, func(ctx context.Context, i int, _ ledger.Part) error {
-		if c.databases()[i].Check == nil {
+		check := c.databases()[i].Check
+		if check == nil {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, checkWithin)
 		defer cancel()
-		return c.Databases[i].Check(ctx)
+		return check(ctx)
 	})
 }
 

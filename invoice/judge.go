@@ -29,7 +29,8 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		t.Why = fmt.Sprintf("%s may belong to this line, but the lane can't read it", t.unreadable)
 	case equal && t.Roundings > 1 && t.groups[group{code: Late}] != nil && r.matches(r.value(choice{{code: Late}})):
 		t.Why = "some usage came late, and rounding hides whether the line has it"
-	case equal, slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
+	case equal:
+	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
 	case t.Doubt != "":
 		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)
 	case lacks && t.shared:

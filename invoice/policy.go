@@ -131,7 +131,7 @@ func (r *round) loadAnew(ctx context.Context, p *planner, of account, some []*St
 	if r.unfollowed != nil {
 		return settle.Account{}, nil, r.unfollowed
 	}
-	unread := p.refresh(ctx, some)
+	compared, unread := p.refresh(ctx, some)
 	a, lines, err := r.load(ctx, of)
 	if err := cmp.Or(unread, err); err != nil {
 		return a, nil, err
@@ -140,7 +140,7 @@ func (r *round) loadAnew(ctx context.Context, p *planner, of account, some []*St
 	for i := range lines {
 		s := &lines[i]
 		if err == nil && slices.ContainsFunc(some, func(asked *Stored) bool { return asked.ID == s.ID }) {
-			a.Debts[i].Credited = p.credited(s)
+			a.Debts[i].Credited = s.credited(compared)
 			err = p.examine(ctx, s, &a.Debts[i])
 		}
 	}

@@ -30,7 +30,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	if _, err := c.followEvents(ctx, &p.Events, p.now, b); err != nil {
 		return nil, err
 	}
-	unread := p.refresh(ctx, []*Stored{s})
+	compared, unread := p.refresh(ctx, []*Stored{s})
 	found, err := reload(ctx, c.DB, s.ID)
 	switch err := cmp.Or(unread, err); {
 	case err != nil:
@@ -40,7 +40,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	case !found.Unsettled:
 		return refused(&found, cmp.Or(found.Why, "the line is settled")), nil
 	}
-	found.facts.Line.Credited = p.credited(s)
+	found.facts.Line.Credited = s.credited(compared)
 	return p.preview(ctx, &found)
 }
 

@@ -14,14 +14,14 @@ type progress struct {
 	// SeenIn has each database's highest item id at the last two rounds, by label. Each item is looked at twice, since
 	// ids commit in any order. The sweep finds what commits later still.
 	SeenIn    map[string][2]int64 `json:"seen_in,omitempty"`
-	Seen      [2]int64            `json:"seen"`      // the same, as an earlier release stores it for one database
+	Seen      [2]int64            `json:"seen"`      // an earlier release leaves this instead, for one database
 	ActiveAt  time.Time           `json:"active_at"` // when a round last saw a new item
 	ReadAt    time.Time           `json:"read_at"`   // when one last read all new invoices
 	SweptAt   time.Time           `json:"swept_at"`
 	SettledAt time.Time           `json:"settled_at"`
 	Upgraded  time.Time           `json:"upgraded,omitzero"`  // ReadAt, as an earlier release has left it
 	Unswept   string              `json:"unswept,omitempty"`  // why that sweep was incomplete
-	Unlisted  int                 `json:"unlisted,omitempty"` // how many sweeps save the listing of subscriptions
+	Unlisted  int                 `json:"unlisted,omitempty"` // how many sweeps list no subscriptions; below 0, one is to
 	Watched   []string            `json:"watched,omitempty"`  // customers who may have usage without a line
 	Updated   []string            `json:"updated,omitempty"`  // customers whose carries are to be checked again
 	Revised   []string            `json:"revised,omitempty"`  // invoices that are to be read again

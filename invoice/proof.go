@@ -16,7 +16,7 @@ import (
 type proof struct {
 	Result
 	id       int64
-	due      *time.Time // weir.invoice_lines.prove_at, if that has come
+	due      *time.Time // weir.invoice_lines.prove_at
 	disputes []Span     // of the unsettled lines of its account
 
 	sent    ledger.Total    // of the accepted items that may be on the line

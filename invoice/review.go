@@ -11,42 +11,41 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 )
 
-// refresh compares some lines of an account again with what the provider says now, and stores the results.
-func (p *planner) refresh(ctx context.Context, lines []*Stored) (err error) {
+// refresh compares some lines of an account again with what the provider says now, and stores and returns them.
+func (p *planner) refresh(ctx context.Context, lines []*Stored) (compared []Result, err error) {
 	q := Query{Invoice: lines[0].Invoice, Customer: lines[0].Customer, Since: lines[0].Start}
 	if len(lines) > 1 {
 		q.Invoice = ""
 	}
 	if err := p.ask(ctx, q.Customer); err != nil {
-		return err
+		return nil, err
 	}
-	unread := p.compareAgain(ctx, q)
+	compared, unread := p.compareAgain(ctx, q)
 	p.now, err = Ago(ctx, p.DB, 0)
 	if err := cmp.Or(unread, err); err != nil || q.Invoice != "" {
-		return err
+		return compared, err
 	}
-	return p.unlined(ctx, []string{q.Customer})
+	return compared, p.unlined(ctx, []string{q.Customer})
 }
 
 // compareAgain compares and stores the lines that a query selects.
-func (p *planner) compareAgain(ctx context.Context, q Query) error {
+func (p *planner) compareAgain(ctx context.Context, q Query) ([]Result, error) {
 	q.MaxRequests = p.budget.Max - p.budget.Used
 	report, err := Compare(ctx, *p.Config, q)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	p.budget.Used += report.Requests
 	if report.Incomplete != "" {
-		return errors.New(report.Incomplete)
+		return nil, errors.New(report.Incomplete)
 	}
-	p.compared = report.Lines
-	return p.store(ctx, report.Lines, &p.Events)
+	return report.Lines, p.store(ctx, report.Lines, &p.Events)
 }
 
 // credited reports whether a line's invoice has credit notes now. Its result isn't stored again once retention has
 // removed its items.
-func (p *planner) credited(s *Stored) bool {
-	return slices.ContainsFunc(p.compared, func(l Result) bool { return l.Invoice == s.Invoice && l.Credited })
+func (s *Stored) credited(compared []Result) bool {
+	return slices.ContainsFunc(compared, func(l Result) bool { return l.Invoice == s.Invoice && l.Credited })
 }
 
 // rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced, or a gap

@@ -24,16 +24,16 @@ func (r *round) searchAll(ctx context.Context) error {
 		r.SweptAt = r.now
 		r.SweepBegan = time.Time{}
 		r.Unlisted--
-		r.Unsurveyed = nil
 	}
 	if !r.surveying() {
 		return nil
 	}
-	r.Listings++
-	said, err := r.said()
-	if err := cmp.Or(err, r.save(ctx)); err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
-		r.Listings = 0
+	if said, err := r.said(); err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
 		r.Unlisted = 0
+		return err
+	}
+	r.Listings++
+	if err := r.save(ctx); err != nil {
 		return err
 	}
 	subscriptions, unread := r.listSubscriptions(ctx)
@@ -47,9 +47,8 @@ func (r *round) searchAll(ctx context.Context) error {
 	for _, s := range subscriptions {
 		search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
 	}
-	if len(r.Unsurveyed) > 0 {
-		r.followEvents(ctx) // the terms must be as recent as the subscriptions
-	} else if err := r.beginSurvey(ctx, search, subscriptions); err != nil {
+	r.followEvents(ctx) // the terms must be as recent as the subscriptions
+	if err := r.beginSurvey(ctx, search, subscriptions); err != nil {
 		return err
 	}
 	return r.drain(ctx, &r.Unsurveyed, func(some []string) error { return search.sweep(ctx, some) })
@@ -68,16 +67,20 @@ func (r *round) listSubscriptions(ctx context.Context) (all []Subscription, unre
 	return all, unread
 }
 
-// beginSurvey lists the customers of a sweep, who include the watched ones.
+// beginSurvey lists the customers of a sweep, who include the watched ones, unless some are left. It also has
+// the usage noted that was never sent.
 func (r *round) beginSurvey(ctx context.Context, search *planner, subscriptions []Subscription) (err error) {
+	if len(r.Unsurveyed) > 0 {
+		return nil
+	}
 	r.Unsurveyed, err = r.unsteady(ctx, search)
 	r.Stage = searching
 	r.Watched = nil
 	r.Unasked = nil
 	search.budget = r.share()
-	unnoted := search.noteUnpriced(ctx, subscriptions)
+	r.unread = cmp.Or(r.unread, search.noteUnpriced(ctx, subscriptions))
 	r.budget.Used += search.budget.Used
-	return cmp.Or(err, unnoted)
+	return err
 }
 
 // searchWatched looks for usage without a line among the watched customers, unless a sweep has.

@@ -51,13 +51,14 @@ SELECT DISTINCT l.customer
   JOIN weir.invoice_lines l ON (l.exporter, l.mode, l.customer) = ($1, $2, u.customer) AND l.period_end + interval '1 minute' > u.at`
 
 // touch makes the customers due whose lines may get another result by the usage that read notes in each database.
-func (r *round) touch(ctx context.Context, read func(ledger.Part, firstUse) error) error {
+// The calls of read don't overlap, so they may change the round.
+func (r *round) touch(ctx context.Context, read func(context.Context, ledger.Part, firstUse) error) error {
 	used := firstUse{}
 	var mu sync.Mutex
-	err := r.config.ledger().AtOnce(ctx, func(_ context.Context, _ int, d ledger.Part) error {
+	err := r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		mu.Lock()
 		defer mu.Unlock()
-		return read(d, used)
+		return read(ctx, d, used)
 	})
 	if err != nil {
 		return err
@@ -81,7 +82,9 @@ SELECT DISTINCT customer || '' FROM weir.invoice_lines WHERE unsettled AND expor
 
 // touchWaiting makes the customers due who have an unsettled line, or a held window in a line.
 func (r *round) touchWaiting(ctx context.Context) error {
-	unread := r.touch(ctx, func(d ledger.Part, held firstUse) error { return d.EachHeld(ctx, r.From, held.note) })
+	unread := r.touch(ctx, func(ctx context.Context, d ledger.Part, held firstUse) error {
+		return d.EachHeld(ctx, r.From, held.note)
+	})
 	customers, err := fetch.Values[string](ctx, r.DB, "read invoice lines", unsettledSQL, r.Lane, r.Mode)
 	r.Due = ledger.Names(r.Due, customers)
 	return cmp.Or(unread, err)
@@ -160,12 +163,14 @@ SELECT least((SELECT id FROM weir.deliveries WHERE id > $1 AND $1 > 0 ORDER BY i
 // touchNew makes the customers due who have new items in a line.
 func (r *round) touchNew(ctx context.Context) error {
 	var more bool
-	portion := func(d ledger.Part, used firstUse) error {
-		was := r.SeenIn[d.Label]
+	next := maps.Clone(r.SeenIn) // only the first id moves on
+	portion := func(ctx context.Context, d ledger.Part, used firstUse) error {
+		was := next[d.Label]
 		var to, top int64
 		if err := fetch.Rows(ctx, d.DB, "read new items", portionEndSQL, was[0], newItemsAtOnce).One(&to, &top); err != nil {
 			return err
 		}
+		next[d.Label] = [2]int64{to, was[1]}
 		r.SeenIn[d.Label] = [2]int64{min(was[1], top), top}
 		switch {
 		case was[0] == 0 && top > 0, top < was[1]: // years of items may be new, or a failover has taken ids back
@@ -196,7 +201,7 @@ func (r *round) touchUnseen(ctx context.Context) error {
 		if !visits && r.ActiveAt.Equal(r.now) { // it only has to know that there are items
 			return nil
 		}
-		return r.touch(ctx, func(d ledger.Part, used firstUse) error {
+		return r.touch(ctx, func(ctx context.Context, d ledger.Part, used firstUse) error {
 			return r.noteItems(ctx, d, ledger.OfCustomers(some).Since(r.now.Add(-lookBack)), used)
 		})
 	})

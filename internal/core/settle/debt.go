@@ -85,6 +85,7 @@ type balance struct {
 	corrected   decimal.Decimal // how much more was waived before a correction
 	unclear     decimal.Decimal // written off, and perhaps billed by hand
 	free        decimal.Decimal // with the amends
+	mostFree    decimal.Decimal // without them, before any correction
 	amends      decimal.Decimal
 	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
 
@@ -100,6 +101,7 @@ func (d *Debt) balance() (b balance) {
 		b.owed = b.owed.Sub(made.Carried).Sub(made.WrittenOff)
 		b.free = b.free.Add(made.Free)
 		b.amends = b.amends.Add(made.Amends)
+		b.mostFree = decimal.Max(b.mostFree, b.free.Sub(b.amends))
 		b.carried = b.carried.Add(made.Carried)
 		b.cost = b.cost.Add(made.Cost.Decimal)
 		b.byPerson = b.byPerson || made.Intent != Waived && !made.Empty()

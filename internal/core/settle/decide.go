@@ -137,7 +137,7 @@ func (h *hearing) decide() (State, string) {
 	if h.owed.IsNegative() && rule.Priced { // whatever the cause, the customer gets back what was paid
 		obstacle = Worst(d.Obstacles...)
 		// A part of a credit is only free as long as the rest is given, so both are priced together.
-		h.record(Split{Free: decimal.Max(h.amends.Sub(h.free), decimal.Zero)})
+		h.record(Split{Free: decimal.Max(h.mostFree.Add(h.amends).Sub(h.free), decimal.Zero)})
 	}
 	return h.price(obstacle)
 }

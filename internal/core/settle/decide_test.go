@@ -118,3 +118,30 @@ func TestLevelThatMissedAChangeCountsOnce(t *testing.T) {
 		}
 	}
 }
+
+// A line has billed 95 of 100 included units. Of 10 late ones, 5 were carried. A correction of 7 was credited to a line
+// that has then ended within its included units. The customer is still owed all 5.
+func TestFailedCreditOfPartlyFreeUsageIsGivenAgain(t *testing.T) {
+	n := decimal.NewFromInt
+	at := func(quantity int64) Quote {
+		return Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: n(100)}, {Unit: one}}}, Quantity: n(quantity)}}
+	}
+	now := time.Now()
+	made := func(days time.Duration, carried, free int64) Decision {
+		return Decision{
+			At: now.Add(-days * day), Carried: n(carried), WrittenOff: n(free), Free: n(free), Intent: Waived,
+			Cost: decimal.NewNullDecimal(n(carried)),
+		}
+	}
+	source := Debt{Lined: true, Amount: n(3), Missed: n(3), Own: new(at(95))}
+	source.Cause = Late
+	source.Decisions = []Decision{made(40, 5, 5), made(10, -5, -2)}
+	source.Decisions[1].Floor = n(105)
+	line := Debt{Lined: true, Invoiced: n(20), Gap: Gap{CarriedIn: n(-5), Used: Span{Start: now.Add(-30 * day), End: now}}}
+	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(30 * day)}, Quote: at(200)}
+	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
+	verdicts, got := Decide(Account{Debts: []Debt{source, line}, Open: open}, policy, now)
+	if verdicts[0].State != Settled || !got[0].Carried.Equal(n(-5)) {
+		t.Errorf("got %+v and %+v, want a credit of 5", verdicts[0], got[0])
+	}
+}

@@ -1,0 +1,166 @@
+package invoice
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
+)
+
+// follower is a Feed that passes its news on as it reads them.
+type follower interface {
+	// Follow is News, but calls take whenever p has moved on, with the lines that it has passed. An error of take ends it.
+	Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) error
+}
+
+// invoicesAtOnce is after how many invoices a portion ends, even if it has few customers or only drafts.
+const invoicesAtOnce = 500
+
+// compareNews compares the lines of the invoices that were finalized since the last round. Those of a lane without
+// recent items are read only by sweeps.
+func (r *round) compareNews(ctx context.Context) error {
+	active := r.now.Sub(r.ActiveAt) < lookBack
+	if !r.sweeping() && !active && !r.surveying() {
+		return nil
+	}
+	withEvents := r.sweeping() && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0
+	if r.budget.Max == 0 {
+		r.unread = ErrBudget
+		return nil
+	}
+	meters, unread := r.Records.MetersByEvent(ctx) // the lane keeps them anyway
+	if r.unread = unread; unread != nil {
+		return nil
+	}
+	var news []Result
+	var invoices int
+	size := firstPortion
+	flush := func(ctx context.Context) error {
+		if withEvents {
+			r.followEvents(ctx)
+		}
+		began := time.Now()
+		compared := customersOf(news)
+		err := r.compare(ctx, news, compared)
+		r.Due = slices.DeleteFunc(r.Due, func(customer string) bool { return slices.Contains(compared, customer) })
+		size = nextPortion(size, began)
+		news = nil
+		invoices = 0
+		return err
+	}
+	var failed error
+	take := func(lines []Line) error {
+		news = append(news, results(lines, meters, nil, "")...)
+		invoices++
+		if invoices >= invoicesAtOnce || len(customersOf(news)) >= size {
+			failed = inOrder(ctx, flush, func(ctx context.Context) error { return r.checkpoint(ctx, true) })
+		}
+		return failed
+	}
+	if feed, follows := r.feed.(follower); follows {
+		unread = feed.Follow(ctx, &r.Position, r.now, r.budget, take)
+	} else {
+		var lines []Line
+		lines, unread = r.feed.News(ctx, &r.Position, r.now, r.budget)
+		news = results(lines, meters, nil, "")
+	}
+	if failed != nil {
+		return failed
+	}
+	r.unread = cmp.Or(unread, r.unread)
+	if unread == nil {
+		r.ReadAt = r.now
+	} else {
+		withEvents = false
+	}
+	return flush(ctx)
+}
+
+// watchedSQL returns the customers for whom it matters soon if an invoice is regenerated, and from when on.
+const watchedSQL = `
+SELECT customer, min(period_start)
+  FROM weir.invoice_lines
+ WHERE exporter = $1 AND mode = $2
+   AND (unsettled OR period_end >= $3 AND carried <> 0)
+ GROUP BY 1`
+
+// prepareVisits tells a Feed of ByCustomer what only the round knows.
+func (r *round) prepareVisits(ctx context.Context) error {
+	v, visits := r.feed.(*visitor)
+	if !visits {
+		return nil
+	}
+	v.interval, v.watched = r.Interval, map[string]time.Time{}
+	var customer string
+	var since time.Time
+	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-recent))
+	return rows.Each([]any{&customer, &since}, func() error {
+		v.watched[customer] = since
+		return nil
+	})
+}
+
+func (r *round) compareDue(ctx context.Context) error {
+	return r.drain(ctx, &r.Due, func(some []string) error { return r.compare(ctx, nil, some) })
+}
+
+// compare compares new lines, and again the recent ones of some customers.
+func (r *round) compare(ctx context.Context, news []Result, customers []string) error {
+	stored, err := r.config.load(ctx, customers, r.now.Add(-recent))
+	if err != nil {
+		return err
+	}
+	isNew, hasGap := map[string]bool{}, map[string]bool{}
+	for i := range news {
+		isNew[news[i].key()] = true
+	}
+	lines := slices.Clone(news)
+	for i := range stored {
+		if s := &stored[i]; s.Invoice == "" {
+			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
+		} else if !isNew[s.key()] {
+			lines = append(lines, s.facts.fresh())
+		}
+	}
+	for _, lines := range sorted.Map(byAge(lines, r.now)) {
+		all := r.config.comparison(lines, r.budget)
+		if err := all.run(ctx); err != nil {
+			return err
+		}
+		r.unread = cmp.Or(r.unread, all.unread)
+		for i := range lines {
+			l := &lines[i]
+			if isNew[l.key()] && (l.before > 0 || l.Void || l.lacksTimely() || hasGap[l.Customer]) {
+				r.followEvents(ctx)
+				r.Watched = append(r.Watched, l.Customer)
+			}
+		}
+		if err := r.config.store(ctx, lines, &r.Events); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// byAge groups customers by the age of their oldest line, so that one old line doesn't have everybody's old items read.
+// No group has more than customersAtOnce, even if a Feed returns all its news at once.
+func byAge(lines []Result, now time.Time) map[string][]Result {
+	ages := map[string]int{}
+	for i := range lines {
+		l := &lines[i]
+		ages[l.Customer] = max(ages[l.Customer], bits.Len64(uint64(max(0, now.Sub(l.Start)/(3*lookBack)))))
+	}
+	customers := customersOf(lines)
+	groups := map[string][]Result{}
+	for _, l := range lines {
+		n, _ := slices.BinarySearch(customers, l.Customer)
+		group := fmt.Sprint(n/customersAtOnce, ages[l.Customer])
+		groups[group] = append(groups[group], l)
+	}
+	return groups
+}
