@@ -59,8 +59,11 @@ func (r *round) settle(ctx context.Context) error {
 func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored, error) {
 	lines, err := list(ctx, r.DB, debtsSQL, r.Lane, r.Mode, of.Customer, of.Meter)
 	a := settle.Account{Known: r.Events.known().End}
+	// Usage that no invoice bills is a debt. So an account only fails to balance if invoices bill more than its usage.
+	unbalanced := slices.ContainsFunc(lines, func(s Stored) bool { return s.Unsettled && s.hasCause(MoreAtProvider) })
 	for i := range lines {
 		s := &lines[i]
+		s.unbalanced = unbalanced
 		d := s.debt()
 		d.LastDay = r.Waits[s.ID].LastDay
 		if s.facts.Rounded {
@@ -68,6 +71,8 @@ func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored,
 		}
 		coming := r.Events.Page != "" || r.now.Sub(a.Known) < 2*day && a.Known.Before(s.End.Add(settle.EventLag))
 		d.Obstacles = append(d.Obstacles,
+			settle.Doubts.Warn("another line of this customer and meter has more than weir sent, and may have billed it").
+				If(unbalanced),
 			settle.Suspends.Warn("").If(!s.Unsettled && !s.provisional),
 			settle.Suspends.Warn("the events of its time aren't read yet").If(d.Cause == settle.Unknown && coming),
 			settle.Delays.Warn("").If(s.hasCause(Unsent) && r.config.hasPolicy(s.Meter)),
@@ -82,7 +87,7 @@ func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored,
 // state changes whenever a line's verdict may, apart from prices and time.
 func (s *Stored) state(p settle.Policy) string {
 	g := &s.facts.Gap
-	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.hasFault(), p)
+	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.hasFault(), s.unbalanced, p)
 }
 
 func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]wait) error {

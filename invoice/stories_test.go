@@ -303,3 +303,19 @@ func TestHoldInAnotherDatabaseStopsACarry(t *testing.T) {
 	a.settle(fullKey, a.before(b).Databases...)
 	a.carried("7")
 }
+
+// Somebody else has added 700 to the next line, which may be the late usage. Only a person can tell.
+func TestUnbalancedAccountWaitsForAPerson(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", oneCent, "")
+	r.use("10", day+hour)
+	r.post(day+2*hour, "/v1/billing/meter_events", "event_name=tokens&payload[value]=700&payload[stripe_customer_id]="+r.customer)
+	r.late("700")
+	k := r.withPolicy()
+	k.Interval = hour
+	r.policyDoes(k, "carried 0, off 0, policy 0, person 2")
+	ok(0, r.apply(invoice.PlanWriteOff(&r.unsettled("700 late", "-700 more_at_provider")[1])))
+	r.due()
+	r.round(k)
+	r.carried("700")
+}
