@@ -205,7 +205,8 @@ func reason(plan *Settlement, v *settle.Verdict, made settle.Decision, p settle.
 	add(v.Reversed != "", "%s", v.Reversed)
 	add(v.Reversed == "" && !made.Carried.IsZero(), "carry_forward is set, and %s", shortfall)
 	add(!v.OwnCost.IsZero(), "it would have cost %s, and now costs at most %s", plan.OwnCost, plan.NewCost)
-	add(!made.Free.IsZero(), "%s is free: it would have cost nothing in its own period", made.Free)
+	add(!made.Amends.IsZero(), "the customer is owed %s for that", made.Amends)
+	add(!made.Free.Equal(made.Amends), "%s is free: it would have cost nothing in its own period", made.Free.Sub(made.Amends))
 	add(v.Reversed == "" && !made.WrittenOff.Equal(made.Free), "%s, and %s: %s", setting, shortfall, v.Why)
 	return strings.Join(parts, "; ")
 }

@@ -53,11 +53,13 @@ type Decision struct {
 	Dated time.Time `json:"dated,omitzero"`
 	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
 	Cost decimal.NullDecimal `json:"cost,omitzero"`
-	// Rate is the dearest one of that line's price. It shows a change of price before the event does.
-	Rate decimal.Decimal `json:"rate,omitzero"`
-	// Floor is the other usage that the open line must keep for that. If it doesn't, Amends makes the carry a credit.
-	Floor  decimal.Decimal `json:"floor,omitzero"`
-	Amends decimal.Decimal `json:"amends,omitzero"` // a part of Free
+	// Onto is that line. It shows a change of price before the event does.
+	Onto *Line `json:"onto,omitempty"`
+	// Floor is the other usage that it must keep for that cost.
+	Floor decimal.Decimal `json:"floor,omitzero"`
+	// If it doesn't, the customer has Overpaid, and is owed Amends: usage of that worth. They are a part of Free.
+	Overpaid decimal.Decimal `json:"overpaid,omitzero"`
+	Amends   decimal.Decimal `json:"amends,omitzero"`
 }
 
 // Empty reports whether the decision changes no amount.
@@ -87,6 +89,7 @@ type balance struct {
 	free        decimal.Decimal // with the amends
 	mostFree    decimal.Decimal // without them, before any correction
 	amends      decimal.Decimal
+	overpaid    decimal.Decimal // what the amends are for
 	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
 
 	carried, cost decimal.Decimal // by the policy: see Decision.Cost
@@ -101,6 +104,7 @@ func (d *Debt) balance() (b balance) {
 		b.owed = b.owed.Sub(made.Carried).Sub(made.WrittenOff)
 		b.free = b.free.Add(made.Free)
 		b.amends = b.amends.Add(made.Amends)
+		b.overpaid = b.overpaid.Add(made.Overpaid)
 		b.mostFree = decimal.Max(b.mostFree, b.free.Sub(b.amends))
 		b.carried = b.carried.Add(made.Carried)
 		b.cost = b.cost.Add(made.Cost.Decimal)
@@ -194,9 +198,7 @@ func (d *Debt) carriedIn(in Span, byAnybody bool) (sum Decision) {
 			sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
 			sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)
 			sum.Floor = decimal.Max(sum.Floor, made.Floor)
-			if !made.Rate.IsZero() {
-				sum.Rate = made.Rate
-			}
+			sum.Onto = cmp.Or(made.Onto, sum.Onto)
 		}
 	}
 	return sum

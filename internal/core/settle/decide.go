@@ -136,8 +136,7 @@ func (h *hearing) decide() (State, string) {
 	}
 	if h.owed.IsNegative() && rule.Priced { // whatever the cause, the customer gets back what was paid
 		obstacle = Worst(d.Obstacles...)
-		// A part of a credit is only free as long as the rest is given, so both are priced together.
-		h.record(Split{Free: decimal.Max(h.mostFree.Add(h.amends).Sub(h.free), decimal.Zero)})
+		h.reopenFree()
 	}
 	return h.price(obstacle)
 }
@@ -217,30 +216,29 @@ func (h *hearing) followCorrections() {
 	}
 }
 
-// makeAmends owes the customer each carry whose line has ended in another tier than the policy relied on.
+// reopenFree takes back what was called free of a credit. That is only free as long as the rest is given, so both
+// are priced together.
+func (h *hearing) reopenFree() {
+	h.record(Split{Free: decimal.Max(h.mostFree.Add(h.amends).Sub(h.free), decimal.Zero)})
+}
+
+// makeAmends owes the customer what the debt's carries have cost beyond their bound.
 func (h *hearing) makeAmends() {
-	due := h.amends.Neg()
-	for i := range h.account.Debts {
-		to := &h.account.Debts[i]
-		carried := h.debt.carriedIn(to.Used, false)
-		rest := to.Invoiced.Add(to.Amount).Sub(carried.Carried)
-		for j := range h.account.Debts { // two carries can't each rely on the other
-			other := &h.account.Debts[j]
-			if also := other.carriedIn(to.Used, false); other != h.debt && also.Floor.GreaterThanOrEqual(carried.Floor) {
-				rest = rest.Sub(decimal.Max(also.Carried, decimal.Zero))
-			}
-		}
-		refunded := carried.Carried.IsNegative() && to.Cause.Rule().Effect == Bars // see separateCredits
-		if carried.Floor.GreaterThan(decimal.Max(rest, decimal.Zero)) && !to.CarriedIn.IsZero() && !to.Void && !refunded {
-			due = due.Add(carried.Carried.Abs())
-		}
+	d := h.debt
+	units, overpaid := h.account.overpaid(d)
+	overpaid = overpaid.Sub(h.overpaid)
+	if !overpaid.IsPositive() {
+		return
 	}
-	if due.IsPositive() {
-		h.record(Split{Free: due})
-		h.made.Amends = due
-		h.amends = h.amends.Add(due)
-		h.Reversed = "a correction has put usage that was carried into another tier"
+	h.reopenFree()
+	if d.Own != nil && d.Own.Tiers != nil {
+		units = d.amendsFor(overpaid, units, h.balance)
 	}
+	h.record(Split{Free: units})
+	h.made.Amends = units
+	h.made.Overpaid = overpaid
+	h.amends = h.amends.Add(units)
+	h.Reversed = "a correction has put usage that was carried into another tier"
 }
 
 // recall takes back what was carried to the open line, if its grounds have changed. It is then decided anew.
@@ -261,8 +259,8 @@ func (h *hearing) recall() {
 	switch {
 	case back.Fits.IsZero():
 		return
-	case without.Tiers != nil && !carried.Rate.IsZero() && !carried.Rate.Equal(without.dearest()): // its line has ended
-		return
+	case without.Tiers != nil && !cmp.Or(carried.Onto, &without).dearest().Equal(without.dearest()):
+		return // its line has ended
 	case d.Credited, d.Void && h.owed.Sign() == back.Fits.Sign():
 		h.Reversed = "the invoice from which usage was carried is void or has a credit note"
 	case h.owed.Sign() == back.Fits.Sign():
@@ -351,7 +349,7 @@ func (h *hearing) carry(amount decimal.Decimal) string {
 		h.OwnCost = h.OwnCost.Add(own.Adds(amount.Sub(rest)))
 		h.NewCost = h.NewCost.Add(cost)
 		h.rely(cost)
-		h.made.Rate = open.dearest()
+		h.made.Onto = &open
 	}
 	if rest.IsZero() {
 		return ""

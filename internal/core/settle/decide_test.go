@@ -137,11 +137,38 @@ func TestFailedCreditOfPartlyFreeUsageIsGivenAgain(t *testing.T) {
 	source.Cause = Late
 	source.Decisions = []Decision{made(40, 5, 5), made(10, -5, -2)}
 	source.Decisions[1].Floor = n(105)
+	source.Decisions[1].Onto = new(at(105).Line)
 	line := Debt{Lined: true, Invoiced: n(20), Gap: Gap{CarriedIn: n(-5), Used: Span{Start: now.Add(-30 * day), End: now}}}
 	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(30 * day)}, Quote: at(200)}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, got := Decide(Account{Debts: []Debt{source, line}, Open: open}, policy, now)
 	if verdicts[0].State != Settled || !got[0].Carried.Equal(n(-5)) {
 		t.Errorf("got %+v and %+v, want a credit of 5", verdicts[0], got[0])
+	}
+}
+
+// A carry has relied on the second tier, and its line has ended lower. The customer gets what that has cost, once.
+func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
+	n := decimal.NewFromInt
+	for name, tt := range map[string]struct{ first, debt, invoiced, credit int64 }{
+		"usage at three times its price":     {first: 3, debt: 500, invoiced: 800, credit: -1000},
+		"a credit that was partly worthless": {first: 0, debt: -500, invoiced: 900, credit: -100},
+	} {
+		quote := Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: n(1000), Unit: n(tt.first)}, {Unit: one}}}, Quantity: n(3000)}}
+		a := Account{Debts: []Debt{{Lined: true, Amount: n(tt.debt), Missed: n(tt.debt), Own: &quote}}}
+		a.Debts[0].Cause = Late
+		decide := func(now time.Time) Decision {
+			a.Open = &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: quote}
+			_, made := Decide(a, Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}, now)
+			a.Debts[0].Decisions = append(a.Debts[0].Decisions, made[0])
+			return made[0]
+		}
+		now := time.Now()
+		landed := Gap{CarriedIn: decide(now).Carried, Used: Span{Start: now, End: now.Add(day)}}
+		a.Debts = append(a.Debts, Debt{Lined: true, Invoiced: n(tt.invoiced), Gap: landed})
+		amends := decide(now.Add(day))
+		if again := decide(now.Add(2 * day)); !amends.Carried.Equal(n(tt.credit)) || !again.Empty() {
+			t.Errorf("%s: got %+v, and then %+v", name, amends, again)
+		}
 	}
 }

@@ -336,7 +336,7 @@ func (w *world) writeOff(intent settle.Intent) {
 				break
 			}
 			r.Decisions = append(r.Decisions, made)
-			w.refunded += refund(open)
+			w.refunded += w.refund(open)
 			if r.Cause != settle.Drafted {
 				w.forgiven += open
 			}

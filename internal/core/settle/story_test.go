@@ -45,6 +45,7 @@ type story struct {
 	Aggregate              string
 	Metronome, Flexible    bool
 	OnePrice               bool
+	Steep                  bool // a dear tier costs four times as much as a cheap one, and not twice
 	Unprorated, Uninvoiced settle.Choice
 	Readings               uint8 // a bit for each
 	Steps                  []step
@@ -78,6 +79,7 @@ func draw(seed uint64) story {
 		s.Steps = append(s.Steps, step{Wait: pick(r, waits), Act: pick(r, acts), N: 1 + r.Int64N(120), M: r.Int64N(1000)})
 	}
 	s.Steps[0].Act = "subscribe"
+	s.Steep = r.IntN(3) == 0
 	return s
 }
 
@@ -137,8 +139,11 @@ func TestRareStories(t *testing.T) {
 		"a partly free credit among included units":     15075279,
 		"the same at another price":                     15940917,
 	} {
-		if w := play(draw(seed)); w.wrong != "" {
-			t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
+		s := draw(seed)
+		for _, s.Steep = range []bool{false, true} {
+			if w := play(s); w.wrong != "" {
+				t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
+			}
 		}
 	}
 }
@@ -230,6 +235,10 @@ func (w *world) change(s step) {
 		next.tariff = tariffs[s.N%int64(len(tariffs))]
 		next.halved = s.M%5 == 0 && !w.Metronome
 	}
+	if w.Steep {
+		next.First = next.First * next.First / 2
+		next.Then = next.Then * next.Then / 2
+	}
 	if w.Metronome { // its tiers have no fees
 		next.Fee = 0
 	}
@@ -308,9 +317,12 @@ func (w *world) judge() {
 }
 
 // refund returns the most that a person pays back for an amount that the customer is owed.
-func refund(units int64) int64 {
+func (s *story) refund(units int64) int64 {
 	if units >= 0 {
 		return 0
+	}
+	if s.Steep {
+		return -8*units + 100
 	}
 	return -4*units + 100
 }
