@@ -31,7 +31,7 @@ type contracted struct {
 	tokens   string // a metric
 }
 
-func newContracted(t *testing.T, rules sandbox.Invoicing) *contracted {
+func newContracted(t *testing.T, rules sandbox.Invoicing, uses ...metronome.Use) *contracted {
 	t.Parallel()
 	r := &contracted{rig: &rig{T: t, zero: time.Now().UTC().Truncate(hour).Add(-10 * day), meter: "tokens"}}
 	r.use(pgtest.Migrated(t))
@@ -41,7 +41,7 @@ func newContracted(t *testing.T, rules sandbox.Invoicing) *contracted {
 	t.Cleanup(server.Close)
 	settings := metronome.Defaults()
 	settings.URL, settings.Mode, settings.Token = server.URL, "test", exporter.NewSecret(sandbox.Token)
-	r.exporter = ok(metronome.New(*settings))
+	r.exporter = ok(metronome.NewFor(*settings, uses))
 	return r
 }
 

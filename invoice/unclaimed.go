@@ -35,6 +35,7 @@ func (p *planner) noteUnpriced(ctx context.Context, subscriptions []Subscription
 func (p *planner) wouldCost(ctx context.Context, listed map[string][]Subscription, now time.Time,
 ) func(ledger.Unclaimed) bool {
 	reader, unreadable := p.prices()
+	meters, _ := p.Records.MetersByEvent(ctx) // the round has read them
 	plans := map[string]settle.Line{}
 	return func(u ledger.Unclaimed) bool {
 		costs := func(l settle.Line) bool {
@@ -51,7 +52,8 @@ func (p *planner) wouldCost(ctx context.Context, listed map[string][]Subscriptio
 			if !s.charges(u.Since) || !s.charges(now) {
 				return false
 			}
-			term := settle.Term{Subscription: s.ID, Meter: u.MeterID, End: now}
+			meter := cmp.Or(meters[u.MeterID].ID, u.MeterID) // a contract's periods name the event
+			term := settle.Term{Subscription: s.ID, Meter: meter, End: now}
 			open, err := reader.OpenLine(ctx, s.Customer, &term, p.budget)
 			plans[term.Price] = settle.Line{Price: open.Price}
 			open.Off = open.MostOff

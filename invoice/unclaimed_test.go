@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/weir-relay/weir/exporter/metronome"
+	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
@@ -67,4 +69,45 @@ func TestSweepFindsFreeSubscribers(t *testing.T) {
 	if sent != "stuck 100000" {
 		t.Errorf("the outbox has %q", sent)
 	}
+}
+
+// reportsFree learns periods, counts and sweeps, and checks how much usage of a free subscriber is reported.
+func (r *rig) reportsFree(learner periods.Learner, sweep func(), want string) {
+	r.Helper()
+	r.db.Exec(r, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, false)`, r.customer)
+	learner.DB = r.db.Pool()
+	learner.Lane = "stripe"
+	learner.Meters = []periods.Meter{{Name: "used", Event: r.meter}}
+	learner.Interval = hour
+	learner.Logger = slog.New(slog.DiscardHandler)
+	ok(learner.RunIfDue(r.Context()))
+	for range 2 {
+		ok(0, count.RepeatLevels(r.Context(), r.db.Pool(), "used"))
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(r.Context()))
+	}
+	sweep()
+	found := ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unclaimed(r.Context()))
+	if len(found) != 1 || found[0].Amount.String() != want {
+		r.Errorf("got %+v, want %s", found, want)
+	}
+}
+
+// The tenant had its seats before it subscribed, so the period has only their repetition.
+func TestSweepFindsAFreeSubscribersRepeatedLevel(t *testing.T) {
+	r := newKept(t)
+	r.interval = "month"
+	r.subscribe("seats", plain, "")
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'last', 'test', '0');
+		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 12, now() - interval '9 days')`)
+	k := r.keeper(fullKey, 0)
+	r.reportsFree(periods.Learner{Provider: r.exporter.Records().Subscriptions(), Allowance: k.Reads}, func() { r.round(k) }, "12")
+}
+
+func TestSweepFindsFreeSubscribersAtMetronome(t *testing.T) {
+	r := newContracted(t, sandbox.Invoicing{}, metronome.Use{Name: "used", Aggregate: "sum", Event: "tokens"})
+	r.contract(sandbox.Contract{}, nil, sandbox.Product{})
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'sum', 'test', '0');
+		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 900, now() - interval '2 days')`)
+	k := r.keeper(0)
+	r.reportsFree(periods.Learner{Schedules: r.exporter.Records().Schedules(), Allowance: k.Reads}, func() { r.round(k) }, "900")
 }

@@ -29,13 +29,15 @@ SELECT key, p.customer, m.id, p.price, m.name, min(c.tenant_key) AS tenant,
        LATERAL (SELECT tenant_key, every(paying IS FALSE) OVER () AS free FROM weir.customers
                  WHERE hashtext(customer) = hashtext(p.customer) AND customer = p.customer AND exporter = $1
                    AND (key = ANY ($2)) IS NOT FALSE) c,
-       LATERAL (SELECT min(first_at) FILTER (WHERE free > 0) AS since,
-                       CASE WHEN aggregate IN ('last', 'max') THEN max(free) ELSE sum(free) END AS amount,
+       LATERAL (SELECT min(first_at) FILTER (WHERE free > 0 OR free = 0 AND aggregate = 'last') AS since,
+                       CASE WHEN aggregate = 'last' AND count(free) > 0 -- the window of a repeated level has 0
+                            THEN (SELECT sum(level) FROM weir.last_levels(c.tenant_key, m.name, p.ends, p.ends))
+                            WHEN aggregate = 'max' THEN max(free) ELSE sum(free) END AS amount,
                        CASE WHEN aggregate IN ('last', 'max') THEN 0 ELSE sum(emitted) END AS sent
                   FROM weir.windows
                  WHERE c.free AND source = ANY (ARRAY(SELECT source FROM weir.cursors) || '{_repeat}')
                    AND (tenant_key, meter) = (c.tenant_key, m.name) AND first_at >= p.begins AND first_at < p.ends
-                 GROUP BY aggregate, dimensions) w
+                 GROUP BY aggregate, CASE aggregate WHEN 'max' THEN dimensions END) w
  WHERE a.kind = 'periods/' || $1 AND p.exporter = $1 AND p.meter = m.id
    AND EXISTS (SELECT FROM weir.periods
                 WHERE (exporter, subscription, price) = ($1, p.subscription, p.price) AND ends > now()
