@@ -75,7 +75,8 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 	noted := map[*tally]bool{}
 	for _, f := range found {
 		f.line.facts.Dividing = f.line.facts.Dividing || f.meter != ""
-		if noted[f.line] {
+		// A declined update divides a period at one price, so either line may have the usage.
+		if noted[f.line] || f.line.facts.Follows == (earlierLine{End: f.at.UTC(), Price: f.line.Price, Void: true}) {
 			continue
 		}
 		noted[f.line] = true

@@ -115,9 +115,8 @@ func results(lines []Line, meters map[string]reconcile.Meter, failure error, onl
 
 // follow notes that what an earlier line of the invoice's period bills isn't before this one's.
 func (t *tally) follow(other *tally) {
-	if other.Start.Before(t.Start) && other.End.After(t.from) {
-		t.from = other.End
-		t.credited = true
+	if other.Start.Before(t.Start) && other.End.After(t.from()) {
+		t.facts.Follows = earlierLine{End: other.End.UTC(), Price: other.Price, Void: other.Void}
 	}
 }
 
@@ -136,6 +135,7 @@ func (c *comparison) count(ctx context.Context) (err error) {
 			continue
 		}
 		t := newTally(r)
+		t.refunds = c.hasPolicy(r.Meter)
 		of := account{Customer: r.Customer, Meter: r.Meter}
 		for _, other := range accounts[of] {
 			pair(t, other)
@@ -149,7 +149,7 @@ func (c *comparison) count(ctx context.Context) (err error) {
 		accounts[of] = append(accounts[of], t)
 		c.tallies = append(c.tallies, t)
 		lines = append(lines, r)
-		starts = append(starts, t.Start, t.from)
+		starts = append(starts, t.Start, t.from())
 	}
 	if lines == nil {
 		return nil

@@ -50,7 +50,8 @@ func (c *Config) confirm(ctx context.Context, by *reconcile.Reconciler, deadline
 	all := &confirmation{Config: c, by: by}
 	all.now, err = Ago(ctx, c.DB, 0)
 	for err == nil && !more {
-		if err = all.load(ctx); err != nil || len(all.proofs) == 0 {
+		err = all.load(ctx)
+		if len(all.proofs) == 0 { // also after an error
 			break
 		}
 		err = inOrder(ctx, all.trim, all.read, all.apply)

@@ -57,7 +57,7 @@ func (c *comparison) addReported(ctx context.Context) error {
 		o := cmp.Or(f.line.reported, &reported{})
 		o.amount = o.amount.Add(f.amount)
 		o.whole = o.whole || f.flag
-		o.atEnd = o.atEnd || f.line.End.Sub(f.at) <= time.Second
+		o.until = ledger.Later(o.until, f.at.Add(time.Second))
 		f.line.reported = o
 	}
 	return err
@@ -67,7 +67,7 @@ func (c *comparison) addReported(ctx context.Context) error {
 // part explain is a difference only if weir has counted the whole period, or if the line has less than weir alone has sent.
 func judgeShared(t *tally, terms func(*Line) (Terms, error)) {
 	o, foreign := t.reported, len(t.cells) == 0
-	if o == nil || t.formula == reconcile.Last && !o.atEnd && !foreign {
+	if o == nil || t.formula == reconcile.Last && o.until.Before(t.End) && !foreign {
 		judge(t, terms)
 		return
 	}

@@ -67,8 +67,8 @@
 //     line as different, but it fails no check.
 //
 // A line that equals the items can still be in doubt. It is then not compared, and fails the same checks as a
-// difference. That happens if usage was counted across its bounds, or if a carried correction exceeds the period's
-// usage.
+// difference. That happens if usage was counted across its bounds, or if a correction exceeds the line's usage: one
+// that was carried, follows an earlier line of its period, or is of a meter with a standing policy.
 //
 // For a line that another job has reported to, weir's number includes what weir counted in shadow mode. If the line has
 // something else, the cause is old_reporter. If weir began to count within the period, it can't know the job's part:

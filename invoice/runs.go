@@ -23,7 +23,7 @@ func lineRuns(lines []*Result, confirmed bool) *ledger.Runs {
 		timely := ledger.Earlier(l.Drafted, l.Fixed).Add(-lag)
 		for _, name := range l.names() {
 			spans[name] = append(spans[name],
-				cutAt(l.InvoiceStart),
+				cutAt(cmp.Or(l.facts.Follows.End, l.InvoiceStart)),
 				ledger.Span{Start: l.Start, End: l.Start.Add(time.Minute)},
 				ledger.Span{Start: l.Start, End: l.End, AcceptedBy: timely, Confirmed: confirmed},
 				ledger.Span{Start: l.End, End: l.End.Add(time.Minute)})

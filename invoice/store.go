@@ -27,6 +27,8 @@ type facts struct {
 	Formula reconcile.Formula
 	Why     string `json:",omitempty"` // it can never be compared
 	Terms   *Terms `json:",omitempty"` // nil until they were needed
+	// Follows is the line before it in its invoice's period. That ages sooner, so it isn't in every comparison.
+	Follows earlierLine `json:",omitzero"`
 
 	// The latest comparison has set these.
 	Model     int64           `json:",omitempty"` // the first accepted item of the line
@@ -48,6 +50,13 @@ type facts struct {
 	Gap       settle.Gap      `json:",omitzero"`  // of a line, only CarriedIn, and Peak if it lacks timely usage
 	Missed    Span            `json:",omitzero"`  // when the usage was that a line may have missed
 	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
+}
+
+// earlierLine is what a line must know of the one before it.
+type earlierLine struct {
+	End   time.Time
+	Price string
+	Void  bool
 }
 
 // unproven is the least facts.Pricing at which nobody carries usage, also with an earlier release.
@@ -135,7 +144,7 @@ func (c *Config) notePricing(ctx context.Context, r *Result, known settle.Span) 
 func (f *facts) fresh() Result {
 	r := Result{Line: Line(f.Line), Meter: f.Meter, Status: NotCompared, Why: f.Why}
 	r.Notes = slices.Clone(r.Notes)
-	r.facts = facts{Line: f.Line, Meter: f.Meter, Formula: f.Formula, Why: f.Why, Terms: f.Terms}
+	r.facts = facts{Line: f.Line, Meter: f.Meter, Formula: f.Formula, Why: f.Why, Terms: f.Terms, Follows: f.Follows}
 	return r
 }
 

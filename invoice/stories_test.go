@@ -156,6 +156,27 @@ func TestSettledInCents(t *testing.T) {
 			r.settle(fullKey)
 			r.update(sub, time.Since(r.zero), "discounts=")
 		}},
+		"a correction with a later time exceeds its line": {
+			cents: 8000, books: books{Asked: -2000},
+			story: func(r *rig, _ object) {
+				r.use("8000", hour)
+				r.use("1000", day+hour)
+				r.use("-3000", day+2*hour)
+			},
+		},
+		"a refund outlasts the line before it": {
+			cents: 8000, books: books{Asked: -8000},
+			story: func(r *rig, sub object) {
+				upgradedBetween(hour)(r, sub)
+				r.settle(fullKey)
+				r.db.Exec(r, `UPDATE weir.invoice_lines SET period_start = period_start - interval '90 days',
+					period_end = period_end - interval '90 days' WHERE result ->> 'invoiced' = '8000'`)
+				k := r.withPolicy()
+				k.Interval = hour
+				r.round(k)
+				r.unsettled("-8000 swallowed")
+			},
+		},
 		"a declined pending upgrade": {
 			interval: "week", age: 8 * day, cents: 500, books: books{Asked: 90_000},
 			story: func(r *rig, sub object) {
@@ -318,4 +339,32 @@ func TestUnbalancedAccountWaitsForAPerson(t *testing.T) {
 	r.due()
 	r.round(k)
 	r.carried("700")
+}
+
+// A declined upgrade divides a period without an edge. Its void invoice is the only problem.
+func TestPeakGoesOnAfterADeclinedUpgrade(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{}, 8*day)
+	r.interval = "week"
+	sub := r.subscribe("tokens", oneCent, "")
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('tokens', 'max', 'test', '0')`)
+	r.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) VALUES ($1, $2), ($1, $3)`, r.customer, r.zero, r.zero.Add(week))
+	peak := func(value int, at time.Duration) {
+		r.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ($1, 'tokens', $2, $3)`,
+			r.customer, value, r.zero.Add(at))
+		for range 2 {
+			r.db.Exec(t, `UPDATE weir.windows SET next_at = now()`)
+			ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+		}
+		item := r.claim(ok(fetch.Value[int64](t.Context(), r.db.Pool(), "read", `SELECT max(id) FROM weir.outbox`)), at)
+		r.deliver(item, at)
+		r.accept(item, at)
+	}
+	peak(450, hour)
+	r.update(sub, hour, "default_payment_method="+invoicing.Declined)
+	r.update(sub, 2*hour, "billing_cycle_anchor=now&payment_behavior=pending_if_incomplete")
+	r.update(sub, 2*day, "default_payment_method=pm_card_visa")
+	peak(475, 3*day)
+	r.round(r.withPolicy())
+	r.unsettled("450 void")
+	r.pays(25)
 }

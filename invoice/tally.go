@@ -65,11 +65,11 @@ func (c choice) counts(k class) bool {
 type tally struct {
 	*Result
 	formula    reconcile.Formula
-	from       time.Time // from then until its start, usage is of its invoice's period and on no line
 	cells      map[class]ledger.Total
 	groups     map[group]*Cause // with their items
 	unreadable string           // an item that may belong to the line, or ""
-	credited   bool             // a correction was carried into it, or its period has an earlier line
+	credited   bool             // a correction was carried into it
+	refunds    bool             // a total below 0 is owed to the customer, unless it may correct usage without a line
 	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	reported   *reported        // another job's part of the line, or nil
 	shared     bool             // another line bills the same meter for a part of the period
@@ -79,11 +79,11 @@ type tally struct {
 }
 
 func newTally(r *Result) *tally {
-	return &tally{
-		Result: r, formula: r.facts.Formula, from: cmp.Or(r.InvoiceStart, r.Start),
-		cells: map[class]ledger.Total{}, groups: map[group]*Cause{},
-	}
+	return &tally{Result: r, formula: r.facts.Formula, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
 }
+
+// from returns the time from which usage before the line is of its invoice's period, and on no other line.
+func (t *tally) from() time.Time { return cmp.Or(t.facts.Follows.End, t.InvoiceStart, t.Start) }
 
 // add adds an item's usage, if it concerns the line.
 func (t *tally) add(it *ledger.Entry) {
@@ -101,7 +101,7 @@ func (t *tally) add(it *ledger.Entry) {
 	case standsAlone(it), neverSent(it), !it.At.Before(t.End.Add(t.margin())):
 		return
 	case it.At.Before(t.Start):
-		if !it.At.Before(t.from) && !takenBack {
+		if !it.At.Before(t.from()) && !takenBack {
 			t.before += 1 + int(it.Rest().Events)
 		}
 		return
@@ -173,7 +173,7 @@ func (t *tally) usage(c choice) decimal.Decimal { return t.billable(t.total(c).N
 type reported struct {
 	amount decimal.Decimal // as weir has counted it
 	whole  bool            // weir was counting from the line's start
-	atEnd  bool            // the other job has the line's end, and so its level
+	until  time.Time       // if that is the line's end, the other job has its level
 }
 
 // overlap is the usage in the periods of two lines of one meter. The line that ends later has it.
