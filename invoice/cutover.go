@@ -59,6 +59,7 @@ func (c *comparison) addReported(ctx context.Context) error {
 		o.whole = o.whole || f.flag
 		o.until = ledger.Later(o.until, f.at.Add(time.Second))
 		f.line.reported = o
+		f.line.refunds = false // the other job's part may be unknown
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	r.annotate(expected)
 	switch sum := t.total(nil).Sum; {
 	case !sum.IsNegative(), t.Quantity.IsNegative():
-	case !t.credited && t.facts.Follows.End.IsZero() && (!t.refunds || t.before > 0):
+	case !t.credited && t.facts.Follows.End.IsZero() && (!t.refunds || !t.unlined.Add(sum).IsNegative()):
 		t.facts.Swallowed = sum.Neg()
 	case equal:
 		t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")

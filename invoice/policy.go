@@ -60,10 +60,10 @@ func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored,
 	lines, err := list(ctx, r.DB, debtsSQL, r.Lane, r.Mode, of.Customer, of.Meter)
 	a := settle.Account{Known: r.Events.known().End}
 	// Usage that no invoice bills is a debt. So an account only fails to balance if invoices bill more than its usage.
-	unbalanced := slices.ContainsFunc(lines, func(s Stored) bool { return s.Unsettled && s.hasCause(MoreAtProvider) })
+	a.Unbalanced = slices.ContainsFunc(lines, func(s Stored) bool { return s.Unsettled && s.hasCause(MoreAtProvider) })
 	for i := range lines {
 		s := &lines[i]
-		s.unbalanced = unbalanced
+		s.unbalanced = a.Unbalanced
 		d := s.debt()
 		d.LastDay = r.Waits[s.ID].LastDay
 		if s.facts.Rounded {
@@ -71,8 +71,6 @@ func (r *round) load(ctx context.Context, of account) (settle.Account, []Stored,
 		}
 		coming := r.Events.Page != "" || r.now.Sub(a.Known) < 2*day && a.Known.Before(s.End.Add(settle.EventLag))
 		d.Obstacles = append(d.Obstacles,
-			settle.Doubts.Warn("another line of this customer and meter has more than weir sent, and may have billed it").
-				If(unbalanced),
 			settle.Suspends.Warn("").If(!s.Unsettled && !s.provisional),
 			settle.Suspends.Warn("the events of its time aren't read yet").If(d.Cause == settle.Unknown && coming),
 			settle.Delays.Warn("").If(s.hasCause(Unsent) && r.config.hasPolicy(s.Meter)),

@@ -12,18 +12,22 @@ import (
 // earlier usage is on another line or on none.
 
 // pricedFromSQL returns when the prices of some lines began, if that is within their periods. A line keeps the start
-// that it had when something was decided about it. It also returns the exact start, or the end of the first minute.
+// that it had when something was decided about it. It also returns the exact start, or the end of the first minute,
+// and facts.Follows.
 const pricedFromSQL = `
 SELECT l.n, price.begins,
        (SELECT coalesce(max(p.begins), price.begins + interval '1 minute') FROM weir.periods p
          WHERE (p.exporter, p.subscription) = ($1, l.subscription)
-           AND date_trunc('minute', p.begins, 'UTC') = price.begins)
+           AND date_trunc('minute', p.begins, 'UTC') = price.begins),
+       coalesce(s.facts -> 'Follows', '{}')
   FROM unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::timestamptz[])
-       WITH ORDINALITY l (customer, invoice, part, subscription, price, begins, ends, n),
+       WITH ORDINALITY l (customer, invoice, part, subscription, price, begins, ends, n)
+  LEFT JOIN LATERAL (
+       SELECT * FROM weir.invoice_lines
+        WHERE (exporter, mode, customer, invoice, part) = ($1, $2, l.customer, l.invoice, l.part)
+       OFFSET 0) s ON true,
        LATERAL (SELECT greatest(l.begins, coalesce(
-           (SELECT s.period_start FROM weir.invoice_lines s
-             WHERE (s.exporter, s.mode, s.customer, s.invoice, s.part) = ($1, $2, l.customer, l.invoice, l.part)
-               AND (s.carries > 0 OR s.written_off <> 0 OR s.period_start > l.begins)),
+           CASE WHEN s.carries > 0 OR s.written_off <> 0 OR s.period_start > l.begins THEN s.period_start END,
            (SELECT date_trunc('minute', max(at), 'UTC')
               FROM (SELECT p.begins FROM weir.periods p -- it forgets within a long period, but needs no events
                      WHERE (p.exporter, p.subscription, p.price) = ($1, l.subscription, l.price)
@@ -35,7 +39,8 @@ SELECT l.n, price.begins,
              WHERE at < l.ends AND ($10::bool[])[l.n]))) AS begins
         OFFSET 0) price`
 
-// startAtPrices moves the start of each line to that of its price, and notes the second of that start.
+// startAtPrices moves the start of each line to that of its price, and notes the second of that start and the
+// line that is known to end there.
 func (c *comparison) startAtPrices(ctx context.Context) error {
 	lines := c.report.Lines
 	may, err := fetch.Value[bool](ctx, c.DB, "read privileges",
@@ -58,12 +63,15 @@ func (c *comparison) startAtPrices(ctx context.Context) error {
 		wanted = append(wanted, c.hasPolicy(l.Meter) && l.Why == "" && !l.Sharp)
 	}
 	var n int
+	var follows earlierLine
 	var begins, exact time.Time
 	rows := fetch.Rows(ctx, c.DB, "read when prices began", pricedFromSQL,
 		c.Lane, c.Records.Mode(), customers, invoices, parts, subscriptions, prices, starts, ends, wanted)
-	return rows.Each([]any{&n, &begins, &exact}, func() error {
+	return rows.Each([]any{&n, &begins, &exact, &follows}, func() error {
 		lines[n-1].Start = begins.UTC()
 		lines[n-1].exactStart = exact
+		lines[n-1].facts.Follows = follows
+		follows = earlierLine{}
 		return nil
 	})
 }

@@ -164,6 +164,15 @@ func TestSettledInCents(t *testing.T) {
 				r.use("-3000", day+2*hour)
 			},
 		},
+		"the same beside less dropped usage": {
+			form: classicMode, cents: 8100, books: books{Asked: -3000},
+			story: func(r *rig, sub object) {
+				r.use("8000", hour)
+				r.use("100", day+hour)
+				r.reprice(sub, day+2*hour, oneCent, "")
+				r.use("-3000", day+3*hour)
+			},
+		},
 		"a refund outlasts the line before it": {
 			cents: 8000, books: books{Asked: -8000},
 			story: func(r *rig, sub object) {
@@ -366,5 +375,7 @@ func TestPeakGoesOnAfterADeclinedUpgrade(t *testing.T) {
 	peak(475, 3*day)
 	r.round(r.withPolicy())
 	r.unsettled("450 void")
+	alone := invoice.Query{Invoice: r.text(`SELECT invoice FROM weir.invoice_lines WHERE result ->> 'invoiced' = '25'`)}
+	r.reports(r.compare(fullKey, alone), "equal 25/25")
 	r.pays(25)
 }

@@ -69,7 +69,8 @@ type tally struct {
 	groups     map[group]*Cause // with their items
 	unreadable string           // an item that may belong to the line, or ""
 	credited   bool             // a correction was carried into it
-	refunds    bool             // a total below 0 is owed to the customer, unless it may correct usage without a line
+	refunds    bool             // a total below 0 is owed to the customer, unless it corrects unlined
+	unlined    decimal.Decimal  // the usage of Result.before
 	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	reported   *reported        // another job's part of the line, or nil
 	shared     bool             // another line bills the same meter for a part of the period
@@ -103,6 +104,7 @@ func (t *tally) add(it *ledger.Entry) {
 	case it.At.Before(t.Start):
 		if !it.At.Before(t.from()) && !takenBack {
 			t.before += 1 + int(it.Rest().Events)
+			t.unlined = t.unlined.Add(totalOf(it, t.formula).Sum)
 		}
 		return
 	case !it.At.Before(t.End):

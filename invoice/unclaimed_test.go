@@ -74,7 +74,8 @@ func TestSweepFindsFreeSubscribers(t *testing.T) {
 // reportsFree learns periods, counts and sweeps, and checks how much usage of a free subscriber is reported.
 func (r *rig) reportsFree(learner periods.Learner, sweep func(), want string) {
 	r.Helper()
-	r.db.Exec(r, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, false)`, r.customer)
+	r.db.Exec(r, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, false)
+		ON CONFLICT (tenant_key, exporter) DO UPDATE SET paying = false`, r.customer)
 	learner.DB = r.db.Pool()
 	learner.Lane = "stripe"
 	learner.Meters = []periods.Meter{{Name: "used", Event: r.meter}}
@@ -86,9 +87,12 @@ func (r *rig) reportsFree(learner periods.Learner, sweep func(), want string) {
 		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(r.Context()))
 	}
 	sweep()
-	found := ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unclaimed(r.Context()))
-	if len(found) != 1 || found[0].Amount.String() != want {
-		r.Errorf("got %+v, want %s", found, want)
+	got := ""
+	for _, u := range ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unclaimed(r.Context())) {
+		got += u.Amount.String()
+	}
+	if got != want {
+		r.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -110,4 +114,22 @@ func TestSweepFindsFreeSubscribersAtMetronome(t *testing.T) {
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 900, now() - interval '2 days')`)
 	k := r.keeper(0)
 	r.reportsFree(periods.Learner{Schedules: r.exporter.Records().Schedules(), Allowance: k.Reads}, func() { r.round(k) }, "900")
+}
+
+// The tenant turns free before its subscription ends. Its level was sent, so nothing is unbilled.
+func TestSentLevelOfATenantThatTurnsFreeIsNoProblem(t *testing.T) {
+	r := newKept(t)
+	r.interval = "month"
+	r.subscribe("seats", plain, "")
+	r.db.Exec(t, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, true)`, r.customer)
+	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'last', 'test', '0');
+		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 12, now() - interval '3 days')`)
+	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+	k := r.keeper(fullKey, 0)
+	r.reportsFree(periods.Learner{Provider: r.exporter.Records().Subscriptions(), Allowance: k.Reads}, func() {
+		r.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE rows = 0`)
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+		r.db.Exec(t, `UPDATE weir.windows SET first_at = first_at - interval '2 days' WHERE rows = 0`)
+		r.round(k)
+	}, "")
 }

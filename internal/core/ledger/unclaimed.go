@@ -31,8 +31,9 @@ SELECT key, p.customer, m.id, p.price, m.name, min(c.tenant_key) AS tenant,
                    AND (key = ANY ($2)) IS NOT FALSE) c,
        LATERAL (SELECT min(first_at) FILTER (WHERE free > 0 OR free = 0 AND aggregate = 'last') AS since,
                        CASE WHEN aggregate = 'last' AND count(free) > 0 -- the window of a repeated level has 0
+                                 AND every(free IS NOT NULL OR next_at IS NOT NULL)
                             THEN (SELECT sum(level) FROM weir.last_levels(c.tenant_key, m.name, p.ends, p.ends))
-                            WHEN aggregate = 'max' THEN max(free) ELSE sum(free) END AS amount,
+                            WHEN aggregate IN ('last', 'max') THEN max(free) ELSE sum(free) END AS amount,
                        CASE WHEN aggregate IN ('last', 'max') THEN 0 ELSE sum(emitted) END AS sent
                   FROM weir.windows
                  WHERE c.free AND source = ANY (ARRAY(SELECT source FROM weir.cursors) || '{_repeat}')

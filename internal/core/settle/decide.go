@@ -16,6 +16,8 @@ type Account struct {
 	Open   *Opening  // nil until a debt was read anew
 	Known  time.Time // until when the provider's events are read
 	Counts bool      // the meter counts events, so none can be taken back
+	// Unbalanced means that its invoices bill more than its usage explains. Decisions are then only taken back.
+	Unbalanced bool
 }
 
 // Choice is what a seller wants for usage that may have been dropped on purpose.
@@ -113,7 +115,12 @@ func (h *hearing) decide() (State, string) {
 		return h.conclude(obstacle.Effect.Halts(), obstacle.Why)
 	}
 	h.followCorrections()
-	h.makeAmends()
+	if carried, overpaid := h.account.overpaid(d); overpaid.GreaterThan(h.overpaid) {
+		if d.Own == nil {
+			return Unread, ""
+		}
+		h.makeAmends(carried, overpaid.Sub(h.overpaid))
+	}
 	if d.Own != nil && h.policy.Carry {
 		h.recall()
 		h.shrinkCarry()
@@ -125,6 +132,8 @@ func (h *hearing) decide() (State, string) {
 		return h.conclude(Asking, "")
 	case d.Credited:
 		return Asking, "the invoice has credit notes, which may have settled it"
+	case h.account.Unbalanced:
+		return Asking, "another line has more than weir sent, and may have billed it: if so, write this one off first"
 	case h.owed.Sign() == -h.unclear.Sign():
 		return Asking, "it corrects usage that a person wrote off, and may have billed by hand"
 	case !h.ripe():
@@ -222,17 +231,11 @@ func (h *hearing) reopenFree() {
 	h.record(Split{Free: decimal.Max(h.mostFree.Add(h.amends).Sub(h.free), decimal.Zero)})
 }
 
-// makeAmends owes the customer what the debt's carries have cost beyond their bound.
-func (h *hearing) makeAmends() {
-	d := h.debt
-	units, overpaid := h.account.overpaid(d)
-	overpaid = overpaid.Sub(h.overpaid)
-	if !overpaid.IsPositive() {
-		return
-	}
+// makeAmends owes the customer what some carried units have cost beyond their bound, or without a price those units.
+func (h *hearing) makeAmends(units, overpaid decimal.Decimal) {
 	h.reopenFree()
-	if d.Own != nil && d.Own.Tiers != nil {
-		units = d.amendsFor(overpaid, units, h.balance)
+	if h.debt.Own.Tiers != nil {
+		units = h.debt.amendsFor(overpaid, units, h.balance)
 	}
 	h.record(Split{Free: units})
 	h.made.Amends = units

@@ -172,3 +172,20 @@ func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
 		}
 	}
 }
+
+// An account that doesn't balance carries nothing, but a credit note still takes a carry back.
+func TestUnbalancedAccountTakesACarryBack(t *testing.T) {
+	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}}}
+	now := time.Now()
+	late := Debt{Lined: true, Amount: one, Missed: one, Own: &price}
+	late.Cause = Late
+	credited := late
+	credited.Credited = true
+	credited.Decisions = []Decision{{At: now, Carried: one, Cost: decimal.NewNullDecimal(one), Intent: Waived}}
+	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: price}
+	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
+	verdicts, made := Decide(Account{Debts: []Debt{late, credited}, Open: open, Unbalanced: true}, policy, now)
+	if verdicts[0].State != Asking || !made[0].Empty() || !made[1].Carried.Equal(one.Neg()) {
+		t.Errorf("got %+v and %+v", verdicts, made)
+	}
+}

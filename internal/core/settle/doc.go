@@ -18,6 +18,7 @@
 //   - The cause decides what the policy may do: see the table in cause.go. An unknown term is never free or carried.
 //   - The most that a carry can add to the open line <= what it and the free usage would have added to their own. A
 //     price that rounds to packs may exceed that by one pack for the whole line. A credit is the mirror image.
+//   - If a correction then puts that line into another tier, the customer is owed what the carry has cost beyond that.
 //   - What the customer is owed is credited or reported, and never written off.
 //   - Deciding again, with the same facts, decides nothing.
 //
