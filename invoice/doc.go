@@ -27,7 +27,7 @@
 //   - A difference is settled if lacks = carried + written off. Comparing changes only the left side. The right side
 //     changes in the transaction that enqueues the carried usage, and only if the line is as it was when that was planned.
 //   - An account's usage = invoiced + written off + under way + undecided. While a line has more than its items
-//     explain, that fails: the policy then only takes decisions back, and the account's debts wait for a person.
+//     explain, that fails: the policy then only gives back, and what the customer owes waits for a person.
 //   - A line that another invoice has replaced lacks nothing, so what was carried from it has to be taken back.
 //   - A line belongs to the provider's id of its customer, and has the items of all that customer's aliases.
 //   - Every time that decides anything is the database's or the provider's.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -170,11 +171,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if more || r.unchecked || errors.Is(r.unread, errMore) {
 		rest = min(k.Interval, time.Minute)
 	}
-	for _, at := range r.appointments {
-		if at.After(r.now) {
-			rest = min(rest, at.Sub(r.now))
-		}
-	}
+	rest = ledger.Earlier(append(slices.DeleteFunc(r.appointments, r.now.After), r.now.Add(rest))...).Sub(r.now)
 	ended := taken.End(ctx, rest, outcomeSQL, out.Problem)
 	r.config.tell(ctx, out.Problem)
 	unconfirmed = machine.Wrap("confirm invoiced items", unconfirmed)

@@ -25,28 +25,33 @@ WITH counted AS MATERIALIZED (
        AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = w.tenant_key AND t.state = 'moved')
 )
 SELECT tenant_key, address, mapping_version, dated, ARRAY[dated],
-       CASE WHEN next_at IS NULL THEN emitted ELSE greatest(emitted, total) END
+       CASE WHEN next_at IS NULL THEN emitted ELSE greatest(emitted, total) END, 0.0
   FROM counted
  UNION ALL
-SELECT tenant_key, address, mapping_version, dated, array_agg(dated) OVER down, lead(total, 1, 0.0) OVER down - total
+SELECT tenant_key, address, mapping_version, dated, array_agg(dated) OVER down, lead(total, 1, 0.0) OVER down - total, 0
   FROM counted
  WHERE aggregate = 'max'
 WINDOW down AS (PARTITION BY tenant_key, meter, dimensions, address ORDER BY total DESC ROWS UNBOUNDED PRECEDING)
  UNION ALL
-SELECT tenant_key, address, min(version), dates[1], dates, -count(*)
+SELECT tenant_key, address, min(version), dates[1], dates, -count(*), 0
   FROM (SELECT tenant_key, address, min(mapping_version) AS version, array_agg(dated ORDER BY dated) AS dates
           FROM counted JOIN weir.seen USING (source, tenant_key, meter, from_at, dimensions)
          GROUP BY tenant_key, meter, dimensions, address, key) keys
  GROUP BY tenant_key, address, dates
  UNION ALL
-SELECT e.tenant_key, a.address, a.mapping_version, e.at, CASE effect WHEN 'dropped' THEN ARRAY[e.at] END, 0
+SELECT e.tenant_key, a.address, a.mapping_version, e.at,
+       CASE WHEN effect = 'dropped' THEN ARRAY[e.at] WHEN e.learnt IS NOT NULL THEN ARRAY[p.ends] END, 0,
+       (SELECT coalesce(sum(level), 0) - weir.billed_level(ARRAY[e.tenant_key], m.meter, a.address, e.at - interval '1 second')
+          FROM unnest($3) tenant, LATERAL (
+               SELECT sum(level) AS level FROM weir.last_levels(tenant, m.meter, p.ends, p.ends) l
+               HAVING max((l.latest).last_at) >= p.begins) ended)
   FROM weir.edges e, (SELECT DISTINCT meter FROM weir.meters) m, coalesce(e.kinds ->> m.meter, e.kind) effect,
        LATERAL (SELECT w FROM weir.windows w
                  WHERE (w.tenant_key, w.meter, w.aggregate) = (e.tenant_key, m.meter, 'last') AND w.from_at < e.at
                  ORDER BY w.from_at DESC
-                 LIMIT 1) latest, weir.address(w) a
+                 LIMIT 1) latest, weir.address(w) a, weir.period(e.tenant_key, m.meter, e.at) p
  WHERE e.tenant_key = ANY ($3) AND e.at BETWEEN $4 AND $5 AND a.address ->> 'lane' = $1
-   AND (effect = 'dropped' OR effect = 'price' AND e.learnt IS NULL)`
+   AND effect IN ('dropped', 'price')`
 
 // counts returns what the windows of some tenants have counted for a customer's meter in the periods of its gaps.
 func (c *Config) counts(ctx context.Context, names []string, meter string, tenants []string, gaps []*settle.Gap,
@@ -63,10 +68,11 @@ func (c *Config) counts(ctx context.Context, names []string, meter string, tenan
 	found := make([][]settle.Count, len(c.ledger()))
 	err = c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
 		var count settle.Count
-		windows := ledger.Windows{SQL: countsSQL, Columns: []any{&count.Windows, &count.Amount}, Sent: true}
+		windows := ledger.Windows{SQL: countsSQL, Columns: []any{&count.Windows, &count.Amount, &count.Reached}, Sent: true}
 		windows.Args = []any{tenants, ledger.Earlier(times...), ledger.Later(times...)}
 		return d.EachWindow(ctx, windows, func(_ string, u ledger.Usage) {
 			if u.Meter == meter && slices.Contains(names, u.Customer) {
+				count.Change = u.At
 				found[i] = append(found[i], count)
 			}
 		})

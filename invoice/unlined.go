@@ -187,7 +187,7 @@ func (s *survey) add(u *unlinedUsage) {
 		s.early[it.Customer] = true
 	}
 	usage := s.usage(it)
-	usage.PassedOn = it.SubjectKind == ledger.Window && u.Next != "" && it.Attempted.After(u.End)
+	usage.PassedOn = it.SubjectKind == ledger.Window && u.Next != "" && cmp.Or(it.Attempted, it.InsertedAt).After(u.End)
 	g := a.Add(usage, u.Place)
 	if g == nil {
 		return

@@ -1,6 +1,10 @@
 package settle
 
-import "github.com/shopspring/decimal"
+import (
+	"cmp"
+
+	"github.com/shopspring/decimal"
+)
 
 // A carry may rely on the tier that the open line has reached. A correction can then put that line into another one.
 
@@ -10,7 +14,7 @@ func (a *Account) overpaid(d *Debt) (units, cost decimal.Decimal) {
 		to := &a.Debts[i]
 		carried := d.carriedIn(to.Used, false)
 		refunded := carried.Carried.IsNegative() && to.Cause.Rule().Effect == Bars // see separateCredits
-		if carried.Onto == nil || to.CarriedIn.IsZero() || to.Void || refunded {
+		if to.CarriedIn.IsZero() || to.Void || refunded {
 			continue
 		}
 		all := to.Invoiced.Add(to.Amount).Sub(carried.Carried)
@@ -32,7 +36,7 @@ func (a *Account) overpaid(d *Debt) (units, cost decimal.Decimal) {
 
 // paidBeside returns the most that a carry has added to its line, if that has ended with some other usage.
 func (d *Decision) paidBeside(usage decimal.Decimal) decimal.Decimal {
-	line := *d.Onto
+	line := *cmp.Or(d.Onto, &Line{})
 	line.Quantity = decimal.Max(usage, decimal.Zero)
 	discounted := line
 	discounted.Off = line.MostOff

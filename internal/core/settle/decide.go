@@ -16,7 +16,7 @@ type Account struct {
 	Open   *Opening  // nil until a debt was read anew
 	Known  time.Time // until when the provider's events are read
 	Counts bool      // the meter counts events, so none can be taken back
-	// Unbalanced means that its invoices bill more than its usage explains. Decisions are then only taken back.
+	// Unbalanced means that its invoices bill more than its usage explains. The policy then only gives back.
 	Unbalanced bool
 }
 
@@ -132,7 +132,7 @@ func (h *hearing) decide() (State, string) {
 		return h.conclude(Asking, "")
 	case d.Credited:
 		return Asking, "the invoice has credit notes, which may have settled it"
-	case h.account.Unbalanced:
+	case h.account.Unbalanced && h.owed.IsPositive():
 		return Asking, "another line has more than weir sent, and may have billed it: if so, write this one off first"
 	case h.owed.Sign() == -h.unclear.Sign():
 		return Asking, "it corrects usage that a person wrote off, and may have billed by hand"

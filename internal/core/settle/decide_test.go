@@ -106,13 +106,16 @@ func TestDroppedCreditIsNoUsageOfItsPeriod(t *testing.T) {
 func TestLevelThatMissedAChangeCountsOnce(t *testing.T) {
 	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	change := start.Add(day)
-	for _, tt := range []struct{ late, gain, owed int64 }{{161, 71, 161}, {80, 30, 120}, {80, 0, 80}} {
+	for _, tt := range []struct{ late, gain, reached, owed int64 }{
+		{161, 71, 0, 161}, {80, 30, 0, 120}, {80, 0, 0, 80}, {80, 0, 70, 80}, {80, 0, 85, 85},
+	} {
 		s := Survey{Now: change, History: History{Level: true, Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}}
 		p := Place{Cause: Uninvoiced, Period: start, Closes: change.Add(day), flexible: true}
 		s.Add(Usage{At: start, Amount: decimal.NewFromInt(90)}, p)
 		old := s.Add(Usage{At: start.Add(time.Hour), Amount: decimal.NewFromInt(tt.late), PassedOn: true}, p)
 		next := s.Add(Usage{At: change, Amount: decimal.NewFromInt(tt.gain)}, p)
-		s.Balance(nil)
+		old.End = change
+		s.Balance([]Count{{Windows: []time.Time{p.Closes}, Change: change, Reached: decimal.NewFromInt(tt.reached)}})
 		if got := old.Owed().Add(next.Owed()); got.IntPart() != tt.owed {
 			t.Errorf("%+v: the period owes %s", tt, got)
 		}
@@ -173,7 +176,7 @@ func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
 	}
 }
 
-// An account that doesn't balance carries nothing, but a credit note still takes a carry back.
+// An account that doesn't balance carries nothing, but still gives credits, and takes a carry back.
 func TestUnbalancedAccountTakesACarryBack(t *testing.T) {
 	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}}}
 	now := time.Now()
@@ -182,10 +185,32 @@ func TestUnbalancedAccountTakesACarryBack(t *testing.T) {
 	credited := late
 	credited.Credited = true
 	credited.Decisions = []Decision{{At: now, Carried: one, Cost: decimal.NewNullDecimal(one), Intent: Waived}}
+	credit := late
+	credit.Amount = one.Neg()
+	credit.Missed = one.Neg()
 	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: price}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
-	verdicts, made := Decide(Account{Debts: []Debt{late, credited}, Open: open, Unbalanced: true}, policy, now)
-	if verdicts[0].State != Asking || !made[0].Empty() || !made[1].Carried.Equal(one.Neg()) {
+	verdicts, made := Decide(Account{Debts: []Debt{late, credited, credit}, Open: open, Unbalanced: true}, policy, now)
+	if verdicts[0].State != Asking || !made[0].Empty() || made[1].Carried.IntPart() != -1 || made[2].Carried.IntPart() != -1 {
 		t.Errorf("got %+v and %+v", verdicts, made)
+	}
+}
+
+// A key has missed its line, and was dropped with the next price. The third price's line has it, and one of its own.
+func TestKeyThatIsSentAgainIsOwedOnce(t *testing.T) {
+	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	change := start.Add(day)
+	end := change.Add(day)
+	s := Survey{Now: end.Add(day), History: History{
+		Lines:         []Invoiced{{Span: Span{Start: change, End: end}, Period: start}},
+		Subscriptions: []Subscription{{Renewed: end, Periods: []Span{{Start: end}}}},
+	}}
+	gap := s.Add(Usage{At: start, Amount: one}, Place{Cause: Unprorated, Period: start, Closes: end})
+	count := func(at time.Time, n int64) Count {
+		return Count{Windows: []time.Time{at}, Amount: decimal.NewFromInt(n)}
+	}
+	s.Balance([]Count{count(start, 1), count(start, -1), count(change, 2), count(change, -1)})
+	if !gap.Owed().IsZero() {
+		t.Errorf("the dropped price owes %s", gap.Owed())
 	}
 }

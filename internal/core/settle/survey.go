@@ -171,6 +171,10 @@ func (s *Survey) boundBefore(at time.Time, c Cause) (bound time.Time) {
 type Count struct {
 	Windows []time.Time
 	Amount  decimal.Decimal
+	// Reached is the last level of a period that went on after a Change of price, less what the prices before
+	// the old one bill.
+	Change  time.Time
+	Reached decimal.Decimal
 }
 
 // windowsStay is how long after a period its windows and items are surely kept.
@@ -202,6 +206,8 @@ func (s *Survey) Balance(counts []Count) {
 			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
 			g.Covered = g.Covered.Add(s.replaced(g, counts))
 		}
+		// A gain that has missed its own line, and is dropped with the next price, is sent once more.
+		swallowed = swallowed.Add(s.surplus(counts, gaps[0], gaps))
 		for _, g := range slices.Backward(gaps) {
 			swallowed = swallowed.Sub(g.offset(swallowed))
 			for _, other := range gaps {
@@ -286,7 +292,13 @@ func (s *Survey) replaced(g *Gap, counts []Count) decimal.Decimal {
 	case slices.ContainsFunc(counts, func(c Count) bool { return len(c.Windows) == 0 }):
 		return decimal.Zero
 	case next.Amount.IsZero(): // no gain shows that the period has reached a level which was corrected
-		return decimal.Max(g.Total.Sub(g.timely.Amount), decimal.Zero)
+		reached := g.Total
+		for _, c := range counts {
+			if c.Change.Equal(g.End) {
+				reached = decimal.Max(reached, c.Reached)
+			}
+		}
+		return g.Total.Sub(decimal.Min(g.timely.Amount, reached))
 	}
 	return g.Total.Sub(g.timely.Amount)
 }
