@@ -41,10 +41,9 @@ SELECT tenant_key, address, min(version), dates[1], dates, -count(*), 0
  UNION ALL
 SELECT e.tenant_key, a.address, a.mapping_version, e.at,
        CASE WHEN effect = 'dropped' THEN ARRAY[e.at] WHEN e.learnt IS NOT NULL THEN ARRAY[p.ends] END, 0,
-       (SELECT coalesce(sum(level), 0) - weir.billed_level(ARRAY[e.tenant_key], m.meter, a.address, e.at - interval '1 second')
-          FROM unnest($3) tenant, LATERAL (
-               SELECT sum(level) AS level FROM weir.last_levels(tenant, m.meter, p.ends, p.ends) l
-               HAVING max((l.latest).last_at) >= p.begins) ended)
+       coalesce(sum((SELECT sum(level) FROM weir.last_levels(e.tenant_key, m.meter, p.ends, p.ends) l
+                     HAVING max((l.latest).last_at) >= p.begins)) OVER (PARTITION BY e.at, m.meter, a.address), 0)
+       - weir.billed_level(ARRAY[e.tenant_key], m.meter, a.address, e.at - interval '1 second')
   FROM weir.edges e, (SELECT DISTINCT meter FROM weir.meters) m, coalesce(e.kinds ->> m.meter, e.kind) effect,
        LATERAL (SELECT w FROM weir.windows w
                  WHERE (w.tenant_key, w.meter, w.aggregate) = (e.tenant_key, m.meter, 'last') AND w.from_at < e.at
