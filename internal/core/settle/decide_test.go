@@ -214,3 +214,19 @@ func TestKeyThatIsSentAgainIsOwedOnce(t *testing.T) {
 		t.Errorf("the dropped price owes %s", gap.Owed())
 	}
 }
+
+// Two windows have each sent the same six keys in part, and last to a dropped price. The lines have all six.
+func TestSurplusOfOneGapCoversAnother(t *testing.T) {
+	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	change := start.Add(day)
+	s := Survey{Now: change, History: History{Subscriptions: []Subscription{{Renewed: start, Terms: []Term{{End: change}}}}}}
+	n := decimal.NewFromInt
+	dropped := Place{Cause: Unprorated, Period: start, Closes: change.Add(day)}
+	first := s.Add(Usage{At: start, Amount: n(3)}, dropped)
+	second := s.Add(Usage{At: change, Amount: n(1)}, dropped)
+	both := []time.Time{start, change}
+	s.Balance([]Count{{Windows: both[:1], Amount: n(6)}, {Windows: both[1:], Amount: n(4)}, {Windows: both, Amount: n(-6)}})
+	if first == second || !first.Owed().IsZero() || !second.Owed().IsZero() {
+		t.Errorf("the dropped prices owe %s and %s", first.Owed(), second.Owed())
+	}
+}

@@ -199,15 +199,16 @@ func (s *Survey) Balance(counts []Count) {
 				swallowed = swallowed.Add(l.Swallowed)
 			}
 		}
+		// A window may have sent to several prices, so any gap takes the surplus that is no single one's.
+		swallowed = swallowed.Add(s.surplus(counts, gaps[0], nil))
 		order := voidLast(gaps)
 		for i, g := range order {
 			own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
 			g.Covered = Common(own, s.surplus(counts, g, order[:i]).Sub(s.surplus(counts, g, order[:i+1])))
+			swallowed = swallowed.Sub(g.Covered)
 			g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
 			g.Covered = g.Covered.Add(s.replaced(g, counts))
 		}
-		// A gain that has missed its own line, and is dropped with the next price, is sent once more.
-		swallowed = swallowed.Add(s.surplus(counts, gaps[0], gaps))
 		for _, g := range slices.Backward(gaps) {
 			swallowed = swallowed.Sub(g.offset(swallowed))
 			for _, other := range gaps {
