@@ -41,14 +41,17 @@ SELECT tenant_key, address, min(version), dates[1], dates, -count(*), 0
  UNION ALL
 SELECT e.tenant_key, a.address, a.mapping_version, e.at,
        CASE WHEN effect = 'dropped' THEN ARRAY[e.at] WHEN e.learnt IS NOT NULL THEN ARRAY[p.ends] END, 0,
-       coalesce(sum((SELECT sum(level) FROM weir.last_levels(e.tenant_key, m.meter, p.ends, p.ends) l
+       coalesce(sum((SELECT sum(level) FROM weir.last_levels(e.tenant_key, m.meter, closes, closes) l
                      HAVING max((l.latest).last_at) >= p.begins)) OVER (PARTITION BY e.at, m.meter, a.address), 0)
        - weir.billed_level(ARRAY[e.tenant_key], m.meter, a.address, e.at - interval '1 second')
   FROM weir.edges e, (SELECT DISTINCT meter FROM weir.meters) m, coalesce(e.kinds ->> m.meter, e.kind) effect,
        LATERAL (SELECT w FROM weir.windows w
                  WHERE (w.tenant_key, w.meter, w.aggregate) = (e.tenant_key, m.meter, 'last') AND w.from_at < e.at
                  ORDER BY w.from_at DESC
-                 LIMIT 1) latest, weir.address(w) a, weir.period(e.tenant_key, m.meter, e.at) p
+                 LIMIT 1) latest, weir.address(w) a, weir.period(e.tenant_key, m.meter, e.at) p,
+       LATERAL (SELECT coalesce(min(n.at), p.ends) AS closes FROM weir.edges n -- p also ends with a dropped part
+                 WHERE n.tenant_key = e.tenant_key AND n.at > e.at AND coalesce(n.kinds ->> m.meter, n.kind) = 'period'
+                   AND (m.meter = ANY (n.meters)) IS NOT FALSE) billing
  WHERE e.tenant_key = ANY ($3) AND e.at BETWEEN $4 AND $5 AND a.address ->> 'lane' = $1
    AND effect IN ('dropped', 'price')`
 
