@@ -232,7 +232,7 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 				s.early[r.Customer] = true // its carry must shrink with each seat or key that returns
 				c.appointments = append(c.appointments, g.Closes.Add(-lastCall), g.Closes)
 			}
-			if !g.Total.IsZero() {
+			if !g.Total.IsZero() || !g.Owed().IsZero() {
 				found[[2]string{r.Customer, r.Item}] = *r
 			}
 		}
