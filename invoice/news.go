@@ -95,7 +95,8 @@ func (r *round) prepareVisits(ctx context.Context) error {
 	if !visits {
 		return nil
 	}
-	v.interval, v.watched = r.Interval, map[string]time.Time{}
+	v.interval = r.Interval
+	v.watched = map[string]time.Time{}
 	var customer string
 	var since time.Time
 	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-recent))
