@@ -8,6 +8,15 @@ import (
 
 // A carry may rely on the tier that the open line has reached. A correction can then put that line into another one.
 
+// reliable returns as much of an open line as a carry may rely on. Amends are usage on top of the debt, and beyond a
+// cap that is worth nothing. So a debt whose price has one relies on no tier.
+func (d *Debt) reliable(open Line) Line {
+	if tiers := d.Own.Tiers; tiers[len(tiers)-1].Unit.IsZero() {
+		open.Quantity = decimal.Min(open.Quantity, decimal.Zero)
+	}
+	return open
+}
+
 // overpaid returns how much of a debt was carried to such lines, and what that has cost beyond its bound.
 func (a *Account) overpaid(d *Debt) (units, cost decimal.Decimal) {
 	for i := range a.Debts {
@@ -43,7 +52,7 @@ func (d *Decision) paidBeside(usage decimal.Decimal) decimal.Decimal {
 	return decimal.Max(line.worth(d.Carried), discounted.worth(d.Carried))
 }
 
-// amendsFor returns the least usage whose credit is worth a cost, or as much as a thousand times the carried usage.
+// amendsFor returns the least usage whose credit is worth a cost. A single carried unit may have cost a flat fee.
 func (d *Debt) amendsFor(cost, carried decimal.Decimal, b balance) decimal.Decimal {
 	worth := func(units decimal.Decimal) decimal.Decimal {
 		after := b
@@ -51,7 +60,7 @@ func (d *Debt) amendsFor(cost, carried decimal.Decimal, b balance) decimal.Decim
 		after.amends = b.amends.Add(units)
 		return d.ownLine(units.Neg(), after).Adds(units.Neg()).Neg()
 	}
-	most := carried.Shift(3)
+	most := carried.Shift(12)
 	cost = decimal.Min(cost, worth(most))
 	return largest(most, func(units decimal.Decimal) bool { return worth(units).LessThan(cost) }).Add(stepOf(most))
 }

@@ -339,7 +339,7 @@ func (l Line) lowers(units decimal.Decimal) bool {
 // carry carries as much of an amount as the bound allows, and says why not more, or returns "".
 func (h *hearing) carry(amount decimal.Decimal) string {
 	own := h.debt.ownLine(amount, h.balance)
-	open := h.account.Open.Quote.Line
+	open := h.debt.reliable(h.account.Open.Quote.Line)
 	split := Bound(amount, own, &open)
 	h.record(split)
 	rest := amount.Sub(split.Free).Sub(split.Fits)

@@ -1,5 +1,7 @@
 package settle
 
+import "slices"
+
 // Effect is what an obstacle does to the policy. Of several, the last one here holds.
 type Effect int
 
@@ -35,11 +37,6 @@ func (o Obstacle) If(holds bool) Obstacle {
 }
 
 // Worst returns the first of the obstacles with the strongest effect.
-func Worst(all ...Obstacle) (worst Obstacle) {
-	for _, o := range all {
-		if o.Effect > worst.Effect {
-			worst = o
-		}
-	}
-	return worst
+func Worst(all ...Obstacle) Obstacle {
+	return slices.MaxFunc(append([]Obstacle{{}}, all...), func(a, b Obstacle) int { return int(a.Effect - b.Effect) })
 }

@@ -212,9 +212,7 @@ func (w *world) compare() *settle.Survey {
 	return s
 }
 
-// quote returns the price of some time.
-func (w *world) quote(at time.Time, quantity decimal.Decimal) settle.Quote {
-	p := w.partAt(at)
+func (p plan) quote(quantity decimal.Decimal) settle.Quote {
 	l := settle.Line{Quantity: quantity}
 	l.Tiers = []settle.Tier{{UpTo: units(p.UpTo), Unit: units(p.First)}}
 	if p.UpTo > 0 {
@@ -258,13 +256,13 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 		if open.Start.Before(w.open().from) { // the price shows that an event is still to come
 			quantity = 0
 		}
-		open.Quote = w.quote(w.now, units(quantity))
+		open.Quote = w.partAt(w.now).quote(units(quantity))
 	}
 	a := settle.Account{Open: &open, Known: w.now, Counts: w.Aggregate == "count"}
 	for _, r := range w.rows {
 		r.Own = &settle.Quote{Unread: settle.Bars.Warn("no price")}
 		if r.Cause.Rule().Priced {
-			*r.Own = w.quote(r.Used.Start, r.Invoiced)
+			*r.Own = w.partAt(r.Used.Start).quote(r.Invoiced)
 		}
 		a.Debts = append(a.Debts, r.Debt)
 	}

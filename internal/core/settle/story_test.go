@@ -46,6 +46,7 @@ type story struct {
 	Metronome, Flexible    bool
 	OnePrice               bool
 	Steep                  bool // a dear tier costs four times as much as a cheap one, and not twice
+	Capped                 bool // some prices charge nothing beyond their first tier
 	Unprorated, Uninvoiced settle.Choice
 	Readings               uint8 // a bit for each
 	Steps                  []step
@@ -80,6 +81,7 @@ func draw(seed uint64) story {
 	}
 	s.Steps[0].Act = "subscribe"
 	s.Steep = r.IntN(3) == 0
+	s.Capped = r.IntN(4) == 0
 	return s
 }
 
@@ -140,7 +142,9 @@ func TestRareStories(t *testing.T) {
 		"the same at another price":                     15940917,
 	} {
 		s := draw(seed)
-		for _, s.Steep = range []bool{false, true} {
+		for variant := range 4 {
+			s.Steep = variant&1 != 0
+			s.Capped = variant&2 != 0
 			if w := play(s); w.wrong != "" {
 				t.Errorf("%s: %s\n%s", name, w.wrong, w.books())
 			}
@@ -238,6 +242,9 @@ func (w *world) change(s step) {
 	if w.Steep {
 		next.First = next.First * next.First / 2
 		next.Then = next.Then * next.Then / 2
+	}
+	if w.Capped && next.First > 0 && s.M%3 == 0 {
+		next.Then = 0
 	}
 	if w.Metronome { // its tiers have no fees
 		next.Fee = 0
