@@ -15,7 +15,7 @@ import (
 // levelsSQL returns the level that a database's windows give a line: the sum of the levels of the tenants that the
 // customer has at its end, less what the period's earlier lines bill. A tenant counts if it has a window in the period,
 // or if the meter repeats its level. What has missed a line that a new price ends is owed by the next line, and what
-// that line has too much is only given back if no later line of the period reaches it.
+// that line has too much is given back, unless the period's last level reaches it. A line between them may then lack it.
 const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
     SELECT *, max(at) OVER line AS closes, bool_or(kind = 'price' AND NOT opens) OVER line AS repriced
       FROM bounds b
@@ -27,11 +27,11 @@ const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
     SELECT l.*, v.*, (v.w).last_at >= CASE WHEN l.kind = 'price' THEN p.begins ELSE l.at END AS own,
            (SELECT greatest(l.at, max(at)) FROM weir.edges -- A line may show its whole period.
              WHERE tenant_key = l.tenant_key AND at < l.ends AND learnt ? l.meter) AS priced,
-           (WITH later AS (SELECT at, coalesce(kinds ->> l.meter, kind) AS effect FROM weir.edges
-                            WHERE tenant_key = l.tenant_key AND at > l.closes AND (l.meter = ANY (meters)) IS NOT FALSE)
-            SELECT ARRAY(SELECT at FROM later WHERE effect = 'price' AND at < e.ends) || e.ends
-              FROM (SELECT coalesce(min(at), p.ends) AS ends FROM later WHERE effect = 'period') e
-             WHERE l.repriced) AS later_ends
+           (SELECT sum(level)
+              FROM (SELECT coalesce(min(at), p.ends) AS ends FROM weir.edges -- p also ends with a dropped part
+                     WHERE tenant_key = l.tenant_key AND at > l.closes AND coalesce(kinds ->> l.meter, kind) = 'period'
+                       AND (l.meter = ANY (meters)) IS NOT FALSE) e, weir.last_levels(l.tenant_key, l.meter, e.ends, e.ends)
+             WHERE l.repriced) AS final
       FROM levelled l, weir.period(l.tenant_key, l.meter, l.at) p, LATERAL (
            SELECT sum(level) AS level, (array_agg(latest) FILTER (WHERE newest))[1] AS w,
                   -- Retention may have removed a series' level of that time.
@@ -59,18 +59,29 @@ const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
 ), summed AS (
     SELECT n, meter, address, array_agg(tenant_key ORDER BY tenant_key) AS tenants, max(mapping_version) AS version,
            max(at) AS opens, max((w).last_at) AS last_at, sum(level) AS level, bool_or(repriced) AS repriced,
-           max(closes) AS closes, max(priced) AS priced, max(later_ends) AS later_ends
+           max(closes) AS closes, max(priced) AS priced, sum(final) AS final
       FROM addressed
      WHERE address ->> 'lane' = $1 AND address ->> 'mode' = $2
      GROUP BY n, meter, address
     HAVING count(level) > 0 AND bool_or(unknown OR undivided) IS NOT TRUE
 )
 SELECT tenants[1], address, version, greatest(opens, last_at), n, meter, last_at, true,
-       least(greatest(level, (SELECT sum(v.level) FROM unnest(later_ends) e, unnest(tenants) t, weir.last_levels(t, meter, e, e) v
-                               GROUP BY e ORDER BY 1 DESC NULLS LAST LIMIT 1)),
-             CASE WHEN repriced THEN weir.billed_level(tenants, meter, address, closes) END)
-       - weir.billed_level(tenants, meter, address, priced)
-  FROM summed`
+       least(greatest(level, final), CASE WHEN repriced THEN weir.billed_level(tenants, meter, address, closes) END)
+       - (SELECT coalesce(max(least(weir.billed_level(tenants, meter, address, e), (
+                 SELECT greatest(sum(v.level), final)
+                   FROM (SELECT tenant_key FROM weir.edges -- Some may have left since.
+                          WHERE at = e AND learnt IS NOT NULL AND learnt ->> meter = address ->> 'customer'
+                          UNION
+                         SELECT unnest(tenants)) t, weir.last_levels(t.tenant_key, meter, e, e) v
+                  WHERE repriced
+                 HAVING count(v.level) > 0))), 0)
+            FROM weir.earlier_lines(tenants, meter, address ->> 'customer', priced), upper(during) e)
+  FROM summed s
+ WHERE NOT EXISTS ( -- Without a history of who pays, only its windows show a tenant who has left and never sent the sum.
+       SELECT FROM weir.windows w
+        WHERE hashtext(w.meter || destination::text) = hashtext(s.meter || address::text) AND destination = address
+          AND aggregate || '' = 'last' AND billed_at IS NULL AND w.last_at >= opens AND w.last_at < closes
+          AND w.tenant_key <> ALL (ARRAY(SELECT tenant_key FROM lines l WHERE l.n = s.n)) OFFSET 0)`
 
 // addLevels adds a line's level to its tally if no item has it.
 func (c *comparison) addLevels(ctx context.Context) error {

@@ -216,7 +216,7 @@ var meanings = map[Code]string{
 	noPrice:        "on no line: the application says that the customer pays, but the subscription had no price for it",
 	noSubscription: "on no line: the application says that the customer pays, but there was no subscription",
 	Held:           "in windows that are held, and have no item yet",
-	MissedLevel:    "the period's level was never sent, since weir didn't know the period in time",
+	MissedLevel:    "the line's level was never sent, since weir learnt of its period or of a change too late",
 	SharedLevel:    "several databases or meters have sent their levels, and the provider keeps only the latest",
 	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",
 }

@@ -37,10 +37,7 @@ func (s *subscribed) reprice(stories []repricing) {
 				}
 			}
 		}
-		s.sandbox.SetTime(s.zero.Add(begins + time.Minute))
-		s.run("run", "--once").wants(exitOK)
-		s.db.Exec(s.t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
-		s.run("run", "--once").wants(exitOK)
+		s.workAt(begins + time.Minute)
 	}
 	var want []string
 	for _, story := range stories {
@@ -77,13 +74,49 @@ func TestPeriodOwesItsLevelOnce(t *testing.T) {
 		{"falls", "flexible", "disk", "8 | swap 5 | swap 9", "[{8} {0} {0} {1}]"},
 		{"missed", "flexible", "disk", "8 | 11 swap", "[{8} {0} {3}]"},
 		{"dips", "flexible", "disk", "8 | 5 swap | 11", "[{8} {0} {3}]"},
-		{"recovers", "flexible", "disk", "8 | 5 swap | 11 swap 3", "[{8} {0} {0} {0}]"},
+		{"recovers", "flexible", "disk", "8 | 5 swap | 11 swap 9", "[{8} {0} {0} {1}]"},
 		{"replaced", "flexible", "disk", "8 | replace 11", "[{8} {0} {3}]"},
 		{"peak", "flexible", "seats", "8 | replace 11", "[{8} {0} {3}]"},
 		{"keys", "flexible", "users", "@a @b | replace @b @c", "[{2} {0} {1}]"},
 	})
 	s.run("invoices").wants(exitOK, " 0 differ")
 	s.run("explain", "cus_rises").wants(exitOK, "Billed at the earlier price")
+}
+
+// The first price has billed 8 for a level of 5, and the period ends with 3. Only the second price may bill the rest.
+func TestLevelThatItsPriceNeverHadIsGivenBack(t *testing.T) {
+	pgtest.Long(t)
+	s := newSubscribed(t, sandbox.Readings{})
+	s.reprice([]repricing{{"c", "flexible", "disk", "8 | 5 swap | 11 swap 3", "[{8} {0} {0} {0}]"}})
+	s.run("invoices").wants(exitFindings, "differs by 3", "differs by -3", " 2 differ")
+}
+
+// The first price has rightly billed two tenants. One leaves, and the other stays below their sum.
+func TestLevelOfATenantThatHasLeftStaysBilled(t *testing.T) {
+	pgtest.Long(t)
+	for _, paying := range []string{"NULL", "true"} {
+		t.Run("paying is "+paying, func(t *testing.T) {
+			s := newSubscribed(t, sandbox.Readings{})
+			story := repricing{customer: "a", meter: "disk"}
+			sub := s.subscribe(0, "c", "flexible", "disk")
+			s.subscribe(time.Minute, "other", "flexible", "disk")
+			s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying)
+				SELECT unnest('{cus_a,cus_b}'::text[]), 'cus_c', `+paying)
+			s.use(time.Hour, "a", "disk", 5)
+			s.use(time.Hour, "b", "disk", 5)
+			s.workAt(2 * time.Hour)
+			s.act(recently, story, sub, "swap")
+			s.workAt(recently + time.Minute)
+			s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_other' WHERE tenant_key = 'cus_b'`)
+			s.act(hoursBack+2*time.Minute, story, sub, "8")
+			s.workAt(hoursBack + 2*time.Minute)
+			s.act(hoursBack+3*time.Minute, story, sub, "swap")
+			s.act(hoursBack+4*time.Minute, story, sub, "6")
+			s.workAt(hoursBack + 4*time.Minute)
+			s.invoiced("c[{10} {0} {0}] other[{5}]")
+			s.run("invoices").wants(exitOK, "4 equal, 0 differ")
+		})
+	}
 }
 
 // Here an invoice item shows one unit, and not which price it is for.

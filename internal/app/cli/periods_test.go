@@ -89,7 +89,13 @@ func (s *subscribed) use(at time.Duration, tenant, meter string, value int) {
 // work lets a relay learn, count and send everything.
 func (s *subscribed) work() {
 	s.t.Helper()
-	s.sandbox.SetTime(time.Now())
+	s.workAt(time.Since(s.zero))
+}
+
+// workAt is work while the sandbox's clock shows a time.
+func (s *subscribed) workAt(at time.Duration) {
+	s.t.Helper()
+	s.sandbox.SetTime(s.zero.Add(at))
 	s.run("run", "--once").wants(exitOK)
 	s.db.Exec(s.t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
 	s.run("run", "--once").wants(exitOK)
