@@ -41,8 +41,10 @@ SELECT tenant_key, address, min(version), dates[1], dates, -count(*), 0
  UNION ALL
 SELECT e.tenant_key, a.address, a.mapping_version, e.at,
        CASE WHEN effect = 'dropped' THEN ARRAY[e.at] WHEN e.learnt IS NOT NULL THEN ARRAY[p.ends] END, 0,
-       coalesce(sum((SELECT sum(level) FROM weir.last_levels(e.tenant_key, m.meter, closes, closes) l
-                     HAVING max((l.latest).last_at) >= p.begins)) OVER (PARTITION BY e.at, m.meter, a.address), 0)
+       (SELECT coalesce(sum((SELECT sum(level) FROM weir.last_levels(o.tenant_key, m.meter, closes, closes) l
+                             HAVING max((l.latest).last_at) >= p.begins)), 0)
+          FROM weir.edges o -- One tenant may have sent the levels of all.
+         WHERE o.at = e.at AND o.learnt IS NOT NULL AND o.learnt ->> m.meter = a.address ->> 'customer')
        - weir.billed_level(ARRAY[e.tenant_key], m.meter, a.address, e.at - interval '1 second')
   FROM weir.edges e, (SELECT DISTINCT meter FROM weir.meters) m, coalesce(e.kinds ->> m.meter, e.kind) effect,
        LATERAL (SELECT w FROM weir.windows w
