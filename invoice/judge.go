@@ -10,7 +10,7 @@ import (
 
 const freeTrial = "the period is a trial, whose usage is free"
 
-// judge sets the status of a line. It calls terms only if the line differs.
+// judge sets the status of a line. It calls terms only if the line differs, or its usage is below 0.
 func judge(t *tally, terms func(*Line) (Terms, error)) {
 	r := read(t)
 	sure, _ := t.choices()
@@ -36,7 +36,8 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	case lacks && t.shared:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
 	}
-	if t.Why == "" && !equal && len(t.cells) > 0 {
+	sum := t.total(nil).Sum
+	if t.Why == "" && (!equal || sum.IsNegative()) && len(t.cells) > 0 {
 		found, err := terms(&t.Line)
 		switch {
 		case found.Trial:
@@ -66,7 +67,7 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		}
 	}
 	r.annotate(expected)
-	switch sum := t.total(nil).Sum; {
+	switch {
 	case !sum.IsNegative(), t.Quantity.IsNegative():
 	case !t.credited && t.facts.Follows.End.IsZero() && (!t.refunds || !t.unlined.Add(sum).IsNegative()):
 		t.facts.Swallowed = sum.Neg()
