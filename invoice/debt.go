@@ -98,6 +98,8 @@ func (s *Stored) obstacles(void bool) []settle.Obstacle {
 		settle.Bars.Refuse("the price divides or rounds the usage, so the line doesn't tell how much it lacks").If(f.Divided),
 		settle.Bars.Refuse(settle.UnshownPrice).If(f.Pricing >= unproven),
 		settle.Bars.Warn("the invoice is unbillable, so another system may have billed the usage").If(f.Line.Unbillable),
+		settle.Bars.Warn("a refund is on record, but the line is right after all").
+			If(s.Lacks.Equal(s.Carried) && s.WrittenOff.IsNegative()),
 		settle.Bars.Warn("weir didn't know a bound of this line in time, " +
 			"so some of the usage may belong to another period or to none").If(f.Crossed),
 		settle.Bars.Refuse("a maximum or a number of unique keys is billed once for each period, and the line may have " +

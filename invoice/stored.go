@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
@@ -31,11 +32,7 @@ type Summary struct {
 // settlingSQL holds for a line that the standing policy is about to settle.
 const settlingSQL = `(` + openSQL + ` AND policy_until > now()) IS TRUE`
 
-// openSQL holds for a line that waits for a decision. The column unsettled assumes that a correction cancels what was
-// written off before what was carried. Free usage comes first in its period, so there it is the other way round. What
-// was billed by hand must be given back.
-const openSQL = `(unsettled OR lacks = carried AND carried > 0 AND free > 0 AND written_off > 0
-                  OR by_hand AND lacks = carried AND written_off > 0 AND status <> 'not_compared')`
+const openSQL = ledger.UndecidedSQL
 
 // aheadSQL holds for a line that only announces the period ahead, as a new subscription's first invoice does.
 const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND period_end > (facts #>> '{Line,Fixed}')::timestamptz + interval '1 minute'`

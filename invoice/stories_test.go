@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // These stories go on after something was decided. Package settle draws many more, without a database.
@@ -119,6 +118,15 @@ func TestSettledInCents(t *testing.T) {
 				r.cancelNow(sub, day+5*hour, "")
 			},
 		},
+		"a refund by hand that turns out to be wrong": {
+			cents: 30_000, books: books{Waived: -20_000, Asked: 20_000},
+			story: func(r *rig, _ object) {
+				r.use("30000", hour)
+				r.late("-20000")
+				r.writeOff("billed_by_hand", "-20000 late")
+				r.late("20000")
+			},
+		},
 		"a level that fell too late": {meter: "seats", cents: 12, books: books{Asked: -9}, story: func(r *rig, _ object) {
 			r.use("12", hour)
 			r.send("3", 2*hour, present)
@@ -162,6 +170,13 @@ func TestSettledInCents(t *testing.T) {
 				r.use("8000", hour)
 				r.use("1000", day+hour)
 				r.use("-3000", day+2*hour)
+			},
+		},
+		"the same in a trial": {
+			form: "trial_period_days=1", cents: 1000,
+			story: func(r *rig, _ object) {
+				r.use("-3000", hour)
+				r.use("1000", day+hour)
 			},
 		},
 		"the same beside less dropped usage": {
@@ -307,15 +322,7 @@ func TestPeakAcrossAClassicChange(t *testing.T) {
 				SELECT $1, 'tokens', n, n, $2 FROM generate_series($3::int, $4) n`
 			r.db.Exec(t, users, r.customer, r.zero.Add(today), 1, 5)
 			r.db.Exec(t, users, r.customer, r.zero.Add(today+2*hour), tt.then, tt.then+2)
-			for range 2 {
-				r.db.Exec(t, `UPDATE weir.windows SET next_at = now()`)
-				ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
-			}
-			for _, id := range ok(fetch.Values[int64](t.Context(), r.db.Pool(), "read", `SELECT id FROM weir.outbox`)) {
-				item := r.claim(id, present-hour)
-				r.deliver(item, present-hour)
-				r.accept(item, present-hour)
-			}
+			r.sendCounted(present - hour)
 			r.settle(fullKey)
 			r.pays(tt.cents)
 			r.hasBooks(books{})
@@ -360,13 +367,7 @@ func TestPeakGoesOnAfterADeclinedUpgrade(t *testing.T) {
 	peak := func(value int, at time.Duration) {
 		r.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ($1, 'tokens', $2, $3)`,
 			r.customer, value, r.zero.Add(at))
-		for range 2 {
-			r.db.Exec(t, `UPDATE weir.windows SET next_at = now()`)
-			ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
-		}
-		item := r.claim(ok(fetch.Value[int64](t.Context(), r.db.Pool(), "read", `SELECT max(id) FROM weir.outbox`)), at)
-		r.deliver(item, at)
-		r.accept(item, at)
+		r.sendCounted(at)
 	}
 	peak(450, hour)
 	r.update(sub, hour, "default_payment_method="+invoicing.Declined)

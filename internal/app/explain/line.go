@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -79,9 +80,9 @@ WITH RECURSIVE lanes (exporter) AS (
      UNION ALL
     SELECT (SELECT min(exporter) FROM weir.invoice_lines WHERE exporter > l.exporter) FROM lanes l WHERE l.exporter IS NOT NULL
 )
-SELECT exporter, mode, customer, meter, result, facts, lacks, carried, written_off, unsettled, compared_at,
-       (unsettled AND policy_until > now()) IS TRUE
-  FROM weir.invoice_lines
+SELECT exporter, mode, customer, meter, result, facts, lacks, carried, written_off, undecided, compared_at,
+       (undecided AND policy_until > now()) IS TRUE
+  FROM weir.invoice_lines, LATERAL (SELECT ` + ledger.UndecidedSQL + ` AS undecided) u
  WHERE exporter = ANY (ARRAY(TABLE lanes)) AND mode = ANY ('{live,test}')`
 
 const (

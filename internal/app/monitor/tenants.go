@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,7 +32,8 @@ WITH RECURSIVE counted (source, key, n) AS (
      LIMIT $2::integer
 )
 SELECT key, coalesce((SELECT min(tenant_name) FROM weir.customers WHERE tenant_key = key), '') AS name, customers,
-       (SELECT count(*) FROM weir.invoice_lines l WHERE l.unsettled AND l.customer = ANY (customers || key)) AS unsettled
+       (SELECT count(*) FROM weir.invoice_lines l
+         WHERE ` + ledger.UndecidedSQL + ` AND l.customer = ANY (customers || key)) AS unsettled
   FROM page, LATERAL (SELECT array_agg(DISTINCT customer COLLATE "C") AS customers
                         FROM weir.customers WHERE tenant_key = key AND customer <> '') c
  ORDER BY key`

@@ -7,7 +7,7 @@ SELECT d.at, l.exporter, l.mode, l.customer, l.meter, l.invoice, l.period_start,
        d.carried, d.written_off, d.actor, d.reason, d.free
   FROM weir.invoice_lines l,
        LATERAL (SELECT l.lacks = l.carried AND l.status <> 'not_compared'
-                       AND NOT (l.by_hand AND l.written_off > 0) AS lapsed) c,
+                       AND NOT (l.by_hand AND l.written_off <> 0) AS lapsed) c,
        LATERAL (WITH made AS (
                     SELECT *
                       FROM jsonb_to_recordset(l.decisions)
