@@ -36,6 +36,18 @@ func TestOrdinaryWeeks(t *testing.T) {
 	}
 }
 
+// Levels, peaks and keys are billed once, however often their prices change.
+func TestRestlessWeeks(t *testing.T) {
+	pgtest.Long(t)
+	story := year.Story{Days: 21, Every: 30, Accounts: 30, Restless: true}
+	result, err := openYear(t, build(t)).Run(t.Context(), 63104, story)
+	if err != nil {
+		t.Error(err)
+	} else if result.Lines < 150 {
+		t.Errorf("the seed proves little: %v", result)
+	}
+}
+
 func openYear(t *testing.T, program string) *year.Arena {
 	t.Helper()
 	arena, err := year.Open(t.Context(), year.Options{Program: program, Dir: t.TempDir()})

@@ -47,6 +47,7 @@ func main() {
 	var story year.Story
 	flag.IntVar(&story.Days, "days", 365, "with -year, how long customers come and go; below 90, periods are weeks")
 	flag.IntVar(&story.Accounts, "accounts", 0, "with -year, how many accounts; 0: as suits the days")
+	flag.BoolVar(&story.Restless, "restless", false, "with -year, bill only levels, and change prices often")
 	flag.IntVar(&story.Every, "every", 1, "with -year, weir runs on one in so many of the quiet days")
 	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price or forgotten")
 	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
@@ -138,8 +139,8 @@ func business(s year.Story) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -mistake=%s",
-		s.Metronome, s.Days, s.Every, s.Accounts, s.Mistake)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

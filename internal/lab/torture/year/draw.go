@@ -129,6 +129,10 @@ func (p *plan) drawAccount(i int) *account {
 			a.included = append(a.included, p.meters[k])
 		}
 	}
+	if p.Restless {
+		a.meters = slices.DeleteFunc(slices.Clone(p.meters), meter.adds)
+		a.included = nil
+	}
 	customer := "cus_" + name
 	for k := pick(p.dice, 0, p.IntN(anchors), p.IntN(p.changes/2+1)); k < p.changes && i%8 != 0; {
 		s, end := p.drawSubscription(k)
@@ -171,7 +175,7 @@ func (p *plan) drawSubscription(k int) (*subscription, int) {
 		next := period{start: p.moment(k), tariff: t, trial: trial && s.periods == nil}
 		end := p.drawEnding(s, &next, k)
 		for within := k + 1; within < min(end, p.changes) && !p.Metronome && !next.trial; within++ {
-			if p.oneIn(max(4, (end-k)/2)) {
+			if p.oneIn(max(4, (end-k)/2)) || p.Restless && !p.oneIn(3) {
 				t = p.drawTariff(t, t.yearly)
 				next.changes = append(next.changes, change{at: p.moment(within), tariff: t, prorated: !p.oneIn(3)})
 			}
@@ -273,7 +277,7 @@ func (p *plan) drawRows(a *account, tenant string, m meter) (rows []row) {
 			r.key = fmt.Sprint(tenant, "/", p.IntN(6))
 		}
 		rows = append(rows, r)
-		if p.oneIn(8) {
+		if p.oneIn(8) || p.Restless && p.oneIn(3) {
 			rows = append(rows, p.drawCorrection(m, r)...)
 		}
 	}

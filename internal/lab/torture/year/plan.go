@@ -19,6 +19,8 @@ type Story struct {
 	Every int
 	// Accounts is how many companies use the application. Defaults to 8 in a year, and more in a short story.
 	Accounts int
+	// Restless accounts all pay for levels, peaks and keys. They change prices and correct rows far more often.
+	Restless bool
 	// Mistake is planted, unless it is empty. The seed ends when it is found.
 	Mistake Mistake
 }
