@@ -254,10 +254,10 @@ func (h *hearing) recall() {
 	carried := d.carriedIn(open.span(), d.Void || d.Credited)
 	back := Split{Fits: carried.Carried.Neg(), Free: carried.Free.Neg()}
 	cost := carried.Cost.Decimal
-	if open.Quote.Quantity.IsZero() { // it is unknown, but has the carry
-		open.Quote.Quantity = decimal.Max(carried.Carried, decimal.Zero)
-	}
 	without := open.Quote.Line
+	if without.Quantity.IsZero() { // it may be unknown, but has the carry
+		without.Quantity = decimal.Max(carried.Carried, decimal.Zero)
+	}
 	without.Quantity = without.Quantity.Add(back.Fits)
 	switch {
 	case back.Fits.IsZero():
@@ -275,6 +275,7 @@ func (h *hearing) recall() {
 	}
 	h.record(back)
 	h.rely(cost.Neg())
+	open.Quote.Line = without
 }
 
 // backdating is how old the time of an item may be.

@@ -140,6 +140,7 @@ func TestRareStories(t *testing.T) {
 		"the same, corrected in part":                   13552040,
 		"a partly free credit among included units":     15075279,
 		"the same at another price":                     15940917,
+		"a credit and a carry that add up to nothing":   22025230,
 	} {
 		s := draw(seed)
 		for variant := range 4 {
