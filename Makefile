@@ -159,22 +159,19 @@ torture: need-tests ## Kill, cut and freeze everything around weir, and check th
 	$(GO) run ./internal/lab/torture/cmd -start $(START) -seeds $(SEEDS)
 
 invoices: need-tests ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
-	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -invoices $(if $(METRONOME),-metronome) -start $(START) -seeds $(SEEDS)
 
 stories: need-go ## Settle STORIES random stories in memory, from START on, and judge them in cents
 	$(GO) test -count=1 -timeout 0 -v -run Stories ./internal/core/settle -start $(START) -stories $(STORIES)
 
 year: need-tests ## Simulate sign-ups, upgrades and cancellations, and check the bills in cents, for SEEDS seeds from START on; METRONOME=1 bills there
-	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -year $(if $(METRONOME),-metronome) -days $(DAYS) -every $(EVERY) -start $(START) -seeds $(SEEDS)
 
 shards: need-tests ## Move tenants, kill relays and fail over among DATABASES databases, and check each invoice line, for SEEDS seeds from START on
-	@ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres libfaketime
 	$(GO) run ./internal/lab/torture/cmd -shards -databases $(DATABASES) -servers $(SERVERS) -start $(START) -seeds $(SEEDS)
 
 chaos: build need-tests ## Check the README's promises through failovers, restores and copies, for SEEDS seeds from START on
-	@command -v pgbouncer >/dev/null && ls /usr/lib/*/faketime/libfaketime.so.1 >/dev/null || .ci/postgres pgbouncer libfaketime
+	@command -v pgbouncer >/dev/null || .ci/postgres pgbouncer
 	$(GO) run ./internal/lab/torture/cmd -chaos -program $(WEIR_BIN) -start $(START) -seeds $(SEEDS)
 
 scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs

@@ -48,7 +48,7 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: {fetch-depth: 0, persist-credentials: false}
-      - run: chown -R root . && .ci/postgres libfaketime # without it, scenarios are skipped
+      - run: chown -R root .
       - run: make ${{ matrix.target }}
 
   newest: # the first job has no micromamba, with which .ci/run would get this version

@@ -78,7 +78,7 @@ func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 func TestCompanyGetsThroughItsRenewal(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	if _, err := new(simulation.Clock).Environment(); err != nil {
+	if err := simulation.CheckClock(); err != nil {
 		t.Skip(err)
 	}
 	var found bench.Company

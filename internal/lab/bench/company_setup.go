@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -67,8 +66,6 @@ func openCompany(ctx context.Context, o Options, payers int) (_ *business, err e
 	if err := errors.Join(err, os.Chmod(folder, 0o755), c.clock.Jump(founded.Add(-time.Hour))); err != nil {
 		return nil, err
 	}
-	// The server reads the clock's file only as it starts. That costs CPU time, and isn't safe in a signal handler.
-	o.env[slices.Index(o.env, "FAKETIME_NO_CACHE=1")] = "FAKETIME_CACHE_DURATION=1000000"
 	settings := map[string]string{
 		"fsync": "off", "full_page_writes": "off", "max_wal_size": "1GB", "timezone": "UTC",
 		"shared_preload_libraries": "pg_stat_statements", "track_activity_query_size": "64kB",

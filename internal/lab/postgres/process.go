@@ -108,7 +108,7 @@ func environment() []string {
 	for _, kv := range os.Environ() {
 		name, _, _ := strings.Cut(kv, "=")
 		// These say where the programs and their libraries are, and which clock a test gives them.
-		if name == "PATH" || strings.HasPrefix(name, "LD_") || strings.HasPrefix(name, "DYLD_") || strings.HasPrefix(name, "FAKETIME_") {
+		if name == "PATH" || strings.HasPrefix(name, "LD_") || strings.HasPrefix(name, "DYLD_") {
 			env = append(env, kv)
 		}
 	}

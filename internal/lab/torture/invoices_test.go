@@ -128,7 +128,7 @@ func simulate(t *testing.T, o invoices.Options) *invoices.Arena {
 	t.Helper()
 	o.Dir = t.TempDir()
 	arena, err := invoices.Open(t.Context(), o)
-	if errors.Is(err, stage.ErrNoFaketime) {
+	if errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)

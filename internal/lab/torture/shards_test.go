@@ -63,7 +63,7 @@ func shard(t *testing.T, o shards.Options) *shards.Arena {
 	t.Helper()
 	o.Databases, o.Servers, o.Dir = 3, 2, t.TempDir()
 	arena, err := shards.Open(t.Context(), o)
-	if errors.Is(err, stage.ErrNoFaketime) {
+	if errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)

@@ -161,7 +161,7 @@ func benchCompany(o *bench.Options) *kit.Command {
 		Long: `Set a company up with weir init, give it a history, and run a relay through the end of a month.
 The command fails unless every invoice line is compared and settled, although the relay is killed.
 
-It needs libfaketime and pg_stat_statements. For 10,000 customers, use --dir with 20 GB of room.`,
+It needs Linux, a C compiler and pg_stat_statements. For 10,000 customers, use --dir with 20 GB of room.`,
 	})
 	c.IntSliceVar(&k.Customers, "customers", []int{1000, 10_000}, "`numbers` of paying customers, one for each run")
 	c.PositiveVar(&k.BusyOneIn, "one-busy-in", 100, "`number` of customers of whom one has usage every five minutes")

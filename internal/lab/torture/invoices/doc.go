@@ -10,7 +10,7 @@
 // Options.Provider selects the sandbox. With Metronome, a subscription is a contract, all bounds are full hours, and every invoice
 // has its grace. There are no trials, and a new rate doesn't divide a line.
 //
-// Time jumps: Postgres, under libfaketime, and the sandbox share a clock. Only around the moments at which subscriptions
+// Time jumps: Postgres and the sandbox share a clock. Only around the moments at which subscriptions
 // renew or change does weir run, so the simulation doesn't test a running relay's timers.
 //
 // # What is checked

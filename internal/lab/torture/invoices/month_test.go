@@ -59,7 +59,7 @@ func openBusyMonth(t *testing.T, start time.Time) *busyMonth {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if m.arena, err = Open(t.Context(), Options{Program: program}); errors.Is(err, stage.ErrNoFaketime) {
+	if m.arena, err = Open(t.Context(), Options{Program: program}); errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)
 	}
 	m.must(err)

@@ -9,7 +9,7 @@
 //	plan ─▶ producers ─▶ databases ◀─ a proxy each ─▶ two relays a group ─▶ sandbox ─▶ finalized lines ─┐
 //	            └─────────────────────────────▶ model ──────────────────────────────────────────────────┴─▶ judge
 //
-// Postgres, under libfaketime, and the sandbox share a clock. It jumps through two billing periods while the relays run.
+// Postgres and the sandbox share a clock. It jumps through two billing periods while the relays run.
 //
 // # What is checked
 //

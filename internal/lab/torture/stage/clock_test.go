@@ -1,0 +1,51 @@
+package stage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/postgres"
+)
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
+
+// An open session sees each jump at once, and survives a timer whose signal handler asks for the time every millisecond.
+func TestPostgresFollowsTheClock(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	folder, err := os.MkdirTemp("", "weir-clock-")
+	must(err)
+	t.Cleanup(func() { must(os.RemoveAll(folder)) })
+	must(os.Chmod(folder, 0o755))
+	clock := &Clock{File: filepath.Join(folder, "clock")}
+	env, err := clock.Environment()
+	if errors.Is(err, ErrNoClock) {
+		t.Skip(err)
+	}
+	must(err)
+	server := pgtest.Cluster(t, postgres.Options{Env: env, Settings: map[string]string{"client_connection_check_interval": "1ms"}})
+	conn, err := pgx.Connect(t.Context(), server.URL("postgres"))
+	must(err)
+	defer conn.Close(t.Context())
+
+	for _, year := range []int{2040, 2041, 2020} {
+		to := time.Date(year, 3, 1, 0, 0, 0, 0, time.UTC)
+		must(clock.Jump(to))
+		var first, last time.Time
+		const sql = `SELECT min(clock_timestamp()), max(clock_timestamp()) FROM generate_series(1, 300000)`
+		must(conn.QueryRow(t.Context(), sql).Scan(&first, &last))
+		if first.Before(to) || !last.After(first) || last.After(clock.Now().Add(time.Second)) {
+			t.Errorf("after a jump to %v, the server's time went from %v to %v", to, first, last)
+		}
+	}
+}
