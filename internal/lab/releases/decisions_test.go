@@ -2,6 +2,7 @@ package releases
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +32,7 @@ func keepsDecisions(t *testing.T, old, now build) {
 	}
 	policy := strings.Fields("--set usage.meters.tokens.carry_forward=true --set usage.meters.tokens.write_off_up_to=5000")
 	oldPolicy := policy[:2]
-	if old.commit == fourth {
+	if slices.Index(commits, old.commit) >= slices.Index(commits, fourth) {
 		oldPolicy = policy
 	}
 	for range 2 {

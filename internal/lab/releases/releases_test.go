@@ -28,7 +28,7 @@ const second = "df61312"
 // fourth is the first release that has weir init.
 const fourth = "b39aa29a"
 
-var commits = []string{first, second, "1404872d", fourth}
+var commits = []string{first, second, "1404872d", fourth, "2a18d5f1"}
 
 // build is the source of a release or of the working tree, and its program.
 type build struct{ commit, source, program string }
