@@ -157,7 +157,7 @@ func TestDifferences(t *testing.T) {
 		}, want: []string{"not_compared 100/0.retention"}},
 		"retention, confirmed": {then: func(r *rig, _ object) {
 			r.sandbox.Advance(2 * hour)
-			c := ok(reconcile.New(reconcile.Config{DB: r.db.Pool(), Exporter: "stripe", Records: r.exporter.Records()}))
+			c := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: r.exporter.Records()}))
 			ok(c.Apply(r.Context(), ok(c.Examine(r.Context(), reconcile.Query{MaxRequests: 10}))))
 			ok(r.store.RemoveAll(r.Context(), machine.Retention{Keep: time.Second, At: time.Now().Add(hour)}, 1000))
 		}, want: []string{"not_compared 100/0.retention"}},

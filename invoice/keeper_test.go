@@ -27,8 +27,8 @@ func newKept(t *testing.T) *rig { return newRigAt(t, sandbox.Readings{}, present
 // keeper returns a keeper whose every round is due, and sweeps.
 func (r *rig) keeper(key stripe.Key, allowance int, carry ...string) *invoice.Keeper {
 	records := ok(stripe.New(stripe.Config{Key: key, URL: r.url})).Records()
-	reads := ok(reconcile.New(reconcile.Config{DB: r.db.Pool(), Exporter: "stripe", Records: records, Allowance: allowance})).Lender()
-	return &invoice.Keeper{DB: r.db.Pool(), Lane: "stripe", Records: records, Feed: records.InvoiceFeed, Reads: reads, Interval: time.Microsecond, CarryForward: carry}
+	reads := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: records, Allowance: allowance})).Lender()
+	return &invoice.Keeper{DB: r.relay, Lane: "stripe", Records: records, Feed: records.InvoiceFeed, Reads: reads, Interval: time.Microsecond, CarryForward: carry}
 }
 
 // round runs a round in the present, and returns it with the number of its requests.

@@ -34,7 +34,7 @@ type contracted struct {
 func newContracted(t *testing.T, rules sandbox.Invoicing, uses ...metronome.Use) *contracted {
 	t.Parallel()
 	r := &contracted{rig: &rig{T: t, zero: time.Now().UTC().Truncate(hour).Add(-10 * day), meter: "tokens"}}
-	r.use(pgtest.Migrated(t))
+	r.useDatabase(pgtest.Migrated(t))
 	r.m = sandbox.New(sandbox.Config{Clock: func() time.Time { return time.Unix(r.clock.Load(), 0) }, Invoicing: rules, PageSize: 2})
 	r.tokens = r.m.AddMetric(sandbox.Summing("tokens"))
 	server := httptest.NewServer(r.m)
@@ -43,12 +43,6 @@ func newContracted(t *testing.T, rules sandbox.Invoicing, uses ...metronome.Use)
 	settings.URL, settings.Mode, settings.Token = server.URL, "test", exporter.NewSecret(sandbox.Token)
 	r.exporter = ok(metronome.NewFor(*settings, uses))
 	return r
-}
-
-// use makes a database the one that gets the items.
-func (r *contracted) use(db *pgtest.DB) {
-	r.db, r.store = db, machine.NewStore(db.Pool(), machine.DefaultPolicy())
-	db.Exec(r, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`) // so that send can set the times
 }
 
 func (r *contracted) at(d time.Duration) { r.clock.Store(r.zero.Add(d).Unix()) }
@@ -97,8 +91,8 @@ func (r *contracted) config() invoice.Config {
 
 func (r *contracted) keeper(allowance int, carry ...string) *invoice.Keeper {
 	records := r.exporter.Records()
-	reads := ok(reconcile.New(reconcile.Config{DB: r.db.Pool(), Exporter: "stripe", Records: records, Allowance: allowance})).Lender()
-	return &invoice.Keeper{DB: r.db.Pool(), Lane: "stripe", Records: records, Feed: records.InvoiceFeed, Reads: reads, Interval: time.Microsecond, CarryForward: carry}
+	reads := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: records, Allowance: allowance})).Lender()
+	return &invoice.Keeper{DB: r.relay, Lane: "stripe", Records: records, Feed: records.InvoiceFeed, Reads: reads, Interval: time.Microsecond, CarryForward: carry}
 }
 
 // round runs a round in the present, and returns its problem and the number of its requests.
@@ -315,11 +309,11 @@ func TestMetronomeWithSeveralDatabases(t *testing.T) {
 	r.send(r.customer, "100", "a", hour, hour)
 	k := r.keeper(0)
 	k.Databases = []invoice.Database{{Label: "eu", DB: first.Pool()}, {Label: "us", DB: second.Pool()}}
-	r.use(second)
+	r.useDatabase(second)
 	r.send(id, "20", "a", hour, hour)
 	r.contract(sandbox.Contract{}, nil, sandbox.Product{})
 	r.send(r.customer, "3", "a", hour, week+hour)
-	r.db = first
+	r.useDatabase(first)
 	r.round(k)
 	if s := ok(invoice.Summarize(t.Context(), first.Pool()))[0]; r.unsettled("3 less_at_provider") == nil || s.Equal != 1 {
 		t.Errorf("%+v", s)

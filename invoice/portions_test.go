@@ -54,7 +54,7 @@ func TestInterruptedRoundsGoOn(t *testing.T) {
 			ctx, kill := context.WithCancel(r.Context())
 			defer kill()
 			stored := 0
-			k.DB = watchedDB{DB: r.db.Pool(), before: func(sql string) {
+			k.DB = watchedDB{DB: r.relay, before: func(sql string) {
 				if storesLine(sql) {
 					if stored++; stored > customers*2/3 {
 						kill()

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
@@ -33,6 +34,7 @@ const (
 type rig struct {
 	*testing.T
 	db       *pgtest.DB
+	relay    *connect.Pool // to db, with a relay's settings: it plans each statement only once
 	store    *machine.Store
 	sandbox  *sandbox.Sandbox
 	exporter *stripe.Exporter
@@ -53,7 +55,7 @@ func newRig(t *testing.T, readings sandbox.Readings) *rig { return newRigAt(t, r
 
 func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 	t.Parallel()
-	r := &rig{T: t, db: pgtest.Migrated(t), zero: time.Now().Add(-age).Truncate(time.Minute).Add(20 * time.Second)}
+	r := &rig{T: t, zero: time.Now().Add(-age).Truncate(time.Minute).Add(20 * time.Second)}
 	r.sandbox = sandbox.New(sandbox.Config{
 		Start: r.zero, ProcessingDelay: time.Minute, Invoicing: sandbox.Invoicing{Readings: readings},
 		Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "seats", Formula: sandbox.FormulaLast}},
@@ -68,10 +70,18 @@ func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 	r.rewrite = new(atomic.Pointer[rewriter])
 	server := httptest.NewServer(r)
 	t.Cleanup(server.Close)
-	r.url, r.store = server.URL, machine.NewStore(r.db.Pool(), machine.DefaultPolicy())
+	r.url = server.URL
+	r.useDatabase(pgtest.Migrated(t))
 	r.exporter = ok(stripe.New(stripe.Config{Key: "sk_test_weir", URL: r.url, Originals: r.store}))
-	r.db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`) // so that send can set the times
 	return r
+}
+
+// useDatabase makes a database the one that gets the items.
+func (r *rig) useDatabase(db *pgtest.DB) {
+	r.db = db
+	r.relay = pgtest.Open(r, db.URL(), machine.SessionParameters())
+	r.store = machine.NewStore(r.relay, machine.DefaultPolicy())
+	db.Exec(r, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`) // so that send can set the times
 }
 
 func (r *rig) ServeHTTP(w http.ResponseWriter, asked *http.Request) {

@@ -9,15 +9,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/machine"
 )
 
 // beside returns a rig for another database that bills the same customer.
 func (r *rig) beside() *rig {
 	o := *r
-	o.db, o.serial = pgtest.Migrated(r.T), r.serial+1000
-	o.store = machine.NewStore(o.db.Pool(), machine.DefaultPolicy())
-	o.db.Exec(r, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
+	o.serial = r.serial + 1000
+	o.useDatabase(pgtest.Migrated(r.T))
 	return &o
 }
 
@@ -35,7 +33,7 @@ func newPair(t *testing.T) (a, b *rig) {
 func (r *rig) before(other *rig, carry ...string) *invoice.Keeper {
 	k := r.keeper("sk_test_weir", 0, carry...)
 	for _, d := range []*rig{r, other} {
-		k.Databases = append(k.Databases, invoice.Database{Label: d.db.Name(), DB: d.db.Pool()})
+		k.Databases = append(k.Databases, invoice.Database{Label: d.db.Name(), DB: d.relay})
 	}
 	return k
 }
