@@ -46,8 +46,12 @@ func own(t testing.TB, start func(context.Context) (*postgres.Cluster, error)) *
 	return c
 }
 
+// keepMemory has a backend keep the memory that it frees. Otherwise glibc returns it to the kernel after each large
+// plan, and the next plan pays a page fault for each page.
+const keepMemory = "GLIBC_TUNABLES=glibc.malloc.trim_threshold=67108864:glibc.malloc.mmap_threshold=33554432"
+
 func local(ctx context.Context) (string, func() error, error) {
-	c, err := postgres.Start(ctx, postgres.Options{NoFsync: true, Settings: sharedSettings})
+	c, err := postgres.Start(ctx, postgres.Options{NoFsync: true, Settings: sharedSettings, Env: []string{keepMemory}})
 	if err != nil {
 		return "", nil, err
 	}

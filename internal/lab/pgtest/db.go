@@ -54,7 +54,6 @@ func Migrated(t testing.TB) *DB {
 	// Copying the files costs half as much as the default strategy, and writes no WAL that other tests' slots would read.
 	db := create(t, s, "TEMPLATE "+identifier(template)+" STRATEGY file_copy")
 	db.Exec(t, originalSQL)
-	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
 	return db
 }
 

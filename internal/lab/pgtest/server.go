@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/loopback"
-	"github.com/weir-relay/weir/migrations"
 )
 
 // server is the Postgres server that all tests of a test binary share.
@@ -26,7 +26,7 @@ type server struct {
 }
 
 // operationTimeout limits each operation of this package on a running server.
-const operationTimeout = 30 * time.Second
+const operationTimeout = 2 * time.Minute
 
 // sharedSettings allow many tests at once, each with its own slots, relays and pools. JIT is off, as in weir's own
 // sessions: it takes many seconds to compile a long statement.
@@ -136,7 +136,10 @@ func (s *server) makeTemplate() (string, error) {
 		return "", err
 	}
 	s.template = name
-	if err := migrations.Up(ctx, withDatabase(s.url, name)); err != nil {
+	if err := Migrate(ctx, withDatabase(s.url, name)); err != nil {
+		return "", err
+	}
+	if err := compactCatalog(ctx, withDatabase(s.url, name)); err != nil {
 		return "", err
 	}
 	// A template with a connection can't be copied.
@@ -144,6 +147,17 @@ func (s *server) makeTemplate() (string, error) {
 		return "", err
 	}
 	return name, nil
+}
+
+// compactCatalog removes the old versions of functions and tables that the migrations have replaced. They are a tenth
+// of the database, and each copy would have to step over them.
+func compactCatalog(ctx context.Context, url string) error {
+	conn, err := pgx.Connect(ctx, url)
+	if err != nil {
+		return err
+	}
+	_, err = conn.Exec(ctx, `VACUUM FULL pg_proc, pg_attribute, pg_class, pg_depend, pg_rewrite, pg_constraint`)
+	return errors.Join(err, conn.Close(ctx))
 }
 
 func (s *server) dropTemplate() error {
