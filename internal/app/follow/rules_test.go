@@ -106,7 +106,7 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 	"since, a second time": {lines: `
 		INSERT INTO jobs VALUES (1, 5) → a 5
 		follow tenant: account, at: at, meters: {count: {}} → a 5
-		UPDATE jobs SET id = 2 → a 5
+		UPDATE jobs SET id = 2, n = 7 → a 5
 		follow tenant: account, at: at, meters: {sum: {value: n, since: 2020-01-01T00:00:00Z}} → a 5 !missed`},
 	"invalid rows": {lines: `
 		INSERT INTO jobs VALUES (1, 1, NULL, now()), (2, 2, 'a', '1990-01-01'), (3, 4, 'a', now()) → a 4 !invalid

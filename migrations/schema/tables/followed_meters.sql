@@ -15,6 +15,7 @@ CREATE TABLE weir.followed_meters (
     earlier     jsonb,                                                       -- this row before then
     shared_from timestamptz,                                                 -- from here to remapped_at, weir.row_shares has all usage
     admitted    tstzrange,                                                   -- the events that weir.find_admitted has yet to look at
+    upgraded_at timestamptz DEFAULT now(),                                   -- until then a release without the comparison billed this meter; NULL: none did
 
     CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
 );

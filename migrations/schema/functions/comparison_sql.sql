@@ -1,0 +1,47 @@
+-- Returns a query for an array of weir.compared_rows: the rows of a followed table that meet a condition.
+-- Its parameters are the pass and the earliest time. Unlike a trigger's reading, it tells NULL from 0.
+CREATE OR REPLACE FUNCTION weir.comparison_sql(m weir.followed_meters, condition text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    sql       jsonb := m.mapping;
+    json_path text := $$(?:\s*[-#]>>?\s*(?:'[^']*'|\d+))*$$;
+    recent_by text := sql ->> 'at';
+    seen_at   text := 'NULL';
+    inputs    text;
+BEGIN
+    IF m.mapping ->> 'kind' = 'span' THEN
+        recent_by := sql ->> 'until';
+        seen_at := format('(SELECT s.seen_at FROM weir.spans s WHERE s.meter = %L AND s.key = r.key COLLATE "C")', m.meter);
+    END IF;
+    IF weir.has_lookup(m.mapping ->> 'value') THEN -- the inputs are the columns that it names, or their parts in JSON
+        SELECT string_agg(DISTINCT format($$CASE coalesce((%I%s)::text, 'null') WHEN 'null' THEN 'n' WHEN '0' THEN 'z' ELSE 'x' END$$,
+                                          attname, CASE WHEN atttypid IN ('json'::regtype, 'jsonb'::regtype) THEN path[1] END), ' || ')
+          INTO inputs
+          FROM pg_attribute,
+               regexp_matches(m.mapping ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
+         WHERE attrelid = (m.mapping ->> 'table')::regclass AND m.columns ? attname;
+    END IF;
+    -- A line ends after each piece of the settings, which may end in a comment.
+    RETURN format($query$
+        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs)::weir.compared_rows)
+          FROM (SELECT (%2$s
+                       )::timestamptz AS at, (%3$s
+                       )::timestamptz AS until, (%4$s
+                       ) IS TRUE AS inside, (%5$s) IS FALSE AS excluded, %6$s AS key, (%7$s
+                       )::text AS tenant_key, (%8$s
+                       )::jsonb AS dimensions, CASE WHEN (%4$s
+                       ) THEN (%9$s
+                       )::numeric END AS value, %10$s AS inputs
+                  FROM %11$s %12$I
+                 WHERE %13$s AND (%14$s
+                       )::timestamptz >= $2) r$query$,
+        seen_at, sql ->> 'at', sql ->> 'until', sql ->> 'where', weir.own_filter(sql ->> 'where'), m.row_key,
+        sql ->> 'tenant', sql ->> 'dimensions', sql ->> 'value', coalesce(inputs, quote_literal('')),
+        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by);
+END
+$function$;

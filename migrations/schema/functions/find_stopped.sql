@@ -1,0 +1,65 @@
+-- Describes the newest rows of a pass if they have stopped getting a quantity, as when the application writes it into
+-- another column. Otherwise it returns NULL.
+--
+-- A row is empty if it is inside the filter, its own columns give it NULL or 0, and it was billed nothing. Failed streams
+-- leave some rows so, and most rows are empty for a meter that is rarely used. So only a change counts.
+CREATE OR REPLACE FUNCTION weir.find_stopped(m weir.followed_meters, c weir.comparisons)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    looked_up boolean := weir.has_lookup(m.mapping ->> 'value');
+    delay     interval; -- how long a row may take to get its quantity
+    n         record;
+    usual     float8;   -- the share of empty rows before the run
+    stopped   boolean;
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND inside AND coalesce(value, 0) = 0) THEN
+        RETURN NULL;
+    END IF;
+    SELECT coalesce(avg(inserted_at - at), '0') INTO delay
+      FROM (SELECT * FROM weir.usage WHERE meter = m.meter AND inserted_at - at BETWEEN '0' AND '1 hour' LIMIT 1000) sample;
+
+    WITH rows AS (
+        SELECT r.key, r.at, coalesce(r.value, 0) = 0 AND d.key IS NULL AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN (
+                   SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0)) AS empty
+          FROM weir.compared_rows r
+          LEFT JOIN weir.row_differences d USING (pass, key, at)
+         WHERE pass = c.pass AND inside AND r.at BETWEEN c.rows_from AND c.began_at
+           AND NOT EXISTS (SELECT FROM weir.row_notes WHERE (meter, key, note) = (m.meter, r.key, 'moving'))
+    ), counted AS (
+        SELECT * FROM rows WHERE NOT empty OR at <= c.began_at - 2 * delay AND (at < m.remapped_at) IS NOT TRUE
+    ), placed AS ( -- the run is the empty rows after the last filled one
+        SELECT *, at > (SELECT coalesce(max(at), '-infinity') FROM counted WHERE NOT empty) AS in_run,
+               at > (SELECT max(at) - interval '24 hours' FROM counted) AS in_last_day
+          FROM counted
+    )
+    SELECT count(*) AS rows, count(*) FILTER (WHERE empty) AS empty,
+           count(*) FILTER (WHERE in_run) AS run, min(at) FILTER (WHERE in_run) AS run_from, max(at) AS newest,
+           min(key) FILTER (WHERE in_run) AS run_key,
+           count(*) FILTER (WHERE in_last_day) AS day, count(*) FILTER (WHERE in_last_day AND empty) AS day_empty,
+           min(at) FILTER (WHERE in_last_day AND empty) AS day_from, min(key) FILTER (WHERE in_last_day AND empty) AS day_key
+      INTO n
+      FROM placed;
+
+    usual := (n.empty - n.run + 0.5) / (n.rows - n.run + 1);
+    IF n.run = n.rows THEN -- there is no filled row to go by
+        stopped := n.run > 0 AND c.result ->> 'stopped' IS NOT NULL
+                OR n.run >= 20 AND n.run_from < c.began_at - interval '1 hour'
+                   AND (SELECT count(*) FROM weir.followed_meters WHERE source = m.source) = 1;
+    ELSE -- If one stream in five fails, four in a row do so in under 1 of 200 cases. A short outage doesn't count either.
+        stopped := n.run >= 3 AND usual < 0.5 AND n.run * ln(usual) < ln(0.005)
+               AND (2 * n.run >= n.day OR n.run >= 20 AND n.newest - n.run_from > interval '3 hours');
+    END IF;
+    IF stopped THEN
+        RETURN jsonb_build_object('rows', n.run, 'since', n.run_from, 'key', n.run_key);
+    END IF;
+
+    -- Some writers still fill the column: half of the last day is empty, after under a fifth before.
+    IF n.day_empty >= 20 AND 2 * n.day_empty >= n.day AND n.rows - n.day >= 20 AND 5 * (n.empty - n.day_empty) < n.rows - n.day THEN
+        RETURN jsonb_build_object('rows', n.day_empty, 'since', n.day_from, 'key', n.day_key);
+    END IF;
+    RETURN NULL;
+END
+$function$;

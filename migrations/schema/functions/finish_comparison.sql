@@ -1,0 +1,70 @@
+-- Compares the rows that a pass has read with what they were billed, acts on the differences, and stores the result.
+-- It reads no table of the application's. If the pass is void, it fails with serialization_failure.
+--
+-- The scratch tables have no useful statistics, so nested loops are off.
+CREATE OR REPLACE FUNCTION weir.finish_comparison(pass_id uuid)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET enable_nestloop TO 'off'
+ SET enable_seqscan TO 'on'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET max_parallel_workers_per_gather TO '0'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    c       weir.comparisons;
+    m       weir.followed_meters;
+    partial boolean;
+    summary jsonb;
+BEGIN
+    SELECT * INTO c FROM weir.comparisons WHERE pass = pass_id FOR UPDATE;
+    IF NOT FOUND THEN -- another relay has taken over
+        RETURN;
+    END IF;
+    SELECT * INTO m FROM weir.followed_meters WHERE (source, meter) = (c.source, c.meter);
+    partial := c.resumed OR c.next_page > 0;
+    c.read_from := greatest(c.read_from, c.next_time);
+    SELECT jsonb_build_object('rows', count(*), 'total', trim_scale(coalesce(sum(value) FILTER (WHERE abs(value) < 1e29), 0))::text,
+                              'from', greatest(c.rows_from, c.next_time), 'over_budget', partial, 'failed_rows', c.rows_failed,
+                              'looked_up', weir.varies(m.mapping) OR weir.reads_clock(m.mapping),
+                              'settings_from', CASE WHEN m.remapped_at > c.rows_from THEN m.remapped_at END)
+      INTO summary
+      FROM weir.compared_rows WHERE pass = c.pass AND coalesce(until, at) >= c.rows_from;
+
+    IF m.mapping ->> 'kind' <> 'span' THEN
+        PERFORM weir.find_differences(m, c);
+        summary := summary || jsonb_build_object('stopped', weir.find_stopped(m, c));
+        IF NOT partial AND c.rows_failed = 0 THEN
+            PERFORM weir.find_copied_rows(m, c);
+        END IF;
+    END IF;
+    summary := summary || jsonb_build_object('unpriced', weir.find_unpriced(m, c));
+
+    LOCK weir.followed_meters IN EXCLUSIVE MODE; -- nobody settles or measures meanwhile; triggers only read this table
+    IF m.mapping ->> 'kind' = 'span' THEN
+        PERFORM weir.compare_spans(m, c);
+    ELSE
+        PERFORM weir.excuse_differences(m, c);
+        PERFORM weir.cover_differences(c.pass);
+        PERFORM weir.take_back_repeats(m, c);
+        PERFORM weir.offer_differences(m, c.pass, c.began_at);
+    END IF;
+
+    SELECT * INTO m FROM weir.followed_meters WHERE (source, meter) = (c.source, c.meter);
+    IF NOT FOUND OR weir.comparison_basis(m) IS DISTINCT FROM c.basis OR weir.comparison_obstacle(m) IS NOT NULL
+       OR c.rows_read <> (SELECT count(*) FROM weir.compared_rows WHERE pass = c.pass)
+       OR EXISTS (SELECT FROM weir.usage_partitions WHERE emptied_at > c.began_at) THEN
+        RAISE serialization_failure USING MESSAGE = 'the table, its settings or the kept usage changed during the comparison';
+    END IF;
+    UPDATE weir.comparisons
+       SET compared_at = began_at,
+           result = summary,
+           next_edge = least(date_trunc('month', now()) + interval '1 month',
+                             (SELECT min(at) FROM weir.edges WHERE learnt IS NULL AND at > now()))
+     WHERE pass = c.pass;
+    PERFORM weir.end_comparison(c.pass, NULL);
+END
+$function$;

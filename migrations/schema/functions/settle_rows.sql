@@ -1,0 +1,34 @@
+-- Bills or dismisses rows of weir.waiting_usage in their order, and returns them.
+CREATE OR REPLACE FUNCTION weir.settle_rows(ids bigint[], bill boolean)
+ RETURNS SETOF weir.waiting_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    w weir.waiting_usage;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR w IN
+        WITH settled AS (
+            DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *
+        )
+        SELECT * FROM settled ORDER BY noted_at, id
+    LOOP
+        RETURN NEXT w;
+        PERFORM weir.note_decision(w, bill);
+        IF bill AND w.reason IN ('unreadable', 'invalid', 'unknown', 'locked') THEN
+            RAISE EXCEPTION 'usage that is % can''t be billed as it is: weir doctor says what to do', w.reason;
+        ELSIF w.reason = 'resized' THEN
+            PERFORM weir.resize_span(w) WHERE bill;
+        ELSIF jsonb_typeof(w.was) = 'array' THEN
+            w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
+            INSERT INTO weir.waiting_usage OVERRIDING SYSTEM VALUE SELECT w.*;
+        ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN
+            PERFORM weir.record_changes(w.source, NULL, ARRAY[jsonb_populate_record(NULL::weir.reading, w.usage)],
+                                        w.noted_at, CASE WHEN bill THEN '' ELSE 'moving' END);
+        END IF;
+    END LOOP;
+    PERFORM weir.measure_changes(10000);
+END
+$function$;
