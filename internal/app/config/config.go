@@ -122,6 +122,8 @@ type Usage struct {
 	Meters map[string]count.Meter `yaml:"meters"`
 	// The application's tables that feed the meters, by names of your choice.
 	Tables map[string]follow.Table `yaml:"tables"`
+	// How relays compare those tables with what their rows were billed.
+	Comparison follow.ComparisonConfig `yaml:"comparison"`
 	// SQL query that says who pays. It has the columns tenant_key and customer, and may have paying, meters, exporter
 	// and name. weir migrate up stores it, and relays copy its rows into weir.customers.
 	CustomersQuery string `yaml:"customers_query"`
@@ -198,7 +200,7 @@ func defaults() *Config {
 		Replication: Replication{true, replication.Defaults()},
 		Policy:      machine.DefaultPolicy(),
 		Relay:       Relay{PollInterval: time.Second, SweepInterval: 10 * time.Minute, ShutdownGrace: 30 * time.Second},
-		Usage:       Usage{Interval: time.Second, Keep: 7 * 24 * time.Hour, KeepWindows: 400 * 24 * time.Hour, DedupeWindow: 7 * 24 * time.Hour, Ingest: Ingest{Listen: "off", Config: ingest.Defaults()}},
+		Usage:       Usage{Interval: time.Second, Keep: 7 * 24 * time.Hour, KeepWindows: 400 * 24 * time.Hour, Comparison: follow.DefaultComparison(), DedupeWindow: 7 * 24 * time.Hour, Ingest: Ingest{Listen: "off", Config: ingest.Defaults()}},
 		Reconcile:   Reconcile{Enabled: true, Config: reconcile.Defaults()},
 		HTTP:        HTTP{Listen: "127.0.0.1:9464", Webhooks: "off", Console: Console{Listen: "off", BasePath: "/", QueryTimeout: 500 * time.Millisecond}},
 		Tracing:     Tracing{Service: "weir", Sample: 1},

@@ -48,6 +48,7 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 			Every:   time.Minute,
 			Run:     upkeep.Run,
 		})
+		w.compareTables()
 	}
 	once := counter.Once
 	if c.Several() {
@@ -59,6 +60,26 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 	w.metrics.Add(usageMetrics(counter.Status))
 	w.loops = append(w.loops, counter.Run)
 	w.enqueue = append(w.enqueue, once)
+}
+
+// compareTables adds the comparison of followed tables with what their rows were billed.
+func (w *work) compareTables() {
+	const failure = "followed tables aren't compared with what they were billed"
+	comparer := &follow.Comparer{DB: w.Pool, Config: w.Settings.Usage.Comparison}
+	w.jobs = append(w.jobs, job.Job{
+		Name:    "comparison",
+		Failure: failure,
+		Code:    "tables.comparison",
+		First:   5 * time.Second, // the upkeep measures the changes that wait, whose rows would be skipped
+		Every:   time.Minute,
+		Run:     comparer.RunIfDue,
+	})
+	w.enqueue = append(w.enqueue, func(ctx context.Context) error {
+		if err := comparer.Once(ctx); err != nil { // a check must not keep usage from being sent
+			w.log.Warn(failure, "error", err)
+		}
+		return nil
+	})
 }
 
 // uncounted watches for usage that no relay counts: a deploy may have lost the section usage.meters.

@@ -26,6 +26,7 @@ func (d *Doctor) usage(ctx context.Context) {
 	}
 	d.series()
 	d.tables(ctx)
+	d.comparisons(ctx)
 	if d.Config.Several() {
 		d.tenants(ctx)
 	}

@@ -68,6 +68,8 @@ func TestCorrectionsAgreeWithWhatWasPaid(t *testing.T) {
 				case kind == 0:
 					t.Log("upkeep")
 					a.upkeep()
+					a.must(a.comparer().All(t.Context()))
+					a.is(findingsSQL, "")
 				case kind == 1:
 					tenant = 1 - tenant
 					if entry == lookup {

@@ -199,6 +199,9 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 					a.cut("")
 				case 5, 6:
 					a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
+				case 7, 8:
+					a.must(a.comparer().All(t.Context()))
+					a.is(findingsSQL, "")
 				}
 			}
 			sessions.Wait()
@@ -223,6 +226,9 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 				}
 			}
 			a.bills(strings.Join(want, ", "))
+			if !isCounters {
+				a.findsPlanted(r, fmt.Sprint("n", version.Load()))
+			}
 		})
 	}
 }

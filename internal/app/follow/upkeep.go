@@ -17,7 +17,7 @@ func (u *Upkeep) Run(ctx context.Context) error { return u.review(ctx, 0) }
 func (u *Upkeep) Once(ctx context.Context) error { return u.review(ctx, 99) }
 
 func (u *Upkeep) review(ctx context.Context, few int) error {
-	_, err := patiently(ctx, u.DB, time.Second, `SELECT weir.review_rows($1)::text`, few)
+	_, err := patiently(ctx, u.DB, time.Second, `SELECT weir.review_rows($1)::text FROM weir.note_changed_rows()`, few)
 	for more := []string{"true"}; err == nil && more[0] == "true"; {
 		more, err = patiently(ctx, u.DB, time.Second, `SELECT weir.measure_changes(2000)::text`)
 	}

@@ -25,6 +25,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"Followed tables", checkFollowed},
 		{"Billing periods", checkPeriods},
 		{"Subscriptions", checkSubscriptions},
+		{"The comparison of followed tables", checkComparisons},
 		{"Accepted items", checkUnconfirmable},
 		{"Verification", checkVerification},
 		{"Unused slots", checkSlots},

@@ -1,0 +1,259 @@
+package follow
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func (a *app) comparer() *Comparer { return &Comparer{DB: a.owner, Config: DefaultComparison()} }
+
+// compare does what weir run --once does.
+func (a *app) compare() {
+	a.Helper()
+	a.must((&Upkeep{DB: a.owner}).Once(a.Context()))
+	a.must(a.comparer().Once(a.Context()))
+	a.is(`SELECT failure FROM weir.comparisons WHERE failure IS NOT NULL`, "")
+	a.is(`SELECT key FROM weir.compared_rows UNION ALL SELECT key FROM weir.row_differences`, "")
+}
+
+// unseen runs SQL that the triggers misread as no change. Unlike a gap, that leaves no trace in the catalog.
+func (a *app) unseen(sql string) {
+	a.Helper()
+	a.exec(`ALTER TABLE jobs DISABLE TRIGGER USER;` + sql + `;
+		DO $$ BEGIN
+			EXECUTE (SELECT string_agg(format('ALTER TABLE jobs ENABLE ALWAYS TRIGGER %I', tgname), ';')
+			           FROM pg_trigger WHERE tgrelid = 'jobs'::regclass);
+		END $$`)
+}
+
+// decide bills or dismisses all that waits for a reason.
+func (a *app) decide(reason string, bill bool) {
+	a.Helper()
+	_, err := a.session.Exec(a.Context(), `SELECT weir.settle_waiting('jobs', $1, 'infinity', $2)`, reason, bill)
+	a.must(err)
+}
+
+// reports checks the cases of all problems, including those of the comparison.
+func (a *app) reports(want string) {
+	a.Helper()
+	waiting, err := a.settings.Problems(a.Context(), a.owner)
+	a.must(err)
+	found, err := ComparisonProblems(a.Context(), a.owner, DefaultComparison())
+	a.must(err)
+	var got []string
+	for _, p := range slices.Concat(waiting, found) {
+		got = append(got, p.Case())
+	}
+	if strings.Join(slices.Compact(got), " ") != want {
+		a.Fatalf("got the problems %+v and %+v, want %q", waiting, found, want)
+	}
+}
+
+const (
+	rateTables = plain + `ALTER TABLE jobs ADD model text DEFAULT 'old', ADD cached int, ADD body jsonb;
+		CREATE TABLE rates AS SELECT 'old' AS name, 3 AS rate;`
+	rateLookup = `(SELECT rate FROM public.rates WHERE name = jobs.model)`
+	byRate     = `tenant: account, at: at, where: ok, meters: {sum: {value: n * ` + rateLookup + `}}`
+	bySize     = `tenant: account, at: at, until: ended, where: ok, meters: {time_weighted: {value: ` + rateLookup + `}}`
+	byTotal    = `tenant: account, at: at, where: ok, meters: {sum: {value: total}}`
+
+	fourJobs = `INSERT INTO jobs SELECT i, 100, 'a', now() - i * interval '1 min' FROM generate_series(1, 4) i`
+	// reinsert moves rows as pg_partman does.
+	reinsert = `CREATE TEMP TABLE moved ON COMMIT DROP AS TABLE jobs; DELETE FROM jobs; INSERT INTO jobs TABLE moved`
+	rebuild  = `ALTER TABLE jobs RENAME TO was; CREATE TABLE jobs (LIKE was INCLUDING ALL)`
+	upgrade  = `UPDATE weir.followed_meters SET upgraded_at = now()`
+	// seenYesterday lets a day pass since the comparison saw a new size.
+	seenYesterday = `UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('at', now() - interval '24h')`
+)
+
+// A relay compares the table after each line. The bill and the problems follow the arrow, as in TestRules.
+var comparisonStories = map[string]struct{ tables, entry, lines string }{
+	"rows leave the default partition": {tables: partitioned + `CREATE TABLE rest PARTITION OF jobs DEFAULT`, lines: `
+		INSERT INTO jobs SELECT i * 400000, 1000 FROM generate_series(1, 6) i → a 6000
+		CREATE TEMP TABLE t AS TABLE rest; DELETE FROM rest; ` +
+		`CREATE TABLE next PARTITION OF jobs FOR VALUES FROM (1000000) TO (MAXVALUE); INSERT INTO next TABLE t → a 6000 !taken_back
+		rebill jobs:1200000 → a 7000 !taken_back
+		rebill → a 10000`},
+	"rows change before and after they are moved": {tables: plain + chats,
+		entry: strings.Replace(lookup, "meters: {", "meters: {count: {}, ", 1), lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10); UPDATE jobs SET n = 60 WHERE id = 1 → b count 2, b 70
+		` + reinsert + `; DROP TABLE moved; ` + reinsert + ` → b count 2, b 70 !taken_back
+		` + reinsert + `; UPDATE jobs SET n = n + 1 → b count 2, b 72 !taken_back
+		UPDATE jobs SET ok = false → !taken_back`},
+	"a moved row has another tenant": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		WITH t AS (DELETE FROM jobs RETURNING *) INSERT INTO jobs SELECT id, n, 'b', at FROM t → a 100, b 100 !missed
+		bill missed → a 100`},
+	"rows with a price are moved": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs SELECT generate_series(1, 5), 10 → a 150
+		` + reinsert + ` → a 150 !taken_back`},
+	"a row doubles and its price halves": {tables: plans, entry: priced, lines: `
+		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = 200; UPDATE plans SET price = 1 → a 400`},
+	"ids restart": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		TRUNCATE jobs; INSERT INTO jobs VALUES (1, 100) → a 200`},
+	"a rebuild with new ids": {lines: `
+		` + fourJobs + ` → a 400
+		` + rebuild + `; INSERT INTO jobs SELECT id + 500, n, account, at FROM was → a 400 !unrecorded
+		follow → a 400
+		UPDATE jobs SET ok = id <> 501 → a 300`},
+	"a rebuild renumbers, changes and adds rows": {lines: `
+		INSERT INTO jobs SELECT i, 10 * i, 'a', now() - i / 3 * interval '1 min' FROM generate_series(1, 4) i → a 100
+		` + rebuild + `; INSERT INTO jobs SELECT id + 1, n, account, at FROM was → a 100 !unrecorded
+		INSERT INTO jobs VALUES (1, 7, 'b'); UPDATE jobs SET n = 45 WHERE n = 40 → a 100 !unrecorded
+		follow → a 100 !missed
+		bill missed → a 105, b 7`},
+	"a refill with new ids": {lines: `
+		` + fourJobs + ` → a 400
+		INSERT INTO jobs SELECT id + 500, n, account, at FROM jobs; DELETE FROM jobs WHERE id < 500 → a 800 !missed
+		SELECT → a 800 !missed
+		bill missed → a 400`},
+	"columns get other types": {lines: `
+		` + fourJobs + ` → a 400
+		ALTER TABLE jobs ALTER at TYPE timestamptz(0) → a 400
+		ALTER TABLE jobs ALTER id TYPE bigint → a 400`},
+	"another unit": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		ALTER TABLE jobs ALTER n TYPE int USING n / 10 → a 100 !missed
+		follow tenant: account, at: at, where: ok, meters: {sum: {value: n * 10}} → a 100`},
+	"a late rate": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs (id, n, model, at) VALUES (1, 300, 'old', now()), (2, 200, 'new', now() - interval '2d') → a 900 !unpriced
+		INSERT INTO rates VALUES ('new', 50) → a 900 !missed
+		UPDATE rates SET rate = 5 → a 900 !missed
+		UPDATE rates SET rate = 7 → a 900 !missed
+		bill missed → a 1900`},
+	"a rate comes after usage.keep": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs (id, n, model) VALUES (1, 300, 'old'), (2, 200, 'new') → a 900 !unpriced
+		trim → a 900 !unpriced
+		INSERT INTO rates VALUES ('new', 5) → a 900 !missed
+		bill missed → a 1900`},
+	"a row is refunded while it is offered": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs (id, n, model) VALUES (1, 1, 'new'), (2, 200, 'new') → !unpriced
+		INSERT INTO rates VALUES ('new', 5) → !missed
+		UPDATE jobs SET ok = id = 1 → !missed
+		bill missed → a 5`},
+	"a model turns out to be free": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs (id, n, model) VALUES (1, 1, 'new') → !unpriced
+		INSERT INTO rates VALUES ('new', 0) →
+		UPDATE rates SET rate = 5 →`},
+	"streams fail": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs SELECT i, CASE WHEN i % 4 > 0 THEN 1 END, 'a', now() - i * interval '1s' FROM generate_series(0, 99) i → a 225
+		INSERT INTO jobs SELECT generate_series(100, 120) → a 225
+		DELETE FROM rates → a 225`},
+	"a late rate for a quantity in a document": {tables: rateTables,
+		entry: `tenant: account, at: at, meters: {sum: {value: "((body ->> 'n')::int + coalesce(cached, 0)) * ` + rateLookup + `"}}`, lines: `
+		INSERT INTO jobs (id, body, model) VALUES (1, '{"n": 1}', 'old'), (2, '{}', 'old'), (3, '{"n": 2}', 'new') → a 3 !unpriced
+		INSERT INTO rates VALUES ('new', 5) → a 3 !missed
+		bill missed → a 13`},
+	"the quantity moves to another column": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10); ALTER TABLE jobs ADD total int → a 110
+		INSERT INTO jobs (id, total) SELECT generate_series(3, 6), 100 → a 110 !stopped
+		follow ` + byTotal + ` → a 110 !missed
+		bill missed → a 510
+		UPDATE jobs SET total = n WHERE id < 3 → a 510
+		UPDATE jobs SET ok = id <> 3 → a 410`},
+	"most writers leave the column at 0": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 30), 1, 'a', now() - interval '2d' → a 30
+		INSERT INTO jobs SELECT i, (i % 10 = 0)::int FROM generate_series(31, 60) i → a 33 !stopped`},
+	"a new time": {lines: `
+		INSERT INTO jobs VALUES (1, 100, 'a', now(), now() + '1 ms') → a 100
+		follow tenant: account, at: ended, meters: {sum: {value: n}} → a 100`},
+	"unseen changes": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10) → a 110
+		unseen INSERT INTO jobs VALUES (3, 7, 'b'); UPDATE jobs SET ok = id > 1 → a 110 !missed
+		bill missed → a 10, b 7
+		unseen UPDATE jobs SET n = 50 WHERE id = 2 → a 10, b 7 !missed
+		dismiss missed → a 10, b 7`},
+	"a failing row stops no other": {entry: `tenant: account, at: at, meters: {sum: {value: 100 / n}}`, lines: `
+		unseen INSERT INTO jobs VALUES (1, 1), (2, 0), (3, 2) → !missed
+		bill missed → a 150`},
+	"a dismissed row gets a tenant": {tables: plain + chats, entry: lookup, lines: `
+		INSERT INTO jobs VALUES (1, 5, 'z') → !invalid
+		dismiss invalid →
+		INSERT INTO chats VALUES ('z', 'c') →`},
+	"differences from before the upgrade": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		` + reinsert + `; UPDATE weir.followed_meters SET upgraded_at = clock_timestamp() → a 200 !before_upgrade
+		dismiss before_upgrade → a 200`},
+	"rows from before the upgrade are moved after it": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		` + upgrade + ` → a 100
+		` + reinsert + ` → a 100 !taken_back`},
+	"counters are taken for events": {tables: plain + `INSERT INTO jobs VALUES (1, 1)`, lines: `
+		UPDATE jobs SET n = n + 1 →
+		UPDATE jobs SET n = n + 1 →
+		UPDATE jobs SET n = n + 1 → !changing
+		follow ` + counters + ` →`},
+	"a running row's parent shrinks": {tables: rateTables + `UPDATE rates SET rate = 8`, entry: bySize, lines: `
+		INSERT INTO jobs (id, at) VALUES (1, now() - interval '48h') → a 384
+		UPDATE rates SET rate = 2 → a 384 !resized
+		` + seenYesterday + ` → a 384 !resized
+		bill resized → a 240
+		UPDATE jobs SET ended = now() - interval '10h' → a 220
+		UPDATE jobs SET ok = false →`},
+	"resized rows end before a person decides": {tables: rateTables + `UPDATE rates SET rate = 8`, entry: bySize, lines: `
+		INSERT INTO jobs (id, account, at) SELECT i, chr(96 + i), now() - interval '48h' FROM generate_series(1, 3) i → a 384, b 384, c 384
+		UPDATE rates SET rate = 2 → a 384, b 384, c 384 !resized
+		` + seenYesterday + `; UPDATE rates SET rate = 4 → a 384, b 384, c 384 !resized
+		UPDATE jobs SET ended = now(), ok = id = 1 WHERE id <> 2; DELETE FROM jobs WHERE id = 2 → a 384, b 384 !resized
+		bill resized → a 240, b 240`},
+	"a new size is dismissed": {tables: rateTables, entry: bySize, lines: `
+		INSERT INTO jobs (id, at) VALUES (1, now() - interval '10h'); UPDATE rates SET rate = 5 → a 30 !resized
+		dismiss resized → a 30
+		UPDATE rates SET rate = 0 → a 30 !resized
+		bill resized → a 30
+		UPDATE rates SET rate = 5 → a 30 !resized
+		bill resized → a 30
+		DELETE FROM jobs → a 30`},
+	"a running row's rate comes late": {tables: rateTables, entry: bySize, lines: `
+		INSERT INTO jobs (id, at, model) VALUES (1, now() - interval '10h', 'new') → !unpriced
+		INSERT INTO rates VALUES ('new', 5) → !missed
+		bill missed → a 50
+		DELETE FROM jobs → a 50`},
+	"a running row's plan changes": {tables: plans, entry: ifPaid + `until: ended, meters: {time_weighted: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = false → a 10
+		INSERT INTO jobs VALUES (2, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = true → a 10
+		DELETE FROM jobs → a 10`},
+	"a running row ends unseen": {entry: spans, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h') → a 10
+		unseen UPDATE jobs SET ended = at + '4h' → a 10 !resized
+		bill resized → a 4`},
+}
+
+func TestComparison(t *testing.T) {
+	for name, story := range comparisonStories {
+		t.Run(name, func(t *testing.T) {
+			a := newApp(t, cmp.Or(story.tables, plain))
+			entry := cmp.Or(story.entry, events)
+			a.follow(entry)
+			for line := range strings.Lines(strings.TrimSpace(story.lines)) {
+				step, want, _ := strings.Cut(strings.TrimSpace(line), " →")
+				t.Log(step)
+				switch verb, rest, _ := strings.Cut(step, " "); verb {
+				case "follow":
+					entry = cmp.Or(rest, entry)
+					a.follow(entry)
+				case "trim":
+					a.trim()
+				case "unseen":
+					a.unseen(rest)
+				case "bill", "dismiss":
+					a.decide(rest, verb == "bill")
+				case "rebill":
+					_, err := RepeatFilter{Source: "jobs", Key: rest}.Rebill(t.Context(), a.owner, time.Now())
+					a.must(err)
+				default:
+					a.exec(step)
+				}
+				a.compare()
+				bill, problems, _ := strings.Cut(want, "!")
+				a.reports(problems)
+				a.is(billSQL, strings.TrimSpace(bill))
+			}
+			a.is(`SELECT key FROM weir.usage WHERE meter = 'time_weighted' GROUP BY key HAVING min(value) > 0`, "")
+		})
+	}
+}
