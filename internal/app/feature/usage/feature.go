@@ -12,7 +12,7 @@ func Feature() kit.Feature {
 		kit.Usage: {
 			statusCommand(), auditCommand(), seriesCommand(), explainCommand(), metersCommand(), modeCommand(),
 			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(),
-			settleCommand(), adoptCommand(), moveCommand(), shardCommand(),
+			settleCommand(), repeatsCommand(), rebillCommand(), adoptCommand(), moveCommand(), shardCommand(),
 		},
 	}}
 }

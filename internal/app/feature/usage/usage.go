@@ -3,7 +3,6 @@ package usage
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/weir-relay/weir/home"
@@ -101,76 +100,6 @@ func printProgress(w kit.Text, p count.Progress) {
 			w.Say("%s: %s.\n  → %s", reason.Code, reason.Words, reason.Mend)
 		}
 	}
-}
-
-func auditCommand() *kit.Command {
-	return &kit.Command{
-		Use:   "audit",
-		Short: "Compare the rows with the windows and the items, for each meter",
-		Long: `Compare four totals for each meter: the counted rows of weir.usage and of attached tables, the
-windows that they were added to, the items made from those windows, and the items that the
-provider has accepted. The audit reads all rows, and writes nothing.
-
-The exit code is 3 if rows are missing from the windows or were counted twice. To compare with
-the provider's own sums, run weir reconcile.`,
-		Run: audit,
-	}
-}
-
-// doubtedAudit is an audit, with those of its accepted items that a failover has left in doubt.
-type doubtedAudit struct {
-	count.Audit
-	InDoubt int64 `json:"in_doubt,omitempty"`
-	first   int64
-}
-
-func audit(ctx context.Context, a *kit.App) error {
-	audits, err := count.ReadAudit(ctx, a.DB)
-	if err != nil {
-		return err
-	}
-	doubts, err := count.ReadDoubts(ctx, a.DB)
-	if err != nil {
-		return err
-	}
-	var all []doubtedAudit
-	drifts := 0
-	for _, m := range audits {
-		with := doubtedAudit{Audit: m}
-		for _, d := range doubts {
-			if d.Source == m.Source && d.Meter == m.Meter {
-				with.InDoubt = d.Items
-				with.first = d.First
-			}
-		}
-		all = append(all, with)
-		if m.Drift() {
-			drifts++
-		}
-	}
-	t := a.Result(all).Table("SOURCE", "METER", "ROWS", "TOTAL", "EMITTED", "IN ITEMS", "ACCEPTED", "HELD", "ROWS AND WINDOWS")
-	for _, m := range all {
-		t.Row(m.Source, m.Meter, m.Rows, m.Total, m.Emitted, m.ItemsValue, m.AcceptedValue, m.Held, m.verdict())
-	}
-	t.PrintOr("No usage is counted yet.")
-	return kit.Findings(drifts)
-}
-
-func (a doubtedAudit) verdict() string {
-	verdict := "agrees"
-	switch {
-	case a.Misweighed > 0:
-		verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/levels.md", a.Misweighed)
-	case a.Removed() > 0:
-		verdict = fmt.Sprintf("%d counted rows are no longer in the table", a.Removed())
-	case a.Drift():
-		verdict = fmt.Sprintf("DRIFT: %d rows of %s are there, %d of %s are counted", a.Rows, a.Value, a.Counted, a.CountedValue)
-	}
-	if a.InDoubt > 0 {
-		verdict += fmt.Sprintf("; but IN DOUBT after a failover: %s, from item %d on (weir list --in-doubt)",
-			units.Plural(a.InDoubt, "accepted item"), a.first)
-	}
-	return verdict
 }
 
 func adoptCommand() *kit.Command {
