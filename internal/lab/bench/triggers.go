@@ -22,8 +22,9 @@ type TriggersOptions struct {
 
 // Triggers is what following a table with two meters costs the application's backend.
 type Triggers struct {
-	Writes []Write `json:"writes"`
-	Met    bool    `json:"met"`
+	Writes      []Write          `json:"writes"`
+	Comparisons []ComparisonCost `json:"comparisons"`
+	Met         bool             `json:"met"`
 }
 
 // Write has the median CPU time for a row of one kind of statement, in microseconds.
@@ -109,6 +110,11 @@ func MeasureTriggers(ctx context.Context, o TriggersOptions) (_ *Triggers, err e
 	if want := 2 * 150 * o.Rounds * (2*o.Statements + o.Bulk); err == nil && recorded != want {
 		err = fmt.Errorf("the triggers have recorded %d tokens of %d", recorded, want)
 	}
+	if err != nil {
+		return report, err
+	}
+	r.step("comparisons")
+	report.Comparisons, err = r.measureComparisons(ctx, o.Bulk, 10*o.Bulk)
 	return report, err
 }
 
@@ -173,5 +179,5 @@ func (t *Triggers) Rows() [][]string {
 		}
 		rows = append(rows, row)
 	}
-	return rows
+	return append(rows, comparisonRows(t.Comparisons)...)
 }
