@@ -8,7 +8,7 @@ APIDIFF     ?= golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 CYCLONEDX   ?= github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 # How many packages are tested at once. Each starts its own Postgres.
-PARALLEL  ?= 2
+PARALLEL  ?= 3
 # How long each fuzz target runs.
 FUZZTIME  ?= 10s
 # How long each benchmark runs: a time, or a number of times as in 1x.
@@ -39,6 +39,15 @@ PKG       ?= ./...
 SLOW      ?= 5s
 # What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
 SKIPS     ?= show
+# The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
+RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./reconcile ./relay/... ./replication \
+             ./subscription ./usage/count ./usage/ingest \
+             $(addprefix ./internal/app/,bulk config console daemon doctor explain monitor otlp payers web) \
+             $(addprefix ./internal/base/,connect redact transmit walend) \
+             $(addprefix ./internal/core/,fanout job ledger turn))
+# The packages whose tests take longest. They start first, so that none of them runs alone at the end.
+LONGEST   := ./internal/app/cli ./internal/lab/torture ./usage/count ./relay ./internal/app/console ./usage/attach \
+             ./invoice ./migrations ./replication ./reconcile ./machine ./subscription
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
 CORE      ?= ./usage/count ./replication ./machine ./outbox ./home ./internal/app/doctor \
@@ -66,10 +75,10 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-tools need-staticcheck
+.PHONY: help build demo test test-all test-plain test-race test-thirdparty test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-tools need-staticcheck
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 COMPILE = $(GO) build -buildvcs=$(BUILDVCS) -ldflags '-s -w'
 
@@ -80,30 +89,45 @@ demo: build ## See weir work on this machine: a private Postgres, a sandbox for 
 	@.ci/postgres
 	bin/weir demo
 
-# make lint runs go vet. Without GORACE, each program that has the race detector would sleep for a second before it ends.
+# make lint runs go vet. With GOGC, the compiler and the linker spend less time on collecting garbage. Without GORACE, each
+# program that has the race detector would sleep for a second before it ends.
 SUITE = mkdir -p bin && $(GO) build -buildvcs=false -o bin/suite ./internal/lab/suite && \
-	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" GORACE="atexit_sleep_ms=0 $$GORACE" bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt $(ALLOW)
+	PATH="$$($(GO) env GOROOT)/bin:$(TOOLS)/bin:$$PATH" GOGC=$${GOGC-400} GORACE="atexit_sleep_ms=0 $$GORACE" \
+	bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt $(ALLOW)
 ALLOW = -allow .ci/skips
+LONG_SUITE = newest=$$(.ci/newest $(TOOLS) $(NEWEST)); export WEIR_TEST_POSTGRES_BIN=$${WEIR_TEST_POSTGRES_BIN-$$newest}; \
+	$(SUITE) $$(command -v micromamba >/dev/null || echo -allow .ci/skips-without-micromamba) -skips $(SKIPS)
 
-test: need-tests ## Run the tests that need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
-	@$(SUITE) -leave bin/left-out.txt -- -short -race -timeout 20m $(TESTFLAGS) $(PKG)
+# PACKAGES has those of PKG, the longest first. go test ignores that it names these twice.
+list = $(or $(shell $(GO) list -e -find -buildvcs=false $(1)),$(error no package matches $(1)))
+PACKAGES = $(filter $(call list,$(PKG)),$(call list,$(LONGEST))) $(call list,$(PKG))
 
-test-all: test need-tools ## Run make test, then what it leaves out: brokers, browser, other languages, long tests (installs what they need)
-	@newest=$$(.ci/newest $(TOOLS) $(NEWEST)); export WEIR_TEST_POSTGRES_BIN=$${WEIR_TEST_POSTGRES_BIN-$$newest}; \
-	$(SUITE) $$(command -v micromamba >/dev/null || echo -allow .ci/skips-without-micromamba) -skips $(SKIPS) \
-		-finish bin/left-out.txt -- -race -timeout 45m $(TESTFLAGS); code=$$?; \
-	test '$(PKG)' != ./... || { $(SUITE) -skips $(SKIPS) -times bin/thirdparty-times.txt -module internal/lab/thirdparty \
-		-- -race -timeout 30m $(TESTFLAGS) ./...; } && exit $$code
+test: need-tests ## Run the short tests, which need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
+	@$(SUITE) -skips count -- -short -timeout 20m $(TESTFLAGS) $(PACKAGES)
+
+test-all: need-tools ## Run all tests: also the long ones, brokers, browser and other languages (installs what they need)
+	@$(MAKE) --no-print-directory --keep-going --assume-old=need-tools test-plain test-race $(if $(filter ./...,$(PKG)),test-thirdparty)
+
+test-plain: need-tools ## Run a part of test-all: the packages that aren't in RACE
+	@packages='$(filter-out $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
+	$(LONG_SUITE) -- -timeout 45m $(TESTFLAGS) $$packages
+
+test-race: need-tools ## Run a part of test-all: the packages in RACE, with the race detector
+	@packages='$(filter $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
+	$(LONG_SUITE) -- -race -timeout 45m $(TESTFLAGS) $$packages
+
+test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/thirdparty
+	@$(LONG_SUITE) -module internal/lab/thirdparty -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS) ./...
 
 test-newest: need-go ## Run the short tests of CORE on Postgres NEWEST, from the system or from conda-forge
 	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN; \
-	$(SUITE) -leave /dev/null -- -short -timeout 20m $(TESTFLAGS) $(CORE)
+	$(SUITE) -skips count -- -short -timeout 20m $(TESTFLAGS) $(CORE)
 
 # No skip is allowed here, and each listed test must run.
 test-copies: ALLOW =
 test-copies: need-go ## Run the tests of pg_upgrade and other copies that need Postgres 17 or newer, on NEWEST
 	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) && test -n "$$WEIR_POSTGRES_BIN" || exit; export WEIR_POSTGRES_BIN; \
-	$(SUITE) -skips fail -finish .ci/copies -- -timeout 20m $(TESTFLAGS)
+	$(SUITE) -skips fail -only .ci/copies -- -timeout 20m $(TESTFLAGS)
 
 poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once in each of MODES
 	@for mode in $(MODES); do echo "PgBouncer in $$mode mode:"; export WEIR_TEST_POOLER=$$mode; \
@@ -155,26 +179,29 @@ gobench: need-tests ## Run the Go benchmarks, each for BENCHTIME
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -vet=off -p 1 $(TESTFLAGS) \
 		$$(for dir in $$($(GO) list -f '{{.Dir}}' $(PKG)); do ! grep -qs '^func Benchmark' $$dir/*_test.go || echo $$dir; done)
 
-torture: need-tests ## Kill, cut and freeze everything around weir, and check the result, for SEEDS seeds from START on
+torture: need-compiler ## Kill, cut and freeze everything around weir, and check the result, for SEEDS seeds from START on
 	$(GO) run ./internal/lab/torture/cmd -start $(START) -seeds $(SEEDS)
 
-invoices: need-tests ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
+invoices: need-compiler ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
 	$(GO) run ./internal/lab/torture/cmd -invoices $(if $(METRONOME),-metronome) -start $(START) -seeds $(SEEDS)
 
 stories: need-go ## Settle STORIES random stories in memory, from START on, and judge them in cents
 	$(GO) test -count=1 -timeout 0 -v -run Stories ./internal/core/settle -start $(START) -stories $(STORIES)
 
-year: need-tests ## Simulate sign-ups, upgrades and cancellations, and check the bills in cents, for SEEDS seeds from START on; METRONOME=1 bills there
+year: need-compiler ## Simulate sign-ups, upgrades and cancellations, and check the bills in cents, for SEEDS seeds from START on; METRONOME=1 bills there
 	$(GO) run ./internal/lab/torture/cmd -year $(if $(METRONOME),-metronome) -days $(DAYS) -every $(EVERY) -start $(START) -seeds $(SEEDS)
 
-shards: need-tests ## Move tenants, kill relays and fail over among DATABASES databases, and check each invoice line, for SEEDS seeds from START on
+shards: need-compiler ## Move tenants, kill relays and fail over among DATABASES databases, and check each invoice line, for SEEDS seeds from START on
 	$(GO) run ./internal/lab/torture/cmd -shards -databases $(DATABASES) -servers $(SERVERS) -start $(START) -seeds $(SEEDS)
 
-chaos: build need-tests ## Check the README's promises through failovers, restores and copies, for SEEDS seeds from START on
+chaos: build need-compiler ## Check the README's promises through failovers, restores and copies, for SEEDS seeds from START on
 	@command -v pgbouncer >/dev/null || .ci/postgres pgbouncer
 	$(GO) run ./internal/lab/torture/cmd -chaos -program $(WEIR_BIN) -start $(START) -seeds $(SEEDS)
 
-scenarios: need-tests ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
+drill: need-tools ## Break things around real relays, and check which alerts Prometheus raises (ten minutes)
+	WEIR_TEST_DRILL=1 $(GO) test -vet=off -count=1 -timeout 30m -v $(TESTFLAGS) ./internal/lab/drill
+
+scenarios: need-compiler ## Test a failover, a full disk, a wrong clock and a million items, and that torture detects broken weirs
 	WEIR_TEST_TORTURE=1 $(GO) test -count=1 -timeout 100m -v $(TESTFLAGS) ./internal/lab/torture
 
 scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
@@ -187,11 +214,11 @@ rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the las
 
 releases: need-tests ## Check that programs and data of each release still work (needs git's history)
 	GOBIN=$(CURDIR)/bin/tools $(GO) install $(APIDIFF)
-	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -count=1 -timeout 20m ./internal/lab/releases $(TESTFLAGS)
+	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -vet=off -count=1 -timeout 40m ./internal/lab/releases $(TESTFLAGS)
 
 screenshots: need-tests ## Take the pictures of docs/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
-	CGO_ENABLED=1 WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -race -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
+	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
 
 peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -dir $(PEERSDIR) && $(GO) run . -counters
@@ -230,10 +257,12 @@ need-go:
 	@command -v $(GO) >/dev/null || { echo "weir is built with Go 1.26 or newer: install it from https://go.dev/dl/ and put its bin folder on the PATH" >&2; exit 1; }
 
 need-tests: need-go
-	@.ci/c-compiler
 	@.ci/postgres
 
-need-tools: need-tests
+need-compiler: need-tests # for the race detector, and for the simulations' clock
+	@.ci/c-compiler
+
+need-tools: need-compiler
 	@.ci/tools $(TOOLS)
 
 need-staticcheck: need-go

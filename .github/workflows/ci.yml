@@ -9,7 +9,22 @@ permissions:
   contents: read
 
 jobs:
+  short: # what a newcomer runs, with nothing but Go and Postgres
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container:
+      image: golang:1.26-bookworm
+      options: --init --shm-size 1g --cap-add SYS_PTRACE
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with: {persist-credentials: false}
+      - run: chown -R root . && make test
+
   checks:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, plain, race, releases, others]
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 90 }}
     container: # Debian, as root: the scripts install what they need
@@ -19,7 +34,7 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: {fetch-depth: 0, persist-credentials: false}
       - run: chown -R root . # git and weir refuse files of other users
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}
         env:
           WEIR_TEST_FULL: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '1' || '' }}
 
@@ -39,7 +54,27 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [scenarios, fuzz FUZZTIME=1m]
+        include:
+          - {name: scenarios, command: make scenarios}
+          - {name: fuzz, command: make fuzz FUZZTIME=1m}
+          - {name: drill, command: make drill}
+          - {name: torture, command: make torture SEEDS=20}
+          - {name: chaos, command: make chaos SEEDS=10}
+          - {name: shards, command: make shards SEEDS=10}
+          - {name: stories, command: make stories STORIES=1000000}
+          - {name: invoices, command: make invoices SEEDS=50}
+          - {name: invoices-metronome, command: make invoices SEEDS=50 METRONOME=1}
+          - {name: year, command: make year SEEDS=4 EVERY=30}
+          - {name: year-metronome, command: make year SEEDS=4 EVERY=30 METRONOME=1}
+          - name: year-restless
+            command: go run ./internal/lab/torture/cmd -year -restless -days 21 -every 30 -accounts 80 -seeds 4 -start "$START"
+          - name: tables
+            command: WEIR_TEST_FULL=1 go test -timeout 90m ./internal/app/follow -seed "$START"
+          - name: counting
+            command: go test ./usage/count -run EveryRowOnce -seed "$START"
+    name: nightly ${{ matrix.name }}
+    env:
+      START: ${{ github.run_number }}000000 # new seeds each night, and the same ones if the run is repeated
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
@@ -48,10 +83,25 @@ jobs:
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: {fetch-depth: 0, persist-credentials: false}
-      - run: chown -R root .
-      - run: make ${{ matrix.target }}
+      - run: chown -R root . && make need-compiler
+      - shell: bash
+        env:
+          COMMAND: ${{ matrix.command }}
+        run: |
+          mkdir -p bin/nightly
+          echo "at commit $GITHUB_SHA: export START=$START; $COMMAND" | tee bin/nightly/command.txt
+          bash -c "$COMMAND" 2>&1 | tee bin/nightly/output.txt
+      - if: failure() || cancelled()
+        run: test ! -e /tmp/weir-torture || tar -czf bin/nightly/seeds.tar.gz -C /tmp weir-torture
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with:
+          name: nightly-${{ matrix.name }}-${{ github.run_attempt }}
+          path: |
+            bin/nightly
+            **/testdata/fuzz
 
-  newest: # the first job has no micromamba, with which .ci/run would get this version
+  newest: # the job checks has no micromamba, with which .ci/run would get this version
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     container:

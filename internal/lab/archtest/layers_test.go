@@ -24,7 +24,7 @@ const mostUp = 9
 // A package reads from top to bottom: what a file uses stands in files below it, but for a few references. go test -run Layers -v
 // prints each package's order, and the references that lead up.
 func TestLayers(t *testing.T) {
-	pgtest.Long(t) // it compiles everything once more, without the race detector
+	pgtest.Long(t) // it checks the types of every package
 	exports := map[string]string{}
 	for _, p := range packages(t, "-deps", "-export", "./...") { // as go vet has just compiled them
 		exports[p.ImportPath] = p.Export

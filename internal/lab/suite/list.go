@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -14,14 +13,6 @@ type test struct{ Package, Test string }
 func (t test) String() string { return strings.TrimSpace(t.Package + " " + t.Test) }
 
 func compare(a, b test) int { return strings.Compare(a.String(), b.String()) }
-
-func writeList(file string, tests []test) error {
-	var text strings.Builder
-	for _, t := range tests {
-		fmt.Fprintln(&text, t)
-	}
-	return os.WriteFile(file, []byte(text.String()), 0o644)
-}
 
 func readList(file string) (tests []test, err error) {
 	text, err := os.ReadFile(file)

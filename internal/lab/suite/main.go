@@ -1,11 +1,9 @@
-// Suite runs go test for the Makefile. It prints failures, the time of slow tests, and every skip.
+// Suite runs go test for the Makefile. It prints each failure as it occurs, and ends with the slow tests, the skips and
+// a count.
 //
-// It also splits the tests in two. make test passes -short, and writes the names of the tests that were skipped to a
-// file. make test-all runs exactly those, without -short. So a long test only has to skip itself under -short, as
-// pgtest.Long does, and no test can fall between the two.
-//
-//	suite -leave FILE -- -short ./...
-//	suite -finish FILE -skips fail -- -race
+//	suite -skips count -- -short ./...
+//	suite -skips fail -allow FILE -- -race ./relay
+//	suite -skips fail -only FILE
 package main
 
 import (
@@ -24,11 +22,10 @@ import (
 
 func main() {
 	r := &report{out: os.Stdout}
-	leave := flag.String("leave", "", "write the tests that were skipped to this `file`")
-	finish := flag.String("finish", "", "run only the tests that this `file` lists")
+	only := flag.String("only", "", "run only the tests that this `file` lists, and fail if one doesn't exist")
 	times := flag.String("times", "", "write the time of every test to this `file`")
 	slow := flag.Duration("slow", 5*time.Second, "print the tests that take this long")
-	skips := flag.String("skips", "show", "what to do about a skip that isn't allowed: show or fail")
+	skips := flag.String("skips", "show", "what to do about a skip that isn't allowed: count, show or fail")
 	parallel := flag.Int("p", 2, "how many packages are tested at once")
 	flag.StringVar(&r.module, "module", ".", "run go test in this `folder`")
 	flag.Func("allow", "a `file` that lists allowed skips; repeatable", r.allow)
@@ -36,32 +33,38 @@ func main() {
 	args := flag.Args()
 	r.verbose = slices.Contains(args, "-v")
 
+	began := time.Now()
 	var err error
-	if *finish != "" {
-		err = finishTests(r, *finish, *parallel, args)
+	if *only != "" {
+		err = runListed(r, *only, *parallel, args)
 	} else {
 		err = goTest(r, append([]string{"-p", fmt.Sprint(*parallel)}, args...))
 	}
 	err = errors.Join(err, r.printTimes(*slow, *times))
-	if *leave != "" {
-		left := r.leftOut()
-		fmt.Printf("\n%d tests are long or need more programs: make test-all runs them.\n", len(left))
-		err = errors.Join(err, writeList(*leave, left))
-	} else if n := r.printSkips(); n > 0 && *skips == "fail" {
-		err = errors.Join(err, fmt.Errorf("%d skips aren't allowed: install what the tests need, or add the skips to .ci/skips with a reason", n))
+	if *skips != "count" {
+		if n := r.printSkips(); n > 0 && *skips == "fail" {
+			err = errors.Join(err, fmt.Errorf("%d skips aren't allowed: install what the tests need, or add the skips to .ci/skips with a reason", n))
+		}
 	}
 	r.printFailures()
+	sum := r.count()
+	fmt.Println()
+	if *skips == "count" && sum.skipped > 0 {
+		fmt.Println("The skipped tests are long, or need more programs: make test-all runs them.")
+	}
+	fmt.Printf("Tests: %d passed, %d failed, %d skipped. Packages: %d passed, %d failed. Time: %v.\n",
+		sum.passed, sum.failed, sum.skipped, sum.packagesPassed, sum.packagesFailed, time.Since(began).Round(time.Second))
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-// finishTests runs the tests that the file lists. Each package gets its own go test, since names repeat among packages.
-func finishTests(r *report, file string, parallel int, args []string) error {
+// runListed runs the tests that the file lists. Each package gets its own go test, since names repeat among packages.
+func runListed(r *report, file string, parallel int, args []string) error {
 	tests, err := readList(file)
 	if err != nil {
-		return fmt.Errorf("%w: run make test first", err)
+		return err
 	}
 	var group errgroup.Group
 	group.SetLimit(max(parallel, 1))

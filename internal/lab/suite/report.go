@@ -103,7 +103,7 @@ func (r *report) end(e event) {
 	ended.Output = strings.Join(r.output[e.test], "")
 	delete(r.output, e.test)
 	if e.Action == "fail" && !r.verbose {
-		fmt.Fprint(r.out, ended.Output)
+		fmt.Fprintf(r.out, "FAILED: %v\n%s", e.test, ended.Output)
 		for _, t := range slices.SortedFunc(maps.Keys(r.output), compare) {
 			if e.Test == "" && t.Package == e.Package { // a panic or a timeout has cut it off
 				fmt.Fprintf(r.out, "--- UNFINISHED: %s\n%s", t.Test, strings.Join(r.output[t], ""))
@@ -115,28 +115,41 @@ func (r *report) end(e event) {
 			ended.allowed = a.reason
 		}
 	}
-	if e.Test != "" || e.Action == "fail" {
+	if e.Test != "" || e.Action != "skip" { // a package without tests is skipped
 		r.results = append(r.results, ended)
 	}
 }
 
-// leftOut returns the top-level tests with a skip that isn't allowed, sorted.
-func (r *report) leftOut() (left []test) {
+// tally counts packages and top-level tests.
+type tally struct {
+	passed, failed, skipped        int
+	packagesPassed, packagesFailed int
+}
+
+func (r *report) count() (sum tally) {
 	for _, e := range r.results {
-		if e.Action == "skip" && e.allowed == "" {
-			top, _, _ := strings.Cut(e.Test, "/")
-			left = append(left, test{e.Package, top})
+		switch {
+		case strings.Contains(e.Test, "/"):
+		case e.Test == "" && e.Action == "pass":
+			sum.packagesPassed++
+		case e.Test == "":
+			sum.packagesFailed++
+		case e.Action == "pass":
+			sum.passed++
+		case e.Action == "fail":
+			sum.failed++
+		default:
+			sum.skipped++
 		}
 	}
-	slices.SortFunc(left, compare)
-	return slices.Compact(left)
+	return sum
 }
 
 // ran returns an error if one of the tests has no result.
 func (r *report) ran(tests []test) error {
 	for _, t := range tests {
 		if !slices.ContainsFunc(r.results, func(e result) bool { return e.test == t }) {
-			return fmt.Errorf("%v didn't run: run make test again, which lists the tests", t)
+			return fmt.Errorf("%v didn't run: correct its name in the list", t)
 		}
 	}
 	return nil
@@ -148,7 +161,7 @@ func (r *report) printTimes(slow time.Duration, file string) error {
 	fmt.Fprintf(r.out, "\nTests that took %v or more:\n", slow)
 	for _, e := range slices.SortedStableFunc(slices.Values(r.results), func(a, b result) int { return cmp.Compare(b.Elapsed, a.Elapsed) }) {
 		line := fmt.Sprintf("%8.2fs %s %v\n", e.Elapsed, e.Action, e.test)
-		if all.WriteString(line); e.Elapsed >= slow.Seconds() {
+		if all.WriteString(line); e.Test != "" && e.Elapsed >= slow.Seconds() {
 			fmt.Fprint(r.out, line)
 		}
 	}

@@ -23,8 +23,8 @@ func TestAllowed(t *testing.T) { t.Skip("can't be had") }
 func TestBroken(t *testing.T)  { t.Error("the reason") }
 `
 
-// Every test runs in exactly one of the two runs, and neither a failure nor a skip goes unseen.
-func TestTwoRunsCoverEveryTest(t *testing.T) {
+// Every test is counted, and neither a failure nor a skip goes unseen.
+func TestNothingGoesUnseen(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{"go.mod": "module sample\n", "sample_test.go": sample, "skips": "# why\ncan't be had | no package\n"} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -39,18 +39,21 @@ func TestTwoRunsCoverEveryTest(t *testing.T) {
 	if err := goTest(first, []string{"-short", "-vet=off", "./..."}); err == nil || !strings.Contains(out.String(), "the reason") {
 		t.Errorf("want the failure and its output, got %v and\n%s", err, &out)
 	}
+	if got, want := first.count(), (tally{passed: 2, failed: 1, skipped: 2, packagesFailed: 1}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
 	list := filepath.Join(t.TempDir(), "list")
-	if err := writeList(list, first.leftOut()); err != nil {
+	if err := os.WriteFile(list, []byte("sample TestLacks\nsample TestLong\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := finishTests(second, list, 2, []string{"-vet=off"}); err != nil {
+	if err := runListed(second, list, 2, []string{"-vet=off"}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
 	for _, e := range second.results {
 		got = append(got, e.Test+" "+e.Action)
 	}
-	if want := []string{"TestLong pass", "TestLacks/a_part skip", "TestLacks pass"}; !slices.Equal(got, want) {
+	if want := []string{"TestLong pass", "TestLacks/a_part skip", "TestLacks pass", " pass"}; !slices.Equal(got, want) {
 		t.Errorf("the second run: got %v, want %v", got, want)
 	}
 	if n := second.printSkips(); n != 1 || !strings.Contains(out.String(), "lacks a program") {
