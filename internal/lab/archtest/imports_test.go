@@ -141,7 +141,7 @@ var siblings = []struct {
 	{"internal/lab/torture/judge", nil, "it judges weir by its documents, and shares nothing with it"},
 	{"internal/lab/proxy", []string{"internal/base/wait"}, "it passes bytes on, and knows no protocol"},
 	{"internal/lab/migration", []string{"internal/base/connect", "internal/lab/migration/schemafile", "internal/lab/postgres", "migrations"}, "it compares two schemas on a private server"},
-	{"internal/lab/suite", []string{"internal/lab/effort"}, "it reads what go test prints"},
+	{"internal/lab/suite", []string{"internal/lab/effort", "internal/lab/pgtest"}, "it prepares a server for go test, and reads what that prints"},
 	{"internal/lab/loopback", nil, "any test may use it"},
 	{"internal/lab/pgtest", []string{"internal/base/connect", "internal/lab/loopback", "internal/lab/postgres", "internal/lab/tool", "migrations"}, "all tests use it, so it uses none of what they test but the schema and the way to it"},
 	{"exporter/internal/verdict", []string{"exporter", "internal/base/sanitize", "internal/base/transmit", "machine"}, "it classifies answers, and knows no destination"},

@@ -51,7 +51,11 @@ func own(t testing.TB, start func(context.Context) (*postgres.Cluster, error)) *
 const keepMemory = "GLIBC_TUNABLES=glibc.malloc.trim_threshold=67108864:glibc.malloc.mmap_threshold=33554432"
 
 func local(ctx context.Context) (string, func() error, error) {
-	c, err := postgres.Start(ctx, postgres.Options{NoFsync: true, Settings: sharedSettings, Env: []string{keepMemory}})
+	files, err := prepared()
+	if err != nil {
+		return "", nil, err
+	}
+	c, err := postgres.Start(ctx, postgres.Options{From: files, NoFsync: true, Settings: sharedSettings, Env: []string{keepMemory}})
 	if err != nil {
 		return "", nil, err
 	}

@@ -62,12 +62,7 @@ func Migrate(ctx context.Context, url string) error {
 	if err := migrations.Up(ctx, url); err != nil {
 		return err
 	}
-	conn, err := pgx.Connect(ctx, url)
-	if err != nil {
-		return err
-	}
-	_, err = conn.Exec(ctx, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
-	return errors.Join(err, conn.Close(ctx))
+	return execute(ctx, url, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
 }
 
 // Vet makes the database check payloads for Stripe when they are enqueued, as every other database does.

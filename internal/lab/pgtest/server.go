@@ -22,7 +22,7 @@ type server struct {
 	admin    *pgxpool.Pool          // to the maintenance database
 	stop     func() error           // ends what open started
 	tmpl     func() (string, error) // calls makeTemplate once, and returns its result
-	template string                 // the database that makeTemplate has created, which close drops
+	template string                 // the database that createTemplate has created, which close drops
 }
 
 // operationTimeout limits each operation of this package on a running server.
@@ -126,20 +126,21 @@ func provide(ctx context.Context, mode string) (url string, stop func() error, e
 	}
 }
 
-// makeTemplate migrates one database, of which the others are copies: a copy takes milliseconds, and each test binary
-// still runs every migration once.
+// makeTemplate returns the migrated database of which the others are copies: a copy takes milliseconds.
 func (s *server) makeTemplate() (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), operationTimeout)
 	defer cancel()
-	name := uniqueName("weir_template")
-	if _, err := s.admin.Exec(ctx, "CREATE DATABASE "+identifier(name)); err != nil {
+	files, err := prepared()
+	if err != nil {
 		return "", err
 	}
-	s.template = name
-	if err := Migrate(ctx, withDatabase(s.url, name)); err != nil {
-		return "", err
+	name := preparedTemplate
+	if files != nil {
+		err = execute(ctx, withDatabase(s.url, name), renewSQL)
+	} else {
+		name, err = s.createTemplate(ctx)
 	}
-	if err := compactCatalog(ctx, withDatabase(s.url, name)); err != nil {
+	if err != nil {
 		return "", err
 	}
 	// A template with a connection can't be copied.
@@ -149,14 +150,31 @@ func (s *server) makeTemplate() (string, error) {
 	return name, nil
 }
 
-// compactCatalog removes the old versions of functions and tables that the migrations have replaced. They are a tenth
-// of the database, and each copy would have to step over them.
-func compactCatalog(ctx context.Context, url string) error {
+func (s *server) createTemplate(ctx context.Context) (string, error) {
+	name := uniqueName("weir_template")
+	if _, err := s.admin.Exec(ctx, "CREATE DATABASE "+identifier(name)); err != nil {
+		return "", err
+	}
+	s.template = name
+	return name, migrateTemplate(ctx, withDatabase(s.url, name))
+}
+
+// migrateTemplate also removes the old versions of functions and tables that the migrations have replaced. They are a
+// tenth of the database, and each copy would have to step over them.
+func migrateTemplate(ctx context.Context, url string) error {
+	if err := Migrate(ctx, url); err != nil {
+		return err
+	}
+	return execute(ctx, url, `VACUUM FULL pg_proc, pg_attribute, pg_class, pg_depend, pg_rewrite, pg_constraint`)
+}
+
+// execute runs SQL on a connection of its own.
+func execute(ctx context.Context, url, sql string) error {
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {
 		return err
 	}
-	_, err = conn.Exec(ctx, `VACUUM FULL pg_proc, pg_attribute, pg_class, pg_depend, pg_rewrite, pg_constraint`)
+	_, err = conn.Exec(ctx, sql)
 	return errors.Join(err, conn.Close(ctx))
 }
 

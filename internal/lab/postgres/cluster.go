@@ -70,7 +70,13 @@ func newCluster(ctx context.Context, opts Options) (*Cluster, error) {
 }
 
 func (c *Cluster) create(ctx context.Context) error {
-	if err := c.initdb(ctx); err != nil {
+	var err error
+	if c.opts.From != nil {
+		err = c.copyFiles(ctx, *c.opts.From)
+	} else {
+		err = c.initdb(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	return c.startOnFreePort(ctx)
@@ -175,6 +181,9 @@ type Options struct {
 	// Dir is the folder in which the cluster creates its own folder. Defaults to /dev/shm if that has a gigabyte to
 	// spare, else os.TempDir(). In memory, an fsync costs nothing: to measure it, name a folder on a disk.
 	Dir string
+
+	// From makes the cluster a copy of a server that is shut down. Defaults to a new one, from initdb.
+	From *Files
 
 	// Keep makes Stop leave the folder in place.
 	Keep bool

@@ -47,12 +47,26 @@ func (c *Cluster) Clone(ctx context.Context, settings map[string]string) (*Clust
 		if c.server.running() {
 			return errors.New("the server is running, so its files aren't consistent: stop it first")
 		}
-		err := run(ctx, s.as, s.folder.path, nil, "cp", "-Rp", c.dataDir()+"/.", s.dataDir())
+		err := s.copyFiles(ctx, c.Files())
 		if err != nil || settings["primary_conninfo"] == "" {
 			return err
 		}
 		return s.touch(ctx, "standby.signal")
 	})
+}
+
+// Files is what another process needs to copy a server: see Options.From.
+type Files struct {
+	Data     string // the data folder
+	Password string // the superuser's
+}
+
+// Files returns the server's files. They are consistent after ShutDown, and gone after Stop.
+func (c *Cluster) Files() Files { return Files{Data: c.dataDir(), Password: c.password} }
+
+func (c *Cluster) copyFiles(ctx context.Context, from Files) error {
+	c.password = from.Password
+	return run(ctx, c.as, c.folder.path, nil, "cp", "-Rp", from.Data+"/.", c.dataDir())
 }
 
 // Upgrade moves the data of a stopped server to a new server with pg_upgrade, and starts that.

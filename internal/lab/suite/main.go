@@ -7,6 +7,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/internal/lab/effort"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 func main() {
@@ -34,13 +36,18 @@ func main() {
 	r.verbose = slices.Contains(args, "-v")
 
 	began := time.Now()
-	var err error
+	env, removeServer, err := pgtest.Prepare(context.Background())
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "prepare the tests' Postgres:", err)
+		os.Exit(1)
+	}
+	r.env = env
 	if *only != "" {
 		err = runListed(r, *only, *parallel, args)
 	} else {
 		err = goTest(r, append([]string{"-p", fmt.Sprint(*parallel)}, args...))
 	}
-	err = errors.Join(err, r.printTimes(*slow, *times))
+	err = errors.Join(err, removeServer(), r.printTimes(*slow, *times))
 	if *skips != "count" {
 		if n := r.printSkips(); n > 0 && *skips == "fail" {
 			err = errors.Join(err, fmt.Errorf("%d skips aren't allowed: install what the tests need, or add the skips to .ci/skips with a reason", n))
@@ -83,6 +90,7 @@ func goTest(r *report, args []string) error {
 	}
 	command := exec.Command("go", append([]string{"test", "-json", "-vet=off"}, args...)...)
 	command.Dir, command.Stderr = r.module, os.Stderr
+	command.Env = append(command.Environ(), r.env...)
 	if slices.Contains(args, "-race") {
 		command.Env = append(command.Environ(), "CGO_ENABLED=1")
 	}

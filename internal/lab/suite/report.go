@@ -34,7 +34,8 @@ type allowance struct{ text, reason string }
 // report collects the results of go test. Only read is safe for concurrent use.
 type report struct {
 	out        io.Writer
-	module     string // the folder in which go test runs
+	module     string   // the folder in which go test runs
+	env        []string // more variables for it
 	verbose    bool
 	allowances []allowance
 
