@@ -18,8 +18,8 @@ import (
 
 // shared is what a line's facts know once it was compared with the total of several databases.
 type shared struct {
-	Seen  decimal.Decimal // what the other databases had written off then
-	Taken decimal.Decimal // the part of written_off that wasn't decided in this database
+	Seen  decimal.Decimal `json:"Seen"`  // what the other databases had written off then
+	Taken decimal.Decimal `json:"Taken"` // the part of written_off that wasn't decided in this database
 }
 
 // carryRef begins the subject_ref of the items that carry a line's usage. The number of the carry and that of the item follow.

@@ -17,9 +17,9 @@ type series struct{ tenant, feature, dimensions string }
 
 // share is one series' part of what a line lacks.
 type share struct {
-	Amount  decimal.Decimal
-	Model   int64  // its latest item
-	ModelIn string `json:",omitempty"` // the label of that item's database
+	Amount  decimal.Decimal `json:"Amount"`
+	Model   int64           `json:"Model"`             // its latest item
+	ModelIn string          `json:"ModelIn,omitempty"` // the label of that item's database
 
 	rank int64
 }

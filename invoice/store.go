@@ -22,41 +22,41 @@ import (
 
 // facts is the column of that name: what is needed to compare a line again, and to carry its usage forward.
 type facts struct {
-	Line    lineFacts
-	Meter   string
-	Formula reconcile.Formula
-	Why     string `json:",omitempty"` // it can never be compared
-	Terms   *Terms `json:",omitempty"` // nil until they were needed
+	Line    lineFacts         `json:"Line"`
+	Meter   string            `json:"Meter"`
+	Formula reconcile.Formula `json:"Formula"`
+	Why     string            `json:"Why,omitempty"`   // it can never be compared
+	Terms   *Terms            `json:"Terms,omitempty"` // nil until they were needed
 	// Follows is the line before it in its invoice's period. That ages sooner, so it isn't in every comparison.
-	Follows earlierLine `json:",omitzero"`
+	Follows earlierLine `json:"Follows,omitzero"`
 
 	// The latest comparison has set these.
-	Model     int64           `json:",omitempty"` // the first accepted item of the line
-	ModelIn   string          `json:",omitempty"` // the label of its database
-	Shared    *shared         `json:",omitempty"`
-	Late      decimal.Decimal // what it lacks of items that came after it was fixed
-	Crossed   bool            `json:",omitempty"` // a window has usage of both sides of a bound, so the difference may be another
-	CarryOpen bool            `json:",omitempty"` // the line is replaced, and what was carried from it may not be billed
-	Divided   bool            `json:",omitempty"` // the amounts are in the price's unit, or rounded
-	Guessed   bool            `json:",omitempty"` // an item of the line may have been sent to another meter
-	Repriced  bool            `json:",omitempty"` // a price has ended within it
-	Pricing   int             `json:",omitempty"` // unproven, or less if its usage may be carried
-	Unowed    decimal.Decimal `json:",omitzero"`  // what an earlier release has found without a price
-	Withdrawn decimal.Decimal `json:",omitzero"`  // see settle.Debt
-	Swallowed decimal.Decimal `json:",omitzero"`  // see settle.Invoiced
-	Dividing  bool            `json:",omitempty"` // a window across a bound is about to be divided
-	Rounded   bool            `json:",omitempty"` // the line may have a fraction that it doesn't show
-	Shares    []share         `json:",omitempty"` // see Result.uncarried
-	Gap       settle.Gap      `json:",omitzero"`  // of a line, only CarriedIn, and Peak if it lacks timely usage
-	Missed    Span            `json:",omitzero"`  // when the usage was that a line may have missed
-	Twins     []string        `json:",omitempty"` // the keys of the lines that have billed some of its usage too
+	Model     int64           `json:"Model,omitempty"`   // the first accepted item of the line
+	ModelIn   string          `json:"ModelIn,omitempty"` // the label of its database
+	Shared    *shared         `json:"Shared,omitempty"`
+	Late      decimal.Decimal `json:"Late"`                // what it lacks of items that came after it was fixed
+	Crossed   bool            `json:"Crossed,omitempty"`   // a window has usage of both sides of a bound, so the difference may be another
+	CarryOpen bool            `json:"CarryOpen,omitempty"` // the line is replaced, and what was carried from it may not be billed
+	Divided   bool            `json:"Divided,omitempty"`   // the amounts are in the price's unit, or rounded
+	Guessed   bool            `json:"Guessed,omitempty"`   // an item of the line may have been sent to another meter
+	Repriced  bool            `json:"Repriced,omitempty"`  // a price has ended within it
+	Pricing   int             `json:"Pricing,omitempty"`   // unproven, or less if its usage may be carried
+	Unowed    decimal.Decimal `json:"Unowed,omitzero"`     // what an earlier release has found without a price
+	Withdrawn decimal.Decimal `json:"Withdrawn,omitzero"`  // see settle.Debt
+	Swallowed decimal.Decimal `json:"Swallowed,omitzero"`  // see settle.Invoiced
+	Dividing  bool            `json:"Dividing,omitempty"`  // a window across a bound is about to be divided
+	Rounded   bool            `json:"Rounded,omitempty"`   // the line may have a fraction that it doesn't show
+	Shares    []share         `json:"Shares,omitempty"`    // see Result.uncarried
+	Gap       settle.Gap      `json:"Gap,omitzero"`        // of a line, only CarriedIn, and Peak if it lacks timely usage
+	Missed    Span            `json:"Missed,omitzero"`     // when the usage was that a line may have missed
+	Twins     []string        `json:"Twins,omitempty"`     // the keys of the lines that have billed some of its usage too
 }
 
 // earlierLine is what a line must know of the one before it.
 type earlierLine struct {
-	End   time.Time
-	Price string
-	Void  bool
+	End   time.Time `json:"End"`
+	Price string    `json:"Price"`
+	Void  bool      `json:"Void"`
 }
 
 // unproven is the least facts.Pricing at which nobody carries usage, also with an earlier release.
@@ -64,27 +64,38 @@ const unproven = 2
 
 // lineFacts is a Line whose JSON has all fields.
 type lineFacts struct {
-	Invoice, Customer, Subscription, Price string
-	Start, End                             time.Time
-	Quantity                               decimal.Decimal
-	Notes                                  []string
-	Aliases                                []string `json:",omitempty"`
-	ReplacedBy                             string   `json:",omitempty"`
-	Item, MeterID                          string
-	Truncated                              bool
-	DivideBy                               int64
-	RoundUp                                bool
-	Less, More                             decimal.Decimal `json:",omitzero"`
-	Roundings                              int             `json:",omitempty"`
-	Drafted, Fixed                         time.Time
-	Estimated                              bool `json:",omitempty"`
-	InvoiceStart                           time.Time
-	Sharp                                  bool `json:",omitempty"`
-	Total                                  bool
-	Skip, Doubt                            string
-	Credited                               bool
-	NoCarry                                string `json:",omitempty"`
-	Unbillable, Interim, Bare, Void        bool   `json:",omitempty"`
+	Invoice      string          `json:"Invoice"`
+	Customer     string          `json:"Customer"`
+	Subscription string          `json:"Subscription"`
+	Price        string          `json:"Price"`
+	Start        time.Time       `json:"Start"`
+	End          time.Time       `json:"End"`
+	Quantity     decimal.Decimal `json:"Quantity"`
+	Notes        []string        `json:"Notes"`
+	Aliases      []string        `json:"Aliases,omitempty"`
+	ReplacedBy   string          `json:"ReplacedBy,omitempty"`
+	Item         string          `json:"Item"`
+	MeterID      string          `json:"MeterID"`
+	Truncated    bool            `json:"Truncated"`
+	DivideBy     int64           `json:"DivideBy"`
+	RoundUp      bool            `json:"RoundUp"`
+	Less         decimal.Decimal `json:"Less,omitzero"`
+	More         decimal.Decimal `json:"More,omitzero"`
+	Roundings    int             `json:"Roundings,omitempty"`
+	Drafted      time.Time       `json:"Drafted"`
+	Fixed        time.Time       `json:"Fixed"`
+	Estimated    bool            `json:"Estimated,omitempty"`
+	InvoiceStart time.Time       `json:"InvoiceStart"`
+	Sharp        bool            `json:"Sharp,omitempty"`
+	Total        bool            `json:"Total"`
+	Skip         string          `json:"Skip"`
+	Doubt        string          `json:"Doubt"`
+	Credited     bool            `json:"Credited"`
+	NoCarry      string          `json:"NoCarry,omitempty"`
+	Unbillable   bool            `json:"Unbillable,omitempty"`
+	Interim      bool            `json:"Interim,omitempty"`
+	Bare         bool            `json:"Bare,omitempty"`
+	Void         bool            `json:"Void,omitempty"`
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.

@@ -12,16 +12,17 @@ var one = decimal.NewFromInt(1)
 type Line struct {
 	Price
 	// Quantity is what the line has billed, or if it is open, will bill at least.
-	Quantity decimal.Decimal
+	Quantity decimal.Decimal `json:"Quantity"`
 	// Decided is what it lacks, and was carried, waived or called free.
-	Decided decimal.Decimal
+	Decided decimal.Decimal `json:"Decided"`
 	// Off is the share that discounts surely take off, from 0 to 1. On an open line they may take up to MostOff.
-	Off, MostOff decimal.Decimal
+	Off     decimal.Decimal `json:"Off"`
+	MostOff decimal.Decimal `json:"MostOff"`
 	// Allowance is the cost up to which a discount of a fixed amount leaves nothing to pay.
-	Allowance decimal.Decimal
+	Allowance decimal.Decimal `json:"Allowance"`
 	// Balance names what has paid for the whole line in the customer's place, such as a credit grant, or is "". It may
 	// have had more to give, so usage can only move to a line with the same one.
-	Balance string
+	Balance string `json:"Balance"`
 }
 
 // Adds returns what a debt would have added to the cost of its own line.

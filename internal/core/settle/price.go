@@ -4,19 +4,19 @@ import "github.com/shopspring/decimal"
 
 // Price says what a line's quantity costs.
 type Price struct {
-	Currency string
-	Tiers    []Tier // in order; a price for each unit has one
-	Volume   bool   // the tier of the last unit prices all units
+	Currency string `json:"Currency"`
+	Tiers    []Tier `json:"Tiers"`  // in order; a price for each unit has one
+	Volume   bool   `json:"Volume"` // the tier of the last unit prices all units
 	// Pack is how many units are priced as one, after rounding. 0: each is. It excludes several tiers.
-	Pack    decimal.Decimal
-	RoundUp bool
+	Pack    decimal.Decimal `json:"Pack"`
+	RoundUp bool            `json:"RoundUp"`
 }
 
 // Tier is a step of a price.
 type Tier struct {
-	UpTo decimal.Decimal // inclusive; ignored in the last tier
-	Unit decimal.Decimal
-	Flat decimal.Decimal // is charged once the tier is reached
+	UpTo decimal.Decimal `json:"UpTo"` // inclusive; ignored in the last tier
+	Unit decimal.Decimal `json:"Unit"`
+	Flat decimal.Decimal `json:"Flat"` // is charged once the tier is reached
 }
 
 // Cost returns what a quantity costs before discounts. A negative one has the rate of the first tier.

@@ -48,10 +48,11 @@ type Term struct {
 
 // Update is what an event says about a customer's subscription or invoice.
 type Update struct {
-	Event, Customer string
-	At              time.Time
-	Ended           []Term
-	Invoice         string // that was voided or got a credit note, or ""
+	Event    string    `json:"Event"`
+	Customer string    `json:"Customer"`
+	At       time.Time `json:"At"`
+	Ended    []Term    `json:"Ended"`
+	Invoice  string    `json:"Invoice"` // that was voided or got a credit note, or ""
 }
 
 // ErrUnclear is returned, wrapped, by a reader that can't make a Line of what the provider shows.
