@@ -3,7 +3,6 @@ package invoice
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -17,9 +16,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// maxCounted is how many events one settlement may enqueue for a meter that counts them.
-const maxCounted = 100_000
-
 const modelSQL = `
 SELECT tenant_key, destination_account, mapping_version,
        payload - '{original,original_state}'::text[] || jsonb_build_object('value', $2::text, 'timestamp', $3::bigint)
@@ -28,31 +24,36 @@ SELECT tenant_key, destination_account, mapping_version,
 
 const heldSQL = `SELECT EXISTS (SELECT FROM weir.holds WHERE tenant_key = ANY ($1) AND exporter IN ('', $2))`
 
-// draw gives a plan its items, or returns why it can't. The first database holds its own tenants' items by itself.
-func (c *Config) draw(ctx context.Context, plan *Settlement, at time.Time) (settle.Obstacle, error) {
-	n := plan.Amount.IntPart()
-	if plan.line.facts.Formula == reconcile.Count && (!plan.Amount.IsInteger() || n < 1 || n > maxCounted) {
-		why := fmt.Sprintf("the meter counts events, and only 1 to %d of them can be carried forward", maxCounted)
-		return settle.Doubts.Refuse(why), nil
+// makeItems gives a plan the items that carry its amount with a time, or returns why it can't.
+func (c *Config) makeItems(ctx context.Context, plan *Settlement, at time.Time) (settle.Unsendable, error) {
+	var none settle.Unsendable
+	events := plan.Amount.IntPart()
+	if plan.line.facts.Formula == reconcile.Count && (!plan.Amount.IsInteger() || events < 1 || events > settle.MaxEvents) {
+		return settle.Unsendable{EventCount: true}, nil
 	}
 	plan.items = new([]carriedItem)
 	var tenants []string
 	for i, part := range plan.line.divide(plan.Amount) {
-		if err := c.drawShare(ctx, plan, part, at); err != nil || plan.Refused != "" {
-			return settle.Doubts.Refuse(plan.Refused), err
+		unsendable, err := c.addItem(ctx, plan, part, at)
+		if err != nil || unsendable != none {
+			return unsendable, err
 		}
 		tenants = append(tenants, (*plan.items)[i].TenantKey)
 	}
-	for _, d := range c.ledger()[1:] {
-		if held, err := fetch.Value[bool](ctx, d.DB, "read holds", heldSQL, tenants, c.Lane); held || err != nil {
-			return settle.Suspends.Refuse("its tenant is on hold in database " + d.Label + ": weir release ends that"), err
+	for _, d := range c.ledger()[1:] { // the first database holds its own tenants' items by itself
+		held, err := fetch.Value[bool](ctx, d.DB, "read holds", heldSQL, tenants, c.Lane)
+		if err != nil {
+			return none, err
+		}
+		if held {
+			return settle.Unsendable{Held: true, HeldIn: d.Label}, nil
 		}
 	}
-	return settle.Obstacle{}, nil
+	return none, nil
 }
 
-// drawShare adds the items of a share, which are like its model, and checks that the lane reads them as intended.
-func (c *Config) drawShare(ctx context.Context, plan *Settlement, part share, at time.Time) error {
+// addItem adds the item of a share, which is like its model, and checks that the lane reads it as intended.
+func (c *Config) addItem(ctx context.Context, plan *Settlement, part share, at time.Time) (settle.Unsendable, error) {
 	value := part.Amount
 	copies := int64(1)
 	if plan.line.facts.Formula == reconcile.Count {
@@ -65,19 +66,20 @@ func (c *Config) drawShare(ctx context.Context, plan *Settlement, part share, at
 	err := fetch.Rows(ctx, holder.DB, "read an item", modelSQL, part.Model, value.String(), at.Unix()).
 		One(&it.TenantKey, &it.Account, &it.MappingVersion, (*[]byte)(&it.Payload))
 	if errors.Is(err, pgx.ErrNoRows) {
-		plan.Refused = "the line's items were removed"
-		return nil
-	} else if err != nil {
-		return err
+		return settle.Unsendable{ItemsRemoved: true}, nil
 	}
-	switch u, _ := holder.Count(it); { // an item that the lane can't read has no customer
-	case !slices.Contains(plan.line.names(), u.Customer) || !u.Value.Equal(value):
-		plan.Refused = "the lane couldn't send an item with this amount"
-	case u.Meter != plan.Meter:
-		plan.Refused = "the usage's feature is mapped to the meter " + u.Meter + ", which would bill it instead"
+	if err != nil {
+		return settle.Unsendable{}, err
+	}
+	usage, _ := holder.Count(it) // an item that the lane can't read has no customer
+	if !slices.Contains(plan.line.names(), usage.Customer) || !usage.Value.Equal(value) {
+		return settle.Unsendable{Unreadable: true}, nil
+	}
+	if usage.Meter != plan.Meter {
+		return settle.Unsendable{Remapped: true, OtherMeter: usage.Meter}, nil
 	}
 	*plan.items = append(*plan.items, carriedItem{Item: it, copies: copies})
-	return nil
+	return settle.Unsendable{}, nil
 }
 
 // divide returns whose usage an amount is. If it is only a part of what the series lack, it is the latest usage. What

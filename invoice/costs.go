@@ -41,7 +41,7 @@ func (p *planner) prices() (priceReader, error) {
 	return nil, fmt.Errorf("%w: it doesn't read this provider's prices", settle.ErrUnclear)
 }
 
-// quote reads a line. An error that would recur becomes an obstacle. A permission can be granted, so that needs a person.
+// quote reads a line. An error that would recur isn't returned, but noted in the quote.
 func (p *planner) quote(read func(priceReader) (settle.Line, error)) (q settle.Quote, err error) {
 	reader, err := p.prices()
 	if err == nil {
@@ -49,9 +49,9 @@ func (p *planner) quote(read func(priceReader) (settle.Line, error)) (q settle.Q
 	}
 	switch {
 	case errors.Is(err, ErrPermission):
-		return settle.Quote{Unread: settle.Doubts.Warn(err.Error())}, nil
+		return settle.Quote{Unknown: err.Error(), Denied: true}, nil
 	case errors.Is(err, settle.ErrUnclear):
-		return settle.Quote{Unread: settle.Bars.Warn(err.Error())}, nil
+		return settle.Quote{Unknown: err.Error()}, nil
 	}
 	return q, err
 }
@@ -81,11 +81,17 @@ func (p *planner) openLine(ctx context.Context, s *Stored) (*settle.Opening, err
 	open.Quote, err = p.quote(func(reader priceReader) (settle.Line, error) {
 		return reader.OpenLine(ctx, s.Customer, &term, p.budget)
 	})
-	line := &open.Quote.Line
-	// Since when a price holds is unknown if no event has told of it.
-	if err != nil || len(line.Tiers) < 2 && line.Allowance.IsZero() || term.Price == "" || term.Price != open.Price {
-		return &open, err
+	if err != nil {
+		return nil, err
 	}
+	line := &open.Quote.Line
+	quantityMatters := len(line.Tiers) > 1 || !line.Allowance.IsZero()
+	providerShowsQuantity := term.Price == ""
+	startKnown := term.Price == open.Price // otherwise no event has told of the price yet
+	if !quantityMatters || providerShowsQuantity || !startKnown {
+		return &open, nil
+	}
+	// The line will bill at least what has arrived, with all corrections and carries that are under way.
 	_, err = p.eachEntry(ctx, open.Start, ledger.OfCustomers(s.names()), func(it *ledger.Entry) {
 		within := it.Customer == s.Customer && it.Meter == s.Meter && Span{Start: open.Start, End: open.Closes}.has(it.At)
 		if within && (it.Arrived() && it.Cancel == nil || it.Value.IsNegative() || it.SubjectKind == CarryKind) {

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/shopspring/decimal"
@@ -38,8 +39,9 @@ func (s *Stored) Missed() decimal.Decimal {
 func (s *Stored) debt() settle.Debt {
 	f := &s.facts
 	d := settle.Debt{
-		Gap: s.gap(), Lined: s.Invoice != "", Amount: s.Lacks, Missed: s.Lacks.Sub(f.Unowed), Late: f.Late,
+		Gap: s.gap(), Lined: s.Invoice != "", Amount: s.Lacks, Rebillable: s.Lacks.Sub(f.Unowed), Late: f.Late,
 		Withdrawn: f.Withdrawn, Void: (*Line)(&f.Line).revoked(), Credited: f.Line.Credited, Decisions: s.made(),
+		Findings: s.findings(),
 	}
 	if d.Lined {
 		term := settle.Term{Subscription: s.Subscription, Meter: f.Line.MeterID, Price: s.Price}
@@ -51,10 +53,10 @@ func (s *Stored) debt() settle.Debt {
 	if f.Divided {
 		d.Unit = f.Line.DivideBy
 	}
-	unexplained := false
 	for _, c := range s.Causes {
+		// A line lacks 700 late units and 5 unsent ones. The 5 may still be sent, so only 700 can be billed elsewhere.
 		if !slices.Contains(missed, c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
-			d.Missed = d.Missed.Add(c.Quantity)
+			d.Rebillable = d.Rebillable.Add(c.Quantity)
 		}
 		switch {
 		case c.Code == AtEnd:
@@ -62,14 +64,12 @@ func (s *Stored) debt() settle.Debt {
 		case slices.Contains(stuck, c.Code) && !c.Possible:
 			d.Stuck = d.Stuck.Sub(c.Quantity)
 		case !slices.Contains(faultless, c.Code):
-			unexplained = true
+			d.Findings.Unexplained = true
 		}
 	}
-	if d.Missed.Sign() != s.Lacks.Sign() {
-		d.Missed = decimal.Zero
+	if d.Rebillable.Sign() != s.Lacks.Sign() {
+		d.Rebillable = decimal.Zero
 	}
-	d.Obstacles = append(s.obstacles(d.Void),
-		settle.Doubts.Warn(settle.RefundDue).If(s.hasCause(Swallowed)), settle.Doubts.Warn("").If(unexplained))
 	return d
 }
 
@@ -87,29 +87,85 @@ func (s *Stored) made() []settle.Decision {
 	return all
 }
 
-// obstacles is the table of all that a comparison may have found against a carry.
-func (s *Stored) obstacles(void bool) []settle.Obstacle {
+// findings returns what the comparison has found that may speak against a carry.
+func (s *Stored) findings() settle.Findings {
 	f := &s.facts
-	return []settle.Obstacle{
-		settle.Bars.Refuse("a level is never carried forward: it would replace the current one").
-			If(f.Formula == reconcile.Last),
-		settle.Allows.Refuse("the invoice has credit notes").If(f.Line.Credited),
-		settle.Bars.Refuse(f.Line.NoCarry).If(f.Line.NoCarry != "" && !void),
-		settle.Bars.Refuse("the price divides or rounds the usage, so the line doesn't tell how much it lacks").If(f.Divided),
-		settle.Bars.Refuse(settle.UnshownPrice).If(f.Pricing >= unproven),
-		settle.Bars.Warn("the invoice is unbillable, so another system may have billed the usage").If(f.Line.Unbillable),
-		settle.Bars.Warn("a refund is on record, but the line is right after all").
-			If(s.Lacks.Equal(s.Carried) && s.WrittenOff.IsNegative()),
-		settle.Bars.Warn("weir didn't know a bound of this line in time, " +
-			"so some of the usage may belong to another period or to none").If(f.Crossed),
-		settle.Bars.Refuse("a maximum or a number of unique keys is billed once for each period, and the line may have " +
-			"the same: if the customer owes more, bill it by hand; then write it off").If(f.Gap.Peak && s.lacksTimely()),
-		settle.Doubts.Warn("weir has no record of the meter that some of this usage was sent to: " +
-			"if its feature was ever mapped to another meter, check that no invoice has billed it there").If(f.Guessed),
-		settle.Delays.Warn("an item that carries this usage isn't accepted, so taking it back may bill too little instead").
-			If(f.CarryOpen),
-		settle.Delays.Warn("").If(f.Dividing),
-		// The line may yet turn out to be a trial.
-		settle.Delays.Warn("").If(s.Invoice != "" && s.Status == Differs && f.Terms == nil && !void),
+	return settle.Findings{
+		Level:           f.Formula == reconcile.Last,
+		ProviderForbids: f.Line.NoCarry,
+		InPriceUnits:    f.Divided,
+		PriceUnproven:   f.Pricing >= unproven,
+		Unbillable:      f.Line.Unbillable,
+		RefundUnfounded: s.Lacks.Equal(s.Carried) && s.WrittenOff.IsNegative(),
+		BoundUnknown:    f.Crossed,
+		LacksTimely:     s.lacksTimely(),
+		MeterGuessed:    f.Guessed,
+		CarryUnaccepted: f.CarryOpen,
+		WindowDividing:  f.Dividing,
+		TrialUnread:     s.Invoice != "" && s.Status == Differs && f.Terms == nil,
+		BelowZero:       s.hasCause(Swallowed),
+		HiddenFraction:  f.Rounded,
 	}
+}
+
+// debtsSQL also selects the write-offs that may count towards a period's limit, and the lines that got a carry.
+const debtsSQL = `
+ WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4)
+   AND (` + openSQL + ` OR review_until > now()
+        OR (written_off <> 0 OR facts -> 'Gap' ? 'carried_in') AND period_end > now() - interval '15 months')
+ ORDER BY period_start, id`
+
+// books is an account as package settle needs it, together with the stored lines that it was read from.
+type books struct {
+	settle.Account
+	lines []Stored // for each of Account.Debts
+}
+
+// readBooks reads an account from the database, without a request to the provider.
+func (r *round) readBooks(ctx context.Context, of account) (*books, error) {
+	lines, err := list(ctx, r.DB, debtsSQL, r.Lane, r.Mode, of.Customer, of.Meter)
+	if err != nil {
+		return nil, err
+	}
+	b := &books{lines: lines}
+	b.EventsRead = r.Events.known().End
+	// Usage that no invoice bills is a debt. So an account only fails to balance if invoices bill more than its usage.
+	b.Unbalanced = slices.ContainsFunc(lines, func(s Stored) bool { return s.Unsettled && s.hasCause(MoreAtProvider) })
+	for i := range lines {
+		s := &lines[i]
+		s.unbalanced = b.Unbalanced
+		b.CountsEvents = s.facts.Formula == reconcile.Count
+
+		d := s.debt()
+		d.LastDay = r.Waits[s.ID].LastDay
+		d.Findings.Final = !s.Unsettled && !s.provisional
+		d.Findings.EventsComing = r.Events.coming(s.End, r.now)
+		d.Findings.Unsent = s.hasCause(Unsent) && r.config.hasPolicy(s.Meter)
+		if !d.Lined || s.facts.Line.Void {
+			d.Findings.BeforeUpgrade = r.predates(cmp.Or(d.Closes, r.now))
+		}
+		b.Debts = append(b.Debts, d)
+	}
+	return b, nil
+}
+
+// readBooksAnew is readBooks after the provider was asked about some lines. Their debts get their prices, and the
+// account gets its open line.
+func (r *round) readBooksAnew(ctx context.Context, p *planner, of account, some []*Stored) (*books, error) {
+	r.followEvents(ctx)
+	if r.unfollowed != nil {
+		return nil, r.unfollowed
+	}
+	compared, err := p.refresh(ctx, some)
+	if err != nil {
+		return nil, err
+	}
+	b, err := r.readBooks(ctx, of)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.examineBooks(ctx, b, some, compared); err != nil {
+		return nil, err
+	}
+	return b, nil
 }

@@ -141,7 +141,7 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 				r.Watched = append(r.Watched, l.Customer)
 			}
 		}
-		if err := r.config.store(ctx, lines, &r.Events); err != nil {
+		if err := r.config.keepResults(ctx, lines, &r.Events); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/core/settle"
@@ -21,27 +20,60 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	if s.mode != c.Records.Mode() {
 		return refused(s, "the line is from mode "+s.mode+", and the lane's key isn't"), nil
 	}
-	p := &planner{surveyor: surveyor{Config: &c, progress: &progress{}, said: c.payersOnce(ctx)}, feed: feed, budget: b}
+
+	// Read, as a round does.
+	p, err := c.plannerForPerson(ctx, feed, b)
+	if err != nil {
+		return nil, err
+	}
+	compared, err := p.refresh(ctx, []*Stored{s})
+	if err != nil {
+		return nil, err
+	}
+	line, err := reload(ctx, c.DB, s.ID)
+	switch {
+	case err != nil:
+		return nil, err
+	case line.ID == 0:
+		return refused(s, "the usage has got its line"), nil
+	case !line.Unsettled:
+		return refused(&line, cmp.Or(line.Why, "the line is settled")), nil
+	}
+	read := &books{Account: settle.Account{Debts: []settle.Debt{line.debt()}}, lines: []Stored{line}}
+	if err := p.examineBooks(ctx, read, []*Stored{&line}, compared); err != nil {
+		return nil, err
+	}
+
+	// Decide. Settlement.Apply writes, once the person has confirmed.
+	preview := settle.PreviewCarry(read.Debts[0], *read.Open)
+	if preview.Refused != "" {
+		return refused(&line, preview.Refused), nil
+	}
+	plan := newSettlement(&line)
+	plan.Amount = preview.Amount
+	plan.OwnCost = Cost(preview.OwnCost)
+	plan.NewCost = Cost(preview.NewCost)
+	plan.Warning = strings.Join(preview.Warnings, "; ")
+	plan.until = read.Open.Closes
+	unsendable, err := p.makeItems(ctx, plan, p.now)
+	plan.Refused = unsendable.Obstacle().Why
+	return plan, err
+}
+
+// plannerForPerson returns a planner that begins with the relays' progress, and has read the events since.
+func (c *Config) plannerForPerson(ctx context.Context, feed Feed, b *Budget) (*planner, error) {
+	p := &planner{surveyor: surveyor{Config: c, progress: &progress{}, said: c.payersOnce(ctx)}, feed: feed, budget: b}
 	p.subscriptions = map[string][]Subscription{}
-	err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress)
-	if err := cmp.Or(machine.Wrap("read how far invoices are compared", err), c.Check(ctx)); err != nil {
+	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress); err != nil {
+		return nil, machine.Wrap("read how far invoices are compared", err)
+	}
+	if err := c.Check(ctx); err != nil {
 		return nil, err
 	}
 	if _, err := c.followEvents(ctx, &p.Events, p.now, b); err != nil {
 		return nil, err
 	}
-	compared, unread := p.refresh(ctx, []*Stored{s})
-	found, err := reload(ctx, c.DB, s.ID)
-	switch err := cmp.Or(unread, err); {
-	case err != nil:
-		return nil, err
-	case found.ID == 0:
-		return refused(s, "the usage has got its line"), nil
-	case !found.Unsettled:
-		return refused(&found, cmp.Or(found.Why, "the line is settled")), nil
-	}
-	found.facts.Line.Credited = s.credited(compared)
-	return p.preview(ctx, &found)
+	return p, nil
 }
 
 func refused(s *Stored, why string) *Settlement {
@@ -50,49 +82,12 @@ func refused(s *Stored, why string) *Settlement {
 	return plan
 }
 
-// preview gives a person's plan both costs, and warns of all that would stop the policy.
-func (p *planner) preview(ctx context.Context, s *Stored) (*Settlement, error) {
-	d := s.debt()
-	open, err := p.openLine(ctx, s)
-	if err := cmp.Or(err, p.examine(ctx, s, &d)); err != nil {
-		return nil, err
+// PlanWriteOff returns the decision to leave a line's open difference as it is.
+func PlanWriteOff(s *Stored) *Settlement {
+	plan := newSettlement(s)
+	if s.Unsettled {
+		debt := s.debt()
+		plan.Amount = debt.WriteOff("").WrittenOff
 	}
-	plan := PlanWriteOff(s)
-	plan.Amount = d.Carriable()
-	plan.until = open.Closes
-	obstacles := slices.Concat([]settle.Obstacle{d.Cause.Rule().Obstacle}, d.Obstacles, []settle.Obstacle{
-		settle.Bars.Refuse("the difference isn't accepted usage that missed the invoice").If(plan.Amount.IsZero()),
-		open.Obstacle,
-	})
-	if !d.Void {
-		obstacles = append(obstacles, plan.quote(&d, open.Quote)...)
-	}
-	var warnings []string
-	for _, o := range obstacles {
-		if o.Refuses {
-			return refused(s, o.Why), nil
-		}
-		if o.Why != "" && !slices.Contains(warnings, o.Why) {
-			warnings = append(warnings, o.Why)
-		}
-	}
-	plan.Warning = strings.Join(warnings, "; ")
-	undrawn, err := p.draw(ctx, plan, p.now)
-	plan.Refused = undrawn.Why
-	return plan, err
-}
-
-// quote sets the costs that are known, and returns why the new one may be higher.
-func (s *Settlement) quote(d *settle.Debt, open settle.Quote) []settle.Obstacle {
-	if d.Own.Tiers != nil {
-		s.OwnCost = Cost{Amount: d.OwnCost(s.Amount), Currency: d.Own.Currency}
-	}
-	if open.Tiers != nil {
-		s.NewCost = Cost{Amount: open.AddsAtMost(s.Amount), Currency: open.Currency}
-	}
-	dearer := s.NewCost.Currency != s.OwnCost.Currency || s.NewCost.Amount.GreaterThan(s.OwnCost.Amount)
-	return []settle.Obstacle{
-		{Why: d.Own.CoveredUnlike(open.Line)},
-		settle.Worst(d.Own.Unread, open.Unread, settle.Bars.Warn("it may cost more now than in its own period").If(dearer)),
-	}
+	return plan
 }

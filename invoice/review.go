@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -20,10 +19,16 @@ func (p *planner) refresh(ctx context.Context, lines []*Stored) (compared []Resu
 	if err := p.ask(ctx, q.Customer); err != nil {
 		return nil, err
 	}
-	compared, unread := p.compareAgain(ctx, q)
+	compared, err = p.compareAgain(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	p.now, err = Ago(ctx, p.DB, 0)
-	if err := cmp.Or(unread, err); err != nil || q.Invoice != "" {
-		return compared, err
+	if err != nil {
+		return nil, err
+	}
+	if q.Invoice != "" {
+		return compared, nil
 	}
 	return compared, p.unlined(ctx, []string{q.Customer})
 }
@@ -39,7 +44,7 @@ func (p *planner) compareAgain(ctx context.Context, q Query) ([]Result, error) {
 	if report.Incomplete != "" {
 		return nil, errors.New(report.Incomplete)
 	}
-	return report.Lines, p.store(ctx, report.Lines, &p.Events)
+	return report.Lines, p.keepResults(ctx, report.Lines, &p.Events)
 }
 
 // credited reports whether a line's invoice has credit notes now. Its result isn't stored again once retention has
@@ -64,32 +69,60 @@ SELECT EXISTS (
                             AND carries > $10 AND carried <> 0),
        EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($9, NULL))`
 
-// examine gives a debt its own line, and the obstacles that only the provider and the other lines show.
+// examineBooks gives an account its open line, and examines the debts of some lines that refresh has compared.
+func (p *planner) examineBooks(ctx context.Context, b *books, some []*Stored, compared []Result) (err error) {
+	b.Open, err = p.openLine(ctx, some[0])
+	if err != nil {
+		return err
+	}
+	for i := range b.lines {
+		s := &b.lines[i]
+		if !slices.ContainsFunc(some, func(asked *Stored) bool { return asked.ID == s.ID }) {
+			continue
+		}
+		b.Debts[i].Credited = s.credited(compared)
+		if err := p.examine(ctx, s, &b.Debts[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// examine gives a debt its own line, and the findings that only the provider and the other lines show.
 func (p *planner) examine(ctx context.Context, s *Stored, d *settle.Debt) error {
 	rivals := make([]bool, len(p.ledger()))
-	copies := make([]bool, len(p.ledger()))
-	failed := p.ledger().AtOnce(ctx, func(ctx context.Context, i int, part ledger.Part) error {
+	restored := make([]bool, len(p.ledger()))
+	err := p.ledger().AtOnce(ctx, func(ctx context.Context, i int, part ledger.Part) error {
 		return fetch.Rows(ctx, part.DB, "read invoice lines", rivalSQL,
 			s.Lane, s.mode, s.Customer, s.Meter, s.Invoice, s.part(), s.Start, i > 0, s.End, s.carries).
-			One(&rivals[i], &copies[i])
+			One(&rivals[i], &restored[i])
 	})
-	var pending bool
-	var unread error
-	goesOn := func(sub Subscription) bool { return sub.ID == d.Subscription && sub.Ended.IsZero() }
-	feed, lists := p.feed.(updateFeed)
-	if lists && d.Cause == settle.Unprorated && slices.ContainsFunc(p.subscriptions[s.Customer], goesOn) {
-		pending, unread = feed.Pending(ctx, s.Customer, d.Term, p.budget)
+	if err != nil {
+		return err
 	}
-	d.Obstacles = append(d.Obstacles,
-		settle.Doubts.Refuse("the line can no longer be compared with the total of all databases").
-			If(p.several() && s.facts.Shared == nil),
-		settle.Doubts.Warn("a restore or failover may have lost the record of an earlier carry: "+
-			"check with weir reconcile that the provider has no more than weir sent").
-			If(slices.Contains(copies, true) && settle.Worst(d.Obstacles...).Effect != settle.Bars),
-		settle.Bars.Refuse("another line bills the same meter in this period").If(slices.Contains(rivals, true) && !d.Void),
-		settle.Suspends.Refuse("the change of its price has left an invoice item, which waits for the next invoice").
-			If(pending))
+	d.Findings.RivalLine = slices.Contains(rivals, true)
+	d.Findings.Restored = slices.Contains(restored, true)
+	d.Findings.DatabasesUncompared = p.several() && s.facts.Shared == nil
+	d.Findings.PendingItem, err = p.hasPendingItem(ctx, s.Customer, d)
+	if err != nil {
+		return err
+	}
 	own, err := p.ownLine(ctx, s, d)
+	if err != nil {
+		return err
+	}
 	d.Own = &own
-	return cmp.Or(failed, unread, err)
+	return nil
+}
+
+// hasPendingItem reports whether an invoice item that may bill a debt waits for its subscription's next invoice.
+func (p *planner) hasPendingItem(ctx context.Context, customer string, d *settle.Debt) (bool, error) {
+	feed, lists := p.feed.(updateFeed)
+	goesOn := slices.ContainsFunc(p.subscriptions[customer], func(sub Subscription) bool {
+		return sub.ID == d.Subscription && sub.Ended.IsZero()
+	})
+	if !lists || !goesOn || d.Cause != settle.Unprorated {
+		return false, nil
+	}
+	return feed.Pending(ctx, customer, d.Term, p.budget)
 }

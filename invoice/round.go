@@ -12,7 +12,7 @@ import (
 
 func (r *round) run(ctx context.Context) error {
 	return inOrder(ctx, r.check, r.config.takeOver, r.start, r.touchNew, r.touchUnseen, r.prepareVisits, r.compareNews,
-		r.compareDue, r.findDebts, r.settle, r.finish, r.save)
+		r.compareDue, r.findDebts, r.settleAccounts, r.finish, r.save)
 }
 
 func (r *round) check(ctx context.Context) error {

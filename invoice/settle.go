@@ -1,10 +1,12 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -38,7 +40,7 @@ type Settlement struct {
 	Decision
 	line   *Stored        // as it was when this was planned
 	items  *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
-	until  time.Time      // when the line ends that gets the items
+	until  time.Time      // the decision may be taken back until then: the column review_until
 	byHand bool           // the customer may have paid for what is written off: see openSQL
 }
 
@@ -51,12 +53,9 @@ type carriedItem struct {
 // ErrChanged is returned by Settlement.Apply if the line has another result, or somebody has settled it. Test with errors.Is.
 var ErrChanged = errors.New("the line has changed in the meantime, so nothing was done: run the preview again")
 
-// PlanWriteOff returns the decision to leave a line's open difference as it is.
-func PlanWriteOff(s *Stored) *Settlement {
+// newSettlement returns a settlement of a line, without an amount.
+func newSettlement(s *Stored) *Settlement {
 	d := Decision{Lane: s.Lane, Invoice: s.Invoice, Customer: s.Customer, Meter: s.Meter, Start: s.Start, End: s.End}
-	if s.Unsettled {
-		d.Amount = new(s.debt()).WriteOff("").WrittenOff
-	}
 	return &Settlement{Decision: d, line: s}
 }
 
@@ -173,5 +172,103 @@ func (c Cost) String() string {
 	if c.Currency == "" {
 		return "unknown"
 	}
-	return c.Amount.Round(4).String() + " " + c.Currency
+	return settle.Money(c).String()
+}
+
+// planDecision returns the settlement for a decision of the policy, or why its items can't be made. open may be nil
+// if nothing is carried.
+func (p *planner) planDecision(ctx context.Context, s *Stored, made settle.Decision, v settle.Verdict, open *settle.Opening,
+) (*Settlement, settle.Unsendable, error) {
+	plan := newSettlement(s)
+	plan.Amount = made.Carried
+	plan.byHand = made.Amends.IsPositive()
+	if made.Carried.IsZero() {
+		return plan, settle.Unsendable{}, nil
+	}
+	plan.until = open.Closes
+	if made.Floor.IsPositive() { // a correction of the open line may call for amends, even after its invoice
+		plan.until = open.Closes.Add(recent)
+	}
+	plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
+	plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
+	unsendable, err := p.makeItems(ctx, plan, cmp.Or(made.Dated, p.now))
+	return plan, unsendable, err
+}
+
+// writeDecision records a decision of the policy, adds it to the round's outcome, and reads the plan's line again.
+func (r *round) writeDecision(ctx context.Context, plan *Settlement, made settle.Decision, v settle.Verdict) error {
+	by := machine.Operator{Actor: policyActor, Reason: reason(plan, v, made, r.policy(plan.Meter))}
+	err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return plan.record(ctx, tx, made, by) })
+	if err != nil {
+		return err
+	}
+	r.carried = appendPart(r.carried, plan.Decision, made.Carried)
+	r.free = appendPart(r.free, plan.Decision, made.Free)
+	r.writtenOff = appendPart(r.writtenOff, plan.Decision, made.WrittenOff.Sub(made.Free))
+	*plan.line, err = reload(ctx, r.DB, plan.line.ID)
+	return err
+}
+
+// appendPart appends a decision with another amount, unless that is 0.
+func appendPart(all []Decision, d Decision, amount decimal.Decimal) []Decision {
+	if amount.IsZero() {
+		return all
+	}
+	d.Amount = amount
+	return append(all, d)
+}
+
+// reason says why the policy has made a decision.
+func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.Policy) string {
+	shortfall := "invoice " + plan.Invoice + " lacks the usage"
+	if plan.Invoice == "" {
+		shortfall = "no invoice has a line for the usage"
+	}
+	var parts []string
+	if v.Reversed != "" {
+		parts = append(parts, v.Reversed)
+	} else if !made.Carried.IsZero() {
+		parts = append(parts, "carry_forward is set, and "+shortfall)
+	}
+	if !v.OwnCost.IsZero() {
+		parts = append(parts, fmt.Sprintf("it would have cost %s, and now costs at most %s", plan.OwnCost, plan.NewCost))
+	}
+	if !made.Amends.IsZero() {
+		parts = append(parts, fmt.Sprintf("the customer is owed %s for that", made.Amends))
+	}
+	if free := made.Free.Sub(made.Amends); !free.IsZero() {
+		parts = append(parts, fmt.Sprintf("%s is free: it would have cost nothing in its own period", free))
+	}
+	if v.Reversed == "" && !made.WrittenOff.Equal(made.Free) {
+		setting := "write_off_up_to is " + p.Limit.Decimal.String()
+		if cause := plan.line.facts.Gap.Cause; p.Choices[cause] == settle.Waive {
+			setting = "usage.unbilled." + string(cause) + " is waive"
+		}
+		waiver := setting + ", and " + shortfall
+		if v.Why() != "" {
+			waiver += ": " + v.Why()
+		}
+		parts = append(parts, waiver)
+	}
+	return strings.Join(parts, "; ")
+}
+
+// deadlineSQL gives the policy time until after its next attempt, or leaves the line to a person.
+const deadlineSQL = `
+UPDATE weir.invoice_lines
+   SET policy_until = CASE WHEN $2 THEN $3::timestamptz + interval '1 day' END,
+       policy_note = nullif($4, '')
+ WHERE id = $1
+   AND ($2 OR policy_until IS NOT NULL OR policy_note IS DISTINCT FROM nullif($4, ''))`
+
+// writeVerdict leaves a line to the policy or to a person, and returns when to ask the provider about it again.
+func (r *round) writeVerdict(ctx context.Context, s *Stored, v settle.Verdict) (wait, error) {
+	w := wait{LastDay: v.LastDay, State: s.state(r.policy(s.Meter)), Quiet: v.State == settle.Waiting}
+	w.Next = cmp.Or(v.Until, r.now.Add((roundsPerSweep-1)*r.Interval))
+	if (Span{Start: r.now, End: w.Next}).has(v.LastDay) {
+		w.Next = v.LastDay
+	}
+	deadline := w.Next.Add(roundsPerSweep * r.Interval).Truncate(time.Second)
+	_, err := r.DB.Exec(ctx, deadlineSQL, s.ID, w.Quiet, deadline, v.Why())
+	return w, machine.Wrap("note who settles an invoice line", err)
 }

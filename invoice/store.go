@@ -120,6 +120,26 @@ func (r *Result) noteWithdrawn(it *ledger.Entry) {
 	}
 }
 
+// complete returns a copy of some results with the facts that only settling needs. The provider's events are known for
+// some time. A report shows another sender's line as different, but it is no debt of this lane.
+func (c *Config) complete(ctx context.Context, lines []Result, known settle.Span) ([]Result, error) {
+	lines = slices.Clone(lines)
+	for i := range lines {
+		r := &lines[i]
+		r.facts.Shares = r.uncarried()
+		if r.Status != Differs || r.lacksTimely() {
+			r.facts.Missed = Span{}
+		}
+		if r.foreign && r.Status == Differs {
+			r.excuse("this lane has no usage for the line: another sender has reported it")
+		}
+		if err := c.notePricing(ctx, r, known); err != nil {
+			return nil, err
+		}
+	}
+	return lines, nil
+}
+
 // notePricing notes whether a line that differs shows some time in which its meter had another price, or none.
 // Where events are missing, timely usage may lack for that reason.
 func (c *Config) notePricing(ctx context.Context, r *Result, known settle.Span) error {
@@ -191,7 +211,7 @@ func Store(ctx context.Context, c Config, report *Report) error {
 	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, &p); err != nil {
 		return machine.Wrap("read how far invoices are compared", err)
 	}
-	if err := c.store(ctx, report.Lines, &p.Events); err != nil {
+	if err := c.keepResults(ctx, report.Lines, &p.Events); err != nil {
 		return err
 	}
 	_, err := c.DB.Exec(ctx, coveredGapsSQL, c.Lane)
@@ -200,8 +220,17 @@ func Store(ctx context.Context, c Config, report *Report) error {
 
 const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.reconcilers WHERE exporter = $1), '{}')`
 
-// store keeps results.
-func (c *Config) store(ctx context.Context, lines []Result, read *events) (err error) {
+// keepResults completes the results of a comparison, and stores them.
+func (c *Config) keepResults(ctx context.Context, lines []Result, read *events) error {
+	completed, err := c.complete(ctx, lines, read.known())
+	if err != nil {
+		return err
+	}
+	return c.store(ctx, completed)
+}
+
+// store writes results as they are, with what other databases have written off.
+func (c *Config) store(ctx context.Context, lines []Result) (err error) {
 	var waivers []map[[3]string]waiver
 	if c.several() {
 		if waivers, err = c.waivers(ctx, customersOf(lines)); err != nil {
@@ -213,30 +242,25 @@ func (c *Config) store(ctx context.Context, lines []Result, read *events) (err e
 		keys[lines[i].Customer] = append(keys[lines[i].Customer], lines[i].key())
 	}
 	for _, r := range lines {
-		r.facts.Shares = r.uncarried()
-		if r.Status != Differs || r.lacksTimely() {
-			r.facts.Missed = Span{}
-		}
-		if r.foreign && r.Status == Differs {
-			r.excuse("this lane has no usage for the line: another sender has reported it")
-		}
-		if err := c.notePricing(ctx, &r, read.known()); err != nil {
-			return err
-		}
 		var own *string
 		var more decimal.Decimal
 		if waivers != nil {
 			before, total := r.waive(waivers)
 			own, more = new(before.String()), total.Sub(before)
 		}
-		result, unwritten := json.Marshal(r)
-		facts, err := json.Marshal(r.facts)
-		if err := cmp.Or(unwritten, err); err != nil {
+		result, err := json.Marshal(r)
+		if err != nil {
 			return err
 		}
+		facts, err := json.Marshal(r.facts)
+		if err != nil {
+			return err
+		}
+		leftToPolicy := c.hasPolicy(r.Meter) && !r.hasFault()
+		resolvesItself := r.facts.Dividing && r.hasCause(AcrossBound)
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
 			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
-			c.hasPolicy(r.Meter) && !r.hasFault() || r.facts.Dividing && r.hasCause(AcrossBound), keys[r.Customer])
+			leftToPolicy || resolvesItself, keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}

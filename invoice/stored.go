@@ -75,7 +75,7 @@ type Stored struct {
 	carries     int
 	decisions   []decided
 	provisional bool // a decision about it may still be taken back
-	unbalanced  bool // its account is; only round.load sets it
+	unbalanced  bool // its account is; only round.readBooks sets it
 }
 
 // decided is an element of the column decisions.

@@ -43,6 +43,15 @@ func (e *events) known() settle.Span {
 	return e.Known
 }
 
+// coming reports whether the events up to a time aren't all read, but soon will be. After two days without a complete
+// listing, they no longer count as coming.
+func (e *events) coming(upTo, now time.Time) bool {
+	if e.Page != "" {
+		return true
+	}
+	return now.Sub(e.Known.End) < 2*day && e.Known.End.Before(upTo.Add(settle.EventLag))
+}
+
 const keepTermsSQL = `
 INSERT INTO weir.terms (exporter, subscription, event, meter, price, customer, kind, ends, period_start, period_end,
                         next_price, discounts)

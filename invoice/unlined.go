@@ -133,8 +133,13 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 			return
 		}
 		says, mayVouch := said.of(it)
-		u := &unlinedUsage{Entry: it, Place: c.excuse(it, a.Place(s.usage(it)), says)}
-		if mayVouch && graces[u.Cause].lasts > 0 && !u.Due && !a.Exempts(it.At) {
+		setup := settle.Setup{HasPolicy: c.hasPolicy(it.Meter), SaysWhoPays: says}
+		u := &unlinedUsage{Entry: it, Place: a.Place(s.usage(it)).Under(setup, c.now)}
+		if standsAlone(it) {
+			u.Place = settle.Place{Cause: settle.Expired}
+		}
+		ifPaying, _ := u.Cause.IfPaying()
+		if mayVouch && ifPaying != u.Cause && !u.Due && !a.Exempts(it.At) {
 			claims = append(claims, u)
 		} else {
 			s.add(u)
@@ -144,21 +149,6 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 		return nil, err
 	}
 	return s, c.addClaims(ctx, s, claims)
-}
-
-// excuse adjusts a place to the installation. says means that the application says whether the item's tenant pays.
-// Without a standing policy, each debt calls a person, so weir leaves void invoices alone, and waits for the period's.
-func (c *surveyor) excuse(it *ledger.Entry, p settle.Place, says bool) settle.Place {
-	switch policy := c.hasPolicy(it.Meter); {
-	case standsAlone(it):
-		return settle.Place{Cause: settle.Expired}
-	case p.Cause == settle.Removed && (policy || says):
-		p.Cause = settle.Unpriced
-	case policy:
-	case p.Cause == settle.Voided, p.Next != "" && p.Closes.After(c.now):
-		p.Due = true
-	}
-	return p
 }
 
 func (s *survey) of(customer, meter string) *surveyed {
@@ -253,7 +243,7 @@ func (c *surveyor) keep(ctx context.Context, s *survey) error {
 		}
 	}
 	results := slices.SortedFunc(maps.Values(found), func(a, b Result) int { return a.Start.Compare(b.Start) })
-	if err := c.store(ctx, results, &c.Events); err != nil {
+	if err := c.keepResults(ctx, results, &c.Events); err != nil {
 		return err
 	}
 	_, err := c.DB.Exec(ctx, emptyGapsSQL, c.Lane, c.Records.Mode(), s.forgotten, names, parts)
@@ -269,8 +259,8 @@ func (c *surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUs
 	failed := map[string]bool{}
 	for _, u := range claims {
 		seen := cmp.Or(c.Position.Visits[u.Customer], &Visit{Read: c.now})
-		grace := graces[u.Cause]
-		switch due := u.At.Add(grace.lasts); {
+		ifPaying, grace := u.Cause.IfPaying()
+		switch due := u.At.Add(grace); {
 		case !u.vouched:
 			s.add(u)
 		case due.After(seen.Read):
@@ -278,7 +268,7 @@ func (c *surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUs
 			seen.Due = ledger.Earlier(cmp.Or(seen.Due, due), due)
 		default:
 			failed[u.Customer] = true
-			u.Place = settle.Place{Cause: grace.then}
+			u.Place = settle.Place{Cause: ifPaying}
 			s.add(u)
 		}
 	}

@@ -13,15 +13,6 @@ import (
 
 // Usage without a subscription or a price is owed only if the application vouches for it, with paying = true.
 
-// graces say how long the application and the provider may disagree, as around a sign-up or a cancellation.
-var graces = map[settle.Cause]struct {
-	lasts time.Duration
-	then  settle.Cause
-}{
-	settle.Unpriced:     {lasts: settle.EventLag, then: settle.NoPrice},
-	settle.Unsubscribed: {lasts: day, then: settle.NoSubscription},
-}
-
 // unlinedUsage is an item, and its place.
 type unlinedUsage struct {
 	*ledger.Entry

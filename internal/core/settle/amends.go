@@ -1,12 +1,12 @@
 package settle
 
-import (
-	"cmp"
-
-	"github.com/shopspring/decimal"
-)
+import "github.com/shopspring/decimal"
 
 // A carry may rely on the tier that the open line has reached. A correction can then put that line into another one.
+//
+// The first 1,000 units cost 3 cents each, and further ones 1 cent. March lacks 500 units at 1 cent. April already has
+// 3,000, so they are carried. Then April's own usage is corrected to 300, and its invoice bills the 500 at 3 cents. The
+// customer has overpaid 1,000 cents. The amends are a credit of that worth: 1,000 units at March's 1 cent.
 
 // reliable returns as much of an open line as a carry may rely on. Amends are usage on top of the debt, and beyond a
 // cap that is worth nothing. So a debt whose price has one relies on no tier.
@@ -17,35 +17,55 @@ func (d *Debt) reliable(open Line) Line {
 	return open
 }
 
-// overpaid returns how much of a debt was carried to such lines, and what that has cost beyond its bound.
+// overpaid returns how much of a debt was carried to lines that have ended below the carry's Floor, and what that has
+// cost beyond its bound.
 func (a *Account) overpaid(d *Debt) (units, cost decimal.Decimal) {
 	for i := range a.Debts {
-		to := &a.Debts[i]
-		carried := d.carriedIn(to.Used, false)
-		refunded := carried.Carried.IsNegative() && to.Cause.Rule().Effect == Bars // see separateCredits
-		if to.CarriedIn.IsZero() || to.Void || refunded {
+		target := &a.Debts[i]
+		if target.CarriedIn.IsZero() || target.Void {
 			continue
 		}
-		all := to.Invoiced.Add(to.Amount).Sub(carried.Carried)
-		rest := all
+		carry := d.policyCarriesIn(target.Used)
+		if carry.Carried.IsNegative() && target.Cause.Rule().Effect == NoCarry {
+			continue // the credit is a debt of its own: see separateCredits
+		}
+		beside := target.Invoiced.Add(target.Amount).Sub(carry.Carried) // all else that the line has
+		reliedOn := beside
 		for j := range a.Debts { // two carries can't each rely on the other
-			other := &a.Debts[j]
-			if also := other.carriedIn(to.Used, false); other != d && also.Floor.GreaterThanOrEqual(carried.Floor) {
-				rest = rest.Sub(decimal.Max(also.Carried, decimal.Zero))
+			other := a.Debts[j].policyCarriesIn(target.Used)
+			if &a.Debts[j] != d && other.Floor.GreaterThanOrEqual(carry.Floor) {
+				reliedOn = reliedOn.Sub(decimal.Max(other.Carried, decimal.Zero))
 			}
 		}
-		if carried.Floor.GreaterThan(decimal.Max(rest, decimal.Zero)) {
-			paid := decimal.Max(carried.paidBeside(all), carried.paidBeside(rest))
-			units = units.Add(carried.Carried.Abs())
-			cost = cost.Add(decimal.Max(paid.Sub(carried.Cost.Decimal), decimal.Zero))
+		if carry.Floor.GreaterThan(decimal.Max(reliedOn, decimal.Zero)) {
+			paid := decimal.Max(carry.paidBeside(beside), carry.paidBeside(reliedOn))
+			units = units.Add(carry.Carried.Abs())
+			cost = cost.Add(decimal.Max(paid.Sub(carry.Cost.Decimal), decimal.Zero))
 		}
 	}
 	return units, cost
 }
 
+// makeAmends owes the customer what some carried units have cost beyond their bound, or without a price those units.
+// It records them as free on top of a debt that is already settled, which leaves a credit to be decided.
+func (s *settlement) makeAmends(units, overpaid decimal.Decimal) {
+	s.reopenFree()
+	if s.debt.Own.Tiers != nil {
+		units = s.debt.amendsFor(overpaid, units, s.balance)
+	}
+	s.record(Split{Free: units})
+	s.made.Amends = units
+	s.made.Overpaid = overpaid
+	s.amends = s.amends.Add(units)
+	s.verdict.Reversed = "a correction has put usage that was carried into another tier"
+}
+
 // paidBeside returns the most that a carry has added to its line, if that has ended with some other usage.
 func (d *Decision) paidBeside(usage decimal.Decimal) decimal.Decimal {
-	line := *cmp.Or(d.Onto, &Line{})
+	var line Line
+	if d.Onto != nil {
+		line = *d.Onto
+	}
 	line.Quantity = decimal.Max(usage, decimal.Zero)
 	discounted := line
 	discounted.Off = line.MostOff
@@ -60,7 +80,8 @@ func (d *Debt) amendsFor(cost, carried decimal.Decimal, b balance) decimal.Decim
 		after.amends = b.amends.Add(units)
 		return d.ownLine(units.Neg(), after).Adds(units.Neg()).Neg()
 	}
-	most := carried.Shift(12)
+	most := carried.Shift(12) // more than any amends: where the search ends
 	cost = decimal.Min(cost, worth(most))
-	return largest(most, func(units decimal.Decimal) bool { return worth(units).LessThan(cost) }).Add(stepOf(most))
+	tooFew := largest(most, func(units decimal.Decimal) bool { return worth(units).LessThan(cost) })
+	return tooFew.Add(stepOf(most))
 }

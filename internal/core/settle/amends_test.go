@@ -26,7 +26,7 @@ func TestLinesThatFallAfterACarry(t *testing.T) {
 		invoiced := r.Int64N(200)
 		used := r.Int64N(200)
 		debt := row{Debt: settle.Debt{Lined: true, Amount: units(used - invoiced), Own: new(own.quote(units(invoiced)))}}
-		debt.Missed = debt.Amount
+		debt.Rebillable = debt.Amount
 		debt.Cause = settle.Late
 		overcharge := own.cents(invoiced) - own.cents(used)
 		var lines []settle.Debt

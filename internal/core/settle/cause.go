@@ -1,12 +1,14 @@
 package settle
 
-// Cause says why usage is on no line. It decides what the policy may do.
+import "time"
+
+// Cause says why usage is on no line. History.Place finds it, and its Rule says what the policy may do.
 type Cause string
 
-// The causes. They are stored.
+// The causes. They are stored. The table of rules explains each.
 const (
-	Billed  Cause = "billed"  // a finalized line covers it after all
-	Current Cause = "current" // an open line does
+	Billed  Cause = "billed"
+	Current Cause = "current"
 
 	Pause        Cause = "pause"
 	Trial        Cause = "trial"
@@ -15,12 +17,12 @@ const (
 	Unsubscribed Cause = "unsubscribed"
 
 	Late       Cause = "late"
-	Dropped    Cause = "dropped" // by a classic change of price
-	Expired    Cause = "expired" // too old to be sent, though its line is open
+	Dropped    Cause = "dropped"
+	Expired    Cause = "expired"
 	Unprorated Cause = "unprorated"
 	Uninvoiced Cause = "uninvoiced"
 
-	Credit         Cause = "credit" // it was carried to a term that no invoice bills
+	Credit         Cause = "credit"
 	Drafted        Cause = "draft"
 	Voided         Cause = "void"
 	Mixed          Cause = "mixed"
@@ -30,74 +32,162 @@ const (
 	Removed        Cause = "removed"
 	Unrated        Cause = "unrated"
 	Unknown        Cause = "unknown"
-	NoPrice        Cause = "no_price"        // Unpriced, though the application says that the tenant pays
-	NoSubscription Cause = "no_subscription" // Unsubscribed, likewise
+	NoPrice        Cause = "no_price"
+	NoSubscription Cause = "no_subscription"
 )
 
 // Rule says what may become of the usage of a cause.
 type Rule struct {
-	Gap    string // a part of the name of its gaps; "" if it has a line
-	Owed   bool   // it is a debt
-	Priced bool   // the provider shows what it would have cost
-	Obstacle
+	Gap    string // begins the names of its gaps; "" if the usage has a line
+	Owed   bool   // the usage is a debt
+	Priced bool   // the provider shows what it would have cost, so a part of it may turn out to be free
 
-	rank int // of the causes that several subscriptions give, the highest holds
+	// These are as in an Obstacle. A debt whose rule has no Effect is carried, within the bound.
+	Effect  Effect
+	Refuses bool
+	Why     string
 }
 
 const (
-	noLine = "no_line"
-	waives = ", which is how a seller waives usage"
-	byHand = ": if the customer owes it, bill it by hand; then write it off"
-	// UnshownPrice is why nobody may carry usage that may have had no price.
-	UnshownPrice = "the provider doesn't show that the subscription had a price for this meter at the time of the usage"
+	noLine       = "no_line"
+	waives       = ", which is how a seller waives usage"
+	byHand       = ": if the customer owes it, bill it by hand; then write it off"
+	unshownPrice = "the provider doesn't show that the subscription had a price for this meter at the time of the usage"
 )
 
-func unowed(c Cause, rank int, why string) Rule {
-	return Rule{Gap: string(c), rank: rank, Obstacle: Obstacle{Why: why}}
-}
-
-func owed(gap string, o Obstacle) Rule { return Rule{Gap: gap, Owed: true, rank: 2, Obstacle: o} }
-
-func (r Rule) priced() Rule {
-	r.Priced = true
-	return r
-}
-
-// chosen is the rule for what may be a waiver. The seller can choose to carry it.
-func chosen(why string) Rule { return owed(noLine, Bars.Warn(why+waives)).priced() }
-
+// rules follows the table of changes in docs/invoices.md, row by row. In the examples, periods are calendar months.
 var rules = map[Cause]Rule{
-	Billed:       {rank: 7},
-	Current:      {rank: 6},
-	Pause:        unowed(Pause, 5, "it is from a pause, and free on purpose"),
-	Trial:        unowed(Trial, 4, "it is from a trial, and free on purpose"),
-	InItem:       unowed(InItem, 3, "an invoice item from the change of its price bills it, without showing a quantity"),
-	Unpriced:     unowed(Unpriced, 1, "the customer had no price for this meter at that time"),
-	Unsubscribed: unowed(Unsubscribed, 0, "the customer had no subscription at that time"),
+	// Late usage or a correction. March's invoice has billed 300, and 700 more for March arrive on April 3. They are
+	// carried to April's line, and so is a correction of -100.
+	//
+	// An anchor reset, or a cancellation with an invoice, ends the period early. What misses that invoice is late too.
+	Late: {Gap: noLine, Owed: true, Priced: true},
+	// A yearly line is still open, but 500 units are too old for the provider. They go to that line with today's time.
+	Expired: {Gap: "expired", Owed: true},
 
-	Late:       owed(noLine, Obstacle{}).priced(),
-	Dropped:    owed(noLine, Obstacle{}).priced(),
-	Expired:    owed(string(Expired), Obstacle{}),
-	Unprorated: chosen("its price was removed or changed without proration"),
-	Uninvoiced: chosen("its subscription ended without invoicing it"),
+	// A flexible price change with proration. 900 are used before the change and 50 after it. Each price bills its
+	// part, so there is no debt. If the first part is an invoice item without a quantity, weir can't compare it.
+	Billed:  {}, // a finalized line covers the usage
+	Current: {}, // an open line does
+	InItem:  {Gap: "item", Why: "an invoice item from the change of its price bills it, without showing a quantity"},
+	Itemized: {
+		Gap: noLine, Owed: true, Effect: NeedsPerson, Refuses: true,
+		Why: "an invoice item without a quantity may have billed it" + byHand,
+	},
+	Unshown: {
+		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
+		Why: "it came as its price ended, and the invoice doesn't show whether it has it",
+	},
 
-	Credit:   owed(string(Credit), Bars.Warn("a credit was carried to a line that no invoice bills")),
-	Drafted:  owed(string(Drafted), Bars.Refuse("its invoice remains a draft, and may yet be finalized")),
-	Voided:   owed(string(Voided), Bars.Warn("its invoice is void, by hand or since an update wasn't paid")).priced(),
-	Mixed:    owed(noLine, Bars.Warn("weir can't tell which price each part of it had")),
-	Interim:  owed(noLine, Doubts.Warn("a threshold invoice has billed a part of its period")),
-	Itemized: owed(noLine, Doubts.Refuse("an invoice item without a quantity may have billed it"+byHand)),
-	Unshown:  owed(noLine, Bars.Refuse("it came as its price ended, and the invoice doesn't show whether it has it")),
-	Removed:  owed(noLine, Bars.Refuse("the subscription no longer had a price for this meter: write it off")),
-	Unrated:  owed(noLine, Bars.Refuse(UnshownPrice+byHand)),
-	Unknown: owed(noLine, Bars.Refuse(UnshownPrice+
-		" (a relay must read Stripe's events within 30 days, with the permission event_read)"+byHand)),
-	NoPrice:        owed(string(NoPrice), Doubts.Refuse("the subscription had no price for it")),
-	NoSubscription: owed(string(NoSubscription), Doubts.Refuse("the customer had no subscription")),
+	// A classic price change. Stripe bills only the 50 after the change. The 900 before it are carried an hour later.
+	// Of a peak of 10 before the change and 7 after it, 3 are carried on the period's last day.
+	Dropped: {Gap: noLine, Owed: true, Priced: true},
+	Interim: {
+		Gap: noLine, Owed: true, Effect: NeedsPerson,
+		Why: "a threshold invoice has billed a part of its period",
+	},
+
+	// A flexible change without proration, or a removed price. Stripe drops the 900, and the seller may have meant
+	// that. Policy.Choices says what happens. The choice Carry lifts the obstacle.
+	Unprorated: {
+		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry,
+		Why: "its price was removed or changed without proration" + waives,
+	},
+	// This is the usage after the removal. See Place.Under for when it is Unpriced instead.
+	Removed: {
+		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
+		Why: "the subscription no longer had a price for this meter: write it off",
+	},
+
+	// A cancellation without an invoice. Stripe drops the last period's 900. Policy.Choices says what happens.
+	Uninvoiced: {
+		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry,
+		Why: "its subscription ended without invoicing it" + waives,
+	},
+	// A credit of 500 was carried to such a period. It isn't waived with the usage: see Survey.separateCredits.
+	Credit: {
+		Gap: "credit", Owed: true, Effect: NoCarry,
+		Why: "a credit was carried to a line that no invoice bills",
+	},
+
+	// A trial or a pause owes nothing. A price of 0 and included units are no causes: Bound finds that they are free.
+	Trial: {Gap: "trial", Why: "it is from a trial, and free on purpose"},
+	Pause: {Gap: "pause", Why: "it is from a pause, and free on purpose"},
+
+	// A void invoice, or a draft that has stalled. The policy never carries the 900 that it had.
+	Voided: {
+		Gap: "void", Owed: true, Priced: true, Effect: NoCarry,
+		Why: "its invoice is void, by hand or since an update wasn't paid",
+	},
+	Drafted: {
+		Gap: "draft", Owed: true, Effect: NoCarry, Refuses: true,
+		Why: "its invoice remains a draft, and may yet be finalized",
+	},
+
+	// No line, and no event that says why. The usage may have had no price, so nobody can carry it.
+	Unknown: {
+		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
+		Why: unshownPrice + " (a relay must read Stripe's events within 30 days, with the permission event_read)" + byHand,
+	},
+	// The same at a provider that has no events.
+	Unrated: {
+		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
+		Why: unshownPrice + byHand,
+	},
+	// One gap has the usage of several terms.
+	Mixed: {
+		Gap: noLine, Owed: true, Effect: NoCarry,
+		Why: "weir can't tell which price each part of it had",
+	},
+
+	// Without a price or a subscription nothing is owed, unless the application says that the tenant pays: see
+	// Cause.IfPaying.
+	Unpriced:     {Gap: "unpriced", Why: "the customer had no price for this meter at that time"},
+	Unsubscribed: {Gap: "unsubscribed", Why: "the customer had no subscription at that time"},
+	NoPrice: {
+		Gap: "no_price", Owed: true, Effect: NeedsPerson, Refuses: true,
+		Why: "the subscription had no price for it",
+	},
+	NoSubscription: {
+		Gap: "no_subscription", Owed: true, Effect: NeedsPerson, Refuses: true,
+		Why: "the customer had no subscription",
+	},
 }
 
-// Rule returns the cause's.
+// Rule returns the cause's rule.
 func (c Cause) Rule() Rule { return rules[c] }
+
+// obstacle returns what the cause says against a carry, or none.
+func (c Cause) obstacle() Obstacle {
+	rule := c.Rule()
+	if rule.Why == "" {
+		return Obstacle{}
+	}
+	return Obstacle{Name: string(c), Effect: rule.Effect, Refuses: rule.Refuses, Why: rule.Why}
+}
+
+// rank orders the causes that a customer's subscriptions give for the same usage. The highest holds: usage that one
+// subscription bills or gives away isn't owed to another.
+func (c Cause) rank() int {
+	switch c {
+	case Billed:
+		return 7
+	case Current:
+		return 6
+	case Pause:
+		return 5
+	case Trial:
+		return 4
+	case InItem:
+		return 3
+	case Unpriced:
+		return 1
+	case Unsubscribed:
+		return 0
+	default: // a debt
+		return 2
+	}
+}
 
 // and returns the cause of a debt that has usage of two terms.
 func (c Cause) and(other Cause) Cause {
@@ -107,4 +197,37 @@ func (c Cause) and(other Cause) Cause {
 		}
 	}
 	return Mixed
+}
+
+// IfPaying returns the cause that usage gets if the application says that its tenant pays, and how old the usage must
+// be for that. Around a sign-up or a cancellation, the application and the provider may disagree for so long.
+func (c Cause) IfPaying() (becomes Cause, after time.Duration) {
+	switch c {
+	case Unpriced:
+		return NoPrice, EventLag
+	case Unsubscribed:
+		return NoSubscription, day
+	default:
+		return c, 0
+	}
+}
+
+// Setup is what an installation has said about some usage.
+type Setup struct {
+	HasPolicy   bool // the meter has a limit for write-offs
+	SaysWhoPays bool // the application says whether the tenant pays
+}
+
+// Under adjusts a place to an installation. Without a standing policy each debt calls a person, so weir then leaves
+// void invoices alone, and after a change of price waits for the period's invoice.
+func (p Place) Under(setup Setup, now time.Time) Place {
+	if p.Cause == Removed && (setup.HasPolicy || setup.SaysWhoPays) {
+		p.Cause = Unpriced
+		return p
+	}
+	replacedInOpenPeriod := p.Next != "" && p.Closes.After(now)
+	if !setup.HasPolicy && (p.Cause == Voided || replacedInOpenPeriod) {
+		p.Due = true
+	}
+	return p
 }

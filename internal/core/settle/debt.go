@@ -10,25 +10,25 @@ import (
 // Debt is usage that no invoice will bill: what a finalized line lacks, or a gap. It is negative if the customer is
 // owed something.
 type Debt struct {
-	Gap                      // of a line, only Used, and the place with the cause Late
-	Lined    bool            // it is a line's
+	Gap                      // if it is a line's, the cause is Late, and Used is the line's time
+	Lined    bool            // it is a line's, and no gap
 	Invoiced decimal.Decimal // by that line
-	Amount   decimal.Decimal
+	Amount   decimal.Decimal // all of the debt, with what is decided
 
 	// These are parts of Amount.
-	Missed  decimal.Decimal // the provider can bill it on another line
-	Late    decimal.Decimal // of Missed, what has provably come after the invoice
-	Stuck   decimal.Decimal // it waits for a person, as a rejected item does
-	Shifted decimal.Decimal // the line has billed it in place of the next one
+	Rebillable decimal.Decimal // no line has it or will get it, so it can be sent again
+	Late       decimal.Decimal // of Rebillable, what has provably come after the invoice
+	Stuck      decimal.Decimal // its items wait for a person, as a rejected one does
+	Shifted    decimal.Decimal // the line has billed it in place of the next one; negative
 
 	Withdrawn decimal.Decimal // what people have abandoned, and so isn't in Amount
 	Unit      int64           // how much usage a unit of Amount stands for, if more than 1
-	Void      bool            // its invoice is, so nothing that was carried from it is owed
+	Void      bool            // its invoice is void or replaced, so nothing that was carried from it is owed
 	Credited  bool            // its invoice has credit notes
-	Obstacles []Obstacle
-	Decisions []Decision
-	LastDay   time.Time // of the latest verdict
-	Own       *Quote    // nil until the debt was read anew
+	Findings  Findings
+	Decisions []Decision // so far, oldest first
+	LastDay   time.Time  // of the latest verdict
+	Own       *Quote     // the price of its own line; nil until the debt was read anew
 }
 
 // Intent says what a write-off means. A person need not say.
@@ -67,7 +67,8 @@ func (d *Decision) Empty() bool {
 	return d.Carried.IsZero() && d.WrittenOff.IsZero() && d.Free.IsZero()
 }
 
-// Common returns the amount that is nearer to 0, or 0 if their signs differ.
+// Common returns the part that two amounts have in common: the one that is nearer to 0, or 0 if their signs differ.
+// That is 3 for 3 and 5, -3 for -3 and -5, and 0 for -3 and 5.
 func Common(a, b decimal.Decimal) decimal.Decimal {
 	switch {
 	case a.Sign() != b.Sign():
@@ -82,22 +83,26 @@ func Common(a, b decimal.Decimal) decimal.Decimal {
 //
 // Invariant: Debt.Amount = carried + written off + owed + stuck.
 type balance struct {
-	owed, stuck decimal.Decimal // what is undecided: the policy's part, and a person's
-	waived      decimal.Decimal
-	corrected   decimal.Decimal // how much more was waived before a correction
-	unclear     decimal.Decimal // written off, and perhaps billed by hand
-	free        decimal.Decimal // with the amends
-	mostFree    decimal.Decimal // without them, before any correction
-	amends      decimal.Decimal
-	overpaid    decimal.Decimal // what the amends are for
-	lapsed      decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
+	owed  decimal.Decimal // undecided, and the policy's to settle; negative if the customer is owed it
+	stuck decimal.Decimal // undecided, and a person's: see Debt.Stuck
 
-	carried, cost decimal.Decimal // by the policy: see Decision.Cost
-	byPerson      bool            // somebody else has decided a part
+	waived    decimal.Decimal
+	corrected decimal.Decimal // how much more was waived before a correction
+	unclear   decimal.Decimal // written off without an intent, so perhaps billed by hand
+	lapsed    decimal.Decimal // written off while it was stuck, and abandoned since; the others are without it
+
+	free     decimal.Decimal // with the amends
+	mostFree decimal.Decimal // without them, before any correction
+	amends   decimal.Decimal
+	overpaid decimal.Decimal // the cost that the amends make up for
+
+	carried  decimal.Decimal
+	cost     decimal.Decimal // of the policy's carries: see Decision.Cost
+	byPerson bool            // a person has carried a part, or may have billed one by hand
 }
 
 func (d *Debt) balance() (b balance) {
-	var stuck, withdrawn, most decimal.Decimal
+	var stuck, withdrawn, mostWaived decimal.Decimal
 	b.owed = d.Amount
 	for i := range d.Decisions {
 		made := &d.Decisions[i]
@@ -108,7 +113,9 @@ func (d *Debt) balance() (b balance) {
 		b.mostFree = decimal.Max(b.mostFree, b.free.Sub(b.amends))
 		b.carried = b.carried.Add(made.Carried)
 		b.cost = b.cost.Add(made.Cost.Decimal)
-		b.byPerson = b.byPerson || made.Intent != Waived && !made.Empty()
+		if made.Intent != Waived && !made.Empty() {
+			b.byPerson = true
+		}
 		if !made.Stuck.IsZero() {
 			stuck = stuck.Add(made.Stuck)
 			withdrawn = made.Withdrawn
@@ -116,30 +123,33 @@ func (d *Debt) balance() (b balance) {
 		switch rest := made.WrittenOff.Sub(made.Free).Sub(made.Stuck); made.Intent {
 		case Waived:
 			b.waived = b.waived.Add(rest)
-			most = decimal.Max(most, b.waived)
+			mostWaived = decimal.Max(mostWaived, b.waived)
 		case "":
 			b.unclear = b.unclear.Add(rest)
 		}
 	}
+	// A person has written off a rejected item of 500, which is no longer stuck. If it was abandoned, the debt has lost
+	// the 500, and the write-off lapses. If it was sent after all, the write-off stays, with an unclear intent.
 	unstuck := stuck.Sub(Common(stuck, d.Stuck))
 	b.lapsed = Common(unstuck, d.Withdrawn.Sub(withdrawn))
 	b.unclear = b.unclear.Add(unstuck).Sub(b.lapsed)
 	b.stuck = d.Stuck.Sub(stuck).Add(unstuck)
 	b.owed = b.owed.Add(b.lapsed).Sub(b.stuck)
-	b.corrected = most.Sub(b.waived)
+	b.corrected = mostWaived.Sub(b.waived)
 	return b
 }
 
 // settled returns how much is decided of the part that isn't stuck.
 func (d *Debt) settled(b balance) decimal.Decimal { return d.Amount.Sub(d.Stuck).Sub(b.owed) }
 
-// within returns what is undecided of a part of the debt. Decisions count against that part first.
-func (d *Debt) within(part decimal.Decimal, b balance) decimal.Decimal {
+// undecidedOf returns what is undecided of a part of the debt. Decisions count against that part first: if 700 of a debt
+// of 1,000 are late and 500 were carried, 200 late ones are undecided.
+func (d *Debt) undecidedOf(part decimal.Decimal, b balance) decimal.Decimal {
 	return Common(Common(part.Sub(d.settled(b)), b.owed), b.owed.Add(b.stuck))
 }
 
 // Carriable returns what a person may carry, unless an obstacle refuses it.
-func (d *Debt) Carriable() decimal.Decimal { return d.within(d.Missed, d.balance()) }
+func (d *Debt) Carriable() decimal.Decimal { return d.undecidedOf(d.Rebillable, d.balance()) }
 
 // WriteOff returns a person's decision about all that is undecided.
 func (d *Debt) WriteOff(intent Intent) Decision {
@@ -148,40 +158,48 @@ func (d *Debt) WriteOff(intent Intent) Decision {
 	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent}
 }
 
-// OwnCost returns what some more of the debt would have cost in its own period. It needs Own.
-func (d *Debt) OwnCost(amount decimal.Decimal) decimal.Decimal {
-	return d.ownLine(amount, d.balance()).Adds(amount)
-}
-
 // ownLine returns the line on top of which some more of the debt would have been billed.
 func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 	own := d.Own.Line
 	own.Decided = d.settled(b)
-	if paid, corrects := d.carryLine(amount, b); corrects && paid.Adds(amount).GreaterThanOrEqual(own.Adds(amount)) {
+	paid, corrects := d.carryLine(amount, b)
+	if corrects && paid.Adds(amount).GreaterThanOrEqual(own.Adds(amount)) {
 		return paid
 	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
 		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: own.dearest()}}}, Off: own.Off}
 	}
-	// Tiers begin again with each price. The customer doesn't pay for a period's dear ones twice.
+	// Tiers begin again with each price, but the customer doesn't pay for a period's dear ones twice. The first 1,000
+	// cost 5 cents and further ones 1. If 1,000 were dropped and the new line bills 2,000, the debt is worth 1 cent each.
 	onTop := own
 	onTop.Quantity = own.Quantity.Add(d.Beside)
-	dearerFor := func(total decimal.Decimal) int { return onTop.worth(total).Cmp(own.worth(total)) }
-	var dearer int
-	if amount.IsNegative() { // a correction goes by the line that has priced its usage
-		dearer = dearerFor(own.Decided) + dearerFor(own.Decided.Add(amount))
-	}
-	if len(own.Tiers) > 1 && cmp.Or(dearer, onTop.Adds(amount).Cmp(own.Adds(amount))) < 0 {
+	if len(own.Tiers) > 1 && cheaperOnTop(own, onTop, amount) {
 		return onTop
 	}
 	return own
 }
 
-// carryLine returns the rate at which the policy has carried the usage that an amount corrects. The customer gets back
-// what was paid, if what stays carried then costs no more than on its own line.
+// cheaperOnTop reports whether an amount costs less on top of its period's other usage than on a line of its own.
+func cheaperOnTop(alone, onTop Line, amount decimal.Decimal) bool {
+	if amount.IsNegative() { // a correction goes by the line that has priced its usage
+		corrected := alone.Decided.Add(amount)
+		before := onTop.worth(alone.Decided).Cmp(alone.worth(alone.Decided))
+		after := onTop.worth(corrected).Cmp(alone.worth(corrected))
+		if before+after != 0 {
+			return before+after < 0
+		}
+	}
+	return onTop.Adds(amount).LessThan(alone.Adds(amount))
+}
+
+// carryLine returns the rate at which the policy has carried the usage that an amount corrects, and whether that rate
+// applies. 400 were dropped at 2 cents and carried at 1. A correction of -30 is then worth the 30 cents that were paid,
+// and not 60. That holds only if what stays carried costs no more than on its own line.
 func (d *Debt) carryLine(amount decimal.Decimal, b balance) (Line, bool) {
 	stays := b.carried.Add(amount)
-	if !amount.IsNegative() || stays.IsNegative() || !b.cost.IsPositive() || b.byPerson || !b.amends.IsZero() {
+	correctsCarry := amount.IsNegative() && !stays.IsNegative()
+	rateKnown := b.cost.IsPositive() && !b.byPerson && b.amends.IsZero()
+	if !correctsCarry || !rateKnown {
 		return Line{}, false
 	}
 	rate, _ := b.cost.QuoRem(b.carried, 12)
@@ -189,17 +207,30 @@ func (d *Debt) carryLine(amount decimal.Decimal, b balance) (Line, bool) {
 	return paid, stays.Mul(rate).LessThanOrEqual(d.Own.worth(d.settled(b).Add(amount)))
 }
 
-// carriedIn adds up the decisions by which the policy, or anybody, has carried usage at some time.
-func (d *Debt) carriedIn(in Span, byAnybody bool) (sum Decision) {
+// policyCarriesIn adds up the decisions by which the policy has carried the debt to the line of some time.
+func (d *Debt) policyCarriesIn(line Span) Decision {
+	var bounded []Decision
 	for _, made := range d.Decisions {
-		if at := cmp.Or(made.Dated, made.At); in.Has(at) && (made.Cost.Valid || byAnybody) {
-			sum.Dated = at
-			sum.Carried = sum.Carried.Add(made.Carried)
-			sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
-			sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)
-			sum.Floor = decimal.Max(sum.Floor, made.Floor)
-			sum.Onto = cmp.Or(made.Onto, sum.Onto)
+		if made.Cost.Valid {
+			bounded = append(bounded, made)
 		}
+	}
+	return sumIn(bounded, line)
+}
+
+// sumIn adds up the decisions whose items have a time within a line's. Dated and Onto are those of the latest.
+func sumIn(decisions []Decision, line Span) (sum Decision) {
+	for _, made := range decisions {
+		at := cmp.Or(made.Dated, made.At)
+		if !line.Has(at) {
+			continue
+		}
+		sum.Dated = at
+		sum.Carried = sum.Carried.Add(made.Carried)
+		sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
+		sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)
+		sum.Floor = decimal.Max(sum.Floor, made.Floor)
+		sum.Onto = cmp.Or(made.Onto, sum.Onto)
 	}
 	return sum
 }

@@ -13,7 +13,7 @@ func TestCorrectionOfFreeUsageIsNoRefund(t *testing.T) {
 	three := decimal.NewFromInt(3)
 	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: two}, {Unit: three}}}}}
 	debt := Debt{
-		Gap: Gap{Place: Place{Cause: Dropped}, Beside: three}, Amount: one, Missed: one, Own: &price,
+		Gap: Gap{Place: Place{Cause: Dropped}, Beside: three}, Amount: one, Rebillable: one, Own: &price,
 		Decisions: []Decision{{WrittenOff: two, Free: two, Intent: Waived}},
 	}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
@@ -32,7 +32,7 @@ func TestCorrectionOfACarryIsCreditedAtItsRate(t *testing.T) {
 	owed := decimal.NewFromInt(362)
 	now := time.Now()
 	debt := Debt{
-		Gap: Gap{Place: Place{Cause: Dropped}}, Amount: owed, Missed: owed, Own: new(at(2)),
+		Gap: Gap{Place: Place{Cause: Dropped}}, Amount: owed, Rebillable: owed, Own: new(at(2)),
 		Decisions: []Decision{{At: now.Add(-day), Carried: carried, Cost: decimal.NewNullDecimal(carried), Intent: Waived}},
 	}
 	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day / 2)}, Quote: at(1)}
@@ -53,11 +53,11 @@ func TestCarriedPeakShrinksOnItsOwnLine(t *testing.T) {
 	period := Place{Cause: Dropped, Period: now.Add(-30 * day), Closes: now.Add(-time.Hour)}
 	carry := Decision{At: now.Add(-day), Carried: carried, Cost: decimal.NewNullDecimal(carried), Intent: Waived}
 	gap := Debt{Gap: Gap{Place: period, Peak: true}, Amount: carried.Sub(gain), Own: &price, Decisions: []Decision{carry}}
-	gap.Missed = gap.Amount
-	line := Debt{Lined: true, Amount: gain, Missed: gain, Own: &price}
+	gap.Rebillable = gap.Amount
+	line := Debt{Lined: true, Amount: gain, Rebillable: gain, Own: &price}
 	line.Cause = Late
 	line.Used = Span{Start: now.Add(-10 * day), End: period.Closes}
-	ended := &Opening{Obstacle: Bars.Refuse("no subscription")}
+	ended := &Opening{Obstacle: noSubscription}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, made := Decide(Account{Debts: []Debt{gap, line}, Open: ended}, policy, now)
 	if verdicts[0].State != Settled || !made[0].Carried.Equal(gain.Neg()) || !made[0].Dated.Equal(carry.At) {
@@ -136,7 +136,7 @@ func TestFailedCreditOfPartlyFreeUsageIsGivenAgain(t *testing.T) {
 			Cost: decimal.NewNullDecimal(n(carried)),
 		}
 	}
-	source := Debt{Lined: true, Amount: n(3), Missed: n(3), Own: new(at(95))}
+	source := Debt{Lined: true, Amount: n(3), Rebillable: n(3), Own: new(at(95))}
 	source.Cause = Late
 	source.Decisions = []Decision{made(40, 5, 5), made(10, -5, -2)}
 	source.Decisions[1].Floor = n(105)
@@ -158,7 +158,7 @@ func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
 		"a credit that was partly worthless": {first: 0, debt: -500, invoiced: 900, credit: -100},
 	} {
 		quote := Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: n(1000), Unit: n(tt.first)}, {Unit: one}}}, Quantity: n(3000)}}
-		a := Account{Debts: []Debt{{Lined: true, Amount: n(tt.debt), Missed: n(tt.debt), Own: &quote}}}
+		a := Account{Debts: []Debt{{Lined: true, Amount: n(tt.debt), Rebillable: n(tt.debt), Own: &quote}}}
 		a.Debts[0].Cause = Late
 		decide := func(now time.Time) Decision {
 			a.Open = &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: quote}
@@ -180,14 +180,14 @@ func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
 func TestUnbalancedAccountTakesACarryBack(t *testing.T) {
 	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}}}
 	now := time.Now()
-	late := Debt{Lined: true, Amount: one, Missed: one, Own: &price}
+	late := Debt{Lined: true, Amount: one, Rebillable: one, Own: &price}
 	late.Cause = Late
 	credited := late
 	credited.Credited = true
 	credited.Decisions = []Decision{{At: now, Carried: one, Cost: decimal.NewNullDecimal(one), Intent: Waived}}
 	credit := late
 	credit.Amount = one.Neg()
-	credit.Missed = one.Neg()
+	credit.Rebillable = one.Neg()
 	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: price}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, made := Decide(Account{Debts: []Debt{late, credited, credit}, Open: open, Unbalanced: true}, policy, now)

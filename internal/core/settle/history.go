@@ -108,7 +108,7 @@ func (s *Subscription) Charges(at time.Time) bool {
 }
 
 // MayMatch reports whether two names are the same, or one of them is "" and so unknown.
-func MayMatch(a, b string) bool { return cmp.Or(a, b) == cmp.Or(b, a) }
+func MayMatch(a, b string) bool { return a == b || a == "" || b == "" }
 
 // hasLine reports whether a line that may be the subscription's meets a condition.
 func (s *Subscription) hasLine(lines []Invoiced, meets func(*Invoiced) bool) bool {
@@ -140,7 +140,7 @@ func (h *History) Place(u Usage, now time.Time) Place {
 			continue
 		}
 		switch p := h.placeIn(s, u, now); {
-		case p.Cause.Rule().rank > found.Cause.Rule().rank:
+		case p.Cause.rank() > found.Cause.rank():
 			found = p
 		case p.Cause.Rule().Owed && found.Cause.Rule().Owed: // it is no one subscription's
 			found.Cause = found.Cause.and(p.Cause)
@@ -170,31 +170,33 @@ func (s *Subscription) around(meter string, at time.Time) (before, own Term) {
 
 // pricing is what a subscription's terms say about some time.
 type pricing struct {
-	Term        // the first that has ended since, if any
-	priced bool // as far as weir knows
-	known  bool // no event is missing
-	once   bool // a term or a line shows that it had a price then or earlier
-	cut    bool // the term has ended within that time's period
-	paused bool
-	stops  time.Time // when the next pause began
+	Term               // the first that has ended since, if any
+	priced        bool // the meter had a price then, as far as weir knows
+	known         bool // no event is missing
+	everPriced    bool // a term or a line shows that it had a price then or earlier
+	endedInPeriod bool // the price was replaced or removed within that time's billing period
+	paused        bool
+	nextPause     time.Time // when the next pause began, or zero
 }
 
 func (h *History) pricing(s *Subscription, at time.Time) pricing {
 	before, own := s.around(h.Meter, at)
 	p := pricing{Term: own, priced: len(s.Periods) > 0}
-	p.once = before.Price != "" || s.hasLine(h.Lines, func(l *Invoiced) bool { return !l.Start.After(at) })
+	p.everPriced = before.Price != "" || s.hasLine(h.Lines, func(l *Invoiced) bool { return !l.Start.After(at) })
+	// Each event names the next price. If that isn't the price that ends next, or holds now, an event is missing.
 	fits := (before.Next != "") == p.priced
 	if own.Kind != "" {
 		p.priced = own.Price != ""
-		p.cut = p.priced && !at.Before(own.Start)
+		p.endedInPeriod = p.priced && !at.Before(own.Start)
 		fits = before.Next == own.Price
 	}
 	unclear := slices.ContainsFunc(s.Terms, func(t Term) bool { return t.Kind == UnknownTerm })
 	p.known = h.Known.Has(at) && !unclear && (fits || !h.Known.Has(before.End))
 
-	switch before, own = s.around("", at); own.Kind {
+	before, own = s.around("", at)
+	switch own.Kind {
 	case ActiveTerm:
-		p.stops = own.End
+		p.nextPause = own.End
 	case PausedTerm:
 		p.paused = p.known || before.Kind == ActiveTerm
 	default:
@@ -206,63 +208,79 @@ func (h *History) pricing(s *Subscription, at time.Time) pricing {
 // placeIn returns the place of usage that no line covers, by one subscription.
 func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	price := h.pricing(s, u.At)
-	latest := !u.At.Before(minute(s.Renewed))
-	p := Place{Closes: s.Renewed, flexible: s.Flexible}
+	p, open := h.periodAt(s, u.At, price, now)
+	switch {
+	case price.known && !price.priced && price.everPriced:
+		return Place{Cause: Removed, Closes: p.Closes}
+	case price.known && !price.priced:
+		return Place{Cause: Unpriced, Closes: p.Closes}
+	case !price.known && price.Price == "" && !price.everPriced && h.neverPriced(s, u.At):
+		p.Cause = Unpriced
+		p.Due = open && s.Flexible // the next invoice may show a price that was removed
+		return p
+	case price.paused:
+		return Place{Cause: Pause}
+	case open && price.priced && !price.endedInPeriod:
+		p.Cause = Current
+		return p
+	case s.Trial.Has(u.At), price.endedInPeriod && price.Kind == TrialTerm:
+		p.Cause = Trial
+		h.awaitDrafts(s, u.At, &p, now)
+		return p
+	}
+
+	p.Cause = h.cause(s, u, price)
+	draft := h.awaitDrafts(s, u.At, &p, now)
+	dropped := price.endedInPeriod && !s.Flexible
+	if dropped && (price.Next == "" || open) { // no invoice will bring it
+		p.Due = false
+		return p
+	}
+	if !draft.Stalled || p.Cause == Dropped {
+		return p
+	}
+	if s.CollectionPaused && s.Ended.IsZero() { // its invoices stay drafts on purpose
+		return Place{Cause: Pause}
+	}
+	return Place{Term: p.Term, Cause: Drafted, Period: draft.Start, Closes: draft.End, flexible: s.Flexible}
+}
+
+// inLatestPeriod reports whether a time is in the subscription's current period, or in its last one.
+func (s *Subscription) inLatestPeriod(at time.Time) bool { return !at.Before(minute(s.Renewed)) }
+
+// periodAt returns the term and the billing period of a time, as a place without a cause, and whether that period
+// still goes on.
+func (h *History) periodAt(s *Subscription, at time.Time, price pricing, now time.Time) (p Place, open bool) {
+	latest := s.inLatestPeriod(at)
+	p = Place{Closes: s.Renewed, flexible: s.Flexible}
 	if latest {
 		p.Period = minute(s.Renewed)
-		p.Closes = cmp.Or(price.stops, s.Ended)
-	} else if before, _ := s.around(h.Meter, u.At); minute(before.PeriodEnd).Equal(minute(s.Renewed)) {
+		p.Closes = cmp.Or(price.nextPause, s.Ended)
+	} else if before, _ := s.around(h.Meter, at); minute(before.PeriodEnd).Equal(minute(s.Renewed)) {
 		p.Period = before.Start // no line shows it yet
 	}
-	open := p.Closes.IsZero()
+	open = p.Closes.IsZero()
+
 	invoiced := false
-	for _, l := range h.Lines {
-		if l.Subscription == s.ID && (Span{Start: l.Period, End: l.Start}).Has(u.At) {
+	for _, l := range h.Lines { // the line of a later price shows when the period began
+		if l.Subscription == s.ID && (Span{Start: l.Period, End: l.Start}).Has(at) {
 			p.Period = l.Period
 			invoiced = invoiced || !l.End.Before(minute(p.Closes))
 		}
 	}
-	eventIsLate := price.known && !price.cut
-	p.Due = open || now.Sub(p.Closes) < DraftLag && (!invoiced || eventIsLate)
+	justClosed := now.Sub(p.Closes) < DraftLag
+	eventIsLate := price.known && !price.endedInPeriod
+	p.Due = open || justClosed && (!invoiced || eventIsLate)
 	p.Last = !open && (latest || len(s.Periods) == 0)
-	if price.cut {
+
+	if price.endedInPeriod {
 		p.Term = price.Term
 		p.Period = price.Start
 		p.Closes = earlier(cmp.Or(p.Closes, price.PeriodEnd), price.PeriodEnd)
 	}
 	p.Subscription = s.ID
 	p.Meter = h.Meter
-
-	switch {
-	case price.known && !price.priced:
-		p = Place{Cause: Unpriced, Closes: p.Closes}
-		if price.once {
-			p.Cause = Removed
-		}
-	case !price.known && price.Price == "" && !price.once && h.neverPriced(s, u.At):
-		p.Cause = Unpriced
-		p.Due = open && s.Flexible
-	case price.paused:
-		p = Place{Cause: Pause}
-	case open && price.priced && !price.cut:
-		p.Cause = Current
-	case s.Trial.Has(u.At), price.cut && price.Kind == TrialTerm:
-		p.Cause = Trial
-		h.awaitDrafts(s, u.At, &p, now)
-	default:
-		p.Cause = h.cause(s, u, price, latest && !s.Ended.IsZero())
-		stalled := h.awaitDrafts(s, u.At, &p, now)
-		switch dropped := price.cut && !s.Flexible; {
-		case dropped && price.Next == "", dropped && open: // no invoice will bring it
-			p.Due = false
-		case !stalled.Stalled, p.Cause == Dropped:
-		case s.CollectionPaused && s.Ended.IsZero():
-			p = Place{Cause: Pause}
-		default:
-			p = Place{Term: p.Term, Cause: Drafted, Period: stalled.Start, Closes: stalled.End, flexible: s.Flexible}
-		}
-	}
-	return p
+	return p, open
 }
 
 // neverPriced reports whether neither an item nor a later line suggests that the subscription had a price at a time.
@@ -275,46 +293,59 @@ func (h *History) neverPriced(s *Subscription, at time.Time) bool {
 func (h *History) awaitDrafts(s *Subscription, at time.Time, p *Place, now time.Time) (stalled Draft) {
 	began := later(p.Period, minute(s.Started))
 	for _, d := range h.Drafts {
-		switch age := now.Sub(d.End); {
-		case !d.Has(at), d.Start.Before(stalled.Start):
-		case d.Start.Before(began) && d.End.Sub(began) <= DraftLag: // it is the previous period's
-		case age > LongDraft, d.Stalled && !s.Ended.IsZero() && age > DraftLag:
+		ofPreviousPeriod := d.Start.Before(began) && d.End.Sub(began) <= DraftLag
+		if !d.Has(at) || d.Start.Before(stalled.Start) || ofPreviousPeriod {
+			continue
+		}
+		age := now.Sub(d.End)
+		leftByCancellation := d.Stalled && !s.Ended.IsZero() && age > DraftLag
+		if age > LongDraft || leftByCancellation {
 			stalled = Draft{Span: d.Span, Stalled: true}
-		default:
+		} else {
 			p.Due = true
 		}
 	}
 	return stalled
 }
 
-// cause returns why usage that may have had a price has no line. final means that its period ended the subscription.
-func (h *History) cause(s *Subscription, u Usage, price pricing, final bool) Cause {
-	has := func(meets func(*Invoiced) bool) bool { return s.hasLine(h.Lines, meets) }
-	adjoins := func(l *Invoiced) bool { return l.End.Equal(minute(u.At)) && l.End.Equal(minute(s.Ended)) }
-	itemized := s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.End.Equal(minute(price.End)) })
+// cause returns why usage that may have had a price has no line. The first case that fits holds.
+func (h *History) cause(s *Subscription, u Usage, price pricing) Cause {
+	cancelled := s.inLatestPeriod(u.At) && !s.Ended.IsZero() // in the usage's period
+	inMinuteOfCancellation := s.hasLine(h.Lines, func(l *Invoiced) bool {
+		return l.End.Equal(minute(u.At)) && l.End.Equal(minute(s.Ended))
+	})
+	itemAtChange := s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.End.Equal(minute(price.End)) })
+	itemLater := s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.Fixed.After(u.At) })
+	sentBeforeChange := Span{Start: s.Started, End: minute(price.End)}.Has(u.Accepted)
+	invoicedLater := s.hasLine(h.Lines, func(l *Invoiced) bool { return l.End.After(u.At) && !l.Interim })
+	thresholdInTerm := s.hasLine(h.Lines, func(l *Invoiced) bool {
+		return l.Interim && Span{Start: price.Start, End: price.End}.Has(l.End)
+	})
 	switch {
-	case has(adjoins):
+	case inMinuteOfCancellation:
 		return Unshown
-	case s.Eventless && !price.once && h.cameAfterInvoice(s, u): // a removed price looks like a line that was left out
+	case s.Eventless && !price.everPriced && h.cameAfterInvoice(s, u):
+		// The invoice has left out a line without usage. After an earlier line, a removed price would look the same.
 		return Late
 	case s.Eventless:
 		return Unrated
-	case !price.known, !price.cut && !final:
+	case !price.known, !price.endedInPeriod && !cancelled:
 		return Unknown
-	case itemized && Span{Start: s.Started, End: minute(price.End)}.Has(u.Accepted):
+	case itemAtChange && sentBeforeChange:
 		return InItem
-	case itemized:
+	case itemAtChange:
 		return Unshown
-	case price.cut && s.Flexible && s.hasLine(h.Bare, func(l *Invoiced) bool { return l.Fixed.After(u.At) }):
+	case price.endedInPeriod && itemLater:
 		return Itemized
-	case final && !has(func(l *Invoiced) bool { return l.End.After(u.At) && !l.Interim }):
+	case cancelled && !invoicedLater:
 		return Uninvoiced
 	case s.Flexible, price.Next == "":
 		return Unprorated
-	case has(func(l *Invoiced) bool { return l.Interim && Span{Start: price.Start, End: price.End}.Has(l.End) }):
+	case thresholdInTerm:
 		return Interim
+	default:
+		return Dropped
 	}
-	return Dropped
 }
 
 func (h *History) cameAfterInvoice(s *Subscription, u Usage) bool {

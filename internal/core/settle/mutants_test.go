@@ -18,13 +18,13 @@ var mutants = []struct {
 }{
 	{"bound.go", "open.AddsAtMost(units).LessThanOrEqual(decimal.Min(own.Adds(free.Add(units)), cost))", true, "overcharged"},
 	{"bound.go", "open.AddsAtMost(s.Fits).LessThanOrEqual(owed)", true, "overcharged"},
-	{"decide.go", "h.policy.Choices[d.Cause] == Carry", true, "overcharged"},
-	{"decide.go", "h.owed.Add(h.waived).GreaterThanOrEqual(d.Shifted)", true, "the policy writes off -"},
-	{"decide.go", "total.LessThanOrEqual(h.policy.Limit.Decimal)", true, "the policy writes off"},
-	{"decide.go", "!h.policy.Carry || amount.IsZero()", true, "an open line had the same price"},
+	{"decide.go", "s.policy.Choices[s.debt.Cause] == Carry", true, "overcharged"},
+	{"decide.go", "s.owed.Add(s.waived).GreaterThanOrEqual(s.debt.Shifted)", true, "the policy writes off -"},
+	{"decide.go", "total.LessThanOrEqual(s.policy.Limit.Decimal)", true, "the policy writes off"},
+	{"decide.go", "!s.policy.Carry || amount.IsZero()", true, "an open line had the same price"},
 	{"history.go", "p.known || before.Kind == ActiveTerm", false, "false alarm"},
 	{"history.go", "s.Trial.Has(u.At)", true, "unbalanced"},
-	{"survey.go", "slices.ContainsFunc(c.Windows, among)", false, "overcharged"},
+	{"period.go", "slices.ContainsFunc(c.Windows, among)", false, "overcharged"},
 }
 
 // One program has all mutants, and its environment chooses one.

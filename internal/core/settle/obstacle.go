@@ -1,42 +1,431 @@
 package settle
 
-import "slices"
+import "fmt"
 
-// Effect is what an obstacle does to the policy. Of several, the last one here holds.
+// This file has the reasons for which usage isn't carried, apart from its cause: see cause.go for those. Package
+// invoice only reports Findings. What they mean is decided here, for the policy and for a person's preview alike.
+
+// Effect is what an obstacle does to the policy. Of several, the one that comes last in this list holds.
 type Effect int
 
 // The effects.
 const (
-	Allows   Effect = iota // it only concerns a person
-	Defers                 // no open line can take the usage, but a later one may
-	Bars                   // the usage isn't carried. It may be free, or be written off
-	Doubts                 // only a person may decide
-	Suspends               // nothing is decided until the provider has done something, however long that takes
-	Delays                 // nothing is decided in this round. If that lasts, a person is needed
+	NoEffect       Effect = iota // the policy goes on
+	AwaitsTier                   // the open line is too dear now, but may reach a cheaper tier before its last day
+	AwaitsLine                   // no open line can take the usage, but a later one may
+	NoCarry                      // the usage is free, is written off within the limit, or else needs a person
+	NeedsPerson                  // the policy decides nothing, however small the amount is
+	AwaitsProvider               // nothing is decided and nobody is called, however long the obstacle lasts
+	SkipsRound                   // nothing is decided in this round. If that lasts for a day or two, a person is called
 )
 
-// Obstacle is a reason not to carry usage. The zero value is none.
-type Obstacle struct {
-	Effect  Effect
-	Why     string
-	Refuses bool // a person can't carry it either, instead of being warned
+// halts reports whether the effect also keeps the policy from writing off, and from calling usage free.
+func (e Effect) halts() bool { return e >= NeedsPerson }
+
+// state returns the state of a debt that the effect halts.
+func (e Effect) state() State {
+	switch e {
+	case AwaitsProvider:
+		return Waiting
+	case SkipsRound:
+		return Delayed
+	default:
+		return Asking
+	}
 }
 
-// Refuse returns an obstacle that also stops a person.
-func (e Effect) Refuse(why string) Obstacle { return Obstacle{Effect: e, Why: why, Refuses: true} }
+// Obstacle is a reason not to carry usage. The zero value is none; every other has a Name and a Why.
+type Obstacle struct {
+	Name   string
+	Effect Effect
+	Why    string
+	// Refuses means that a person can't carry the usage either. Otherwise a person is only warned.
+	Refuses bool
+	// Quiet means that users aren't shown Why: the obstacle soon passes, or the line's causes say the same.
+	Quiet bool
+}
 
-// Warn returns an obstacle that a person may overrule.
-func (e Effect) Warn(why string) Obstacle { return Obstacle{Effect: e, Why: why} }
+// shown returns the text that users see, or "".
+func (o Obstacle) shown() string {
+	if o.Quiet {
+		return ""
+	}
+	return o.Why
+}
 
-// If returns the obstacle if a condition holds, and otherwise none.
-func (o Obstacle) If(holds bool) Obstacle {
-	if holds {
-		return o
+// worst returns the first of the obstacles with the strongest effect. It returns none if none has an effect.
+func worst(all ...Obstacle) Obstacle {
+	var found Obstacle
+	for _, o := range all {
+		if o.Effect > found.Effect {
+			found = o
+		}
+	}
+	return found
+}
+
+// Findings are the facts about a debt that may speak against a carry. The zero value has none.
+type Findings struct {
+	// The comparison of the line has found these.
+	Level           bool   // the meter bills its latest value, such as a number of seats
+	ProviderForbids string // why the provider's prices allow no carry, or ""
+	InPriceUnits    bool   // the line's quantity is divided or rounded
+	PriceUnproven   bool   // the meter may have had no price for a part of the time
+	Unbillable      bool   // the invoice isn't charged
+	RefundUnfounded bool   // a refund is on record, and the line no longer has too much
+	BoundUnknown    bool   // a window has usage from both sides of the line's start or end
+	LacksTimely     bool   // the line lacks usage that the provider had accepted in time
+	MeterGuessed    bool   // an item may have been sent to another meter
+	CarryUnaccepted bool   // the invoice is void, and the provider hasn't accepted what was carried from it
+	WindowDividing  bool   // a window across a bound is about to be divided
+	TrialUnread     bool   // the provider hasn't said yet whether the line is a trial
+	BelowZero       bool   // corrections exceed the line's usage, and the provider has billed 0
+	Unexplained     bool   // a part of the difference has a cause that no policy settles
+	HiddenFraction  bool   // the line may bill a fraction of a unit that it doesn't show
+
+	// Only a relay's round sets these.
+	Final         bool // the debt is settled for good. It is in the account for its period's limit, or for amends
+	EventsComing  bool // the provider's events of its time are about to be read
+	Unsent        bool // some of its items are still to be sent
+	BeforeUpgrade bool // its period was invoiced under a release that didn't settle gaps and void lines
+
+	// These are known once the debt was read anew, together with Debt.Own.
+	DatabasesUncompared bool // there are several databases, and the line was compared with only one
+	Restored            bool // a database was restored or has failed over since the usage
+	RivalLine           bool // another line or gap accounts for some of the same time
+	PendingItem         bool // an invoice item that may bill the usage waits for an invoice
+}
+
+// obstacles returns all that a debt's findings say against a carry. THEIR ORDER MATTERS: users see the first of those
+// with the strongest effect, and a preview the first that refuses.
+func (d *Debt) obstacles() []Obstacle {
+	all := append(d.lineObstacles(), d.roundObstacles()...)
+	neverCarried := worst(all...).Effect == NoCarry
+	found := &d.Findings
+	if found.DatabasesUncompared {
+		all = append(all, Obstacle{
+			Name: "databases_uncompared", Effect: NeedsPerson, Refuses: true,
+			Why: "the line can no longer be compared with the total of all databases",
+		})
+	}
+	// 700 were carried on Monday, and Sunday's backup was restored. Usage that is never carried has no such risk.
+	if found.Restored && !neverCarried {
+		all = append(all, Obstacle{
+			Name: "restored", Effect: NeedsPerson,
+			Why: "a restore or failover may have lost the record of an earlier carry: " +
+				"check with weir reconcile that the provider has no more than weir sent",
+		})
+	}
+	// Two subscriptions overlap, and both lines lack the same 700. Carrying both would bill 1,400.
+	if found.RivalLine && !d.Void {
+		all = append(all, Obstacle{
+			Name: "rival_line", Effect: NoCarry, Refuses: true,
+			Why: "another line bills the same meter in this period",
+		})
+	}
+	if found.PendingItem {
+		all = append(all, Obstacle{
+			Name: "pending_item", Effect: AwaitsProvider, Refuses: true,
+			Why: "the change of its price has left an invoice item, which waits for the next invoice",
+		})
+	}
+	return all
+}
+
+// lineObstacles returns those that follow from the comparison of the debt's own line.
+func (d *Debt) lineObstacles() (all []Obstacle) {
+	found := &d.Findings
+	// March lacks 3 seats. Sending 3 in April would replace April's 40.
+	if found.Level {
+		all = append(all, Obstacle{
+			Name: "level", Effect: NoCarry, Refuses: true,
+			Why: "a level is never carried forward: it would replace the current one",
+		})
+	}
+	// This doesn't halt the policy, which must first take back an open carry. It then meets creditNotes.
+	if d.Credited {
+		all = append(all, Obstacle{
+			Name: "credited", Effect: NoEffect, Refuses: true,
+			Why: "the invoice has credit notes",
+		})
+	}
+	if found.ProviderForbids != "" && !d.Void {
+		all = append(all, Obstacle{Name: "provider_forbids", Effect: NoCarry, Refuses: true, Why: found.ProviderForbids})
+	}
+	// A line shows 3 packs of 1,000, and should show 4. It lacks anything from 1 to 1,999 units.
+	if found.InPriceUnits {
+		all = append(all, Obstacle{
+			Name: "in_price_units", Effect: NoCarry, Refuses: true,
+			Why: "the price divides or rounds the usage, so the line doesn't tell how much it lacks",
+		})
+	}
+	if found.PriceUnproven {
+		all = append(all, Obstacle{Name: "price_unproven", Effect: NoCarry, Refuses: true, Why: unshownPrice})
+	}
+	if found.Unbillable {
+		all = append(all, Obstacle{
+			Name: "unbillable", Effect: NoCarry,
+			Why: "the invoice is unbillable, so another system may have billed the usage",
+		})
+	}
+	// A person has refunded a correction of -200, and the application has then restored the 200.
+	if found.RefundUnfounded {
+		all = append(all, Obstacle{
+			Name: "refund_unfounded", Effect: NoCarry,
+			Why: "a refund is on record, but the line is right after all",
+		})
+	}
+	if found.BoundUnknown {
+		all = append(all, Obstacle{
+			Name: "bound_unknown", Effect: NoCarry,
+			Why: "weir didn't know a bound of this line in time, " +
+				"so some of the usage may belong to another period or to none",
+		})
+	}
+	// The line lacks 5 users from before a change of price, and bills 5 from after it. They may be the same.
+	if d.Peak && found.LacksTimely {
+		all = append(all, Obstacle{
+			Name: "peak_may_be_billed", Effect: NoCarry, Refuses: true,
+			Why: "a maximum or a number of unique keys is billed once for each period, and the line may have " +
+				"the same: if the customer owes more, bill it by hand; then write it off",
+		})
+	}
+	if found.MeterGuessed {
+		all = append(all, Obstacle{
+			Name: "meter_guessed", Effect: NeedsPerson,
+			Why: "weir has no record of the meter that some of this usage was sent to: " +
+				"if its feature was ever mapped to another meter, check that no invoice has billed it there",
+		})
+	}
+	if found.CarryUnaccepted {
+		all = append(all, Obstacle{
+			Name: "carry_unaccepted", Effect: SkipsRound,
+			Why: "an item that carries this usage isn't accepted, so taking it back may bill too little instead",
+		})
+	}
+	if found.WindowDividing {
+		all = append(all, Obstacle{
+			Name: "window_dividing", Effect: SkipsRound, Quiet: true,
+			Why: "a window is about to be divided, which may change the difference",
+		})
+	}
+	if found.TrialUnread && !d.Void {
+		all = append(all, Obstacle{
+			Name: "trial_unread", Effect: SkipsRound, Quiet: true,
+			Why: "the line may yet turn out to be a trial",
+		})
+	}
+	// A line has 1,000 of usage and a correction of -3,000. It bills 0, so the customer is still owed 2,000.
+	if found.BelowZero {
+		all = append(all, refundDue(Obstacle{}))
+	}
+	if found.Unexplained {
+		all = append(all, Obstacle{
+			Name: "unexplained", Effect: NeedsPerson, Quiet: true,
+			Why: "a part of the difference isn't usage that has missed its line",
+		})
+	}
+	return all
+}
+
+// roundObstacles returns those that follow from how far the relays have come.
+func (d *Debt) roundObstacles() (all []Obstacle) {
+	found := &d.Findings
+	if found.Final {
+		all = append(all, Obstacle{
+			Name: "final", Effect: AwaitsProvider, Quiet: true,
+			Why: "it is settled for good",
+		})
+	}
+	if found.EventsComing && d.Cause == Unknown {
+		all = append(all, Obstacle{
+			Name: "events_coming", Effect: AwaitsProvider,
+			Why: "the events of its time aren't read yet",
+		})
+	}
+	if found.Unsent {
+		all = append(all, Obstacle{
+			Name: "unsent", Effect: SkipsRound, Quiet: true,
+			Why: "some of its usage is still to be sent",
+		})
+	}
+	if found.BeforeUpgrade {
+		all = append(all, Obstacle{
+			Name: "before_upgrade", Effect: NoCarry,
+			Why: "its period was invoiced before weir was upgraded, so somebody may have settled it by hand",
+		})
+	}
+	return all
+}
+
+// The obstacles of the open line. History.Opening finds them.
+var (
+	noSubscription = Obstacle{
+		Name: "no_open_line", Effect: NoCarry, Refuses: true,
+		Why: "the customer has no subscription that would bill the usage in its current period",
+	}
+	billsNothingNow = Obstacle{
+		Name: "bills_nothing_now", Effect: AwaitsLine, Refuses: true,
+		Why: "the subscription is paused or in a trial, so it would bill nothing now",
+	}
+	nearRenewal = Obstacle{
+		Name: "near_renewal", Effect: SkipsRound, Refuses: true,
+		Why: "the customer's billing period begins or ends within minutes: try again later",
+	}
+	mayNotBeCollected = Obstacle{
+		Name: "uncollected", Effect: AwaitsLine,
+		Why: "the subscription is unpaid or its collection is paused, so its next invoice may never be collected",
+	}
+	severalOpenLines = Obstacle{
+		Name: "several_open_lines", Effect: AwaitsLine,
+		Why: "several subscription items bill this meter now, and each may bill the usage",
+	}
+)
+
+// The obstacles that turn up while a debt is decided: see decide.go.
+var (
+	lineChanging = Obstacle{
+		Name: "line_changing", Effect: SkipsRound, Quiet: true,
+		Why: "this round has sent a correction to a finalized line, which must be compared again",
+	}
+	outsidePolicy = Obstacle{
+		Name: "outside_policy", Effect: NeedsPerson, Quiet: true,
+		Why: "the meter's settings leave it to a person",
+	}
+	stuckItems = Obstacle{
+		Name: "stuck_items", Effect: NeedsPerson, Quiet: true,
+		Why: "some of its items wait for a person",
+	}
+	creditNotes = Obstacle{
+		Name: "credit_notes", Effect: NeedsPerson,
+		Why: "the invoice has credit notes, which may have settled it",
+	}
+	invoicedSurplus = Obstacle{
+		Name: "invoiced_surplus", Effect: NeedsPerson,
+		Why: "another line has more than weir sent, and may have billed it: if so, write this one off first",
+	}
+	unclearWriteOff = Obstacle{
+		Name: "unclear_write_off", Effect: NeedsPerson,
+		Why: "it corrects usage that a person wrote off, and may have billed by hand",
+	}
+	periodMayBill = Obstacle{
+		Name: "period_may_bill", Effect: AwaitsProvider,
+		Why: "its period may still bill it",
+	}
+	invoiceDue = Obstacle{
+		Name: "invoice_due", Effect: AwaitsProvider,
+		Why: "its period isn't invoiced yet",
+	}
+	nothingToCarry = Obstacle{
+		Name: "nothing_to_carry", Effect: NoCarry, Quiet: true,
+		Why: "carry_forward isn't set, or another line can bill none of the usage",
+	}
+	creditOfEvents = Obstacle{
+		Name: "credit_of_events", Effect: NoCarry,
+		Why: "the meter counts events, and none can be taken back",
+	}
+	volumeDiscountMissed = Obstacle{
+		Name: "volume_discount_missed", Effect: NeedsPerson,
+		Why: "it would have lowered the price of the whole line, so the customer is owed a refund",
+	}
+)
+
+// RefundDue begins the Why of a credit that no line can take.
+const RefundDue = "a refund is due"
+
+// refundDue returns the obstacle of a credit that another obstacle keeps from being carried.
+func refundDue(because Obstacle) Obstacle {
+	o := Obstacle{Name: "refund_due", Effect: NeedsPerson, Why: RefundDue}
+	if because.shown() != "" {
+		o.Why += ": " + because.shown()
+	}
+	return o
+}
+
+// obstacle returns why a quote has no price, or none. A permission can be granted, so nothing is written off for the
+// lack of one.
+func (q *Quote) obstacle() Obstacle {
+	switch {
+	case q.Unknown == "":
+		return Obstacle{}
+	case q.Denied:
+		return Obstacle{Name: "price_denied", Effect: NeedsPerson, Why: q.Unknown}
+	default:
+		return Obstacle{Name: "price_unknown", Effect: NoCarry, Why: q.Unknown}
+	}
+}
+
+// otherBalance is the obstacle of usage that the customer might not have paid for: see Line.Balance.
+func otherBalance(own Line) Obstacle {
+	return Obstacle{
+		Name: "other_balance", Effect: AwaitsTier,
+		Why: "in its own period it might have been covered by " + own.Balance,
+	}
+}
+
+// costsMore is the obstacle of usage that exceeds the bound on a carry.
+func costsMore(then, now Money) Obstacle {
+	return Obstacle{
+		Name: "costs_more", Effect: AwaitsTier,
+		Why: fmt.Sprintf("it would have cost %s in its own period, and may cost %s now", then, now),
+	}
+}
+
+// The obstacles that only a person's preview shows.
+var (
+	notRebillable = Obstacle{
+		Name: "not_rebillable", Effect: NoCarry, Refuses: true,
+		Why: "the difference isn't accepted usage that missed the invoice",
+	}
+	mayCostMore = Obstacle{
+		Name: "may_cost_more", Effect: AwaitsTier,
+		Why: "it may cost more now than in its own period",
+	}
+)
+
+// MaxEvents is how many events one decision may carry for a meter that counts them. Each is an item.
+const MaxEvents = 100_000
+
+// Unsendable says why the items of a carry can't be made. That only shows once the amount is decided. The zero value
+// means that they can.
+type Unsendable struct {
+	EventCount   bool // the meter counts events, and the amount is no whole number from 1 to MaxEvents
+	ItemsRemoved bool // retention has removed the item that they would be copies of
+	Unreadable   bool // the lane wouldn't read the customer or the amount from them
+	Remapped     bool // it would send them to OtherMeter
+	Held         bool // their tenant is on hold in the database HeldIn
+
+	OtherMeter, HeldIn string
+}
+
+// Obstacle returns the obstacle that stops both the policy and a person, or none.
+func (u Unsendable) Obstacle() Obstacle {
+	switch {
+	case u.EventCount:
+		return Obstacle{
+			Name: "event_count", Effect: NeedsPerson, Refuses: true,
+			Why: fmt.Sprintf("the meter counts events, and only 1 to %d of them can be carried forward", MaxEvents),
+		}
+	case u.ItemsRemoved:
+		return Obstacle{
+			Name: "items_removed", Effect: NeedsPerson, Refuses: true,
+			Why: "the line's items were removed",
+		}
+	case u.Unreadable:
+		return Obstacle{
+			Name: "item_unreadable", Effect: NeedsPerson, Refuses: true,
+			Why: "the lane couldn't send an item with this amount",
+		}
+	case u.Remapped:
+		return Obstacle{
+			Name: "other_meter", Effect: NeedsPerson, Refuses: true,
+			Why: "the usage's feature is mapped to the meter " + u.OtherMeter + ", which would bill it instead",
+		}
+	case u.Held:
+		return Obstacle{
+			Name: "tenant_held", Effect: AwaitsProvider, Refuses: true,
+			Why: "its tenant is on hold in database " + u.HeldIn + ": weir release ends that",
+		}
 	}
 	return Obstacle{}
-}
-
-// Worst returns the first of the obstacles with the strongest effect.
-func Worst(all ...Obstacle) Obstacle {
-	return slices.MaxFunc(append([]Obstacle{{}}, all...), func(a, b Obstacle) int { return int(a.Effect - b.Effect) })
 }

@@ -2,12 +2,6 @@ package settle
 
 import "time"
 
-// Quote is what the provider has said about a line's price.
-type Quote struct {
-	Line
-	Unread Obstacle // if it hasn't
-}
-
 // Opening is the line that would bill usage now.
 type Opening struct {
 	Place               // its term ends now, and has the latest price that weir has heard of
@@ -20,8 +14,9 @@ func (o *Opening) span() Span { return Span{Start: o.Start, End: o.Closes} }
 
 // Opening returns the open line, without its quote.
 func (h *History) Opening(now time.Time) (o Opening) {
-	var lines int
-	var inside, uncollected bool
+	var lines int   // that would bill usage now
+	var inside bool // o is far enough from its bounds for an item to land on it
+	var uncollected bool
 	for i := range h.Subscriptions {
 		s := &h.Subscriptions[i]
 		if !s.Ended.IsZero() {
@@ -44,20 +39,20 @@ func (h *History) Opening(now time.Time) (o Opening) {
 	}
 	switch {
 	case !o.Subscribed:
-		o.Obstacle = Bars.Refuse("the customer has no subscription that would bill the usage in its current period")
+		o.Obstacle = noSubscription
 	case lines == 0:
-		o.Obstacle = Defers.Refuse("the subscription is paused or in a trial, so it would bill nothing now")
+		o.Obstacle = billsNothingNow
 	case !inside:
-		o.Obstacle = Delays.Refuse("the customer's billing period begins or ends within minutes: try again later")
+		o.Obstacle = nearRenewal
 	case uncollected:
-		o.Obstacle = Defers.Warn(
-			"the subscription is unpaid or its collection is paused, so its next invoice may never be collected")
+		o.Obstacle = mayNotBeCollected
 	case lines > 1:
-		o.Obstacle = Defers.Warn("several subscription items bill this meter now, and each may bill the usage")
+		o.Obstacle = severalOpenLines
 	}
 	return o
 }
 
+// current returns the place of usage that a subscription gets now. Its line began with its period or with its price.
 func (h *History) current(s *Subscription, period Span, now time.Time) Place {
 	before, _ := s.around(h.Meter, now)
 	since := before.End

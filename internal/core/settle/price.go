@@ -1,6 +1,10 @@
 package settle
 
-import "github.com/shopspring/decimal"
+import (
+	"errors"
+
+	"github.com/shopspring/decimal"
+)
 
 // Price says what a line's quantity costs.
 type Price struct {
@@ -78,3 +82,105 @@ func (p Price) reach(floor, units decimal.Decimal) (least, most decimal.Decimal)
 	}
 	return least.Add(units.Mul(cheapest)), most.Add(units.Mul(dearest))
 }
+
+// Line is an invoice line: one that was finalized, was never made, or is still open.
+type Line struct {
+	Price
+	// Quantity is what the line has billed, or if it is open, will bill at least.
+	Quantity decimal.Decimal `json:"Quantity"`
+	// Decided is what it lacks, and was carried, waived or called free.
+	Decided decimal.Decimal `json:"Decided"`
+	// Off is the share that discounts surely take off, from 0 to 1. On an open line they may take up to MostOff.
+	Off     decimal.Decimal `json:"Off"`
+	MostOff decimal.Decimal `json:"MostOff"`
+	// Allowance is the cost up to which a discount of a fixed amount leaves nothing to pay.
+	Allowance decimal.Decimal `json:"Allowance"`
+	// Balance names what has paid for the whole line in the customer's place, such as a credit grant, or is "". It may
+	// have had more to give, so usage can only move to a line with the same one.
+	Balance string `json:"Balance"`
+}
+
+// Adds returns what a debt would have added to the cost of its own line.
+func (l Line) Adds(debt decimal.Decimal) decimal.Decimal {
+	base := l.Quantity.Add(l.Decided)
+	paid := l.net(base)
+	for _, t := range l.Tiers { // a total that has fallen at a volume tier wasn't refunded
+		if debt.IsPositive() && t.UpTo.GreaterThanOrEqual(l.Quantity) && t.UpTo.LessThan(base) {
+			paid = decimal.Max(paid, l.net(t.UpTo))
+		}
+	}
+	return l.net(base.Add(debt)).Sub(paid)
+}
+
+// worth returns what all debts of a line would have added together.
+func (l Line) worth(total decimal.Decimal) decimal.Decimal {
+	return l.net(l.Quantity.Add(total)).Sub(l.net(l.Quantity))
+}
+
+// net returns what a quantity costs after discounts. Only differences of it are used, so an Allowance is a minimum here:
+// with 500 cents off, going from 300 to 700 cents adds 200.
+func (l Line) net(quantity decimal.Decimal) decimal.Decimal {
+	cost := l.Cost(quantity).Mul(one.Sub(l.Off))
+	if l.Allowance.IsPositive() {
+		return decimal.Max(cost, l.Allowance)
+	}
+	return cost
+}
+
+// AddsAtMost returns the most that a debt can add to the cost of an open line, whatever is used later, and apart from
+// rounding to packs. With 1,000 units included and then 1 cent each, 700 add at most 700 cents, even to an empty line.
+// For a credit it is the least that comes off: -300 take nothing off for sure until that line has 1,300.
+func (l Line) AddsAtMost(debt decimal.Decimal) decimal.Decimal {
+	if debt.IsNegative() {
+		least, _ := l.reach(l.Quantity.Add(debt), debt.Neg())
+		paid := one.Sub(l.MostOff)
+		if l.Allowance.IsPositive() && l.Cost(l.Quantity.Add(debt)).Mul(paid).LessThan(l.Allowance) {
+			paid = decimal.Zero
+		}
+		return decimal.Min(least.Mul(paid), least).Neg()
+	}
+	_, most := l.reach(l.Quantity, debt)
+	return most.Mul(one.Sub(l.Off))
+}
+
+// floor returns the least quantity at which a debt adds no more to an open line than it does now. If units get cheaper
+// after 1,000 and the line has 3,000, that is 1,000.
+func (l Line) floor(debt decimal.Decimal) decimal.Decimal {
+	cost := l.AddsAtMost(debt)
+	now := decimal.Max(l.Quantity, decimal.Zero)
+	return now.Sub(largest(now, func(less decimal.Decimal) bool {
+		l.Quantity = now.Sub(less)
+		return l.AddsAtMost(debt).LessThanOrEqual(cost)
+	}))
+}
+
+// hasOtherBalance reports whether a balance might have paid for more usage on this line, and won't on the open one.
+func (l Line) hasOtherBalance(open Line) bool { return l.Balance != "" && l.Balance != open.Balance }
+
+// lowers reports whether a line would have cost less with some more usage. At a volume price of 2 cents up to 100 units
+// and 1 cent above, 90 units cost 180 cents, and 110 only 110.
+func (l Line) lowers(units decimal.Decimal) bool {
+	return l.Volume && l.net(l.Quantity.Add(l.Decided).Add(units)).LessThan(l.net(l.Quantity))
+}
+
+// Quote is what the provider has said about a line's price.
+type Quote struct {
+	Line
+	Unknown string // why it hasn't told the price, or "". The line then has no tiers
+	Denied  bool   // that is for lack of a permission
+}
+
+// Money is a cost with its currency.
+type Money struct {
+	Amount   decimal.Decimal `json:"amount"`
+	Currency string          `json:"currency"` // with its unit, as in "cents (USD)"
+}
+
+func (m Money) String() string { return m.Amount.Round(4).String() + " " + m.Currency }
+
+func (p Price) money(amount decimal.Decimal) Money {
+	return Money{Amount: amount, Currency: p.Currency}
+}
+
+// ErrUnclear is returned, wrapped, by a reader that can't make a Line of what the provider shows.
+var ErrUnclear = errors.New("weir can't tell what the usage costs")

@@ -148,9 +148,9 @@ func (w *world) sent(in settle.Span) (total, carried int64, credited bool) {
 
 // store replaces a row's findings, and keeps its decisions.
 func (w *world) store(d settle.Debt) {
-	d.Missed = d.Amount
+	d.Rebillable = d.Amount
 	if w.Aggregate == "last" {
-		d.Obstacles = append(d.Obstacles, settle.Bars.Refuse("a level"))
+		d.Findings.Level = true
 	}
 	if i := slices.IndexFunc(w.rows, func(r *row) bool { return r.Name == d.Name }); i >= 0 {
 		d.Decisions = w.rows[i].Decisions
@@ -174,7 +174,7 @@ func (w *world) compare() *settle.Survey {
 		switch {
 		case l.revoked, l.trial, total >= 0, w.Metronome:
 		case credited, slices.ContainsFunc(s.Lines, follows):
-			d.Obstacles = []settle.Obstacle{settle.Doubts.Warn(settle.RefundDue)}
+			d.Findings.BelowZero = true
 		default:
 			l.Swallowed = units(-total)
 			total = 0
@@ -193,7 +193,7 @@ func (w *world) compare() *settle.Survey {
 			r.Decided = r.Decisions != nil
 			s.Recorded = append(s.Recorded, r.Gap)
 			r.Amount = decimal.Zero
-			r.Missed = decimal.Zero
+			r.Rebillable = decimal.Zero
 			r.CarriedIn = decimal.Zero
 		}
 	}
@@ -258,9 +258,9 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 		}
 		open.Quote = w.partAt(w.now).quote(units(quantity))
 	}
-	a := settle.Account{Open: &open, Known: w.now, Counts: w.Aggregate == "count"}
+	a := settle.Account{Open: &open, EventsRead: w.now, CountsEvents: w.Aggregate == "count"}
 	for _, r := range w.rows {
-		r.Own = &settle.Quote{Unread: settle.Bars.Warn("no price")}
+		r.Own = &settle.Quote{Unknown: "no price"}
 		if r.Cause.Rule().Priced {
 			*r.Own = w.partAt(r.Used.Start).quote(r.Invoiced)
 		}
@@ -311,16 +311,16 @@ func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
 		unbilled += max(waived, 0)
 	}
 	switch {
-	case strings.Contains(v.Why, "a person wrote off"):
+	case v.Obstacle.Name == "unclear_write_off":
 		w.asked["a correction of a write-off without an intent"] = true
-	case r.open() < 0, v.Why == settle.RefundDue:
+	case r.open() < 0, v.Why() == settle.RefundDue:
 		w.asked["a refund"] = true
 	case policy.Choices[r.Cause] == settle.Ask:
 		w.asked["the seller's choice"] = true
 	case unbilled > limit:
 		w.asked["more than the limit: "+string(r.Cause)] = true
 	default:
-		w.fail("false alarm about %d: %s", r.open(), v.Why)
+		w.fail("false alarm about %d: %s", r.open(), v.Why())
 	}
 }
 

@@ -1,7 +1,6 @@
 package settle
 
 import (
-	"errors"
 	"slices"
 	"time"
 )
@@ -54,6 +53,3 @@ type Update struct {
 	Ended    []Term    `json:"Ended"`
 	Invoice  string    `json:"Invoice"` // that was voided or got a credit note, or ""
 }
-
-// ErrUnclear is returned, wrapped, by a reader that can't make a Line of what the provider shows.
-var ErrUnclear = errors.New("weir can't tell what the usage costs")

@@ -1,0 +1,67 @@
+package settle
+
+import (
+	"time"
+
+	"github.com/shopspring/decimal"
+)
+
+// Account is one customer's meter: all that Decide looks at.
+type Account struct {
+	Debts        []Debt    // oldest first, with the settled ones of their periods
+	Open         *Opening  // the line that would bill a carry; nil until a debt was read anew
+	EventsRead   time.Time // until when the provider's events are read
+	CountsEvents bool      // the meter counts events, so none can be taken back
+	// Unbalanced means that an invoice bills more than weir has sent. The policy then only gives back.
+	Unbalanced bool
+}
+
+// Choice is what a seller wants for usage that may have been dropped on purpose.
+type Choice string
+
+// The choices. Without one, such usage is written off within the limit, and a person is asked above it.
+const (
+	Waive Choice = "waive" // write it off, whatever the limit is
+	Carry Choice = "carry" // treat it like late usage
+	Ask   Choice = "ask"   // ask a person, however little it is, unless it is free
+)
+
+// Policy is what may be decided without a person.
+type Policy struct {
+	Carry bool // the setting carry_forward
+	// Limit is the setting write_off_up_to: the most units that are written off for a billing period. Without one,
+	// only Debt.Late is settled.
+	Limit   decimal.NullDecimal
+	Choices map[Cause]Choice // only for Unprorated and Uninvoiced
+}
+
+// State is what becomes of the undecided part of a debt.
+type State int
+
+// The states.
+const (
+	Settled State = iota // nothing is undecided
+	Unread               // the caller must read the debt and its prices anew, and decide again
+	Delayed              // the next round tries again: see SkipsRound
+	Waiting              // the policy will settle it, and nobody is called
+	Asking               // a person must settle it
+)
+
+// Verdict says what becomes of a debt, once its decision is recorded.
+type Verdict struct {
+	State    State
+	Obstacle Obstacle  // why the rest isn't carried
+	LastDay  time.Time // when the policy stops waiting for a cheaper tier
+	Until    time.Time // when it wants to decide again; zero for about a day from now
+	// OwnCost is what the newly carried usage would have cost, and NewCost the most that it costs now.
+	OwnCost, NewCost decimal.Decimal
+	Reversed         string // why an earlier decision is taken back, or ""
+}
+
+// Why tells users why the rest isn't carried, or is "".
+func (v Verdict) Why() string { return v.Obstacle.shown() }
+
+// StoppedBy returns the verdict that holds instead if the decision's items can't be made: see Unsendable.
+func (v Verdict) StoppedBy(o Obstacle) Verdict {
+	return Verdict{State: o.Effect.state(), Obstacle: o, LastDay: v.LastDay}
+}
