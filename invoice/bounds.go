@@ -65,7 +65,8 @@ SELECT (f.w).tenant_key, a.address, a.mapping_version, f.at, f.n,
 // doubt takes back the verdict of a line that equals the items, since it may still be wrong by up to an amount. It then
 // waits for a person, as one that differs does.
 func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
-	r.Status, r.Why = NotCompared, "the line equals the items, but "+why
+	r.Status = NotCompared
+	r.Why = "the line equals the items, but " + why
 	r.Causes = []Cause{{Code: code, Quantity: amount.Neg(), Possible: true, Why: meanings[code]}}
 }
 
@@ -80,7 +81,8 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 			continue
 		}
 		noted[f.line] = true
-		at, total := f.at, f.amount
+		at := f.at
+		total := f.amount
 		why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
 		if f.flag {
 			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s may have usage of both sides", at.UTC().Format(time.RFC3339), total)
@@ -91,7 +93,8 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 				l.doubt(AcrossBound, total, why)
 			}
 		case Differs:
-			l.Notes, l.facts.Crossed = append(l.Notes, why), true
+			l.Notes = append(l.Notes, why)
+			l.facts.Crossed = true
 		}
 	}
 	return err

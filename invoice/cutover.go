@@ -67,7 +67,8 @@ func (c *comparison) addReported(ctx context.Context) error {
 // judgeShared is judge for a line that another job may have reported to. What neither the items nor weir's count of the other
 // part explain is a difference only if weir has counted the whole period, or if the line has less than weir alone has sent.
 func judgeShared(t *tally, terms func(*Line) (Terms, error)) {
-	o, foreign := t.reported, len(t.cells) == 0
+	o := t.reported
+	foreign := len(t.cells) == 0
 	if o == nil || t.formula == reconcile.Last && o.until.Before(t.End) && !foreign {
 		judge(t, terms)
 		return
@@ -95,14 +96,16 @@ func judgeShared(t *tally, terms func(*Line) (Terms, error)) {
 	rest := t.Causes[i].Quantity
 	switch {
 	case o.whole:
-		t.Causes[i].Code, t.Causes[i].Why = OldReporter, "another job has reported a part of the period, and probably not what weir has counted for it"
+		t.Causes[i].Code = OldReporter
+		t.Causes[i].Why = "another job has reported a part of the period, and probably not what weir has counted for it"
 	case len(t.Causes) == 1:
 		t.Notes = t.Notes[:len(t.Notes)-1]
 		t.excuse(fmt.Sprintf("another job has reported a part of the period, and weir began to count within it: beside weir's items the line has %s, and weir has counted %s for that job",
 			o.amount.Add(rest), o.amount))
 	default: // weir's own items lack
 		t.Causes = slices.Delete(t.Causes, i, i+1)
-		t.Expected.Decimal, t.Difference.Decimal = t.Expected.Decimal.Add(rest), t.Difference.Decimal.Sub(rest)
+		t.Expected.Decimal = t.Expected.Decimal.Add(rest)
+		t.Difference.Decimal = t.Difference.Decimal.Sub(rest)
 		t.Notes = append(t.Notes, fmt.Sprintf("it also includes %s that the other job seems to have reported beyond that", rest))
 	}
 }

@@ -153,8 +153,8 @@ func (r *round) readBooks(ctx context.Context, of account) (*books, error) {
 // account gets its open line.
 func (r *round) readBooksAnew(ctx context.Context, p *planner, of account, some []*Stored) (*books, error) {
 	r.followEvents(ctx)
-	if r.unfollowed != nil {
-		return nil, r.unfollowed
+	if r.eventsErr != nil {
+		return nil, r.eventsErr
 	}
 	compared, err := p.refresh(ctx, some)
 	if err != nil {

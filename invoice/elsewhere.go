@@ -30,7 +30,8 @@ func (r *Result) noteCarry(it *ledger.Entry) {
 	if rest, its := strings.CutPrefix(it.SubjectRef, r.carryRef()); its && !strings.Contains(rest, "~") {
 		var carry int
 		if _, err := fmt.Sscanf(rest, "%d/", &carry); err == nil {
-			r.carried, r.carryCount = r.carried.Add(it.Value), max(r.carryCount, carry)
+			r.carried = r.carried.Add(it.Value)
+			r.carryCount = max(r.carryCount, carry)
 			r.carryOpen = r.carryOpen || !it.Arrived()
 			r.carriedShares.add(it, r.facts.Formula, -1)
 		}
@@ -113,14 +114,17 @@ func (c *Config) takeOver(ctx context.Context) error {
 			return nil
 		}
 		lines, err := fetch.Values[string](ctx, d.DB, "read invoice lines", waitingSQL, c.Lane)
+		if err != nil {
+			return machine.Wrap("take over invoice lines", err)
+		}
 		for _, line := range lines {
-			if err == nil {
-				_, err = c.DB.Exec(ctx, takeSQL, line)
+			if _, err := c.DB.Exec(ctx, takeSQL, line); err != nil {
+				return machine.Wrap("take over invoice lines", err)
 			}
-			if err == nil {
-				_, err = d.DB.Exec(ctx, leaveSQL, line)
+			if _, err := d.DB.Exec(ctx, leaveSQL, line); err != nil {
+				return machine.Wrap("take over invoice lines", err)
 			}
 		}
-		return machine.Wrap("take over invoice lines", err)
+		return nil
 	})
 }

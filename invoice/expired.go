@@ -37,7 +37,7 @@ func (r *round) takeExpired(ctx context.Context) error {
 		}
 		for of, items := range due {
 			if err := p.takeExpired(ctx, part, of, items); err != nil {
-				r.unread = cmp.Or(r.unread, fmt.Errorf("settle items that are too old to send: %w", err))
+				r.noteProblem(fmt.Errorf("settle items that are too old to send: %w", err))
 				r.Expired[i] = 0
 			}
 			r.Watched = append(r.Watched, of.Customer)
@@ -48,10 +48,15 @@ func (r *round) takeExpired(ctx context.Context) error {
 }
 
 func (p *planner) takeExpired(ctx context.Context, in ledger.Part, of account, items []*ledger.Entry) error {
-	unread := p.ask(ctx, of.Customer)
+	if err := p.ask(ctx, of.Customer); err != nil {
+		return err
+	}
 	known, err := p.read(ctx, []string{of.Customer}, time.Time{})
-	forgotten, failed := p.eachEntry(ctx, p.now, ledger.OfCustomers(nil), func(*ledger.Entry) {})
-	if err := cmp.Or(unread, err, failed); err != nil {
+	if err != nil {
+		return err
+	}
+	forgotten, err := p.eachEntry(ctx, p.now, ledger.OfCustomers(nil), func(*ledger.Entry) {})
+	if err != nil {
 		return err
 	}
 	history := known.survey(of)

@@ -21,7 +21,8 @@ type reading struct {
 
 // read returns the reading that is nearer to the line: nobody knows which one the provider shows.
 func read(t *tally) reading {
-	plain, divided := reading{t, false}, reading{t, true}
+	plain := reading{tally: t}
+	divided := reading{tally: t, divided: true}
 	sure, _ := t.choices()
 	distance := func(r reading) decimal.Decimal {
 		return decimal.Min(r.value(nil).Sub(t.Quantity).Abs(), r.value(sure).Sub(t.Quantity).Abs())
@@ -112,7 +113,8 @@ func (r reading) explain() (causes []Cause, explained bool) {
 	causes = r.causes(sure)
 	for _, g := range open { // the line may have a part of any of them
 		c := *r.groups[g]
-		c.Quantity, c.Possible = r.value(append(slices.Clone(sure), g)).Sub(r.value(sure)), true
+		c.Quantity = r.value(append(slices.Clone(sure), g)).Sub(r.value(sure))
+		c.Possible = true
 		if !c.Quantity.IsZero() {
 			causes = append(causes, c)
 		}
@@ -144,7 +146,8 @@ func (r reading) doubts(c choice) (n int) {
 func (r reading) causes(c choice) (causes []Cause) {
 	for i, g := range c {
 		cause := *r.groups[g]
-		if cause.Quantity = r.value(c[:i+1]).Sub(r.value(c[:i])); !cause.Quantity.IsZero() {
+		cause.Quantity = r.value(c[:i+1]).Sub(r.value(c[:i]))
+		if !cause.Quantity.IsZero() {
 			causes = append(causes, cause)
 		}
 	}

@@ -33,14 +33,17 @@ type surveyor struct {
 	*progress
 	now           time.Time
 	subscriptions map[string][]Subscription // by customer, of those that it is asked about
-	said          func() (payers, error)
+	whoPays       func() (payers, error)
 }
 
 // read returns the records of some customers, with the lines that are unsettled or end at since or later.
 func (c *surveyor) read(ctx context.Context, customers []string, since time.Time) (*records, error) {
-	meters, unread := c.Records.MetersByEvent(ctx)
+	meters, err := c.Records.MetersByEvent(ctx)
+	if err != nil {
+		return nil, err
+	}
 	stored, err := c.load(ctx, customers, since)
-	if err := cmp.Or(unread, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	all := &records{

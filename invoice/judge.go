@@ -14,7 +14,8 @@ const freeTrial = "the period is a trial, whose usage is free"
 func judge(t *tally, terms func(*Line) (Terms, error)) {
 	r := read(t)
 	sure, _ := t.choices()
-	expected, arrived := r.value(nil), r.value(sure)
+	expected := r.value(nil)
+	arrived := r.value(sure)
 	// Truncation can hide a fraction that is known to be missing, and fractions are billed. What one rounding hides isn't.
 	equal := r.matches(expected) && (arrived.Equal(expected) || !r.matches(arrived) || t.Roundings == 1)
 	var causes []Cause
@@ -47,7 +48,8 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 			t.Why = fmt.Sprintf("the line has less than weir's %s, perhaps because of a trial or a threshold, which couldn't be read: %v", expected, err)
 		case len(found.Earlier) == 0 || t.Total:
 		case arrived.Equal(expected) && r.matches(expected.Sub(decimal.Sum(decimal.Zero, found.Earlier...))):
-			equal, t.Notes = true, append(t.Notes, "equal together with the period's threshold invoices")
+			equal = true
+			t.Notes = append(t.Notes, "equal together with the period's threshold invoices")
 		default:
 			t.Why = fmt.Sprintf("the period has threshold invoices, and weir's %s is neither this line nor the sum of all", expected)
 		}
@@ -55,12 +57,16 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	if t.Why != "" {
 		return
 	}
-	t.Status, t.Expected = Equal, decimal.NewNullDecimal(expected)
+	t.Status = Equal
+	t.Expected = decimal.NewNullDecimal(expected)
 	if !equal {
-		t.Status, t.Difference, t.Causes = Differs, decimal.NewNullDecimal(t.Quantity.Sub(expected)), causes
+		t.Status = Differs
+		t.Difference = decimal.NewNullDecimal(t.Quantity.Sub(expected))
+		t.Causes = causes
 		t.facts.Rounded = !explained && t.Truncated && t.fractions
 	}
-	t.foreign, t.facts.Divided = len(t.cells) == 0, r.divided || t.Roundings > 0
+	t.foreign = len(t.cells) == 0
+	t.facts.Divided = r.divided || t.Roundings > 0
 	for _, c := range t.Causes {
 		if c.Code == Late && (c.group.sure || t.Estimated) && explained {
 			t.facts.Late = t.facts.Late.Sub(c.Quantity)
@@ -85,8 +91,12 @@ func (t *tally) judgeReplaced() {
 		t.Why = cmp.Or(t.Why, "the invoice is void, and "+t.ReplacedBy+" replaces it")
 		return
 	}
-	t.Status, t.Quantity, t.Expected, t.Difference = Differs, t.carried, decimal.NewNullDecimal(decimal.Zero), decimal.NewNullDecimal(t.carried)
-	t.Causes, t.facts.CarryOpen = []Cause{{Code: Regenerated, Quantity: t.carried, Why: meanings[Regenerated]}}, t.carryOpen
+	t.Status = Differs
+	t.Quantity = t.carried
+	t.Expected = decimal.NewNullDecimal(decimal.Zero)
+	t.Difference = decimal.NewNullDecimal(t.carried)
+	t.Causes = []Cause{{Code: Regenerated, Quantity: t.carried, Why: meanings[Regenerated]}}
+	t.facts.CarryOpen = t.carryOpen
 	if t.Void {
 		t.Why = ""
 		t.Causes[0] = Cause{Code: onVoid, Quantity: t.carried, Why: "carried forward from an invoice that was then voided"}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -70,46 +69,6 @@ type Outcome struct {
 	Free []Decision
 }
 
-// round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
-type round struct {
-	*Keeper
-	progress
-	saving saving
-
-	config Config
-	feed   Feed
-	budget *Budget
-	said   func() (payers, error)
-	now    time.Time // the database's
-	unread error     // the first thing that the provider didn't tell
-
-	carried, writtenOff, free []Decision
-
-	recount    bool  // lines may have been deleted since they were counted
-	unchecked  bool  // a database was missing from the start
-	followed   bool  // it has asked for events
-	unfollowed error // why it hasn't got them all
-}
-
-// errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.
-var errPaused = errors.New("the round goes on in the next turn")
-
-// saving is what a round knows about its turn and its saves.
-type saving struct {
-	turn     turn.Turn
-	deadline time.Time
-	saved    time.Time
-	cost     time.Duration // of that save, by savedPerSecond
-	spent    int           // the requests that are deducted
-}
-
-// spend deducts the requests that the round has made since it last did.
-func (r *round) spend(ctx context.Context) error {
-	requests := r.budget.Used - r.saving.spent
-	r.saving.spent = r.budget.Used
-	return r.Reads.Spend(ctx, requests)
-}
-
 // RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
 // the outcome's Problem.
 func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
@@ -122,62 +81,103 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if err != nil || !taken.Mine {
 		return Outcome{}, machine.Wrap("compare invoices", err)
 	}
-	if r.budget.Max, err = k.Reads.Left(ctx); err != nil {
-		return Outcome{}, cmp.Or(err, taken.End(ctx, 0, ""))
+	r.budget.Max, err = k.Reads.Left(ctx)
+	if err != nil {
+		_ = taken.End(ctx, 0, "") // if this fails too, the turn expires
+		return Outcome{}, err
 	}
+	working, cancel := context.WithTimeout(ctx, lease)
+	defer cancel()
+	r.prepare(working, taken)
+
+	err = r.run(working)
+	if err == nil {
+		err = ctx.Err()
+	}
+	var confirmErr error
+	if err == nil {
+		confirmErr = r.confirmItems(working)
+	}
+
+	// WHATEVER HAS FAILED, THE REQUESTS ARE DEDUCTED AND THE TURN ENDS. The first error is returned.
+	spendErr := r.spend(ctx)
+	if ctx.Err() != nil { // the next relay continues at once
+		endErr := taken.End(ctx, 0, "")
+		return Outcome{}, cmp.Or(err, endErr)
+	}
+	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
+	if errors.Is(err, errPaused) {
+		endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
+		return out, cmp.Or(spendErr, endErr)
+	}
+	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
+	out.Failure = r.failure()
+	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, r.untilNext(), outcomeSQL, out.Problem))
+	r.config.tell(ctx, out.Problem)
+	return out, cmp.Or(err, spendErr, confirmErr, endErr)
+}
+
+// prepare readies a round that has taken the turn, and has the progress of the one before it.
+func (r *round) prepare(ctx context.Context, taken turn.Turn) {
 	r.now = taken.Now
-	r.feed = k.Feed()
-	r.config = Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: r.feed}
-	r.config.WriteOffUpTo = k.WriteOffUpTo
-	if mode := k.Records.Mode(); r.Mode != mode {
+	r.feed = r.Feed()
+	r.config = Config{
+		DB: r.DB, Databases: r.Databases, Lane: r.Lane, Records: r.Records, Provider: r.feed, WriteOffUpTo: r.WriteOffUpTo,
+	}
+	if mode := r.Records.Mode(); r.Mode != mode {
 		from := r.now.Add(-lookBack)
 		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
 	}
 	if r.SettledAt.IsZero() && r.Stage == starting {
 		r.Upgraded = r.ReadAt
 	}
-	working, cancel := context.WithTimeout(ctx, lease)
-	defer cancel()
-	r.said = r.config.payersOnce(working)
-	halfway := time.Now().Add(cmp.Or(k.worksFor, lease/2))
-	r.saving = saving{turn: taken, deadline: halfway, saved: time.Now()}
-	err = cmp.Or(r.run(working), ctx.Err())
-	var more bool
-	var unconfirmed error
-	if err == nil && k.Reconciler != nil {
-		more, unconfirmed = r.config.confirm(working, k.Reconciler, halfway)
-	}
-	if pgerr.Missing(unconfirmed) { // the role need not allow reconciling, and the reconciler says so
-		unconfirmed = nil
-	}
-
-	spent := r.spend(ctx)
-	if ctx.Err() != nil { // the next relay continues at once
-		return Outcome{}, cmp.Or(err, taken.End(ctx, 0, ""))
-	}
-	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
-	if errors.Is(err, errPaused) {
-		return out, cmp.Or(spent, machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, "")))
-	}
-	out.Problem = cmp.Or(words(cmp.Or(err, r.unread)), r.Unswept)
-	rest := k.Interval
-	switch {
-	case r.ReadAt.Equal(r.now):
-	case errors.Is(r.unread, ErrPermission) || errors.Is(r.unread, reconcile.ErrDenied):
-		rest = task.Longest
-	case !errors.Is(r.unread, ErrBudget) && !errors.Is(r.unread, errMore):
-		out.Failure = r.unread
-	}
-	if more || r.unchecked || errors.Is(r.unread, errMore) {
-		rest = min(k.Interval, time.Minute)
-	}
-	rest = ledger.Earlier(append(slices.DeleteFunc(r.appointments, r.now.After), r.now.Add(rest))...).Sub(r.now)
-	ended := taken.End(ctx, rest, outcomeSQL, out.Problem)
-	r.config.tell(ctx, out.Problem)
-	unconfirmed = machine.Wrap("confirm invoiced items", unconfirmed)
-	return out, cmp.Or(err, spent, unconfirmed, machine.Wrap("end the turn to compare invoices", ended))
+	r.whoPays = r.config.payersOnce(ctx)
+	r.saving = saving{turn: taken, deadline: time.Now().Add(cmp.Or(r.worksFor, lease/2)), saved: time.Now()}
 }
 
+// confirmItems confirms the items that the lines prove, for the rest of the round's time.
+func (r *round) confirmItems(ctx context.Context) (err error) {
+	if r.Reconciler == nil {
+		return nil
+	}
+	r.moreToConfirm, err = r.config.confirm(ctx, r.Reconciler, r.saving.deadline)
+	if pgerr.Missing(err) { // the role need not allow reconciling, and the reconciler says so
+		return nil
+	}
+	return machine.Wrap("confirm invoiced items", err)
+}
+
+// denied reports whether the round has failed to list the new invoices for lack of a permission.
+func (r *round) denied() bool {
+	return !r.hasAllInvoices() && (errors.Is(r.problem, ErrPermission) || errors.Is(r.problem, reconcile.ErrDenied))
+}
+
+// failure returns Outcome.Failure.
+func (r *round) failure() error {
+	if r.hasAllInvoices() || r.denied() || errors.Is(r.problem, ErrBudget) || errors.Is(r.problem, errMore) {
+		return nil
+	}
+	return r.problem
+}
+
+// untilNext returns how long after this round the next one is due.
+func (r *round) untilNext() time.Duration {
+	pause := r.Interval
+	if r.denied() {
+		pause = roundsIfDenied * r.Interval
+	}
+	if r.moreToConfirm || r.databaseMissing || errors.Is(r.problem, errMore) {
+		pause = min(r.Interval, time.Minute)
+	}
+	for _, at := range r.appointments {
+		if !at.Before(r.now) {
+			pause = min(pause, at.Sub(r.now))
+		}
+	}
+	return pause
+}
+
+// words returns an error as Outcome.Problem has it.
 func words(err error) string {
 	switch {
 	case err == nil:

@@ -30,11 +30,12 @@ func (r *round) compareNews(ctx context.Context) error {
 	}
 	withEvents := r.sweeping() && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0
 	if r.budget.Max == 0 {
-		r.unread = ErrBudget
+		r.problem = ErrBudget
 		return nil
 	}
 	meters, unread := r.Records.MetersByEvent(ctx) // the lane keeps them anyway
-	if r.unread = unread; unread != nil {
+	r.problem = unread
+	if unread != nil {
 		return nil
 	}
 	var news []Result
@@ -72,7 +73,7 @@ func (r *round) compareNews(ctx context.Context) error {
 	if failed != nil {
 		return failed
 	}
-	r.unread = cmp.Or(unread, r.unread)
+	r.problem = cmp.Or(unread, r.problem)
 	if unread == nil {
 		r.ReadAt = r.now
 	} else {
@@ -116,7 +117,8 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 	if err != nil {
 		return err
 	}
-	isNew, hasGap := map[string]bool{}, map[string]bool{}
+	isNew := map[string]bool{}
+	hasGap := map[string]bool{}
 	for i := range news {
 		isNew[news[i].key()] = true
 	}
@@ -133,7 +135,7 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 		if err := all.run(ctx); err != nil {
 			return err
 		}
-		r.unread = cmp.Or(r.unread, all.unread)
+		r.noteProblem(all.unread)
 		for i := range lines {
 			l := &lines[i]
 			if isNew[l.key()] && (l.before > 0 || l.Void || l.lacksTimely() || hasGap[l.Customer]) {

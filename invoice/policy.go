@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,7 @@ func (r *round) settleAccounts(ctx context.Context) error {
 		if err := r.settleAccount(ctx, a, pass.Waits); err != nil {
 			pass.Failed = append(pass.Failed, a.Customer)
 			if !errors.Is(err, ErrChanged) {
-				r.unread = cmp.Or(r.unread, err)
+				r.noteProblem(err)
 			}
 		}
 		pass.After = key

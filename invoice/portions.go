@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -71,4 +72,16 @@ func (r *round) save(ctx context.Context) error {
 	p.saved = time.Now()
 	p.cost = time.Duration(len(text)/savedPerSecond) * time.Second
 	return machine.Wrap("save how far invoices are compared", err)
+}
+
+// errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.
+var errPaused = errors.New("the round goes on in the next turn")
+
+// saving is what a round knows about its turn and its saves.
+type saving struct {
+	turn     turn.Turn
+	deadline time.Time
+	saved    time.Time
+	cost     time.Duration // of that save, by savedPerSecond
+	spent    int           // the requests that are deducted
 }

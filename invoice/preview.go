@@ -62,7 +62,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 
 // plannerForPerson returns a planner that begins with the relays' progress, and has read the events since.
 func (c *Config) plannerForPerson(ctx context.Context, feed Feed, b *Budget) (*planner, error) {
-	p := &planner{surveyor: surveyor{Config: c, progress: &progress{}, said: c.payersOnce(ctx)}, feed: feed, budget: b}
+	p := &planner{surveyor: surveyor{Config: c, progress: &progress{}, whoPays: c.payersOnce(ctx)}, feed: feed, budget: b}
 	p.subscriptions = map[string][]Subscription{}
 	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress); err != nil {
 		return nil, machine.Wrap("read how far invoices are compared", err)

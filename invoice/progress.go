@@ -13,20 +13,20 @@ type progress struct {
 	Events   events    `json:"events,omitzero"`
 	// SeenIn has each database's highest item id at the last two rounds, by label. Each item is looked at twice, since
 	// ids commit in any order. The sweep finds what commits later still.
-	SeenIn    map[string][2]int64 `json:"seen_in,omitempty"`
-	Seen      [2]int64            `json:"seen"`      // an earlier release leaves this instead, for one database
-	ActiveAt  time.Time           `json:"active_at"` // when a round last saw a new item
-	ReadAt    time.Time           `json:"read_at"`   // when one last read all new invoices
-	SweptAt   time.Time           `json:"swept_at"`
-	SettledAt time.Time           `json:"settled_at"`
-	Upgraded  time.Time           `json:"upgraded,omitzero"`  // ReadAt, as an earlier release has left it
-	Unswept   string              `json:"unswept,omitempty"`  // why that sweep was incomplete
-	Unlisted  int                 `json:"unlisted,omitempty"` // how many sweeps list no subscriptions; below 0, one is to
-	Watched   []string            `json:"watched,omitempty"`  // customers who may have usage without a line
-	Updated   []string            `json:"updated,omitempty"`  // customers whose carries are to be checked again
-	Revised   []string            `json:"revised,omitempty"`  // invoices that are to be read again
-	Expired   []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
-	Waits     map[int64]wait      `json:"waits,omitempty"`    // by line
+	SeenIn             map[string][2]int64 `json:"seen_in,omitempty"`
+	Seen               [2]int64            `json:"seen"`      // an earlier release leaves this instead, for one database
+	ActiveAt           time.Time           `json:"active_at"` // when a round last saw a new item
+	ReadAt             time.Time           `json:"read_at"`   // when one last read all new invoices
+	SweptAt            time.Time           `json:"swept_at"`
+	SettledAt          time.Time           `json:"settled_at"`
+	Upgraded           time.Time           `json:"upgraded,omitzero"`  // ReadAt, as an earlier release has left it
+	SweepProblem       string              `json:"unswept,omitempty"`  // why that sweep was incomplete
+	SweepsUntilListing int                 `json:"unlisted,omitempty"` // how many sweeps list no subscriptions; below 0, one is to
+	Watched            []string            `json:"watched,omitempty"`  // customers who may have usage without a line
+	Updated            []string            `json:"updated,omitempty"`  // customers whose carries are to be checked again
+	Revised            []string            `json:"revised,omitempty"`  // invoices that are to be read again
+	Expired            []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
+	Waits              map[int64]wait      `json:"waits,omitempty"`    // by line
 
 	CompareTurn int `json:"compare_turn,omitempty"` // see round.resting
 	SurveyTurn  int `json:"survey_turn,omitempty"`
@@ -34,11 +34,11 @@ type progress struct {
 	// These say where a round was interrupted. If they are dropped, the next sweep does their work.
 	Stage      stage     `json:"stage,omitempty"`
 	SweepBegan time.Time `json:"sweep_began,omitzero"` // of one that hasn't compared all lines, or lacks new invoices
-	Unseen     []string  `json:"unseen,omitempty"`     // customers whose items are older than the first round
+	ToScan     []string  `json:"unseen,omitempty"`     // customers whose items are older than the first round
 	Due        []string  `json:"due,omitempty"`        // customers whose lines are to be compared again
-	Unsurveyed []string  `json:"unsurveyed,omitempty"` // customers whom the sweep has yet to search for usage without a line
+	ToSweep    []string  `json:"unsurveyed,omitempty"` // customers whom the sweep has yet to search for usage without a line
 	Listings   int       `json:"listings,omitempty"`   // of subscriptions, begun since one has ended
-	Unasked    []string  `json:"unasked,omitempty"`    // watched ones whom the round has yet to search
+	ToAsk      []string  `json:"unasked,omitempty"`    // watched ones whom the round has yet to search
 	Settling   *settling `json:"settling,omitempty"`
 
 	// OldPrices is kept as it is, for a relay of release 0.4.0 that runs beside this one or after it.
@@ -68,7 +68,7 @@ type settling struct {
 func (p *progress) sweeping() bool { return !p.SweepBegan.IsZero() }
 
 // surveying reports whether a sweep has yet to list the subscriptions, or to search some customers.
-func (p *progress) surveying() bool { return p.Unlisted < 0 || len(p.Unsurveyed) > 0 }
+func (p *progress) surveying() bool { return p.SweepsUntilListing < 0 || len(p.ToSweep) > 0 }
 
 // predates reports whether a period that has ended at some time was invoiced under an earlier release.
 func (p *progress) predates(end time.Time) bool { return end.Add(time.Hour).Before(p.Upgraded) }

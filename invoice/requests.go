@@ -1,12 +1,9 @@
 package invoice
 
-import (
-	"cmp"
-	"context"
-)
+import "context"
 
 func (r *round) planner() *planner {
-	s := surveyor{Config: &r.config, progress: &r.progress, now: r.now, said: r.said}
+	s := surveyor{Config: &r.config, progress: &r.progress, now: r.now, whoPays: r.whoPays}
 	s.subscriptions = map[string][]Subscription{}
 	return &planner{surveyor: s, feed: r.feed, budget: r.budget}
 }
@@ -18,14 +15,14 @@ func (r *round) share() *Budget {
 
 // followEvents reads the provider's events, once a round, and notes what they make due.
 func (r *round) followEvents(ctx context.Context) {
-	if r.followed {
+	if r.eventsAsked {
 		return
 	}
-	r.followed = true
+	r.eventsAsked = true
 	share := r.share()
 	news, err := r.config.followEvents(ctx, &r.Events, r.now, share)
-	r.unfollowed = err
-	r.unread = cmp.Or(r.unread, err)
+	r.eventsErr = err
+	r.noteProblem(err)
 	r.budget.Used += share.Used
 	for _, u := range news {
 		r.Updated = append(r.Updated, u.Customer)
@@ -35,4 +32,11 @@ func (r *round) followEvents(ctx context.Context) {
 			r.Watched = append(r.Watched, u.Customer)
 		}
 	}
+}
+
+// spend deducts the requests that the round has made since it last did.
+func (r *round) spend(ctx context.Context) error {
+	requests := r.budget.Used - r.saving.spent
+	r.saving.spent = r.budget.Used
+	return r.Reads.Spend(ctx, requests)
 }

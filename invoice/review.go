@@ -30,7 +30,7 @@ func (p *planner) refresh(ctx context.Context, lines []*Stored) (compared []Resu
 	if q.Invoice != "" {
 		return compared, nil
 	}
-	return compared, p.unlined(ctx, []string{q.Customer})
+	return compared, p.findGaps(ctx, []string{q.Customer})
 }
 
 // compareAgain compares and stores the lines that a query selects.

@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -23,13 +22,13 @@ func (r *round) searchAll(ctx context.Context) error {
 	if r.sweeping() {
 		r.SweptAt = r.now
 		r.SweepBegan = time.Time{}
-		r.Unlisted--
+		r.SweepsUntilListing--
 	}
 	if !r.surveying() {
 		return nil
 	}
-	if said, err := r.said(); err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
-		r.Unlisted = 0
+	if said, err := r.whoPays(); err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
+		r.SweepsUntilListing = 0
 		return err
 	}
 	r.Listings++
@@ -38,11 +37,11 @@ func (r *round) searchAll(ctx context.Context) error {
 	}
 	subscriptions, unread := r.listSubscriptions(ctx)
 	if unread != nil {
-		r.Unswept = "usage without a line isn't looked for: " + words(unread)
-		r.Unsurveyed = nil
+		r.SweepProblem = "usage without a line isn't looked for: " + words(unread)
+		r.ToSweep = nil
 		return nil
 	}
-	r.Unswept = ""
+	r.SweepProblem = ""
 	search := r.planner()
 	for _, s := range subscriptions {
 		search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
@@ -51,7 +50,7 @@ func (r *round) searchAll(ctx context.Context) error {
 	if err := r.beginSurvey(ctx, search, subscriptions); err != nil {
 		return err
 	}
-	return r.drain(ctx, &r.Unsurveyed, func(some []string) error { return search.sweep(ctx, some) })
+	return r.drain(ctx, &r.ToSweep, func(some []string) error { return search.sweep(ctx, some) })
 }
 
 // listSubscriptions lists those of all customers, and notes how many sweeps must then do without.
@@ -63,22 +62,22 @@ func (r *round) listSubscriptions(ctx context.Context) (all []Subscription, unre
 	}
 	r.Listings = 0
 	r.budget.Used += share.Used
-	r.Unlisted = max(0, share.Used-1) * listingsLeft / max(r.budget.Max, 1)
+	r.SweepsUntilListing = max(0, share.Used-1) * listingsLeft / max(r.budget.Max, 1)
 	return all, unread
 }
 
 // beginSurvey lists the customers of a sweep, who include the watched ones, unless some are left. It also has
 // the usage noted that was never sent.
 func (r *round) beginSurvey(ctx context.Context, search *planner, subscriptions []Subscription) (err error) {
-	if len(r.Unsurveyed) > 0 {
+	if len(r.ToSweep) > 0 {
 		return nil
 	}
-	r.Unsurveyed, err = r.unsteady(ctx, search)
+	r.ToSweep, err = r.customersToSweep(ctx, search)
 	r.Stage = searching
 	r.Watched = nil
-	r.Unasked = nil
+	r.ToAsk = nil
 	search.budget = r.share()
-	r.unread = cmp.Or(r.unread, search.noteUnpriced(ctx, subscriptions))
+	r.noteProblem(search.noteUnpriced(ctx, subscriptions))
 	r.budget.Used += search.budget.Used
 	return err
 }
@@ -88,29 +87,32 @@ func (r *round) searchWatched(ctx context.Context) error {
 	search := r.planner()
 	if r.Stage < searching {
 		r.Stage = searching
-		r.Unasked = ledger.Names(r.Unasked, r.Watched)
+		r.ToAsk = ledger.Names(r.ToAsk, r.Watched)
 		r.Watched = nil
 	}
 	drafted := map[string]bool{}
 	for _, d := range r.Position.Drafts {
 		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*settle.DraftLag
 	}
-	return r.drain(ctx, &r.Unasked, func(some []string) error {
+	return r.drain(ctx, &r.ToAsk, func(some []string) error {
 		clear(search.subscriptions)
 		var asked []string
 		for _, customer := range some {
-			if drafted[customer] || r.unread != nil {
+			if drafted[customer] || r.problem != nil {
 				r.Watched = append(r.Watched, customer)
-			} else if r.unread = search.ask(ctx, customer); r.unread != nil {
-				r.Watched = append(r.Watched, customer)
-			} else {
-				asked = append(asked, customer)
+				continue
 			}
+			if err := search.ask(ctx, customer); err != nil {
+				r.noteProblem(err)
+				r.Watched = append(r.Watched, customer)
+				continue
+			}
+			asked = append(asked, customer)
 		}
 		if asked == nil {
 			return nil
 		}
 		r.followEvents(ctx)
-		return search.unlined(ctx, asked)
+		return search.findGaps(ctx, asked)
 	})
 }

@@ -106,7 +106,9 @@ func (r *Result) offer(it *ledger.Entry) {
 		r.spread = r.spread || it.Copied || r.source != it.Database
 	}
 	if (!it.Accepted.IsZero() || expired(it)) && !it.Abandoned && (r.model == nil || it.Rank() < r.model.Rank()) {
-		r.model, r.facts.Model, r.facts.ModelIn = it, it.ID, it.Database
+		r.model = it
+		r.facts.Model = it.ID
+		r.facts.ModelIn = it.Database
 	}
 }
 
@@ -246,7 +248,8 @@ func (c *Config) store(ctx context.Context, lines []Result) (err error) {
 		var more decimal.Decimal
 		if waivers != nil {
 			before, total := r.waive(waivers)
-			own, more = new(before.String()), total.Sub(before)
+			own = new(before.String())
+			more = total.Sub(before)
 		}
 		result, err := json.Marshal(r)
 		if err != nil {

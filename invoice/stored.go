@@ -126,7 +126,10 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 // reload returns a line as it is stored now, or the zero value if it is gone.
 func reload(ctx context.Context, db machine.DB, id int64) (Stored, error) {
 	found, err := list(ctx, db, `WHERE id = $1`, id)
-	return append(found, Stored{})[0], err
+	if err != nil || len(found) == 0 {
+		return Stored{}, err
+	}
+	return found[0], nil
 }
 
 func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stored, error) {

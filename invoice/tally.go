@@ -108,7 +108,8 @@ func (t *tally) add(it *ledger.Entry) {
 		}
 		return
 	case !it.At.Before(t.End):
-		if k.cut.code = AtEnd; k.usage.sure {
+		k.cut.code = AtEnd
+		if k.usage.sure {
 			return
 		}
 	case it.At.Before(t.Start.Add(t.margin())) && !it.At.After(cmp.Or(t.exactStart, t.End)):

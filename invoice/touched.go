@@ -82,12 +82,15 @@ SELECT DISTINCT customer || '' FROM weir.invoice_lines WHERE unsettled AND expor
 
 // touchWaiting makes the customers due who have an unsettled line, or a held window in a line.
 func (r *round) touchWaiting(ctx context.Context) error {
-	unread := r.touch(ctx, func(ctx context.Context, d ledger.Part, held firstUse) error {
+	err := r.touch(ctx, func(ctx context.Context, d ledger.Part, held firstUse) error {
 		return d.EachHeld(ctx, r.From, held.note)
 	})
+	if err != nil {
+		return err
+	}
 	customers, err := fetch.Values[string](ctx, r.DB, "read invoice lines", unsettledSQL, r.Lane, r.Mode)
 	r.Due = ledger.Names(r.Due, customers)
-	return cmp.Or(unread, err)
+	return err
 }
 
 // sweepsPerTurn is in how many sweeps a customer has one turn, if nothing calls for more.
@@ -114,7 +117,10 @@ func (r *round) resting(ctx context.Context, turn *int) (map[string]bool, error)
 // touchAll makes the customers of a sweep due.
 func (r *round) touchAll(ctx context.Context) error {
 	rests, err := r.resting(ctx, &r.CompareTurn)
-	return cmp.Or(err, r.touchAllBut(ctx, rests))
+	if err != nil {
+		return err
+	}
+	return r.touchAllBut(ctx, rests)
 }
 
 // touchAllBut makes the other customers with a recent line due.
@@ -124,16 +130,22 @@ func (r *round) touchAllBut(ctx context.Context, rests map[string]bool) error {
 	return err
 }
 
-// unsteady returns the customers whom a sweep searches for usage without a line. It leaves out a resting one whose
+// customersToSweep returns the customers whom a sweep searches for usage without a line. It leaves out a resting one whose
 // subscription bills each meter of the standing policy, as long as the provider's events would tell of a change.
-func (r *round) unsteady(ctx context.Context, search *planner) ([]string, error) {
+func (r *round) customersToSweep(ctx context.Context, search *planner) ([]string, error) {
 	all, err := search.everybody(ctx)
 	if err != nil || len(r.WriteOffUpTo) == 0 || !r.Events.known().Has(r.now.Add(-time.Hour)) {
 		return all, err
 	}
-	meters, unread := r.Records.MetersByEvent(ctx)
+	meters, err := r.Records.MetersByEvent(ctx)
+	if err != nil {
+		return nil, err
+	}
 	rests, err := r.resting(ctx, &r.SurveyTurn)
-	for _, customer := range slices.Concat(r.Watched, r.Unasked) {
+	if err != nil {
+		return nil, err
+	}
+	for _, customer := range slices.Concat(r.Watched, r.ToAsk) {
 		delete(rests, customer)
 	}
 	for _, d := range r.Position.Drafts {
@@ -149,7 +161,7 @@ func (r *round) unsteady(ctx context.Context, search *planner) ([]string, error)
 	}
 	return slices.DeleteFunc(all, func(customer string) bool {
 		return rests[customer] && slices.ContainsFunc(search.subscriptions[customer], billsAll)
-	}), cmp.Or(unread, err)
+	}), nil
 }
 
 // allRuns lets the database add up all runs.
@@ -175,8 +187,11 @@ func (r *round) touchNew(ctx context.Context) error {
 		switch {
 		case was[0] == 0 && top > 0, top < was[1]: // years of items may be new, or a failover has taken ids back
 			names, err := ledger.Ledger{d}.Customers(ctx, r.now.Add(-lookBack))
-			r.Unseen = ledger.Names(r.Unseen, names)
-			return cmp.Or(err, r.touchAllBut(ctx, nil))
+			if err != nil {
+				return err
+			}
+			r.ToScan = ledger.Names(r.ToScan, names)
+			return r.touchAllBut(ctx, nil)
 		case to < top:
 			more = true
 			r.SeenIn[d.Label] = [2]int64{to, max(to, was[1])}
@@ -194,10 +209,10 @@ func (r *round) touchNew(ctx context.Context) error {
 	}
 }
 
-// touchUnseen is touchNew for the recent items of the customers whom no round has seen.
-func (r *round) touchUnseen(ctx context.Context) error {
+// touchOlder is touchNew for the recent items of the customers whom no round has seen.
+func (r *round) touchOlder(ctx context.Context) error {
 	_, visits := r.feed.(*visitor)
-	return r.drain(ctx, &r.Unseen, func(some []string) error {
+	return r.drain(ctx, &r.ToScan, func(some []string) error {
 		if !visits && r.ActiveAt.Equal(r.now) { // it only has to know that there are items
 			return nil
 		}

@@ -21,13 +21,15 @@ func (p *planner) noteUnpriced(ctx context.Context, subscriptions []Subscription
 		}
 	}
 	says := map[string]bool{}
-	said, unread := p.said()
+	said, payersErr := p.whoPays()
 	for key := range said {
 		says[key[0]] = true
 	}
 	parts := slices.DeleteFunc(p.ledger(), func(d ledger.Part) bool { return !says[d.Label] })
-	err := parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error { return d.NoteUnpriced(ctx, paid) })
-	return cmp.Or(unread, err, parts.NoteUnclaimed(ctx, p.wouldCost(ctx, maps.Clone(p.subscriptions), p.now)))
+	// Each search finds what it can, even if a database or the other search fails.
+	unpricedErr := parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error { return d.NoteUnpriced(ctx, paid) })
+	unclaimedErr := parts.NoteUnclaimed(ctx, p.wouldCost(ctx, maps.Clone(p.subscriptions), p.now))
+	return cmp.Or(payersErr, unpricedErr, unclaimedErr)
 }
 
 // wouldCost returns a test of whether usage is known to cost money if it were sent. listed has subscriptions by

@@ -47,8 +47,8 @@ type depth struct {
 	needsMore    func(*settle.Gap) bool
 }
 
-// unlined stores the usage without a line of some customers. It watches those for whom it is too early to tell.
-func (c *surveyor) unlined(ctx context.Context, customers []string, first ...depth) error {
+// findGaps stores the usage without a line of some customers. It watches those for whom it is too early to tell.
+func (c *surveyor) findGaps(ctx context.Context, customers []string, first ...depth) error {
 	for _, d := range append(first, depth{usage: c.From, needsMore: func(*settle.Gap) bool { return false }}) {
 		var rest []string
 		for some := range slices.Chunk(customers, customersAtOnce) {
@@ -72,19 +72,25 @@ func (c *surveyor) unlined(ctx context.Context, customers []string, first ...dep
 func (c *surveyor) everybody(ctx context.Context) ([]string, error) {
 	since := ledger.Later(c.now.Add(-recent), c.From)
 	names, err := c.ledger().Customers(ctx, since)
-	stored, unread := c.customers(ctx, since)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := c.customers(ctx, since)
+	if err != nil {
+		return nil, err
+	}
 	ids := c.Position.ids()
 	for _, name := range names {
 		stored = append(stored, cmp.Or(ids[name], name))
 	}
-	return ledger.Names(stored), cmp.Or(err, unread)
+	return ledger.Names(stored), nil
 }
 
-// sweep is unlined, but reads old lines only of the customers with a gap, and old usage only for a debt.
+// sweep is findGaps, but reads old lines only of the customers with a gap, and old usage only for a debt.
 func (c *surveyor) sweep(ctx context.Context, customers []string) error {
 	since := ledger.Later(c.now.Add(-recent), c.From)
 	owed := func(g *settle.Gap) bool { return g.Cause.Rule().Owed }
-	return c.unlined(ctx, customers,
+	return c.findGaps(ctx, customers,
 		depth{lines: since, usage: since, needsMore: func(*settle.Gap) bool { return true }},
 		depth{usage: since, needsMore: owed})
 }
@@ -102,10 +108,14 @@ func (s *survey) without(meets func(*settle.Gap) bool) (customers []string) {
 	return customers
 }
 
+// survey reads the items of some customers, and adds each that has no line to its gap.
 func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*survey, error) {
-	said, unread := c.said()
+	said, err := c.whoPays()
+	if err != nil {
+		return nil, err
+	}
 	known, err := c.read(ctx, customers, d.lines)
-	if err := cmp.Or(unread, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	s := &survey{
@@ -129,7 +139,9 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 		if it.SubjectKind == CarryKind {
 			a.carries = append(a.carries, it)
 		}
-		if it.At.Before(s.since) && !standsAlone(it) || it.Abandoned && a.Level || it.Cancel != nil && !it.Cancel.Abandoned {
+		tooEarly := it.At.Before(s.since) && !standsAlone(it)
+		cancelled := it.Cancel != nil && !it.Cancel.Abandoned
+		if tooEarly || cancelled || it.Abandoned && a.Level {
 			return
 		}
 		says, mayVouch := said.of(it)

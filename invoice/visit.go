@@ -78,10 +78,12 @@ func (p *Position) follow(names []string, now time.Time) (ids []string) {
 	for _, name := range names {
 		id := cmp.Or(known[name], name)
 		v := cmp.Or(p.Visits[id], &Visit{Due: now})
-		if v.Active = now; v.Due.IsZero() {
+		v.Active = now
+		if v.Due.IsZero() {
 			v.Due = v.Read.Add(idleFor)
 		}
-		p.Visits[id], ids = v, append(ids, id)
+		p.Visits[id] = v
+		ids = append(ids, id)
 	}
 	return ids
 }
@@ -98,7 +100,9 @@ func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budge
 // Follow implements follower.
 func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) (err error) {
 	v.position = p
-	due, failures, read := v.due(now, b), 0, false
+	due := v.due(now, b)
+	failures := 0
+	read := false
 	for _, id := range due[:min(len(due), visitsAtOnce)] {
 		was := p.Visits[id]
 		if was.Read.Equal(now) { // by another name
@@ -114,10 +118,13 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 			}
 			continue
 		}
-		was.Due, err = now, cmp.Or(err, failed) // the others come first next time
+		was.Due = now // the others come first next time
+		err = cmp.Or(err, failed)
 		if errors.Is(failed, ErrBudget) || errors.Is(failed, ErrPermission) {
 			return failed
-		} else if failures++; failures == failuresAtOnce {
+		}
+		failures++
+		if failures == failuresAtOnce {
 			break
 		}
 	}
@@ -152,7 +159,8 @@ func (v *visitor) due(now time.Time, b *Budget) []string {
 
 // note keeps what was read about the customer with a name, and returns the lines unless they are as before.
 func (p *Position) note(name string, a Account, now time.Time) []Line {
-	id, active := cmp.Or(a.ID, name), p.Visits[name].Active
+	id := cmp.Or(a.ID, name)
+	active := p.Visits[name].Active
 	before := *cmp.Or(p.Visits[id], &Visit{})
 	delete(p.Visits, name)
 	digest := fnv.New64a()
@@ -164,7 +172,8 @@ func (p *Position) note(name string, a Account, now time.Time) []Line {
 		})
 		c.Subscriptions = append(c.Subscriptions, s)
 	}
-	if p.Visits[id] = c; p.Drafts == nil {
+	p.Visits[id] = c
+	if p.Drafts == nil {
 		p.Drafts = map[string]Draft{}
 	}
 	maps.DeleteFunc(p.Drafts, func(_ string, d Draft) bool { return d.Customer == id })
