@@ -15,6 +15,19 @@
 // Compare does this once, and changes nothing. A Keeper does it for each new invoice, and again when items arrive. If the
 // provider lists invoices only by customer, ByCustomer decides whom to ask about, and when.
 //
+// # A round
+//
+// round.run lists the steps, and the files are named after them. This package finds the debts, and
+// internal/core/settle has the rules for what becomes of them.
+//
+//	read    round_*.go    who is due, how far the round has come, and how many requests it may make
+//	        read_*.go     invoices, events and items; a stored line as a debt; its invoice and prices once more
+//	        compare*.go   what each line lacks, and why
+//	        gap_*.go      the usage that has no line
+//	decide  decide_*.go   hand a debt to package settle, for the standing policy or for a person's preview
+//	write   write_*.go    results, decisions, and the items that carry usage
+//	        confirm.go    confirms the items that a line proves
+//
 // # Invariants
 //
 //   - Periods are matched by the minute. Usage in the minute of a bound counts for the later period, so that each item
@@ -80,7 +93,7 @@
 // A round reads, decides and writes. It compares new lines, adds up the usage without a line by term, and gives each
 // account with an open difference to settle.Decide. Before anything is carried or written off, it reads the invoice,
 // the subscriptions and the prices again. weir.terms has what the provider's events have said about each subscription.
-// docs/invoices.md says what is billed after each kind of change, and Stored.obstacles what stops a carry.
+// In package settle, cause.go says what is billed after each kind of change, and obstacle.go what stops a carry.
 //
 // A carry is an ordinary item of the kind carry with the database's current time, so the next comparison expects it.
 // Each tenant and set of dimensions gets an item for its own usage, and a meter that counts gets one for each event.

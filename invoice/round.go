@@ -2,12 +2,10 @@ package invoice
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/machine"
 )
 
 // round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
@@ -111,50 +109,10 @@ func (r *round) findDebts(ctx context.Context) error {
 	return inOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchWatched, r.dropGaps)
 }
 
-func (r *round) dropGaps(ctx context.Context) error {
-	dropped, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane)
-	r.recount = dropped.RowsAffected() > 0
-	return machine.Wrap("remove usage that has got its line", err)
-}
-
-// carriedSQL returns up to $3 invoices whose carries aren't invoiced yet: those with credits first, and then those that
-// have the least time left. A sweep reads them again, in case their events can't be read.
-const carriedSQL = `
-SELECT invoice
-  FROM weir.invoice_lines
- WHERE review_until > now() AND carried <> 0 AND invoice <> '' AND exporter = $1 AND mode = $2
- ORDER BY carried > 0, review_until
- LIMIT $3`
-
-// rereadShare is for how many requests that are left a sweep reads one invoice again without a reason.
-const rereadShare = 500
-
-const revisedSQL = `
-SELECT DISTINCT invoice, customer FROM weir.invoice_lines WHERE invoice = ANY ($3) AND exporter = $1 AND mode = $2`
-
-// reread compares the invoices again that may have been voided or credited.
-func (r *round) reread(ctx context.Context) error {
-	rows := fetch.Rows(ctx, r.DB, "read invoice lines", revisedSQL, r.Lane, r.Mode, r.Revised)
-	due, err := fetch.Fields(rows, func(q *Query) []any { return []any{&q.Invoice, &q.Customer} })
-	if err != nil {
-		return err
-	}
-	r.Revised = nil
-	for _, q := range due {
-		r.Revised = append(r.Revised, q.Invoice)
-	}
-	for _, q := range due {
-		lines, unread := r.planner().compareAgain(ctx, q)
-		r.noteProblem(unread)
-		r.Revised = r.Revised[1:]
-		if unread != nil {
-			r.Revised = append(r.Revised, q.Invoice)
-			continue
-		}
-		if slices.ContainsFunc(lines, func(l Result) bool { return l.Void }) {
-			r.Watched = append(r.Watched, q.Customer)
-		}
-		if err := r.checkpoint(ctx, false); err != nil {
+// inOrder runs steps until one fails.
+func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
 			return err
 		}
 	}

@@ -14,21 +14,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Summary counts a lane's stored lines. Each line that bills usage is in one of the five counts.
-type Summary struct {
-	Lane        string `json:"lane"`
-	Equal       int    `json:"equal"`
-	Unsettled   int    `json:"unsettled"` // they differ, and wait for a person
-	Settled     int    `json:"settled"`   // the difference was carried forward or written off
-	NotCompared int    `json:"not_compared"`
-	// ComparedAt is when a relay last compared all that was due; nil if none ever has.
-	ComparedAt *time.Time `json:"compared_at"`
-	// Problem is why the latest round couldn't, such as a missing permission, or "".
-	Problem string `json:"problem,omitempty"`
-	// Settling counts the lines that the standing policy is about to settle.
-	Settling int `json:"settling,omitempty"`
-}
-
 // settlingSQL holds for a line that the standing policy is about to settle.
 const settlingSQL = `(` + openSQL + ` AND policy_until > now()) IS TRUE`
 
@@ -39,17 +24,6 @@ const aheadSQL = `(result ->> 'invoiced')::numeric = 0 AND invoice <> '' AND per
 
 // uncomparedSQL holds for a line that should have been compared, and wasn't.
 const uncomparedSQL = `status = 'not_compared' AND lacks = 0 AND NOT result ? 'replaced_by' AND (` + aheadSQL + `) IS NOT TRUE`
-
-const versionSQL = `
-SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
-       (SELECT count(*) || ' ' || sum(id) || ' ' || count(*) FILTER (WHERE ` + settlingSQL + `)
-          FROM weir.invoice_lines WHERE ` + openSQL + `),
-       (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
-
-// Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep.
-func Version(ctx context.Context, db machine.DB) (version string, err error) {
-	return fetch.Value[string](ctx, db, "summarize invoice lines", versionSQL)
-}
 
 // Stored is the latest result for a line, and what was decided about it. If Invoice is "", it is usage that has no line.
 type Stored struct {
@@ -165,4 +139,41 @@ func Recall(ctx context.Context, c Config, q Query, report *Report) error {
 		r.Settled = known && !s.Unsettled && r.flawed() && s.Lacks.Equal(r.lacks())
 	}
 	return err
+}
+
+const recentSQL = `
+  FROM weir.invoice_lines
+ WHERE exporter = $1 AND mode = $2
+   AND (period_end >= $3 OR unsettled)`
+
+// allRecentSQL is recentSQL for all customers. It finds the lines by their age, where that would walk the table's key.
+const allRecentSQL = `
+  FROM (SELECT exporter, mode, customer, invoice, status FROM weir.invoice_lines WHERE period_end >= $3
+         UNION ALL
+        SELECT exporter, mode, customer, invoice, status FROM weir.invoice_lines WHERE unsettled
+        OFFSET 0) l
+ WHERE exporter = $1 AND mode = $2`
+
+// customers returns those with a line that ends at since or later, or is unsettled.
+func (c *Config) customers(ctx context.Context, since time.Time) ([]string, error) {
+	return fetch.Values[string](ctx, c.DB, "read invoice lines", `SELECT DISTINCT customer`+allRecentSQL,
+		c.Lane, c.Records.Mode(), since)
+}
+
+// loadSQL has an expression that keeps the planner from walking the primary key.
+const loadSQL = `SELECT result, facts, carries > 0 OR written_off <> 0` + recentSQL + `
+   AND customer = ANY ($4)
+ ORDER BY id + 0`
+
+// load returns the customers' stored results: those that end at since or later, or are unsettled.
+func (c *Config) load(ctx context.Context, customers []string, since time.Time) ([]Result, error) {
+	rows := fetch.Rows(ctx, c.DB, "read invoice lines", loadSQL, c.Lane, c.Records.Mode(), since, customers)
+	return fetch.Collect(rows, func(row pgx.CollectableRow) (Result, error) {
+		var r Result
+		err := row.Scan(&r, &r.facts, &r.decided)
+		start := r.Start // see startAtPrices
+		r.Line = Line(r.facts.Line)
+		r.Start = start
+		return r, err
+	})
 }

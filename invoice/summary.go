@@ -3,10 +3,39 @@ package invoice
 import (
 	"context"
 	"encoding/json"
+	"time"
+
+	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
+
+// Summary counts a lane's stored lines. Each line that bills usage is in one of the five counts.
+type Summary struct {
+	Lane        string `json:"lane"`
+	Equal       int    `json:"equal"`
+	Unsettled   int    `json:"unsettled"` // they differ, and wait for a person
+	Settled     int    `json:"settled"`   // the difference was carried forward or written off
+	NotCompared int    `json:"not_compared"`
+	// ComparedAt is when a relay last compared all that was due; nil if none ever has.
+	ComparedAt *time.Time `json:"compared_at"`
+	// Problem is why the latest round couldn't, such as a missing permission, or "".
+	Problem string `json:"problem,omitempty"`
+	// Settling counts the lines that the standing policy is about to settle.
+	Settling int `json:"settling,omitempty"`
+}
+
+const versionSQL = `
+SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
+       (SELECT count(*) || ' ' || sum(id) || ' ' || count(*) FILTER (WHERE ` + settlingSQL + `)
+          FROM weir.invoice_lines WHERE ` + openSQL + `),
+       (SELECT string_agg(concat(exporter, invoices_next_at IS NULL, invoices_problem, invoices_progress ->> 'swept_at'), ' ' ORDER BY exporter) FROM weir.reconcilers))`
+
+// Version returns a text that changes when a line is added, settled or unsettled, and with each problem and daily sweep.
+func Version(ctx context.Context, db machine.DB) (version string, err error) {
+	return fetch.Value[string](ctx, db, "summarize invoice lines", versionSQL)
+}
 
 // Lines are kept for good. So rounds note in weir.audits how many there are, and a summary reads only the later lines
 // and those that wait. The note has the highest id that it counts, the time of the latest result, and the counts by
@@ -85,4 +114,31 @@ SELECT exporter, greatest(c.equal - l.equal, 0), l.unsettled, greatest(c.flawed 
 // Summarize returns a summary for each lane that has stored lines, or whose invoices a relay has tried to compare.
 func Summarize(ctx context.Context, db machine.DB) ([]Summary, error) {
 	return fetch.Structs[Summary](ctx, db, "summarize invoice lines", summarySQL, false)
+}
+
+// Month adds up the decisions about a meter that were made in one month of UTC.
+type Month struct {
+	Month      string          `json:"month"` // as in 2026-04
+	Lane       string          `json:"lane"`
+	Mode       string          `json:"mode"`
+	Meter      string          `json:"meter"`
+	Carried    decimal.Decimal `json:"carried"`
+	WrittenOff decimal.Decimal `json:"written_off"`
+	Decisions  int             `json:"decisions"`
+	ByPolicy   int             `json:"by_policy"` // of those, how many needed no person
+	Free       decimal.Decimal `json:"free"`      // the part of WrittenOff that would have cost nothing
+}
+
+const monthsSQL = `
+SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM'), exporter, mode, meter, sum(carried), sum(written_off),
+       count(*), count(*) FILTER (WHERE actor = 'weir'), coalesce(sum(free), 0)
+  FROM weir.settlements
+ WHERE $1 IN ('', exporter) AND $3 IN ('', invoice) AND $4 IN ('', meter)
+   AND ($2 IN ('', customer) OR customer IN (SELECT customer FROM weir.invoice_lines WHERE result -> 'aliases' ? $2))
+ GROUP BY 1, 2, 3, 4
+ ORDER BY 1, 2, 3, 4`
+
+// Months adds up the decisions about the lines of a filter's lane, customer, invoice and meter, oldest first.
+func Months(ctx context.Context, db machine.DB, f Filter) ([]Month, error) {
+	return fetch.Structs[Month](ctx, db, "add up settlements", monthsSQL, f.Lane, f.Customer, f.Invoice, f.Meter)
 }

@@ -3,10 +3,12 @@ package invoice
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/machine"
 )
 
 // listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
@@ -115,4 +117,50 @@ func (r *round) searchWatched(ctx context.Context) error {
 		r.followEvents(ctx)
 		return search.findGaps(ctx, asked)
 	})
+}
+
+func (r *round) dropGaps(ctx context.Context) error {
+	dropped, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane)
+	r.recount = dropped.RowsAffected() > 0
+	return machine.Wrap("remove usage that has got its line", err)
+}
+
+// dropGapsSQL removes the empty gaps about which nothing was decided. One that its period covers outlasts the proof.
+const dropGapsSQL = `
+DELETE FROM weir.invoice_lines
+ WHERE exporter = $1 AND invoice = '' AND status = 'equal' AND carries = 0 AND written_off = 0
+   AND facts #> '{Gap,covered}' IS NULL`
+
+// customersToSweep returns the customers whom a sweep searches for usage without a line. It leaves out a resting one whose
+// subscription bills each meter of the standing policy, as long as the provider's events would tell of a change.
+func (r *round) customersToSweep(ctx context.Context, search *planner) ([]string, error) {
+	all, err := search.everybody(ctx)
+	if err != nil || len(r.WriteOffUpTo) == 0 || !r.Events.known().Has(r.now.Add(-time.Hour)) {
+		return all, err
+	}
+	meters, err := r.Records.MetersByEvent(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rests, err := r.resting(ctx, &r.SurveyTurn)
+	if err != nil {
+		return nil, err
+	}
+	for _, customer := range slices.Concat(r.Watched, r.ToAsk) {
+		delete(rests, customer)
+	}
+	for _, d := range r.Position.Drafts {
+		delete(rests, d.Customer)
+	}
+	billsAll := func(s Subscription) bool {
+		for name := range r.WriteOffUpTo {
+			if s.of(meters[name].ID, nil).Periods == nil {
+				return false
+			}
+		}
+		return s.charges(r.now)
+	}
+	return slices.DeleteFunc(all, func(customer string) bool {
+		return rests[customer] && slices.ContainsFunc(search.subscriptions[customer], billsAll)
+	}), nil
 }

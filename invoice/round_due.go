@@ -130,40 +130,6 @@ func (r *round) touchAllBut(ctx context.Context, rests map[string]bool) error {
 	return err
 }
 
-// customersToSweep returns the customers whom a sweep searches for usage without a line. It leaves out a resting one whose
-// subscription bills each meter of the standing policy, as long as the provider's events would tell of a change.
-func (r *round) customersToSweep(ctx context.Context, search *planner) ([]string, error) {
-	all, err := search.everybody(ctx)
-	if err != nil || len(r.WriteOffUpTo) == 0 || !r.Events.known().Has(r.now.Add(-time.Hour)) {
-		return all, err
-	}
-	meters, err := r.Records.MetersByEvent(ctx)
-	if err != nil {
-		return nil, err
-	}
-	rests, err := r.resting(ctx, &r.SurveyTurn)
-	if err != nil {
-		return nil, err
-	}
-	for _, customer := range slices.Concat(r.Watched, r.ToAsk) {
-		delete(rests, customer)
-	}
-	for _, d := range r.Position.Drafts {
-		delete(rests, d.Customer)
-	}
-	billsAll := func(s Subscription) bool {
-		for name := range r.WriteOffUpTo {
-			if s.of(meters[name].ID, nil).Periods == nil {
-				return false
-			}
-		}
-		return s.charges(r.now)
-	}
-	return slices.DeleteFunc(all, func(customer string) bool {
-		return rests[customer] && slices.ContainsFunc(search.subscriptions[customer], billsAll)
-	}), nil
-}
-
 // allRuns lets the database add up all runs.
 var allRuns = &ledger.Runs{Suffices: func(*ledger.Entry) bool { return true }}
 

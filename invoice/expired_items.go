@@ -14,6 +14,23 @@ import (
 // An item can be too old for the provider, but a debt has no timestamp. So the policy abandons such an item, which
 // stays owed, and settles it like other usage that has missed its line.
 
+// The reasons for which the policy abandons an item. They are stored, and tell the two cases apart.
+const (
+	expiredLater  = "it is too old to send, and is settled with its billing period"
+	expiredInTime = "it is too old to send, and is carried within its billing period"
+)
+
+// neverSent reports whether an item was abandoned before any attempt.
+func neverSent(it *ledger.Entry) bool { return it.Abandoned && it.Attempted.IsZero() }
+
+func expired(it *ledger.Entry) bool { return it.GivenUp == expiredLater || standsAlone(it) }
+
+// standsAlone reports whether an item is a debt of its own. Its line was still open, and gets the carry in its place.
+func standsAlone(it *ledger.Entry) bool { return it.GivenUp == expiredInTime }
+
+// standsAloneSQL holds for the gap of such items.
+const standsAloneSQL = `facts @> '{"Gap": {"cause": "expired"}}'`
+
 // takeExpired abandons the expired items that the policy can settle, and makes their customers due. Others are only
 // looked at again in a sweep.
 func (r *round) takeExpired(ctx context.Context) error {

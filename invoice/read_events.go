@@ -117,3 +117,24 @@ func (c *Config) endedTerms(ctx context.Context, subscriptions ...string) (map[s
 	}
 	return all, err
 }
+
+// followEvents reads the provider's events, once a round, and notes what they make due.
+func (r *round) followEvents(ctx context.Context) {
+	if r.eventsAsked {
+		return
+	}
+	r.eventsAsked = true
+	share := r.share()
+	news, err := r.config.followEvents(ctx, &r.Events, r.now, share)
+	r.eventsErr = err
+	r.noteProblem(err)
+	r.budget.Used += share.Used
+	for _, u := range news {
+		r.Updated = append(r.Updated, u.Customer)
+		if u.Invoice != "" {
+			r.Revised = append(r.Revised, u.Invoice)
+		} else if u.Ended != nil && len(r.WriteOffUpTo) > 0 {
+			r.Watched = append(r.Watched, u.Customer)
+		}
+	}
+}

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
@@ -133,33 +132,6 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 		made += it.copies
 	}
 	return nil
-}
-
-// Month adds up the decisions about a meter that were made in one month of UTC.
-type Month struct {
-	Month      string          `json:"month"` // as in 2026-04
-	Lane       string          `json:"lane"`
-	Mode       string          `json:"mode"`
-	Meter      string          `json:"meter"`
-	Carried    decimal.Decimal `json:"carried"`
-	WrittenOff decimal.Decimal `json:"written_off"`
-	Decisions  int             `json:"decisions"`
-	ByPolicy   int             `json:"by_policy"` // of those, how many needed no person
-	Free       decimal.Decimal `json:"free"`      // the part of WrittenOff that would have cost nothing
-}
-
-const monthsSQL = `
-SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM'), exporter, mode, meter, sum(carried), sum(written_off),
-       count(*), count(*) FILTER (WHERE actor = 'weir'), coalesce(sum(free), 0)
-  FROM weir.settlements
- WHERE $1 IN ('', exporter) AND $3 IN ('', invoice) AND $4 IN ('', meter)
-   AND ($2 IN ('', customer) OR customer IN (SELECT customer FROM weir.invoice_lines WHERE result -> 'aliases' ? $2))
- GROUP BY 1, 2, 3, 4
- ORDER BY 1, 2, 3, 4`
-
-// Months adds up the decisions about the lines of a filter's lane, customer, invoice and meter, oldest first.
-func Months(ctx context.Context, db machine.DB, f Filter) ([]Month, error) {
-	return fetch.Structs[Month](ctx, db, "add up settlements", monthsSQL, f.Lane, f.Customer, f.Invoice, f.Meter)
 }
 
 // Cost is money before tax, in the currency's smallest unit.

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -9,6 +10,35 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/reconcile"
 )
+
+// eachEntry calls do for the selected items and held windows of all databases that may concern usage from since on. It
+// returns the time up to which items may have been removed.
+func (c *Config) eachEntry(ctx context.Context, since time.Time, items ledger.Selection,
+	do func(*ledger.Entry)) (time.Time, error) {
+	return c.eachRun(ctx, since, items, nil, do)
+}
+
+// eachRun is eachEntry for a reader that takes runs.
+func (c *Config) eachRun(ctx context.Context, since time.Time, items ledger.Selection, runs *ledger.Runs,
+	do func(*ledger.Entry)) (time.Time, error) {
+	q := ledger.Query{Items: items, Since: since, Runs: runs, Remembers: 23 * time.Hour, Keep: reconcile.Defaults().Keep}
+	if a, tells := c.Provider.(Accounts); tells {
+		q.Remembers = a.Remembers()
+	}
+	return c.ledger().Read(ctx, q, do)
+}
+
+// totalOf returns all that an entry stands for. Only a level needs its time, and keeping the latest values takes a search.
+func totalOf(e *ledger.Entry, f reconcile.Formula) ledger.Total {
+	event := ledger.Event{Value: e.Value}
+	if f == reconcile.Last {
+		event.At = e.At
+		event.Rank = e.Rank()
+	}
+	total := e.Rest()
+	total.Add(event)
+	return total
+}
 
 // Most items were accepted in time, and lie well within a period. Only their total matters, so the database adds them
 // up. Each reader says here where it tells items apart.

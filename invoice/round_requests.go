@@ -1,11 +1,24 @@
 package invoice
 
 import (
+	"context"
 	"maps"
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/allowance"
 )
+
+// share returns the requests for one listing. What is left must last for a month of sweeps.
+func (r *round) share() *Budget {
+	return &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
+}
+
+// spend deducts the requests that the round has made since it last did.
+func (r *round) spend(ctx context.Context) error {
+	requests := r.budget.Used - r.saving.spent
+	r.saving.spent = r.budget.Used
+	return r.Reads.Spend(ctx, requests)
+}
 
 const (
 	// paidFor is how long a paid invoice counts. It bridges a month of 31 days.
