@@ -25,6 +25,8 @@ type Database struct {
 	All shards.Set
 	// Checks are those of the features, for weir status and weir doctor.
 	Checks []monitor.Check
+
+	cache unbilledCache
 }
 
 // Of returns one of all databases.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"strings"
 	"time"
 
 	explained "github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
@@ -20,7 +22,12 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 		return strings.ToLower(words[:1]) + words[1:]
 	}}
 	for _, d := range all {
-		c.Databases = append(c.Databases, explained.Database{Label: d.Label, Pool: d.Pool})
+		read := Of(all, d, slog.New(slog.DiscardHandler)).readUnbilled
+		c.Databases = append(c.Databases, explained.Database{Label: d.Label, Pool: d.Pool, ReadUnbilled: read})
+	}
+	c.Events = map[string]string{}
+	for meter := range all[0].Settings.Usage.Meters {
+		c.Events[meter] = all[0].Settings.Event(meter)
 	}
 	for name, l := range all[0].Settings.Lanes {
 		p := provider.Of(l.Type)
@@ -33,6 +40,15 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 	return r, err
 }
 
+// readUnbilled returns as much of the unbilled usage as can be read.
+func (db *Database) readUnbilled(ctx context.Context) (unbilled.Usage, error) {
+	o, err := db.Overview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return o.Usage, o.Err()
+}
+
 // ExportReport writes a report as CSV, with a line for each figure. The column level says which lines add up.
 func ExportReport(w io.Writer, r *explained.Report) error {
 	var lines [][]any
@@ -41,6 +57,16 @@ func ExportReport(w io.Writer, r *explained.Report) error {
 	}
 	for _, note := range r.Notes {
 		lines = append(lines, []any{"", "", "", "", "", "", "note", "", "", "", note})
+	}
+	for _, sum := range r.Unbilled {
+		for _, s := range sum.Shares {
+			var quantity any = ""
+			if s.Quantity.HasNumber() {
+				quantity = s.Quantity.Amount.Sub(s.Quantity.Refund)
+			}
+			detail := sum.Why + ": " + s.Quantity.String() + " for " + s.Who()
+			lines = append(lines, []any{s.Customer, sum.Meter, "", "", "", "", "unbilled", "", sum.Reason, quantity, detail})
+		}
 	}
 	for _, b := range r.Bills {
 		id := ""

@@ -154,12 +154,13 @@ const (
 	billsNamed = 10
 )
 
-// invoiceProblems returns a problem for each of the latest wrong bills, and one for all others.
-func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem) {
+// invoiceProblems returns a problem for each of the latest wrong bills, and one for all others. It also returns the
+// lines that it has read.
+func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem, _ []invoice.Stored) {
 	total := lanes.Total()
 	rest := total.Unsettled
 	if rest == 0 {
-		return nil
+		return nil, nil
 	}
 	lines, err := invoice.List(ctx, db, invoice.Filter{Unsettled: true, Limit: linesRead + total.Settling})
 	if err != nil {
@@ -176,7 +177,7 @@ func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (al
 			Fix: "`weir invoices late` shows the customers, amounts and causes, and how to settle them.",
 		})
 	}
-	return all
+	return all, lines
 }
 
 func wrongBills(lines []invoice.Stored) (bills []wrongBill) {

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
@@ -98,12 +100,8 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		n.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}
 		n.Amount = h.Amount
-		switch {
-		case h.Tenant == "":
-		case h.Tenants > 1:
-			n.Text += fmt.Sprintf(" That is %s and %d more.", n.Whose(), h.Tenants-1)
-		default:
-			n.Text += " That is " + n.Whose() + "."
+		if h.Tenant != "" {
+			n.Text += " That is " + sanitize.Line(unbilled.Add(heldParts(h)).Whose()) + "."
 		}
 		if !slices.Contains(heldWithOwnRemedy, why.Code) {
 			n.Fix += " To give the usage up, run `weir usage write-off`."
@@ -114,6 +112,20 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 		all = append(all, n)
 	}
 	return all
+}
+
+func heldParts(h monitor.Held) (parts []unbilled.Part) {
+	why := HeldFor(h.Reason)
+	add := func(share unbilled.Share) {
+		parts = append(parts, unbilled.Part{Meter: h.Meter, Reason: "held." + why.Code, Why: why.Words, Share: share})
+	}
+	for _, s := range h.Shares {
+		add(unbilled.Share{Tenant: s.Tenant, Quantity: unbilled.QuantityOf(s.Amount), Rows: s.Rows})
+	}
+	if h.Partial {
+		add(unbilled.UnknownRest)
+	}
+	return parts
 }
 
 // unverifiable returns the lanes whose comparison with the provider's sums fails.

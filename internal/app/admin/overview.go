@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/invoice"
 )
 
 // Overview is the one model of weir's health: the console, weir top, weir status, weir doctor and the relay's log and
@@ -27,6 +29,8 @@ type Overview struct {
 	Unbilled *int64           `json:"not_billed"`
 	Unserved int64            `json:"without_a_lane"`
 	Needs    []health.Problem `json:"needs"`
+	// Usage is all that isn't billed until somebody acts, also that of the items in the queue. With an Err, it may lack some.
+	Usage unbilled.Usage `json:"unbilled_usage"`
 	*Flow
 	Safety      *monitor.Safety `json:"safety"`
 	Queue       *Waiting        `json:"queue"`
@@ -34,9 +38,10 @@ type Overview struct {
 	InvoicesErr error           `json:"-"`
 	SafetyErr   error           `json:"-"`
 	QueueErr    error           `json:"-"`
+	UsageErr    error           `json:"-"`
 }
 
-// Overview reads it in seven statements. A part that fails leaves the others standing.
+// Overview reads it in seven statements, and one more for followed tables. A part that fails leaves the others standing.
 func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	return db.overview(ctx, inspectNever)
 }
@@ -87,6 +92,8 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	switch {
 	case when == inspectAlways, when == inspectIfQuick && s.Problems == nil:
 		s.Problems = db.inspect(ctx, f.Slot.Name)
+	case when == inspectNever && !f.Runs() && o.Err() == nil:
+		s.Problems = db.inspectForRelays(ctx, f.Slot.Name)
 	case when == inspectIfQuick:
 		bounded, cancel := context.WithTimeout(ctx, quick)
 		defer cancel()
@@ -99,10 +106,58 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		queue.Groups[i].Fate = f.types.fate(g.Lanes...)
 	}
 	db.noteWrittenOff(ctx, queue, f.types)
-	o.Needs = needsOf(f, s, queue, db.invoiceProblems(ctx, o.Invoices))
+	invoices, lines := db.invoiceProblems(ctx, o.Invoices)
+	o.Needs = needsOf(f, s, queue, invoices)
+	db.addUnbilled(ctx, o, lines)
 	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
 	o.Retitle()
 	return o, nil
+}
+
+// addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
+func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoice.Stored) {
+	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
+	items, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
+	parts := slices.Concat(items, db.invoiceParts(lines, o.Invoices))
+	if o.Safety != nil {
+		for _, h := range o.Safety.Held {
+			parts = append(parts, heldParts(h)...)
+		}
+	}
+	var problems []health.Problem
+	for _, b := range backlogs {
+		p := b.Problem()
+		if p.Unbilled {
+			parts = append(parts, b.Parts()...)
+		}
+		problems = append(problems, p)
+		// A relay of release 0.5.0 stores these with its inspection.
+		o.Needs = slices.DeleteFunc(o.Needs, func(stored health.Problem) bool { return stored.Code == p.Code })
+	}
+	others, othersErr := db.problemParts(ctx, o.Needs)
+	o.Usage = unbilled.Add(append(parts, others...))
+	o.UsageErr = cmp.Or(tablesErr, itemsErr, othersErr)
+	if len(o.Usage) == 0 && o.Err() != nil {
+		o.Usage = nil
+	}
+	o.Needs = append(o.Needs, problems...)
+	slices.SortStableFunc(o.Needs, byDeadline)
+}
+
+// UnbilledRawUsage returns the overview's Usage without that of items and invoices, which saves five statements. With an
+// error, it may lack some.
+func (db *Database) UnbilledRawUsage(ctx context.Context, fleet monitor.Fleet) (unbilled.Usage, error) {
+	o := &Overview{Flow: &Flow{Fleet: fleet}}
+	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db, db.Settings.Billing(""))
+	if o.SafetyErr != nil {
+		return nil, o.SafetyErr
+	}
+	o.Needs = o.Safety.Problems
+	if !o.Runs() {
+		o.Needs = slices.Clone(db.inspectForRelays(ctx, db.Settings.Replication.Slot))
+	}
+	db.addUnbilled(ctx, o, nil)
+	return o.Usage, o.UsageErr
 }
 
 // Findings returns for weir doctor what is well, what isn't verified, and the Problems of a new inspection.
@@ -130,7 +185,9 @@ func (db *Database) Findings(ctx context.Context) (found []health.Problem) {
 }
 
 // Err returns why a part couldn't be read, or nil.
-func (o *Overview) Err() error { return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr, o.InvoicesErr) }
+func (o *Overview) Err() error {
+	return cmp.Or(o.BacklogErr, o.SafetyErr, o.QueueErr, o.InvoicesErr, o.UsageErr)
+}
 
 // Problems returns the Needs, and Err as one more.
 func (o *Overview) Problems() []health.Problem {
@@ -140,24 +197,34 @@ func (o *Overview) Problems() []health.Problem {
 	return o.Needs
 }
 
-// Fate returns what would become of the items that Unbilled counts, and of UnbilledUsage.
+// Fate returns what would become of the items that Unbilled counts, and of Usage.
 func (o *Overview) Fate() Fate {
 	var lanes []string
 	for _, g := range cmp.Or(o.Queue, &Waiting{}).Groups {
 		lanes = append(lanes, g.Lanes...)
 	}
-	if o.Unserved > 0 || len(o.UnbilledUsage()) > 0 {
+	if o.Unserved > 0 || len(o.Usage.BesidesItems()) > 0 {
 		return Billed
 	}
 	return o.types.fate(lanes...)
 }
 
-// UnbilledUsage returns the problems that leave usage unbilled, besides the items that Unbilled counts.
-func (o *Overview) UnbilledUsage() []health.Problem {
-	return slices.DeleteFunc(slices.Clone(o.Needs), func(p health.Problem) bool {
-		return !p.Unbilled || p.Kind() == "reason" || p.Kind() == "queue"
-	})
+// NotBilled says what isn't billed until somebody acts, as in "2 items, and 106 of `units`". It is "" if weir knows of
+// nothing.
+func (o *Overview) NotBilled() string {
+	usage := o.Usage.BesidesItems().Words()
+	n := deref(o.Unbilled)
+	switch {
+	case n == 0:
+		return usage
+	case usage == "":
+		return agreeing(n, "item", "items")
+	}
+	return agreeing(n, "item", "items") + ", and " + usage
 }
+
+// AllBilled reports whether it is certain that neither an item nor other usage waits for a person.
+func (o *Overview) AllBilled() bool { return o.NotBilled() == "" && o.Usage != nil }
 
 // safe returns the verdict. It reports the worst that is known, and otherwise claims only the links that have no gap.
 func (o *Overview) safe() string {
@@ -179,6 +246,8 @@ func (o *Overview) safe() string {
 		return "Usage differs from what was counted of it."
 	case o.Safety != nil && o.Safety.Orphaned > 0:
 		return "Items were deleted from the outbox, and may be lost."
+	case len(o.Usage.Uncounted()) > 0:
+		return "Some usage isn't counted or billed."
 	case open(Sent):
 		return "No recent audit tells whether an item is lost."
 	case open(Aggregated):

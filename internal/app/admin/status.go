@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
@@ -24,10 +25,11 @@ import (
 
 // Status is what weir status prints: an overview of items, slot and relays.
 type Status struct {
-	// Title, Unverified and Needs are those of the Overview.
+	// Title, Unverified, Needs and Usage are those of the Overview.
 	Title      string           `json:"title"`
 	Unverified []Gap            `json:"unverified"`
 	Needs      []health.Problem `json:"needs"`
+	Usage      unbilled.Usage   `json:"unbilled_usage"`
 
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
@@ -113,6 +115,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 		return err
 	}
 	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Problems(), map[string]int64{}
+	s.Usage = o.Usage
 	s.Lag = o.Lag().Seconds()
 	for _, l := range o.Lanes {
 		if l.HaltedBy != 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/fanout"
@@ -16,6 +17,8 @@ type Config struct {
 	Databases []Database
 	// Lanes has the configured lanes by name. Usage of others is explained too.
 	Lanes map[string]Lane
+	// Events has the provider's name for each of weir's meters.
+	Events map[string]string
 	// Patience is how long one of several databases may take for a step before the report goes on without it. Required.
 	Patience time.Duration
 	// HeldFor returns the words for a value of weir.windows.held. Required.
@@ -26,6 +29,8 @@ type Config struct {
 type Database struct {
 	Label string // "" if there is no list
 	Pool  *connect.Pool
+	// ReadUnbilled returns the usage of all tenants that waits for a person. If it is nil, the report has none.
+	ReadUnbilled func(context.Context) (unbilled.Usage, error)
 }
 
 // Lane is what a report needs to know of a lane.
@@ -43,6 +48,9 @@ type source struct {
 	surroundings
 	windows []*window
 	items   []*items
+
+	unbilled    unbilled.Usage
+	unbilledErr error
 }
 
 // sources are all databases, in their order.

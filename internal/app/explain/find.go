@@ -58,6 +58,10 @@ func (r *reader) find(ctx context.Context) error {
 		return err
 	}
 	err := ask("find the tenant", recentSQL, name)
+	if err == nil && !tenant {
+		err = r.sources.readUnbilled(ctx)
+		tenant = r.sources.hasUnbilled(name)
+	}
 	switch failed := r.sources.failures(); {
 	case err != nil:
 		return err

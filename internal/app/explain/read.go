@@ -66,6 +66,10 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 			return nil, err
 		}
 	}
+	if err := r.sources.readUnbilled(ctx); err != nil {
+		return nil, err
+	}
+	r.addUnbilled(c, q, r.sources)
 	r.frame()
 	r.Names, err = r.named(ctx, namesSQL, r.Tenants)
 	return r.Report, cmp.Or(err, ctx.Err())

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -42,6 +43,8 @@ type Report struct {
 	Names     map[string]string `json:"names,omitempty"` // of the tenants that have one
 	At        time.Time         `json:"at,omitzero"`     // zero for a whole invoice
 	Bills     []*Bill           `json:"bills"`
+	// Unbilled is what isn't billed until somebody acts, of all periods and lanes. Its Uncounted part is in no Bill.
+	Unbilled unbilled.Usage `json:"unbilled_usage,omitempty"`
 	// Earlier and Later are values of Query.At for the neighbouring periods; zero if there are none.
 	Earlier  time.Time `json:"earlier,omitzero"`
 	Later    time.Time `json:"later,omitzero"`

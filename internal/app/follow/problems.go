@@ -2,7 +2,6 @@ package follow
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
@@ -13,37 +12,13 @@ import (
 // MigrateUp is the fix for a database that differs from the settings.
 const MigrateUp = "run `weir migrate up` with these settings, as the tables' owner"
 
-// unrecordedSQL gives a backfill an hour.
-const unrecordedSQL = `
-SELECT format('%s lacks weir''s triggers, or has had them disabled', mapping ->> 'table')
-  FROM weir.followed_meters m WHERE NOT weir.is_followed(m)
- UNION
-SELECT format('weir hasn''t read the existing rows of %s', mapping ->> 'table')
-  FROM weir.followed_meters WHERE unread IS NOT NULL AND (trusted_at > now() - interval '1 hour') IS NOT TRUE
- UNION
-SELECT format('the database lacks usage.tables.%s.meters.%s', key, name)
-  FROM jsonb_each($1::text::jsonb -> 'tables'), jsonb_object_keys(value) name
- WHERE (key, name) NOT IN (SELECT source, meter FROM weir.followed_meters)
- ORDER BY 1`
-
 // Problems returns why usage of followed tables isn't billed.
 func (s Settings) Problems(ctx context.Context, db fetch.DB) (all []health.Problem, _ error) {
-	causes, unread := fetch.Values[string](ctx, db, "check the triggers", unrecordedSQL, s.document())
-	for _, cause := range causes {
-		all = append(all, health.New("tables.unrecorded", health.Bad, MigrateUp, "%s, so usage may be unbilled", cause))
+	backlogs, err := s.Backlogs(ctx, db)
+	for _, b := range backlogs {
+		all = append(all, b.Problem())
 	}
-	waiting, err := ReadWaiting(ctx, db)
-	for _, w := range waiting {
-		p := health.New("tables."+w.Reason, health.Bad, w.fix(), "%s", w.Words())
-		p.Subject = health.Subject{Tenant: w.Tenant, Meter: w.Meter}
-		p.Amount = w.Amount
-		p.Unbilled = true
-		if w.Tenant != "" {
-			p.Text += ". That includes " + p.Whose()
-		}
-		all = append(all, p)
-	}
-	return all, errors.Join(unread, err)
+	return all, err
 }
 
 const differencesSQL = `

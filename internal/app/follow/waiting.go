@@ -1,92 +1,170 @@
 package follow
 
 import (
-	"cmp"
 	"context"
-	"fmt"
+	_ "embed" // for unbilled.sql
+	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Waiting is what a table has set aside for one reason, tenant and meter.
+// Waiting is what a table hasn't billed for one reason, cause, meter and tenant.
 type Waiting struct {
 	Source string `json:"source"`
 	Reason string `json:"reason"`
-	Tenant string `json:"tenant"`
+	Cause  string `json:"cause,omitempty"` // "" if the reason has only one, or it isn't known
 	Meter  string `json:"meter"`
+	Tenant string `json:"tenant"`
 	Amount string `json:"amount"` // "" if it isn't known
-	Rows   int    `json:"rows"`
+	Rows   int64  `json:"rows"`
+
+	Since     *time.Time `json:"-"`
+	Detail    string     `json:"-"` // of the cause, such as the name of a column
+	Example   string     `json:"-"` // the key of a row; only one Waiting of each cause has it
+	ExampleAt *time.Time `json:"-"` // when that row was set aside
 }
 
-const sumsSQL = `
-SELECT source, reason, coalesce(left(usage ->> 'tenant_key', 255), ''), meter,
-       coalesce(left(sum(value)::text, 60), ''), count(*)
-  FROM %s, CAST(usage ->> 'value' AS numeric) value
- GROUP BY 1, 2, 3, 4
- ORDER BY 1, 2, abs(sum(value)) DESC, 3, 4`
+const (
+	// unrecorded is the reason of usage that no trigger has seen. It has no rows in weir.waiting_usage.
+	unrecorded = "unrecorded"
+	// notRead is the cause of the rows beyond mostRows.
+	notRead = "not_read"
+	// mostRows limits the rows that are added up for one table, reason and meter.
+	mostRows = 100_000
+)
 
-// sampleSQL has enough rows of each kind to name an example. It gives a relay time for what is Upkeep's.
-const sampleSQL = `(
-SELECT w.*
-  FROM (SELECT DISTINCT source, reason FROM weir.waiting_usage WHERE reason NOT IN ('posted', 'moving')) k,
-       LATERAL (SELECT * FROM weir.waiting_usage
-                 WHERE (source, reason) = (k.source, k.reason)
-                   AND (reason <> 'invalid' OR data IS NULL OR usage ? 'asked' OR noted_at < now() - interval '10 min')
-                   AND (reason NOT IN ('late', 'pending', 'approved', 'locked') OR noted_at < now() - interval '90 min')
-                 LIMIT 10000) w) w`
+// overdueSQL chooses the rows that wait for a person. It gives a relay time for what is Upkeep's.
+const overdueSQL = `
+WITH overdue AS NOT MATERIALIZED (
+    SELECT *
+      FROM weir.waiting_usage
+     WHERE reason NOT IN ('posted', 'moving')
+       AND (reason <> 'invalid' OR data IS NULL OR usage ? 'asked' OR noted_at < now() - interval '10 min')
+       AND (reason NOT IN ('late', 'pending', 'approved', 'locked') OR noted_at < now() - interval '90 min')
+), kinds AS (
+    SELECT source, reason, meter, count(*) AS rows FROM overdue GROUP BY 1, 2, 3
+), chosen AS (
+    SELECT w.*
+      FROM kinds k, LATERAL (SELECT * FROM overdue
+                              WHERE (source, reason, meter) = (k.source, k.reason, k.meter)
+                              LIMIT least(k.rows, $2)) w
+)`
 
-// ReadWaiting returns a large share for each table and reason.
-func ReadWaiting(ctx context.Context, db fetch.DB) (largest []Waiting, _ error) {
-	all, err := fetch.Structs[Waiting](ctx, db, "read weir.waiting_usage", fmt.Sprintf(sumsSQL, sampleSQL))
-	for i, w := range all {
-		if i == 0 || w.Words() != all[i-1].Words() {
-			largest = append(largest, w)
+// describedSQL gives each chosen row its tenant, amount and cause. The value of a peak, a level or a unique key doesn't
+// say what it adds to a bill, and neither does the 0 of a row that has moved: their amount is NULL.
+const describedSQL = `
+, described AS (
+    SELECT id, source, reason, meter, noted_at,
+           coalesce(left(coalesce(usage ->> 'tenant_key', data ->> 'weir_known', was ->> 'weir_known'), 255), '') AS tenant,
+           CASE WHEN usage ->> 'kind' IN ('max', 'unique', 'last', 'time_weighted', 'span') OR reason = 'resized' THEN NULL
+                WHEN abs((usage ->> 'value')::numeric) < 1e29 THEN nullif((usage ->> 'value')::numeric, 0) END AS amount,
+           CASE WHEN reason = 'invalid' THEN
+                CASE WHEN coalesce(usage ->> 'tenant_key', '') = '' AND data IS NOT NULL THEN 'no_parent'
+                     WHEN coalesce(usage ->> 'tenant_key', '') = '' THEN 'no_tenant'
+                     WHEN octet_length(usage ->> 'tenant_key') > 255 THEN 'long_tenant'
+                     WHEN abs((usage ->> 'value')::numeric) >= 1e29 THEN 'bad_value'
+                     WHEN usage ->> 'at' IS NULL THEN 'no_time'
+                     WHEN NOT (usage ->> 'at')::timestamptz <@ tstzrange('2000-01-01Z', '2200-01-01Z') THEN 'bad_time'
+                     WHEN coalesce(octet_length(usage ->> 'key'), 256) > 255 THEN 'bad_key'
+                     ELSE 'bad_dimensions' END
+                WHEN usage ->> 'cause' IS NOT NULL THEN usage ->> 'cause'
+                WHEN reason = 'reset' THEN ( -- release 0.5.0 noted no cause, but the settings may allow only one
+                     SELECT coalesce(min(CASE
+                            WHEN remapped_at IS NOT NULL THEN NULL
+                            WHEN usage ->> 'kind' = 'restarting_counters' THEN 'small_fall'
+                            WHEN mapping ->> 'where' = 'true' THEN 'fell_to_zero'
+                            WHEN usage -> 'value' > '0' THEN 'entered_filter' END), '')
+                       FROM weir.followed_meters m
+                      WHERE (m.source, m.meter) = (chosen.source, chosen.meter))
+                WHEN reason = 'old' AND usage -> 'began' = 'null' THEN 'before_setup'
+                WHEN reason = 'old' THEN 'backfill'
+                WHEN reason = 'unknown' AND was IS NOT NULL THEN 'long_ended'
+                WHEN reason = 'unknown' AND (source, meter) IN (SELECT source, meter FROM weir.followed_meters
+                                                                 WHERE mapping ->> 'kind' LIKE '%counters') THEN 'counter_gap'
+                WHEN reason = 'unknown' THEN 'wider_filter'
+                WHEN reason = 'untraced' AND (was -> 0 ->> 'at')::timestamptz < noted_at - interval '90 days' THEN 'too_old'
+                WHEN reason = 'untraced' AND was -> 2 IS NOT NULL THEN 'earlier_settings'
+                ELSE '' END AS cause
+      FROM chosen
+)
+`
+
+//go:embed unbilled.sql
+var unbilledSQL string
+
+// Backlog is all that one table hasn't billed for one reason.
+type Backlog struct {
+	Source, Reason string
+	Waiting        []Waiting // in the order of their causes
+}
+
+// Backlogs returns what the followed tables haven't billed, in one statement. Tables whose usage isn't recorded at all
+// come first.
+func (s Settings) Backlogs(ctx context.Context, db fetch.DB) ([]Backlog, error) {
+	return s.backlogs(ctx, db, mostRows)
+}
+
+func (s Settings) backlogs(ctx context.Context, db fetch.DB, limit int) ([]Backlog, error) {
+	found, err := fetch.Structs[Waiting](ctx, db, "read what followed tables haven't billed",
+		overdueSQL+describedSQL+unbilledSQL, s.document(), limit)
+	var gaps, setAside []Backlog
+	for _, b := range split(found, func(w Waiting) string { return w.Source + " " + w.Reason }) {
+		if b.SetAside() {
+			setAside = append(setAside, b)
+		} else {
+			gaps = append(gaps, b)
 		}
 	}
-	return largest, err
+	return append(gaps, setAside...), err
 }
+
+// split begins a new backlog wherever the key changes.
+func split(all []Waiting, key func(Waiting) string) (backlogs []Backlog) {
+	for i, w := range all {
+		if i == 0 || key(w) != key(all[i-1]) {
+			backlogs = append(backlogs, Backlog{Source: w.Source, Reason: w.Reason})
+		}
+		last := &backlogs[len(backlogs)-1]
+		last.Waiting = append(last.Waiting, w)
+	}
+	return backlogs
+}
+
+// ByCause returns a backlog for each cause.
+func (b Backlog) ByCause() []Backlog {
+	read := slices.DeleteFunc(slices.Clone(b.Waiting), func(w Waiting) bool { return w.Cause == notRead })
+	return split(read, func(w Waiting) string { return w.Cause })
+}
+
+// SetAside reports whether the backlog has rows that a person can settle.
+func (b Backlog) SetAside() bool { return b.Reason != unrecorded }
+
+// Parts returns the backlog's usage.
+func (b Backlog) Parts() (parts []unbilled.Part) {
+	for _, w := range b.Waiting {
+		share := unbilled.Share{Tenant: w.Tenant, Quantity: unbilled.QuantityOf(w.Amount), Rows: w.Rows}
+		share.Anybody = w.Tenant == "" && (w.Reason != "invalid" || w.Cause == notRead)
+		if w.Reason == "unknown" && w.Tenant == "" { // a note about the whole table
+			share.Rows = 0
+		}
+		parts = append(parts, unbilled.Part{Meter: w.Meter, Reason: b.code(), Why: b.reason().title, Share: share})
+	}
+	return parts
+}
+
+// Usage returns the sums of the Parts.
+func (b Backlog) Usage() unbilled.Usage { return unbilled.Add(b.Parts()) }
+
+const settleSQL = `WITH chosen AS MATERIALIZED (SELECT * FROM weir.settle_waiting($1, $2, $3, $4))` + describedSQL + `
+SELECT source, reason, cause, meter, tenant, coalesce(trim_scale(sum(amount))::text, ''), count(*),
+       min(noted_at), '', '', NULL::timestamptz
+  FROM described
+ GROUP BY 1, 2, 3, 4, 5, sign(amount)
+ ORDER BY 3, abs(sum(amount)) DESC, 5, 4, 6`
 
 // Settle bills or dismisses what a table has set aside for a reason until a time, and returns it.
 func Settle(ctx context.Context, db fetch.DB, source, reason string, until time.Time, bill bool) ([]Waiting, error) {
-	sql := fmt.Sprintf(sumsSQL, "weir.settle_waiting($1, $2, $3, $4)")
-	return fetch.Structs[Waiting](ctx, db, "settle the usage", sql, source, reason, until, bill)
-}
-
-var causes = map[string]string{
-	"unreadable": "its SQL in the settings has failed",
-	"invalid":    "rows lack a tenant, or have an impossible time, value or dimensions",
-	"unknown":    "counters lacked their triggers, rows were changed over 90 days after their end, or weir can't tell which rows after a new since an earlier filter has left unbilled",
-	"missed":     "its rows differ from what the triggers have recorded, as after a gap or under an earlier filter",
-	"loaded":     "rows came from a dump, or with session_replication_role = replica",
-	"old":        "old events came from before billing began, or by the thousand",
-	"reset":      "counters fell to almost 0 or left or entered where (see restarting_counters), restarting ones fell by less than half, or they got a first value after the settings changed",
-	"untraced":   "events have changed, and weir can't tell who was billed how much for them; billing this believes today's settings and tenants",
-	"locked":     "a table that its SQL reads was locked",
-	"level":      "a recorded level was changed, and would hold from the change on",
-}
-
-// repairs are for the usage that can't be billed as it is.
-var repairs = map[string]string{
-	"unreadable": "correct usage.tables and run `weir migrate up`, which bills it",
-	"invalid":    "correct the rows that weir.waiting_usage names, and run `weir migrate up`",
-	"locked":     "end that lock, and run a relay",
-	"unknown":    "insert any difference into weir.usage",
-}
-
-// Words says whose usage waits, and why.
-func (w Waiting) Words() string {
-	return fmt.Sprintf("usage of the table %s is set aside, since %s", w.Source,
-		cmp.Or(causes[w.Reason], "no relay has got to it, or it follows other usage that waits"))
-}
-
-// Billable reports whether Settle can bill it.
-func (w Waiting) Billable() bool { return repairs[w.Reason] == "" }
-
-func (w Waiting) fix() string {
-	command := "`weir usage settle --table " + w.Source + " --why " + w.Reason
-	if w.Billable() {
-		return command + "` previews its bill; add --dismiss if it isn't owed"
-	}
-	return repairs[w.Reason] + "; " + command + " --dismiss` ends this report"
+	return fetch.Structs[Waiting](ctx, db, "settle the usage", settleSQL, source, reason, until, bill)
 }

@@ -1,11 +1,13 @@
 package kit
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/url"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -31,9 +33,19 @@ const MostCases = 50
 // Case is a part of a problem that a person settles with one decision.
 type Case struct {
 	health.Subject
-	Amount  string // of Meter
+	Amount  string         // of Meter
+	Usage   unbilled.Usage // instead of Subject and Amount, for a case that can have several tenants or meters
 	Why     string
+	Advice  string // how to choose, and what a choice gives up
 	Choices []Choice
+}
+
+// Names returns the customers or tenants of the case.
+func (c Case) Names() []string {
+	if name := cmp.Or(c.Customer, c.Tenant); name != "" {
+		return []string{name}
+	}
+	return c.Usage.Names()
 }
 
 // Choice is a command line that settles a case.

@@ -22,7 +22,6 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"Combinations of dimensions", checkCombinations},
 		{"Raw usage", checkUsage},
 		{"The application's tables", checkTables},
-		{"Followed tables", checkFollowed},
 		{"Billing periods", checkPeriods},
 		{"Subscriptions", checkSubscriptions},
 		{"The comparison of followed tables", checkComparisons},

@@ -42,7 +42,8 @@
 //   - "billed twice": Items that may have been: a person resent them more than 23 hours after their first attempt, or
 //     they could explain a surplus at Stripe. They count until they are confirmed, or for 35 days in a lane that isn't
 //     reconciled.
-//   - "not billed until you act": Items that wait for a person, plus open items of lanes that no relay runs.
+//   - "not billed until you act": Items that wait for a person, open items of lanes that no relay runs, and the
+//     sums of package unbilled.
 //   - "differ": Hours whose sums differ, or for which Stripe gives no sum, as for an unknown customer.
 //   - "committed, sent": Items a second, over 10 seconds. Only the relay that reads the WAL sees commits, and only in
 //     its own lanes. "Sent" is unknown while one of the lane's relays is silent.

@@ -24,13 +24,3 @@ func checkTables(ctx context.Context, in *Inspection) error {
 	}
 	return nil
 }
-
-// checkFollowed looks for usage of followed tables that isn't recorded.
-func checkFollowed(ctx context.Context, in *Inspection) error {
-	s := in.Settings.Usage.Followed()
-	err := in.addAll(s.Problems(ctx, in.DB))
-	if s.Absent() && pgerr.Missing(err) { // without the settings, the role need not read their tables
-		return nil
-	}
-	return err
-}

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -27,13 +28,34 @@ func Plans(relays []home.Relay) (plans []count.Plan) {
 // uncountedFor is how long usage may wait for a cut before something is wrong.
 const uncountedFor = 5 * time.Minute
 
+// hasMeters reports whether the settings or a relay have meters. Whoever looks need not have the relays' settings, so
+// while no relay runs, the database decides.
+func (in *Inspection) hasMeters(ctx context.Context, relays []home.Relay) (bool, error) {
+	if in.Counts() {
+		return true, nil
+	}
+	if len(relays) > 0 {
+		return slices.ContainsFunc(relays, func(r home.Relay) bool { return len(r.Meters) > len("[]") }), nil
+	}
+	metered, err := fetch.Value[bool](ctx, in.DB, "look for meters",
+		`SELECT EXISTS (SELECT FROM weir.meters) OR EXISTS (SELECT FROM weir.followed_meters)`)
+	if pgerr.Missing(err) {
+		return false, nil
+	}
+	return metered, err
+}
+
 // checkUsage looks for raw usage that isn't counted, or is counted wrongly. Held windows are part of Safety.
 func checkUsage(ctx context.Context, in *Inspection) error {
 	relays, err := home.Relays(ctx, in.DB)
 	if err != nil {
 		return err
 	}
-	if !in.Counts() && !slices.ContainsFunc(relays, func(r home.Relay) bool { return len(r.Meters) > len("[]") }) {
+	metered, err := in.hasMeters(ctx, relays)
+	if err != nil {
+		return err
+	}
+	if !metered {
 		uncounted, err := count.Uncounted(ctx, in.DB, nil)
 		if uncounted {
 			found := in.Add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")

@@ -41,6 +41,8 @@ type Safety struct {
 	Compared    []string   `json:"compared"`
 	Unconfirmed *time.Time `json:"unconfirmed"`
 	Held        []Held     `json:"held"`
+	// Follows reports that the database follows tables, or has done so. Any role can tell that.
+	Follows bool `json:"follows_tables,omitempty"`
 	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
 	Problems []health.Problem `json:"problems"`
 }
@@ -61,34 +63,36 @@ type Held struct {
 	RowLane string    `json:"row_lane,omitempty"` // that the tenants' rows of weir.customers name instead of the meter's
 	Windows int64     `json:"windows"`
 	Rows    int64     `json:"rows"`
-	Amount  string    `json:"amount,omitempty"` // that isn't billed; "" for last values
+	Amount  string    `json:"amount,omitempty"` // that isn't billed; "" if it isn't known
 	Tenants int64     `json:"tenants"`
 	Tenant  string    `json:"tenant"` // the first of them
 	Since   time.Time `json:"since"`
 	Closes  time.Time `json:"closes"`
 	Partial bool      `json:"partial"` // there may be more than was counted
+
+	Shares []HeldShare `json:"shares"`
 }
 
-// heldSQL reads $1 windows and as many strays.
+// HeldShare is one tenant's part of it.
+type HeldShare struct {
+	Tenant string `json:"tenant"`
+	Amount string `json:"amount"` // "" if it isn't known
+	Rows   int64  `json:"rows"`
+}
+
+// heldSQL reads the 20 meters and reasons that have waited longest.
 const heldSQL = `
+WITH asked (tenant) AS (SELECT '')
 SELECT json_agg(h ORDER BY since, meter)
   FROM (SELECT u.*, ` + closesSQL + ` AS closes
-          FROM (SELECT meter, reason, row_lane, count(*) AS windows, sum(rows) AS rows, count(DISTINCT tenant_key) AS tenants,
-                       trim_scale(sum(amount))::text AS amount,
-                       min(tenant_key) AS tenant, min(from_at) AS since, sum(count(*)) OVER () >= $1::integer AS partial
-                  FROM ((SELECT meter, held AS reason, rows, tenant_key, from_at, CASE WHEN aggregate <> 'last' THEN total - emitted END AS amount,
-                                ` + unbilled.RowLaneSQL + ` AS row_lane
-                           FROM weir.windows h WHERE held IS NOT NULL ORDER BY from_at LIMIT $1::integer)
-                         UNION ALL
-                        (SELECT meter, CASE WHEN meter = '' THEN 'invalid'
-                                            WHEN EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at) THEN 'window_locked'
-                                            ELSE 'unknown_meter' END, rows, tenant_key, from_at, value, ''
-                           FROM weir.strays t
-                          ORDER BY source, meter
-                          LIMIT $1::integer)) w
+          FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
+                       trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
+                       json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows)) AS shares,
+                       sum(sum(windows)) OVER () >= ` + unbilled.MostWindowsSQL + ` OR count(*) OVER () > 20 AS partial
+                  FROM (` + unbilled.HeldSQL + `) w
                  GROUP BY 1, 2, 3
                  ORDER BY since, meter
-                 LIMIT 20) u) h`
+                 LIMIT least(20, $1::integer)) u) h`
 
 const safetySQL = `
 WITH audits AS (
@@ -133,6 +137,7 @@ SELECT (SELECT at FROM latest) AS audited,
        (SELECT sum(greatest(events, 1)) FROM (SELECT events FROM weir.suspects WHERE settled_at IS NULL LIMIT $1::integer) s) AS dropped,
        ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,
        (SELECT min(oldest) FROM (SELECT oldest FROM weir.awaiting ORDER BY id LIMIT $1::integer) a) AS unconfirmed,
+       pg_relation_size('weir.followed_meters') + pg_relation_size('weir.waiting_usage') > 0 AS follows_tables,
        (` + heldSQL + `) AS held`
 
 // ReadSafety reads whether the money is safe.

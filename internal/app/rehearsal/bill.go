@@ -53,8 +53,8 @@ func Billed(ctx context.Context, db *admin.Database) (*Bill, error) {
 		return nil, err
 	}
 	for _, p := range problems {
-		if p.Unbilled || len(b.Lines) == 0 { // Rails disables all triggers while it loads fixtures
-			b.lacks("%s: %s", p.Text, p.Fix)
+		if p.Code != "tables.unrecorded" || len(b.Lines) == 0 { // Rails disables all triggers while it loads fixtures
+			b.lacks("%s %s", p.Text, p.Fix)
 		}
 	}
 	progress, err := count.ReadProgress(ctx, db)

@@ -14,14 +14,20 @@ import (
 type Escapes struct {
 	Source, What string
 	IDs          []int64
-	Shares       []Share // the largest first
+	Shares       []Difference // the largest first
 }
 
-// Share is what billing them adds for one tenant.
-type Share struct {
+// Difference is what billing them adds for one tenant.
+type Difference struct {
 	Tenant, Meter string
 	Amount        string // "" if it isn't a sum or a count, or a row has no tenant or value
 }
+
+// The reason of escaped usage.
+const (
+	DriftCode  = "usage.drift"
+	DriftWords = "Rows differ from what was counted"
+)
 
 const mostNotes = 5000
 
@@ -51,6 +57,20 @@ func ReadEscapes(ctx context.Context, db machine.DB) ([]Escapes, error) {
 // Words says which rows they are.
 func (e Escapes) Words() string {
 	return fmt.Sprintf("%s of source %s", units.Plural(len(e.IDs), e.What+" row"), e.Source)
+}
+
+// Parts returns their usage.
+func (e Escapes) Parts() (parts []Part) {
+	add := func(meter string, share Share) {
+		parts = append(parts, Part{Meter: meter, Reason: DriftCode, Why: DriftWords, Share: share})
+	}
+	for _, d := range e.Shares {
+		add(d.Meter, Share{Tenant: d.Tenant, Quantity: QuantityOf(d.Amount)})
+	}
+	if len(e.Shares) == 0 || len(e.IDs) == mostNotes {
+		add("", UnknownRest)
+	}
+	return parts
 }
 
 // Settle removes the notes, and with bill records their usage.

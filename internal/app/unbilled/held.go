@@ -1,5 +1,3 @@
-// Package unbilled reads and settles raw usage that waits for a decision: held windows, and rows of attached tables
-// that counting has missed.
 package unbilled
 
 import (
@@ -14,42 +12,54 @@ import (
 // Held is a tenant's usage of a meter that waits for a decision.
 type Held struct {
 	Tenant, Meter, Lane, Reason, Amount string
-	RowLane                             string // see RowLaneSQL
+	// RowLane is the lane in which the tenant has a customer, if it has no row for its meter's lane.
+	RowLane string
 }
 
-// RowLaneSQL is the lane in which the tenant of the held window h has a customer, if it has no row for its meter's lane.
-const RowLaneSQL = `
-coalesce((SELECT min(c.exporter)
-            FROM weir.customers c
-           WHERE h.held = 'no_customer' AND c.tenant_key = h.tenant_key
-          HAVING bool_or(c.customer IS NOT NULL)
-             AND NOT bool_or(c.exporter IN (SELECT m.exporter FROM weir.meters m WHERE m.meter = h.meter))), '')`
+// MostWindowsSQL limits the held windows that are read, and likewise the rows of weir.strays.
+const MostWindowsSQL = "50000"
 
-const mostWindows = 50_000
+// HeldSQL adds up held usage by tenant, meter and reason. It needs a query "asked" whose column tenant is a tenant, or
+// empty for all. decidable says that weir.write_off_usage would select some of it.
+const HeldSQL = `
+SELECT tenant_key, meter, held, count(*) AS windows, sum(rows) AS rows, min(from_at) AS since,
+       bool_or(decidable) AS decidable,
+       CASE WHEN count(amount) < count(*) THEN NULL WHEN bool_and(level) THEN max(amount) ELSE sum(amount) END AS amount,
+       coalesce((SELECT min(c.exporter)
+                   FROM weir.customers c
+                  WHERE h.held = 'no_customer' AND c.tenant_key = h.tenant_key
+                 HAVING bool_or(c.customer IS NOT NULL)
+                    AND NOT bool_or(c.exporter IN (SELECT m.exporter FROM weir.meters m WHERE m.meter = h.meter))), '') AS row_lane
+  FROM ((SELECT tenant_key, meter, held, rows, from_at, aggregate = 'last' AS level, owed IS NOT NULL AS decidable,
+                CASE WHEN aggregate IN ('last', 'max', 'unique') THEN owed
+                     ELSE total - emitted - coalesce(written_off, 0) END AS amount
+           FROM weir.windows
+          WHERE held IS NOT NULL AND (SELECT tenant FROM asked) IN ('', tenant_key)
+          ORDER BY from_at
+          LIMIT ` + MostWindowsSQL + `)
+         UNION ALL
+        (SELECT tenant_key, meter, CASE WHEN meter = '' THEN 'invalid' WHEN known THEN 'window_locked' ELSE 'unknown_meter' END,
+                rows, from_at, false, NOT known, CASE meter WHEN '' THEN nullif(value, 0) ELSE value END
+           FROM weir.strays t,
+                LATERAL (SELECT EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at)) m (known)
+          WHERE (SELECT tenant FROM asked) IN ('', tenant_key)
+          ORDER BY source, meter
+          LIMIT ` + MostWindowsSQL + `)) h
+ GROUP BY tenant_key, meter, held`
 
-// heldSQL reads what weir.write_off_usage would select, of the tenant $1 or of all.
-const heldSQL = `
+const decidableSQL = `
+WITH asked (tenant) AS (SELECT $1::text)
 SELECT tenant_key, meter,
        coalesce((SELECT exporter FROM weir.meters m WHERE m.meter = h.meter ORDER BY valid_from DESC LIMIT 1), ''),
-       held, trim_scale(CASE WHEN bool_and(level) THEN max(owed) ELSE sum(owed) END)::text, ` + RowLaneSQL + `
-  FROM ((SELECT tenant_key, meter, held, aggregate = 'last' AS level, owed, from_at
-           FROM weir.windows
-          WHERE held IS NOT NULL AND owed IS NOT NULL AND $1 IN ('', tenant_key)
-          ORDER BY from_at
-          LIMIT $2)
-         UNION ALL
-        (SELECT tenant_key, meter, CASE meter WHEN '' THEN 'invalid' ELSE 'unknown_meter' END, false, value, from_at
-           FROM weir.strays t
-          WHERE $1 IN ('', tenant_key)
-            AND NOT EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at)
-          LIMIT $2)) h
- GROUP BY tenant_key, meter, held
- ORDER BY min(from_at), tenant_key, meter, held
- LIMIT $3`
+       held, coalesce(trim_scale(amount)::text, ''), row_lane
+  FROM (` + HeldSQL + `) h
+ WHERE decidable
+ ORDER BY since, tenant_key, meter, held
+ LIMIT $2`
 
 // ReadHeld returns the usage that has waited longest, of one tenant or of all.
 func ReadHeld(ctx context.Context, db machine.DB, tenant string, limit int) ([]Held, error) {
-	return fetch.Structs[Held](ctx, db, "read held usage", heldSQL, tenant, mostWindows, limit)
+	return fetch.Structs[Held](ctx, db, "read held usage", decidableSQL, tenant, limit)
 }
 
 // setCustomerSQL says that the usage is owed if no subscription is known for it. Otherwise a mistyped customer would

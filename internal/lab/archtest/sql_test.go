@@ -40,7 +40,7 @@ var owners = []struct {
 	{"internal/app/follow", "", "it compares followed tables with the settings, and lists what they have set aside"},
 	{"internal/app/payers", "", "it copies the application's view into weir.customers"},
 	{"internal/app/rehearsal", "", "it empties and clones test databases"},
-	{"internal/app/unbilled", "", "it lists held and escaped usage, and gives a tenant its customer"},
+	{"internal/app/unbilled", "", "it adds up unbilled usage, and gives a tenant its customer"},
 	{"examples/saas", "", "it is an application"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},

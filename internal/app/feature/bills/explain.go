@@ -117,7 +117,13 @@ func printBills(w kit.Text, r *explain.Report, days, hours bool) {
 			printDetail(w, b)
 		}
 	}
-	if len(r.Bills) == 0 {
+	if len(r.Unbilled) > 0 {
+		if len(r.Bills) == 0 {
+			w.Say("Nothing was counted or invoiced in this period. --at chooses another one.")
+		}
+		w.Unbilled(r.Unbilled, mostShares)
+		w.Say("That is of all periods. weir queue says what to do.")
+	} else if len(r.Bills) == 0 {
 		w.Say("Nothing was used or invoiced in this period. --at chooses another one.")
 	}
 }

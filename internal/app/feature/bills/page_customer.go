@@ -159,6 +159,12 @@ func (p *customerPage) Headline() string {
 	switch {
 	case len(p.Unread) > 0:
 		return "The figures for " + p.Name + " are incomplete."
+	case len(p.Unbilled.Uncounted().Names()) > 0 && p.Kind != "invoice":
+		return who + " has usage that isn't billed, and isn't in the totals."
+	case len(p.Unbilled.Uncounted()) > 0:
+		return "The totals for " + p.Name + " may lack usage."
+	case len(p.Bills) == 0 && len(p.Unbilled.Names()) > 0 && !p.Query.Has("at"):
+		return who + " has usage that isn't billed."
 	case len(p.Bills) == 0:
 		return who + " has no usage in this period."
 	case p.Unexplained() > 0:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -28,6 +29,7 @@ type queuePage struct {
 	Needs    []health.Problem // those that the title and the badge count
 	NeedsErr error
 	Usage    bool // some isn't billed, and is no item
+	Unbilled unbilled.Usage
 	ReadOnly bool
 	Desks    []deskPart
 
@@ -107,7 +109,8 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 	}
 	p.Waiting = o.Queue
 	p.Fate = o.Fate()
-	p.Usage = len(o.UnbilledUsage()) > 0
+	p.Unbilled = o.Usage
+	p.Usage = len(o.Usage.BesidesItems()) > 0
 	p.Needs = o.Needy()
 	p.NeedsErr = o.Err()
 	var failed []error

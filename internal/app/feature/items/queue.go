@@ -12,16 +12,19 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// queueCommand returns weir queue, which counts the items that wait for a person.
+// queueCommand returns weir queue, which counts the items and the usage that wait for a person.
 func queueCommand() *kit.Command {
 	return &kit.Command{
 		Use:   "queue",
-		Short: "Count the items that need you by reason, and say what to do",
+		Short: "Count the items and usage that need you, and say what to do",
 		Long: `Count the items that wait for a person, by reason. For each reason, say how to fix it, and
-print the command that previews the next step. weir list --attention lists the items.`,
+print the command that previews the next step. weir list --attention lists the items.
+
+Add up the usage that isn't billed until somebody acts, by meter, reason and tenant. The text names
+the 50 largest tenants of each reason, and --json all. No relay has to run.`,
 		Example: `  weir queue`,
 		Run: func(ctx context.Context, a *kit.App) error {
-			q, err := admin.Queue(ctx, a.DB)
+			q, err := a.DB.Todo(ctx)
 			if err != nil {
 				return err
 			}
@@ -35,12 +38,23 @@ print the command that previews the next step. weir list --attention lists the i
 	}
 }
 
-func printQueue(w kit.Text, q *admin.Waiting, now time.Time) {
-	if q.Items == 0 {
-		w.Say("No item needs you.")
-		return
+func printQueue(w kit.Text, q *admin.Todo, now time.Time) {
+	var waiting []string
+	if q.Items > 0 {
+		waiting = append(waiting, units.Plural(q.Items, "item"))
 	}
-	w.Say("Waiting for a person: %s.", units.Plural(q.Items, "item"))
+	if usage := q.Usage.BesidesItems(); len(usage) > 0 {
+		waiting = append(waiting, usage.Words())
+	}
+	if len(waiting) == 0 {
+		w.Say("No item needs you.")
+	} else {
+		w.Say("Waiting for a person: %s.", strings.Join(waiting, ", and "))
+	}
+	w.Unbilled(q.Usage, kit.MostCases)
+	for _, p := range q.Problems {
+		w.Say("\n%s: %s\n  %s", p.Code, p.Text, p.More())
+	}
 	for _, g := range q.Groups {
 		code := g.Code
 		w.Say("\n%s: %d %s in %s, the oldest enqueued %s ago\n  %s. %s.\n  weir %s --state %s --reason-code %s",

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -22,6 +23,7 @@ type databasesPage struct {
 	Failed, Unread, Needy int    // databases
 	Lost, Twice, Unbilled *int64 // nil unless all databases know theirs
 	Sent                  *float64
+	Usage                 unbilled.Usage
 }
 
 // firstLook is how long the page waits for databases that haven't answered. Later answers come as live updates.
@@ -53,6 +55,7 @@ func (c *site) allDatabases(r *http.Request) (*web.View, error) {
 
 func (p *databasesPage) add() {
 	p.Lost, p.Twice, p.Unbilled, p.Sent = new(int64), new(int64), new(int64), new(float64)
+	var parts []unbilled.Part
 	for _, s := range p.Rows {
 		switch {
 		case s.Err != nil:
@@ -64,7 +67,12 @@ func (p *databasesPage) add() {
 		}
 		o := cmp.Or(s.Overview, &admin.Overview{Flow: &admin.Flow{}})
 		p.Lost, p.Twice, p.Unbilled, p.Sent = plus(p.Lost, o.Lost), plus(p.Twice, o.Twice), plus(p.Unbilled, o.Unbilled), plus(p.Sent, o.Sent)
+		if o.Usage == nil {
+			p.Unbilled = nil
+		}
+		parts = append(parts, o.Usage.Parts()...)
 	}
+	p.Usage = unbilled.Add(parts)
 	order := []health.Level{health.Bad, health.Warn, health.Info}
 	slices.SortStableFunc(p.Rows, func(a, b *summary) int { return slices.Index(order, a.Level()) - slices.Index(order, b.Level()) })
 }

@@ -59,6 +59,9 @@ With several databases, it shows a row for each. --database shows one in full.`,
 	return c
 }
 
+// mostTenants is how many tenants weir status and weir top name for each meter and reason.
+const mostTenants = 5
+
 func printStatus(w kit.Text, s *admin.Status) {
 	fmt.Fprintln(w, s.Title)
 	printGaps(w, s.Unverified)
@@ -90,6 +93,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 			exporter, s.Provider(exporter), units.Plural(open.ProviderHasMore+open.WeirHasMore+open.Unclear, "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
 			units.Plural(open.ReportedFailures, "reported failure"))
 	}
+	w.Unbilled(s.Usage, mostTenants)
 	w.Say("")
 	PrintSlot(w, s.Slot)
 	for _, r := range s.Relays {

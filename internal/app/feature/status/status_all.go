@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -18,6 +19,7 @@ const mostRows = 30
 
 // printStatuses prints the verdicts of several databases, a row for each, and what needs a person.
 func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
+	var parts []unbilled.Part
 	var titles, gaps, needs kit.Alike[string]
 	for _, o := range all {
 		if o.Error != "" {
@@ -25,6 +27,7 @@ func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
 			continue
 		}
 		s := o.Result
+		parts = append(parts, s.Usage.Parts()...)
 		titles.Add(s.Title, o.Database, s.Title)
 		for _, g := range s.Unverified {
 			gaps.Add(kit.Shape(o.Database, g.Text), o.Database, o.Settings.Advise(g.Text))
@@ -43,6 +46,7 @@ func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
 	}
 	w.Say("")
 	printStatusTable(w, all)
+	w.Unbilled(unbilled.Add(parts), mostTenants)
 	for _, n := range needs.Groups {
 		fmt.Fprint(w, n.First)
 		n.PrintOthers(w, "   ")

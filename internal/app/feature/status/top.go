@@ -114,8 +114,12 @@ func ifKnown[T any](format string, v *T) string {
 }
 
 func printTop(w kit.Text, t *admin.Top) {
+	notBilled := cmp.Or(sanitize.Line(t.NotBilled()), "–")
+	if t.AllBilled() {
+		notBilled = "0"
+	}
 	fmt.Fprintf(w, "%s\n%s UTC  lost %s  billed twice %s  not billed until you act %s", t.Title, t.Now.UTC().Format(time.TimeOnly),
-		ifKnown("%d", t.Lost), ifKnown("%d", t.Twice), ifKnown("%d", t.Unbilled))
+		ifKnown("%d", t.Lost), ifKnown("%d", t.Twice), notBilled)
 	if t.Slot.Exists {
 		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
 	}
@@ -135,6 +139,7 @@ func printTop(w kit.Text, t *admin.Top) {
 			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
+	w.Unbilled(t.Usage, mostTenants)
 	printNeeds(w, t.Needs, t.Now)
 	relays := w.Table("RELAY", "VERSION", "HEARD", "DOES")
 	for _, r := range t.Relays {

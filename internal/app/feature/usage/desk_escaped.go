@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"slices"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
 )
 
 func escapedDesk() kit.Desk {
@@ -31,16 +29,9 @@ func escapedDesk() kit.Desk {
 func escapedCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
 	found, err := unbilled.ReadEscapes(ctx, db)
 	for _, e := range found {
-		c := kit.Case{Why: e.Words()}
+		c := kit.Case{Usage: unbilled.Add(e.Parts()), Why: e.Words()}
 		flags := url.Values{"source": {e.Source}, "what": {e.What}}
-		if len(e.Shares) > 0 {
-			c.Subject = health.Subject{Tenant: e.Shares[0].Tenant, Meter: e.Shares[0].Meter}
-			c.Amount = e.Shares[0].Amount
-		}
-		if len(e.Shares) > 1 {
-			c.Why += fmt.Sprintf("; this is the largest of %d amounts", len(e.Shares))
-		}
-		if c.Amount != "" && !slices.ContainsFunc(e.Shares, func(s unbilled.Share) bool { return s.Amount == "" }) {
+		if len(e.Shares) > 0 && !slices.ContainsFunc(e.Shares, func(d unbilled.Difference) bool { return d.Amount == "" }) {
 			c.Choices = append(c.Choices, kit.Choice{Command: "bill escaped rows", Flags: flags})
 		}
 		c.Choices = append(c.Choices, kit.Choice{Command: "dismiss escaped rows", Flags: flags})

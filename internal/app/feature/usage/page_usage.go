@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/usage/count"
@@ -34,6 +35,8 @@ type usagePage struct {
 	Counter     *count.Status // of a relay that counts, first of one that fails
 	Windows     []monitor.Window
 	WindowsErr  error
+	Unbilled    unbilled.Usage
+	UnbilledErr error
 }
 
 // mostWindows limits the list of a tenant's windows.
@@ -53,6 +56,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.Unbilled, p.UnbilledErr = c.Read.UnbilledRawUsage(ctx, fleet)
 	for _, member := range fleet.Relays {
 		if s := cmp.Or(member.Report, &monitor.Report{}).Usage; s != nil && (p.Counter == nil || s.Drift || s.Error != "") {
 			p.Counter = s
@@ -123,13 +127,15 @@ func (p *usagePage) Headline() string {
 		return "The rows differ from what the windows have. Run `weir usage audit`."
 	case p.Counter != nil && p.Counter.Error != "":
 		return "Usage isn't being counted. The rows are kept."
+	case len(p.Unbilled.Uncounted()) > 0:
+		return "Some usage isn't counted: " + p.Unbilled.Uncounted().Words() + "."
 	case len(p.Meters) == 0 && p.Uncounted == nil:
 		return "No raw usage is counted: no meter is configured."
 	case p.Counter == nil:
 		return "No relay is heard that counts usage. The rows are kept."
 	case p.Uncounted != nil && p.Now.Sub(*p.Uncounted) > time.Minute && p.Now.Sub(p.CutAt) > time.Minute:
 		return "Rows have waited for " + web.Span(p.Now.Sub(*p.Uncounted)) + " to be counted."
-	case p.Audit == nil || p.BalancesErr != nil:
+	case p.Audit == nil || p.BalancesErr != nil || p.UnbilledErr != nil:
 		return "Usage is being counted. Its sums aren't known yet."
 	}
 	return "Every committed row is counted. What isn't at " + p.Provider + " yet has a reason."

@@ -3,7 +3,9 @@ package usage
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/url"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -11,7 +13,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
 )
 
 func settleCommand() *kit.Command {
@@ -24,8 +25,8 @@ stays as it is. Neither choice can be undone.`,
 		Confirm: action.Signed,
 	}
 	table := c.String("table", "", "`name` of the entry in usage.tables")
-	why := c.String("why", "", "`cause` that weir doctor names, such as old or missed")
-	dismiss := c.Bool("dismiss", false, "forget the usage instead of billing it")
+	why := c.String("why", "", "`reason` that weir queue names, such as old or missed")
+	dismiss := c.Bool("dismiss", false, "discard the usage, so that it is never billed")
 	c.Run = func(ctx context.Context, a *kit.App) error {
 		until, err := a.Action.Time(ctx, a.DB)
 		if err != nil {
@@ -40,7 +41,7 @@ stays as it is. Neither choice can be undone.`,
 			return follow.Settle(ctx, tx, *table, *why, until, !*dismiss)
 		})
 		if len(done.Changes) == 0 || err != nil {
-			return cmp.Or(err, action.Inputf("no such usage waits: weir doctor names --table and --why if any does"))
+			return cmp.Or(err, action.Inputf("no such usage waits: weir queue names --table and --why if any does"))
 		}
 		w := a.Result(done)
 		w.Say("Usage to %s:", verb)
@@ -49,10 +50,28 @@ stays as it is. Neither choice can be undone.`,
 			t.Row(cmp.Or(s.Tenant, "unknown"), s.Meter, cmp.Or(s.Amount, "unknown"), s.Rows)
 		}
 		t.Print()
+		printConsequence(w, follow.Backlog{Source: *table, Reason: *why, Waiting: done.Changes}, *dismiss, done.Done)
 		a.Conclude(w, "This usage is %sed.", verb)
 		return nil
 	}
 	return c
+}
+
+// printConsequence says what a decision bills or gives up, and in a preview also how to decide.
+func printConsequence(w kit.Text, b follow.Backlog, dismiss, done bool) {
+	say := func(text string) { w.Say("%s", strings.ReplaceAll(text, "`", "")) }
+	if dismiss {
+		say("This " + b.Loss() + ".")
+	} else {
+		say("In all, that is " + b.Usage().Words() + ".")
+	}
+	switch {
+	case done:
+	case b.Billable():
+		say(b.Advice())
+	default:
+		say("If the usage is owed, don't dismiss it yet. " + b.Advice())
+	}
 }
 
 func waitingDesk() kit.Desk {
@@ -60,25 +79,44 @@ func waitingDesk() kit.Desk {
 		Title: "Usage that followed tables have set aside",
 		Cases: waitingCases,
 		Commands: map[string]kit.Button{
-			"usage settle":          {Verb: "bill", New: settleCommand},
-			"dismiss waiting usage": {Verb: "dismiss", New: settleCommand},
+			"usage settle":          settleButton("bill", "Bill this usage"),
+			"dismiss waiting usage": settleButton("dismiss", "Discard this usage for good"),
 		},
 	}
 }
 
 func waitingCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
-	found, err := follow.ReadWaiting(ctx, db)
-	for _, w := range found {
-		c := kit.Case{Subject: health.Subject{Tenant: w.Tenant, Meter: w.Meter}, Amount: w.Amount, Why: w.Words()}
-		offer := func(command, dismiss string) {
-			flags := url.Values{"table": {w.Source}, "why": {w.Reason}, "dismiss": {dismiss}}
-			c.Choices = append(c.Choices, kit.Choice{Command: command, Flags: flags})
+	backlogs, err := db.Settings.Usage.Followed().Backlogs(ctx, db)
+	for _, b := range backlogs {
+		if b.SetAside() {
+			all = append(all, waitingCase(b))
 		}
-		if w.Billable() {
-			offer("usage settle", "false")
-		}
-		offer("dismiss waiting usage", "true")
-		all = append(all, c)
 	}
 	return all, err
+}
+
+func waitingCase(b follow.Backlog) kit.Case {
+	c := kit.Case{Usage: b.Usage(), Why: b.Why() + ".", Advice: b.Advice()}
+	if b.AwaitsRepair() { // the only button would throw good usage away
+		return c
+	}
+	flags := url.Values{"table": {b.Source}, "why": {b.Reason}}
+	if b.Billable() {
+		c.Choices = append(c.Choices, kit.Choice{Command: "usage settle", Flags: flags})
+	}
+	flags = maps.Clone(flags)
+	flags.Set("dismiss", "true")
+	c.Choices = append(c.Choices, kit.Choice{Command: "dismiss waiting usage", Flags: flags})
+	c.Advice += " Dismissing " + b.Loss() + "."
+	return c
+}
+
+// settleButton returns weir usage settle under a title that names one of its two choices.
+func settleButton(verb, title string) kit.Button {
+	return kit.Button{Verb: verb, New: func() *kit.Command {
+		c := settleCommand()
+		c.Short = title
+		c.Long = "Your table stays as it is. This can't be undone."
+		return c
+	}}
 }

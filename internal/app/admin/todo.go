@@ -1,0 +1,34 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// Todo is what weir queue prints.
+type Todo struct {
+	*Waiting
+	Usage unbilled.Usage `json:"unbilled_usage"`
+	// Problems say what to do about the usage that is no item, and what couldn't be read.
+	Problems []health.Problem `json:"problems"`
+}
+
+// Todo returns the items and the usage that wait for a person. It fails only if the items can't be read.
+func (db *Database) Todo(ctx context.Context) (*Todo, error) {
+	o, err := db.overview(ctx, inspectIfQuick)
+	if err != nil {
+		todo := &Todo{Problems: []health.Problem{health.Unchecked("Unbilled usage", err)}}
+		todo.Waiting, err = Queue(ctx, db)
+		return todo, err
+	}
+	todo := &Todo{Waiting: o.Queue, Usage: o.Usage, Problems: []health.Problem{}}
+	for _, p := range o.Problems() {
+		ofItems := p.Kind() == "reason" || p.Kind() == "queue"
+		if p.Unbilled && !ofItems || p.Kind() == "unchecked" {
+			todo.Problems = append(todo.Problems, p)
+		}
+	}
+	return todo, o.QueueErr
+}

@@ -1,0 +1,163 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// inspectForRelays returns the problems that leave usage unbilled, while no relay looks for them.
+func (db *Database) inspectForRelays(ctx context.Context, slot string) []health.Problem {
+	if last := db.cache.inspection.Load(); last != nil && time.Since(last.at) < monitor.LookBusy {
+		return last.problems
+	}
+	shared, done := forAllReaders(ctx)
+	defer done()
+	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot, Checks: db.Checks}
+	problems := slices.DeleteFunc(in.Problems(shared), func(p health.Problem) bool {
+		return !p.Unbilled && p.Code != "unchecked.failed"
+	})
+	if ctx.Err() == nil {
+		db.cache.inspection.Store(&ownInspection{at: time.Now(), problems: problems})
+	}
+	return problems
+}
+
+// backlogs returns what followed tables haven't billed. s is nil if it couldn't be read.
+func (db *Database) backlogs(ctx context.Context, s *monitor.Safety) ([]follow.Backlog, error) {
+	settings := db.Settings.Usage.Followed()
+	if len(settings.Tables) > 0 || s != nil && s.Follows {
+		return settings.Backlogs(ctx, db)
+	}
+	if s != nil {
+		return nil, nil
+	}
+	found, err := settings.Backlogs(ctx, db)
+	if pgerr.Missing(err) { // without the settings, the role need not read their tables
+		return nil, nil
+	}
+	return found, err
+}
+
+// itemParts returns the usage of the items that wait for a person, and are meant for a billing provider.
+func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (parts []unbilled.Part, _ error) {
+	var lanes []string
+	var queue string
+	owed := map[[2]string]bool{} // by state and reason
+	for _, g := range cmp.Or(waiting, &Waiting{}).Groups {
+		if f.unbilled(g) {
+			lanes = append(lanes, g.Lanes...)
+			queue += fmt.Sprintln(g.State, g.Code, g.Lanes, g.Items, g.Oldest)
+			owed[[2]string{string(g.State), g.Code}] = true
+		}
+	}
+	if len(lanes) == 0 {
+		return nil, nil
+	}
+	sums := db.cache.items.Load()
+	if sums == nil || sums.queue != queue {
+		lanes = slices.DeleteFunc(lanes, func(lane string) bool { return !f.types.bills(lane) })
+		shared, done := forAllReaders(ctx)
+		defer done()
+		items, err := unbilled.ReadItems(shared, db, lanes)
+		if err != nil {
+			return nil, err
+		}
+		sums = &itemSums{queue: queue, items: items}
+		db.cache.items.Store(sums)
+	}
+	for _, i := range sums.items {
+		if !owed[[2]string{i.State, i.Reason}] {
+			continue
+		}
+		p := unbilled.Part{Meter: db.meterOf(i.Meter), Reason: "items." + i.State, Why: "Items are " + i.State}
+		if db.Settings.Usage.Meters[p.Meter].Aggregate == "last" && i.Count > 1 { // levels don't add up
+			i.Amount = ""
+		}
+		p.Share = unbilled.Share{Tenant: i.Tenant, Customer: i.Customer, Quantity: unbilled.QuantityOf(i.Amount), Rows: i.Count}
+		parts = append(parts, p)
+	}
+	return parts, nil
+}
+
+// meterOf returns weir's name for a provider's meter. One that none or several of weir's meters feed keeps its own.
+func (db *Database) meterOf(event string) string {
+	var names []string
+	for name := range db.Settings.Usage.Meters {
+		if db.Settings.Event(name) == event {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 1 {
+		return names[0]
+	}
+	return event
+}
+
+// invoiceParts returns what the lines lack that wait for a person.
+func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes) (parts []unbilled.Part) {
+	const why = "An invoice line differs from the usage"
+	for i, l := range lines {
+		for _, b := range wrongBills(lines[i : i+1]) {
+			share := unbilled.Share{Customer: l.Customer, Quantity: unbilled.QuantityOf(b.lacks.String()), Rows: 1}
+			reason := "invoice." + string(b.fault)
+			parts = append(parts, unbilled.Part{Meter: db.meterOf(l.Meter), Reason: reason, Why: why, Share: share})
+		}
+	}
+	if len(parts) < lanes.Total().Unsettled {
+		parts = append(parts, unbilled.Part{Reason: "invoice." + otherDifference, Why: why, Share: unbilled.UnknownRest})
+	}
+	return parts
+}
+
+// kindsWithParts are the kinds of problems whose usage is read from its own table.
+var kindsWithParts = []string{"held", "invoice", "reason", "queue"}
+
+// problemTitles has a few words for the other problems that leave usage unbilled.
+var problemTitles = map[string]string{
+	"usage.no_meters":   "No relay counts raw usage",
+	"trouble.counting":  "A relay can't count usage",
+	"usage.source":      "A source of usage can't be counted",
+	unbilled.DriftCode:  unbilled.DriftWords,
+	"tables.unpriced":   "Rows lack the price that they look up",
+	"subscription.held": "Rows of a subscription can't become items",
+	"payers.no_price":   "The subscription has no price for it",
+	"payers.not_paying": "A subscriber's tenants are all marked as free",
+	"payers.unnamed":    "A subscriber has no tenant",
+}
+
+// problemParts returns the usage of all other problems that leave some unbilled, so that a new check needs no code here.
+func (db *Database) problemParts(ctx context.Context, problems []health.Problem) (parts []unbilled.Part, _ error) {
+	escaped := false
+	for _, p := range problems {
+		leavesUnbilled := p.Unbilled || p.Code == "trouble.counting"
+		if !leavesUnbilled || slices.Contains(kindsWithParts, p.Kind()) {
+			continue
+		}
+		if p.Code == unbilled.DriftCode && p.Tenant != "" { // it names only the largest of its differences
+			escaped = true
+			continue
+		}
+		share := unbilled.Share{Tenant: p.Tenant, Customer: p.Customer, Quantity: unbilled.QuantityOf(p.Amount)}
+		share.Anybody = share.Name() == ""
+		why := cmp.Or(problemTitles[p.Code], "See the problem of this code")
+		parts = append(parts, unbilled.Part{Meter: db.meterOf(p.Meter), Reason: p.Code, Why: why, Share: share})
+	}
+	if !escaped {
+		return parts, nil
+	}
+	escapes, err := unbilled.ReadEscapes(ctx, db)
+	for _, e := range escapes {
+		parts = append(parts, e.Parts()...)
+	}
+	return parts, err
+}

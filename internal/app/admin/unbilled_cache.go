@@ -1,0 +1,38 @@
+package admin
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// unbilledCache keeps what is too costly to read for each overview, which pages ask for every few seconds.
+type unbilledCache struct {
+	items      atomic.Pointer[itemSums]
+	inspection atomic.Pointer[ownInspection]
+}
+
+// itemSums holds for as long as the queue is the same.
+type itemSums struct {
+	queue string
+	items []unbilled.Items
+}
+
+type ownInspection struct {
+	at       time.Time
+	problems []health.Problem
+}
+
+// forAllReaders returns the context for a read that fills the cache. It ends with ctx but lacks its values, so the read
+// doesn't count among the queries of the page that happens to come first.
+func forAllReaders(ctx context.Context) (_ context.Context, done func()) {
+	shared, cancel := context.WithCancel(context.Background())
+	stop := context.AfterFunc(ctx, cancel)
+	return shared, func() {
+		stop()
+		cancel()
+	}
+}

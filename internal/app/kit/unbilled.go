@@ -1,0 +1,26 @@
+package kit
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/base/units"
+)
+
+// Unbilled prints a table of unbilled usage, if there is any. It names the largest tenants of each meter and reason.
+func (w Text) Unbilled(usage unbilled.Usage, mostTenants int) {
+	t := w.Table("METER", "TENANT", "QUANTITY", "ROWS", "REASON")
+	for _, l := range usage.Lines(mostTenants) {
+		rows := "–"
+		if l.Rows > 0 {
+			rows = units.Thousands(fmt.Sprint(l.Rows))
+		}
+		reason := l.Reason
+		if l.First {
+			reason += ": " + l.Why
+		}
+		t.Row(cmp.Or(l.Meter, "–"), Short(l.Label, 60), l.Quantity, rows, reason)
+	}
+	t.PrintBetween("\nNot billed until somebody acts:\n", "")
+}
