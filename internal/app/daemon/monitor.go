@@ -22,6 +22,7 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	}
 	auditor := &monitor.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c, Checks: w.with.Checks}
 	watch := &healthWatch{read: admin.Of(w.with.All, w.Database, w.log).Overview, changes: recorder.Changes, log: w.log}
+	watch.read = w.measureUnbilled(watch.read)
 	var lock sync.Mutex
 	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock))
 	w.loops = append(w.loops, recorder.Run)
