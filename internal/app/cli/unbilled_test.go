@@ -77,10 +77,11 @@ func TestCommandsAgreeOnUnbilledUsage(t *testing.T) {
 
 	edit("value: n", "value: amount")
 	owner.run("migrate", "up").wants(exitOK)
+	operator.yes("usage", "settle", "--table=jobs", "--why=loaded", "--tenant=c", "--dismiss", "--reason=a copy").wants(exitOK)
 	operator.yes("usage", "settle", "--table=jobs", "--why=loaded", "--reason=owed").wants(exitOK)
 	operator.yes("usage", "settle", "--table=jobs", "--why=missed", "--reason=owed").wants(exitOK)
 	allShow()
-	finds(t, db, `SELECT sum(value)::text FROM weir.usage`, "21106")
+	finds(t, db, `SELECT sum(value)::text FROM weir.usage`, "21065")
 }
 
 func TestUnbilledUsageCoversEveryStage(t *testing.T) {

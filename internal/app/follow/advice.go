@@ -307,6 +307,9 @@ func (b Backlog) fix() string {
 		return b.Advice()
 	}
 	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
+	if b.Cause != "" {
+		command += " --cause " + sanitize.Argument(b.Cause)
+	}
 	if b.Billable() {
 		return fmt.Sprintf("%s `%s` previews the bill. Adding `--dismiss` %s.", b.Advice(), command, b.Loss())
 	}
@@ -316,7 +319,14 @@ func (b Backlog) fix() string {
 // Problem returns the backlog as a problem. Its amount is that of the first meter, for all tenants.
 func (b Backlog) Problem() health.Problem {
 	usage := b.Usage()
-	p := health.New(b.code(), health.Bad, b.fix(), "%s. That is %s.", b.Why(), usage.Whose())
+	var fixes []string
+	for _, part := range b.Decisions() {
+		if part.Cause != "" {
+			fixes = append(fixes, "For the cause `"+part.Cause+"`:")
+		}
+		fixes = append(fixes, part.fix())
+	}
+	p := health.New(b.code(), health.Bad, strings.Join(fixes, " "), "%s. That is %s.", b.Why(), usage.Whose())
 	p.Subject = health.Subject{Meter: usage[0].Meter, Tenant: usage[0].Shares[0].Tenant}
 	p.Amount = usage[0].Quantity.Net()
 	if b.reason().maybeBilled {

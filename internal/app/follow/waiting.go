@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	_ "embed" // for unbilled.sql
 	"slices"
@@ -31,6 +32,8 @@ const (
 	unrecorded = "unrecorded"
 	// notRead is the cause of the rows beyond mostRows.
 	notRead = "not_read"
+	// otherCause selects the rows that have no cause.
+	otherCause = "other"
 	// mostRows limits the rows that are added up for one table, reason and meter.
 	mostRows = 100_000
 )
@@ -97,6 +100,7 @@ var unbilledSQL string
 // Backlog is all that one table hasn't billed for one reason.
 type Backlog struct {
 	Source, Reason string
+	Cause          string    // selects one of several Decisions; "" for the whole
 	Waiting        []Waiting // in the order of their causes
 }
 
@@ -138,6 +142,23 @@ func (b Backlog) ByCause() []Backlog {
 	return split(read, func(w Waiting) string { return w.Cause })
 }
 
+// Decisions divides the backlog into the parts that a person decides on: its causes, which may call for opposite choices.
+func (b Backlog) Decisions() []Backlog {
+	parts := b.ByCause()
+	if len(parts) < 2 || !b.Billable() {
+		return []Backlog{b}
+	}
+	for i := range parts {
+		parts[i].Cause = cmp.Or(parts[i].Waiting[0].Cause, otherCause)
+		for _, w := range b.Waiting {
+			if w.Cause == notRead { // those rows may have any cause
+				parts[i].Waiting = append(parts[i].Waiting, w)
+			}
+		}
+	}
+	return parts
+}
+
 // SetAside reports whether the backlog has rows that a person can settle.
 func (b Backlog) SetAside() bool { return b.Reason != unrecorded }
 
@@ -157,14 +178,44 @@ func (b Backlog) Parts() (parts []unbilled.Part) {
 // Usage returns the sums of the Parts.
 func (b Backlog) Usage() unbilled.Usage { return unbilled.Add(b.Parts()) }
 
-const settleSQL = `WITH chosen AS MATERIALIZED (SELECT * FROM weir.settle_waiting($1, $2, $3, $4))` + describedSQL + `
+// settledSQL adds up the chosen rows.
+const settledSQL = describedSQL + `
 SELECT source, reason, cause, meter, tenant, coalesce(trim_scale(sum(amount))::text, ''), count(*),
        min(noted_at), '', '', NULL::timestamptz
   FROM described
  GROUP BY 1, 2, 3, 4, 5, sign(amount)
  ORDER BY 3, abs(sum(amount)) DESC, 5, 4, 6`
 
+const settleSQL = `WITH chosen AS MATERIALIZED (SELECT * FROM weir.settle_waiting($1, $2, $3, $4))` + settledSQL
+
 // Settle bills or dismisses what a table has set aside for a reason until a time, and returns it.
 func Settle(ctx context.Context, db fetch.DB, source, reason string, until time.Time, bill bool) ([]Waiting, error) {
 	return fetch.Structs[Waiting](ctx, db, "settle the usage", settleSQL, source, reason, until, bill)
+}
+
+// Selection is a part of what a table has set aside for a reason until a time.
+type Selection struct {
+	Source, Reason string
+	Until          time.Time
+	Cause, Tenant  string // "" for all
+}
+
+const selectionSQL = `
+WITH chosen AS (SELECT * FROM weir.waiting_usage WHERE source = $1 AND reason = $2 AND noted_at <= $3)` + describedSQL + `
+SELECT id
+  FROM described
+ WHERE $4 IN ('', coalesce(nullif(cause, ''), '` + otherCause + `')) AND $5 IN ('', tenant)`
+
+const settleRowsSQL = `WITH chosen AS MATERIALIZED (SELECT * FROM weir.settle_rows($1, $2))` + settledSQL
+
+// Settle bills or dismisses the selected usage, and returns it.
+func (s Selection) Settle(ctx context.Context, db fetch.DB, bill bool) ([]Waiting, error) {
+	if s.Cause == "" && s.Tenant == "" {
+		return Settle(ctx, db, s.Source, s.Reason, s.Until, bill)
+	}
+	ids, err := fetch.Values[int64](ctx, db, "select the usage", selectionSQL, s.Source, s.Reason, s.Until, s.Cause, s.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	return fetch.Structs[Waiting](ctx, db, "settle the usage", settleRowsSQL, ids, bill)
 }

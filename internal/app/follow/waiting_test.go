@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 )
 
 // waits checks the reason, cause, example row and quantity of all that isn't billed.
@@ -85,4 +86,18 @@ func TestResetsOfEarlierReleasesGetTheirCause(t *testing.T) {
 	a.waits("reset/small_fall [jobs:1] 29")
 	a.exec(`UPDATE weir.waiting_usage SET usage = usage - 'cause'`)
 	a.waits("reset/small_fall [jobs:1] 29")
+}
+
+func TestCausesAreSettledApart(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(`tenant: account, rows: counters, where: ok, meters: {sum: {value: n}}`)
+	a.exec(`INSERT INTO jobs (id, n, ok) VALUES (1, 50, true), (2, 7, false); UPDATE jobs SET ok = NOT ok`)
+	backlogs, err := a.settings.Backlogs(t.Context(), a.owner)
+	a.must(err)
+	for _, part := range backlogs[0].Decisions() {
+		chosen := Selection{Source: part.Source, Reason: part.Reason, Until: time.Now(), Cause: part.Cause}
+		_, err := chosen.Settle(t.Context(), a.owner, part.Cause == "entered_filter")
+		a.must(err)
+	}
+	a.bills("a 57")
 }

@@ -19,13 +19,16 @@ func settleCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "settle",
 		Short: "Bill or dismiss usage that a followed table has set aside",
-		Long: `Bill or dismiss all usage that a table of usage.tables has set aside for one reason. Your table
+		Long: `Bill or dismiss the usage that a table of usage.tables has set aside for one reason. Your table
 stays as it is. Neither choice can be undone.`,
-		Example: `  weir usage settle --table requests --why old --dismiss`,
+		Example: `  weir usage settle --table requests --why old --dismiss
+  weir usage settle --table counters --why reset --tenant acme`,
 		Confirm: action.Signed,
 	}
 	table := c.String("table", "", "`name` of the entry in usage.tables")
 	why := c.String("why", "", "`reason` that weir queue names, such as old or missed")
+	cause := c.String("cause", "", "only this `cause`, if weir queue names several")
+	tenant := c.String("tenant", "", "only the usage of this `tenant`")
 	dismiss := c.Bool("dismiss", false, "discard the usage, so that it is never billed")
 	c.Run = func(ctx context.Context, a *kit.App) error {
 		until, err := a.Action.Time(ctx, a.DB)
@@ -36,9 +39,10 @@ stays as it is. Neither choice can be undone.`,
 		if *dismiss {
 			verb = "dismiss"
 		}
-		selection := action.Selection(verb, *why+" usage", "table", *table)
+		selection := action.Selection(verb, *why+" usage", "table", *table, "cause", *cause, "tenant", *tenant)
+		chosen := follow.Selection{Source: *table, Reason: *why, Until: until, Cause: *cause, Tenant: *tenant}
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.Waiting, error) {
-			return follow.Settle(ctx, tx, *table, *why, until, !*dismiss)
+			return chosen.Settle(ctx, tx, !*dismiss)
 		})
 		if len(done.Changes) == 0 || err != nil {
 			return cmp.Or(err, action.Inputf("no such usage waits: weir queue names --table and --why if any does"))
@@ -88,8 +92,11 @@ func waitingDesk() kit.Desk {
 func waitingCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
 	backlogs, err := db.Settings.Usage.Followed().Backlogs(ctx, db)
 	for _, b := range backlogs {
-		if b.SetAside() {
-			all = append(all, waitingCase(b))
+		if !b.SetAside() {
+			continue
+		}
+		for _, part := range b.Decisions() {
+			all = append(all, waitingCase(part))
 		}
 	}
 	return all, err
@@ -100,7 +107,7 @@ func waitingCase(b follow.Backlog) kit.Case {
 	if b.AwaitsRepair() { // the only button would throw good usage away
 		return c
 	}
-	flags := url.Values{"table": {b.Source}, "why": {b.Reason}}
+	flags := url.Values{"table": {b.Source}, "why": {b.Reason}, "cause": {b.Cause}}
 	if b.Billable() {
 		c.Choices = append(c.Choices, kit.Choice{Command: "usage settle", Flags: flags})
 	}
