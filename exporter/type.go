@@ -66,11 +66,19 @@ type Forgetful interface {
 	Remembers() time.Duration
 }
 
-// Checked is an Exporter that can find out whether its provider would take items. weir doctor asks it.
+// Checked is an Exporter that can find out whether its provider would take items. weir doctor asks it, and so does
+// a paused lane that has no item to try.
 type Checked interface {
 	Exporter
 	// Check asks the provider, and sends nothing. It returns at least one finding.
 	Check(ctx context.Context) []Finding
+}
+
+// Probed is an Exporter that has a cheaper or more exact way than Check to find out whether a lane's pause can end.
+type Probed interface {
+	Exporter
+	// Probe returns nil if the provider answers, and accepts the credentials for sending. It bills nothing.
+	Probe(ctx context.Context) error
 }
 
 // Broker is a Checked exporter whose destination stores messages for consumers, and can be set up to lose them after it

@@ -61,6 +61,7 @@ type (
 	wakesMissed  int           // so many woken items couldn't be claimed yet
 	sweepEnded   struct{}      // a sweep has read its last page
 	rateWaited   time.Duration // the lane has waited so long for its own rate limit
+	laneResumed  string        // a check of the provider has ended the pause that had this reason
 	laneChecked  time.Time     // the relay has made its periodic check
 )
 
@@ -76,6 +77,7 @@ func (itemWoken) isEvent()    {}
 func (wakesMissed) isEvent()  {}
 func (sweepEnded) isEvent()   {}
 func (rateWaited) isEvent()   {}
+func (laneResumed) isEvent()  {}
 func (laneChecked) isEvent()  {}
 
 // Interval is when a step began and ended, by the relay's clock.

@@ -47,6 +47,8 @@ func (n *notices) on(e event) {
 			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease")
 	case outcomesLost:
 		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
+	case laneResumed:
+		n.pause(schedule.News{Was: string(e)}, false, time.Now())
 	case laneChecked:
 		n.flush(time.Time(e))
 	}

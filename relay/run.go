@@ -52,6 +52,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		defer l.polls.Store(false)
 		l.queue.RequestSweep()
 		lanes.Go(func() { l.run(claiming, r.config.Grace) })
+		jobs = append(jobs, l.rechecking())
 		if l.clearsOld() {
 			lanes.Go(func() { job.Run(claiming, l.log, l.clearing(l.awaitsSums(claiming))) })
 			if l.old.others != nil {

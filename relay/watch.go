@@ -129,6 +129,7 @@ func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) e
 	for i, l := range r.lanes {
 		names[i] = l.name
 	}
+	asked := time.Now()
 	seen, err := r.store.Survey(ctx, names)
 	if err != nil {
 		return err
@@ -151,6 +152,7 @@ func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) e
 			}
 		}
 		l.seen.Store(&check)
+		l.flow.ForgetFailures(asked.Add(-check.oldest), asked)
 		if l.lowerFloor(seen.First[l.name]) && !l.streaming.Load() {
 			l.queue.RequestSweep()
 		}

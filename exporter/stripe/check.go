@@ -2,6 +2,7 @@ package stripe
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/weir-relay/weir/exporter"
@@ -34,3 +35,20 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 
 // Check implements exporter.Checked.
 func (s *Stream) Check(ctx context.Context) []exporter.Finding { return s.e.Check(ctx) }
+
+// Probe implements exporter.Probed.
+func (e *Exporter) Probe(ctx context.Context) error {
+	if e.wrongMode.Load() {
+		return errors.New("an earlier response came from the wrong mode")
+	}
+	if err := e.account.Probe(ctx); err != nil {
+		return err
+	}
+	if refusal := e.checkStream(ctx); refusal != "" {
+		return errors.New(refusal)
+	}
+	return nil
+}
+
+// Probe implements exporter.Probed.
+func (s *Stream) Probe(ctx context.Context) error { return s.e.Probe(ctx) }

@@ -192,6 +192,13 @@ func waive(o *exporter.Outcome) {
 	}
 }
 
+// Resume ends the pause, since the provider has passed a check that needed no item.
+func (b *breaker) Resume() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.close()
+}
+
 // close lets everything pass again. mu must be held.
 func (b *breaker) close() {
 	b.reason, b.open, b.retryAt, b.pause = "", false, time.Time{}, 0

@@ -246,6 +246,18 @@ func (s *isolation) probeNow(now time.Time) {
 	}
 }
 
+// ForgetFailures forgets the keys that last failed before the lane's oldest open item was inserted. The items that they
+// failed with are settled, perhaps by another relay, so no probe would ever end their isolation.
+func (s *isolation) ForgetFailures(oldestOpen, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, k := range s.keys {
+		if latest(k.failed, k.refused).Before(oldestOpen) && !k.probing && !now.Before(k.pausedUntil) {
+			delete(s.keys, key)
+		}
+	}
+}
+
 // Isolated is a key whose items wait, since the provider fails for them.
 type Isolated struct {
 	Key      string    `json:"key"`

@@ -34,9 +34,8 @@ func (a *Account) Check(ctx context.Context) ([]Issue, error) {
 // noMeter is the event name of a request that must fail.
 const noMeter = "weir_doctor_no_such_meter"
 
-// checkWriting checks whether the key may send meter events: a restricted key may be able only to read. It sends an
-// event for a meter that doesn't exist. Stripe refuses that, but looks at the key's permissions first.
-func (a *Account) checkWriting(ctx context.Context) []Issue {
+// trySending sends an event for a meter that doesn't exist. Stripe refuses that, but looks at the key's permissions first.
+func (a *Account) trySending(ctx context.Context) error {
 	ctx, cancel := a.api.Bound(ctx)
 	defer cancel()
 	params := &sdk.BillingMeterEventCreateParams{
@@ -45,8 +44,31 @@ func (a *Account) checkWriting(ctx context.Context) []Issue {
 	}
 	a.api.SetAccount(params)
 	_, err := a.api.V1BillingMeterEvents.Create(ctx, params)
-	refused, ok := errors.AsType[*api.RefusedError](api.ReadError("try to send", err))
-	if err == nil || !ok || !refused.Credentials() {
+	if err != nil {
+		return api.ReadError("try to send", err)
+	}
+	return nil
+}
+
+// Probe returns nil if Stripe would take events now. It bills nothing, and uses none of the reads that Stripe limits.
+func (a *Account) Probe(ctx context.Context) error {
+	a.mu.Lock()
+	halt := a.halt
+	a.mu.Unlock()
+	if halt != nil {
+		return errors.New(halt.Detail)
+	}
+	err := a.trySending(ctx)
+	if api.Refused(err, http.StatusBadRequest) {
+		return nil
+	}
+	return err
+}
+
+// checkWriting checks whether the key may send meter events: a restricted key may be able only to read.
+func (a *Account) checkWriting(ctx context.Context) []Issue {
+	refused, ok := errors.AsType[*api.RefusedError](a.trySending(ctx))
+	if !ok || !refused.Credentials() {
 		return nil
 	}
 	return []Issue{{
