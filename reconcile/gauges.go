@@ -25,6 +25,7 @@ func (r *Reconciler) updateGauges(ctx context.Context) error {
 	}
 	r.updateWatchGauges(ctx)
 	open := all[lane]
+	r.unresolved.Store(open.ProviderHasMore+open.WeirHasMore+open.Unclear+open.ReportedFailures+unreadable > 0)
 	m.drift.WithLabelValues(lane, "provider").Set(float64(open.ProviderHasMore))
 	m.drift.WithLabelValues(lane, "weir").Set(float64(open.WeirHasMore))
 	m.drift.WithLabelValues(lane, "unclear").Set(float64(open.Unclear))

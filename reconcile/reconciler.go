@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,6 +33,9 @@ type Reconciler struct {
 	events     sync.Map     // Found, by identifier and payload of items in doubt
 	remembered atomic.Int64 // how many were stored there
 	succeeded  atomic.Int64 // rounds
+
+	failedTurn atomic.Pointer[turn.Turn] // of the latest round that failed
+	unresolved atomic.Bool               // a gauge shows something that a person may settle at any time
 
 	mu      sync.Mutex      // guards the fields below
 	warned  map[string]bool // meters that were logged as incomparable

@@ -14,51 +14,98 @@ import (
 
 // Run compares buckets with the provider's sums every interval (a round), unless another process does, until ctx ends.
 func (r *Reconciler) Run(ctx context.Context) {
-	var due time.Time
-	backoff := 1 // in intervals
-	run := func(ctx context.Context) {
-		if time.Now().Before(due) {
-			_, err := r.reach(ctx)
-			r.fail(err)
-			return
-		}
-		wait, err := r.RunIfDue(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		r.fail(err)
-		log := r.config.Logger
-		next := 1
-		switch {
-		case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
-			log.Error("reconcile: the database refuses to change some items", "error", err)
-		case errors.Is(err, ErrNotCompared): // trying again costs no request
-			log.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true)
-		case err != nil:
-			level := slog.LevelError
-			if errors.Is(err, ErrDenied) { // may be intended
-				level = slog.LevelWarn
-			}
-			wait = time.Duration(backoff) * r.config.Interval
-			next = min(2*backoff, maxPause)
-			log.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", wait)
-		}
-		backoff = next
-		due = time.Now().Add(wait)
+	l := &roundLoop{Reconciler: r, backoff: 1}
+	job.Run(ctx, r.config.Logger, job.Job{Name: "sums/" + r.config.Exporter, Run: l.step, Pause: l.pause})
+}
+
+// roundLoop is the state of Run between two rounds.
+type roundLoop struct {
+	*Reconciler
+	due     time.Time
+	backoff int  // the pause after the next failure, in intervals
+	hurried bool // a round was repeated early, and none has worked since
+}
+
+// recheckEvery is how often Run looks between two rounds whether something that raises an alert is over.
+const recheckEvery = 2 * time.Minute
+
+func (l *roundLoop) pause() time.Duration {
+	if l.awaitsDatabases() {
+		return min(time.Until(l.due), reachEvery)
 	}
-	job.Run(ctx, r.config.Logger, job.Job{Name: "sums/" + r.config.Exporter, Run: func(ctx context.Context) error {
-		before := r.succeeded.Load()
-		run(ctx)
-		if r.succeeded.Load() == before { // run has logged a failure, and keeps its own pace
-			return job.ErrNotDue
+	return min(time.Until(l.due), recheckEvery)
+}
+
+func (l *roundLoop) awaitsDatabases() bool {
+	return l.first() && errors.Is(l.Failure(), ErrNotCompared)
+}
+
+func (l *roundLoop) step(ctx context.Context) error {
+	before := l.succeeded.Load()
+	switch {
+	case !time.Now().Before(l.due):
+		l.runRound(ctx)
+	case l.awaitsDatabases():
+		_, err := l.reach(ctx)
+		l.fail(err)
+	case l.Failure() != nil && !l.hurried && l.hurry(ctx):
+		l.hurried = true
+		l.runRound(ctx)
+	case l.unresolved.Load():
+		_ = l.updateGauges(ctx) // the next round says if the database fails
+	}
+	if l.succeeded.Load() == before { // a failure is logged, and has its own pace
+		return job.ErrNotDue
+	}
+	return nil
+}
+
+// hurry makes a failed round due again if the provider and the database answer, and reports whether they do. Otherwise
+// an outage would be reported for up to maxPause intervals after its end.
+func (l *roundLoop) hurry(ctx context.Context) bool {
+	if !l.first() || errors.Is(l.Failure(), ErrDenied) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if l.updateGauges(ctx) != nil {
+		return false
+	}
+	if p, ok := l.config.Records.(Pinger); ok && p.Ping(ctx) != nil {
+		return false
+	}
+	failed := l.failedTurn.Load()
+	return failed == nil || failed.End(ctx, 0, "") == nil
+}
+
+func (l *roundLoop) runRound(ctx context.Context) {
+	wait, err := l.RunIfDue(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	l.fail(err)
+	log := l.config.Logger
+	next := 1
+	switch {
+	case err == nil:
+		l.hurried = false
+	case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
+		log.Error("reconcile: the database refuses to change some items", "error", err)
+	case errors.Is(err, ErrNotCompared): // trying again costs no request
+		log.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true)
+	default:
+		level := slog.LevelError
+		if l.backoff > 1 { // the log has the first failure, and weir status the latest
+			level = slog.LevelDebug
+		} else if errors.Is(err, ErrDenied) { // may be intended
+			level = slog.LevelWarn
 		}
-		return nil
-	}, Pause: func() time.Duration {
-		if r.first() && errors.Is(r.Failure(), ErrNotCompared) {
-			return min(time.Until(due), reachEvery)
-		}
-		return time.Until(due)
-	}})
+		wait = time.Duration(l.backoff) * l.config.Interval
+		next = min(2*l.backoff, maxPause)
+		log.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", wait)
+	}
+	l.backoff = next
+	l.due = time.Now().Add(wait)
 }
 
 // reachEvery is how often Run looks whether the cause of ErrNotCompared has gone, so that nobody is told to remove it again.
@@ -102,6 +149,7 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 	if taken.Mine {
 		if err = r.round(ctx); err != nil {
 			r.metrics.failed.Inc()
+			r.failedTurn.Store(&taken)
 		} else {
 			r.metrics.done.Inc()
 			r.succeeded.Add(1)

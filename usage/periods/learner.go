@@ -186,7 +186,11 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 	if s.Error, s.Failing = err.Error(), cmp.Or(was.Failing, r.now); was.Error == "" && !errors.Is(err, context.Canceled) {
 		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err)
 	}
-	return min(max(retry, r.now.Sub(s.Failing)), r.Interval)
+	longest := r.Interval
+	if !errors.Is(err, errSpent) { // so that the problem ends soon after its cause
+		longest = min(longest, 3*time.Minute)
+	}
+	return min(max(retry, r.now.Sub(s.Failing)), longest)
 }
 
 // MendDenied says what to do about a key that may not learn periods.

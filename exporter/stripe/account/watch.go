@@ -3,6 +3,7 @@ package account
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
@@ -19,6 +20,7 @@ func (a *Account) Inspect(ctx context.Context) ([]Issue, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.noteErrors(issues, call.Status)
 	if meters == nil {
 		a.Learn(nil, nil, time.Time{})
 		return issues, nil
@@ -64,16 +66,45 @@ func (a *Account) noteTry(err error, status int) {
 const (
 	inspectEvery = time.Hour   // Stripe limits reads
 	inspectAgain = time.Minute // after a failure
+	// While the account has errors, somebody is probably fixing them, and waits for the alert to end. After a day,
+	// the reads matter more.
+	inspectWrong = 4 * time.Minute
+	fixedWithin  = 24 * time.Hour
 )
 
-// Watch inspects the account an hour after the latest inspection, and a minute after a failure, until ctx ends. It calls
+// noteErrors records whether an inspection has found errors.
+func (a *Account) noteErrors(issues []Issue, status int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.badKey = status == http.StatusUnauthorized
+	if !slices.ContainsFunc(issues, func(i Issue) bool { return i.Severity == Error }) {
+		a.wrong = time.Time{}
+	} else if a.wrong.IsZero() {
+		a.wrong = a.config.Now()
+	}
+}
+
+// rest returns the pause after an inspection that Stripe has answered.
+func (a *Account) rest() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case a.badKey:
+		return inspectAgain
+	case a.config.Now().Sub(a.wrong) < fixedWithin:
+		return inspectWrong * time.Duration(a.config.Sparing)
+	}
+	return inspectEvery * time.Duration(a.config.Sparing)
+}
+
+// Watch inspects the account an hour after the latest inspection, and sooner after a failure or an error, until ctx ends. It calls
 // report with each result, also with those of Admit. It begins with a wait: the caller makes the first inspection.
 //
 // A lane with a new key sends nothing until it knows the key's account. So if a failure has left that unknown, Watch
 // asks for it alone: after a second, and then at growing intervals.
 func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
-	every := inspectEvery * time.Duration(a.config.Sparing)
-	pause, ownerPause := every, time.Second
+	pause := a.rest()
+	ownerPause := time.Second
 	if a.lastRead().IsZero() {
 		pause = inspectAgain
 	}
@@ -100,7 +131,7 @@ func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
 			return
 		}
 		report(issues, err)
-		pause = every
+		pause = a.rest()
 		if err != nil {
 			pause = inspectAgain
 		}

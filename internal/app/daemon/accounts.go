@@ -128,7 +128,7 @@ func (l *billingLane) inspect(ctx context.Context, patience time.Duration) {
 func (s *billingLanes) jobs() (jobs []job.Job) {
 	every := time.Hour * time.Duration(sparing(s.config))
 	for _, l := range s.lanes {
-		j := l.job(every, every/12, l.inspect)
+		j := l.job(every, every/15, l.inspect)
 		if l.Watch != nil {
 			j.Run = job.Infallible(func(ctx context.Context) { l.Watch(ctx, l.report) })
 		} else {

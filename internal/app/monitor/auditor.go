@@ -2,12 +2,14 @@ package monitor
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -29,6 +31,9 @@ type Auditor struct {
 
 const (
 	longestRest = 12 * time.Hour
+	idleRest    = 10 * time.Minute
+	// alertsRest is the longest rest of an inspection that an alert waits for, to begin or to end.
+	alertsRest  = 2 * time.Minute
 	auditWithin = 30 * time.Minute
 	// askEvery is how often a scan is asked whether it is due. Most times it knows without the database.
 	askEvery = 2 * time.Second
@@ -42,18 +47,22 @@ const (
 
 func (a *Auditor) scans() []*machine.Scan {
 	in := Inspection{DB: a.DB, Settings: a.Settings, Slot: a.Settings.Replication.Slot, Checks: a.Checks}
-	problems := &machine.Scan{Kind: "problems", Least: LookBusy, Most: longestRest, Idle: LookIdle}
+	problems := &machine.Scan{Kind: "problems", Least: LookBusy, Most: alertsRest, Idle: LookIdle}
 	problems.Run = func(ctx context.Context) (any, error) { return in.Problems(ctx), ctx.Err() }
 	if !in.Counts() {
 		return []*machine.Scan{problems}
 	}
-	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: 10 * time.Minute}
-	meters.Run = func(ctx context.Context) (any, error) { return in.MeterProblems(ctx), ctx.Err() }
+	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: idleRest}
+	meters.Run = func(ctx context.Context) (any, error) {
+		found := in.MeterProblems(ctx)
+		paceAudit(meters, slices.ContainsFunc(found, health.Problem.Fails))
+		return found, ctx.Err()
+	}
 	events := map[string]string{}
 	for name := range a.Settings.Usage.Meters {
 		events[name] = a.Settings.Event(name)
 	}
-	usage := &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: 10 * time.Minute}
+	usage := &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: idleRest}
 	usage.Run = func(ctx context.Context) (result any, err error) {
 		err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
 			result, err = auditUsage(ctx, tx, events)
@@ -62,6 +71,14 @@ func (a *Auditor) scans() []*machine.Scan {
 		return result, err
 	}
 	return []*machine.Scan{problems, meters, usage}
+}
+
+// paceAudit repeats a rare audit soon while it finds a failure, so that the alert ends within minutes of the fix.
+func paceAudit(s *machine.Scan, failing bool) {
+	s.Idle = idleRest
+	if failing {
+		s.Idle = LookIdle
+	}
 }
 
 // Jobs returns the audits, and the removal of old rollups. They all hold lock.
