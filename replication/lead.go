@@ -145,9 +145,10 @@ func (h holder) String() string {
 }
 
 // holderSQL reads only what every role may read. On managed servers REPLICATION is a role, and its members may stream.
+// A holder that pg_stat_activity lacks has only just come or gone: it passes for a relay until the next try.
 const holderSQL = `
 SELECT l.pid, coalesce(r.rolname, '')::text, coalesce(a.application_name, ''),
-       coalesce(r.rolsuper OR r.rolreplication OR r.rolname = current_user
+       coalesce(a.pid IS NULL OR r.rolsuper OR r.rolreplication OR r.rolname = current_user
                 OR EXISTS (SELECT FROM pg_roles p WHERE p.rolname LIKE '%replication%' AND pg_has_role(r.oid, p.oid, 'MEMBER'))
                 OR EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
                             WHERE n.nspname = 'weir' AND c.relname = 'deliveries' AND has_table_privilege(r.oid, c.oid, 'UPDATE')), false)

@@ -20,6 +20,7 @@ var cutTables = []string{"weir.usage_partitions", "weir.cursors", "weir.windows"
 
 // holdersSQL lists the transactions that keep others from writing to the tables $1 or from reading the relations $2, and
 // those that may have locked rows. One that only waits for a table's lock counts too: all others queue up behind it.
+// Another relay's transaction ends by itself, so it counts only after a minute.
 const holdersSQL = `
 SELECT coalesce(array_agg(virtualtransaction) FILTER (WHERE mode NOT LIKE 'Row%'), '{}'),
        coalesce(array_agg(virtualtransaction) FILTER (WHERE granted), '{}')
@@ -27,7 +28,10 @@ SELECT coalesce(array_agg(virtualtransaction) FILTER (WHERE mode NOT LIKE 'Row%'
  WHERE locktype = 'relation' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
    AND (relation = ANY ($1::text[]::regclass[]) AND mode NOT IN ('AccessShareLock', 'ShareUpdateExclusiveLock', 'SIReadLock')
         OR mode = 'AccessExclusiveLock'
-       AND coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = relation), relation) = ANY ($2::oid[]))`
+       AND coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = relation), relation) = ANY ($2::oid[]))
+   AND NOT EXISTS (SELECT FROM pg_stat_activity a
+                    WHERE a.pid = pg_locks.pid AND a.application_name = 'weir' AND a.usename = session_user
+                      AND (a.xact_start < clock_timestamp() - interval '1 minute') IS NOT TRUE)`
 
 // readTablesSQL lists the relations that cuts only read.
 var readTablesSQL = `

@@ -45,7 +45,7 @@ func (c *Counter) compare(ctx context.Context) error {
 		changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:])
 		if machine.IsLocked(err) {
 			c.log().Warn("this relay's meters aren't stored, since somebody has locked weir.meters; usage is counted by those in force",
-				"retry_in", compareEvery, "error", blame(ctx, c.DB, err, "weir.meters"), "hint", "end that transaction")
+				"retry_in", compareEvery, "error", blame(ctx, c.DB, err, "weir.meters"))
 		} else if err != nil {
 			return err
 		}
