@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -75,11 +76,11 @@ func (c *Counter) Run(ctx context.Context) error {
 				c.log.Warn("checkpoint not written", "error", err)
 			}
 			said = err.Error()
-		case err.Error() == said: // it is in the log already
+		case said == "failure "+pgerr.State(err): // it is in the log already; its text may name another position or port
 			c.wake()
 		default:
 			c.log.Error("checkpoint not written", "error", err, "hint", "weir keeps retrying, and logs this once; meanwhile the server keeps its log")
-			said = err.Error()
+			said = "failure " + pgerr.State(err)
 			c.wake()
 		}
 		if wait.For(ctx, c.interval) != nil {

@@ -131,7 +131,10 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	if kind == "" {
 		kind = fmt.Sprint(at)
 	}
-	if last, ok := t.said[kind]; ok && now.Sub(last) < sayAgain {
+	// The same cause may have failed another step a little earlier.
+	last := t.said[kind]
+	toldOfThis := last.After(trouble.Since.Add(-troubledAfter))
+	if toldOfThis || now.Sub(last) < sayAgain {
 		log.Debug(what, "step", step, "error", err)
 		return
 	}

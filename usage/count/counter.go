@@ -45,25 +45,26 @@ type Counter struct {
 	status Status
 	drift  []string // that has been logged, and is still there
 
-	compared  time.Time // when the meters were compared with those in force last; zero: they aren't configured yet
-	plans     string    // of all relays then
-	attached  map[string]*Cutter
-	seen      uint64        // Position before the latest cut that left nothing to do
-	seenQuiet time.Time     // when that cut began; zero if the latest one left something to do
-	again     time.Time     // look again then, though the log stands still
-	patience  time.Duration // between such looks
-	next      time.Time     // when a window is due
-	surveyed  time.Time     // when a cut was last followed by a survey
-	extended  time.Time     // when it looked last whether partitions run out
-	short     bool          // they did, and none could be made
-	asking    bool          // they do, and a standby has yet to answer
-	pacer     pacer         // leaves out cuts while an old snapshot is open
-	cuts      chan struct{} // tells retention that a cut has succeeded
-	summed    chan struct{} // tells Run that a sum has ended
-	beside    crash.Group   // retention, and sums
-	locker    string        // who had locked windows at the latest cut
-	rival     time.Time     // since when somebody else has been at the usage
-	timeouts  int           // how many cuts in a row have waited for a lock in vain
+	compared     time.Time // when the meters were compared with those in force last; zero: they aren't configured yet
+	plans        string    // of all relays then
+	attached     map[string]*Cutter
+	seen         uint64        // Position before the latest cut that left nothing to do
+	seenQuiet    time.Time     // when that cut began; zero if the latest one left something to do
+	again        time.Time     // look again then, though the log stands still
+	patience     time.Duration // between such looks
+	next         time.Time     // when a window is due
+	surveyed     time.Time     // when a cut was last followed by a survey
+	extended     time.Time     // when it looked last whether partitions run out
+	short        bool          // they did, and none could be made
+	asking       bool          // they do, and a standby has yet to answer
+	pacer        pacer         // leaves out cuts while an old snapshot is open
+	cuts         chan struct{} // tells retention that a cut has succeeded
+	summed       chan struct{} // tells Run that a sum has ended
+	beside       crash.Group   // retention, and sums
+	locker       string        // who had locked windows at the latest cut
+	rival        time.Time     // since when somebody else has been at the usage
+	failingSince time.Time     // the first of the cuts that fail
+	timeouts     int           // how many cuts in a row have waited for a lock in vain
 }
 
 // Status is what a Counter has done since it was started.
@@ -316,6 +317,9 @@ func (c *Counter) note(done Cut, err error, took time.Duration) {
 	defer c.mu.Unlock()
 	was := c.status.Error
 	if err != nil {
+		if was == "" {
+			c.failingSince = time.Now()
+		}
 		if c.status.Error = err.Error(); was != c.status.Error {
 			c.log().Error("usage isn't counted", "error", err)
 		}
@@ -323,7 +327,7 @@ func (c *Counter) note(done Cut, err error, took time.Duration) {
 	}
 	c.status.Error = ""
 	if was != "" {
-		c.log().Info("usage is counted again")
+		c.log().Info("usage is counted again", "after", time.Since(c.failingSince).Round(time.Second))
 	}
 	if done.Locked != "" && done.Locked != c.locker {
 		c.log().Warn("somebody has locked windows, whose usage waits; all other usage is counted", "by", done.Locked, "hint", "end that transaction")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -22,16 +23,19 @@ type healthWatch struct {
 	changes func() int64 // rises whenever items or usage move
 	log     *slog.Logger
 
-	seen   int64 // changes at the latest look
-	looked time.Time
-	logged map[problemKey]bool
-	open   atomic.Pointer[[]health.Problem] // nil while they aren't known
+	seen      int64 // changes at the latest look
+	looked    time.Time
+	failed    bool             // the latest look
+	known     []health.Problem // after the latest look that has worked
+	inspected []health.Problem // those of the latest inspection that a look has found
+	logged    map[problemKey]bool
+	open      atomic.Pointer[[]health.Problem] // nil before the first look
 }
 
 // problemKey tells a problem from others. Its text may change, as with an age or a count.
 type problemKey struct{ code, verdict, lane, meter string }
 
-func (w *healthWatch) job(lock *sync.Mutex) job.Job {
+func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
 		Name:    "health",
 		Code:    job.OverdueCode,
@@ -40,9 +44,10 @@ func (w *healthWatch) job(lock *sync.Mutex) job.Job {
 		Every:   monitor.LookBusy,
 		Within:  time.Minute,
 		Lock:    lock,
+		Ready:   ready,
 		Run: func(ctx context.Context) error {
 			changes := w.changes()
-			if changes == w.seen && time.Since(w.looked) < monitor.LookIdle && w.open.Load() != nil {
+			if changes == w.seen && time.Since(w.looked) < monitor.LookIdle && !w.failed {
 				return job.ErrNotDue
 			}
 			w.seen = changes
@@ -52,15 +57,47 @@ func (w *healthWatch) job(lock *sync.Mutex) job.Job {
 	}
 }
 
-// look reads the problems, and logs those that have come or gone.
+// look reads the problems. Only a check that works ends one: what can't be read now stays as it was.
 func (w *healthWatch) look(ctx context.Context) error {
 	o, err := w.read(ctx)
-	if err != nil || ctx.Err() != nil {
-		w.open.Store(nil)
-		return cmp.Or(err, ctx.Err())
+	if err == nil {
+		err = ctx.Err()
+	}
+	w.failed = err != nil
+	if err != nil {
+		w.open.Store(new(append(slices.Clip(w.known), health.Unchecked("weir's state", err))))
+		return err
 	}
 	open := o.Problems()
+	inspected := o.Safety != nil && o.Safety.Problems != nil
+	if inspected {
+		w.inspected = o.Safety.Problems
+	}
+	switch {
+	case o.Err() != nil && !pgerr.Missing(o.Err()): // a role need not have the right to read everything
+		open = withEarlier(open, w.known)
+	case !inspected:
+		open = withEarlier(open, w.inspected)
+	}
+	w.known = open
 	w.open.Store(&open)
+	w.logNews(ctx, open)
+	return nil
+}
+
+// withEarlier returns the found problems, and the earlier ones that have other codes.
+func withEarlier(found, earlier []health.Problem) []health.Problem {
+	all := slices.Clone(found)
+	for _, e := range earlier {
+		if !slices.ContainsFunc(found, func(p health.Problem) bool { return p.Code == e.Code }) {
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// logNews logs the problems that have come or gone.
+func (w *healthWatch) logNews(ctx context.Context, open []health.Problem) {
 	now := map[problemKey]bool{}
 	for _, p := range open {
 		key := problemKey{code: p.Code, verdict: p.Verdict(), lane: p.Lane, meter: p.Meter}
@@ -74,13 +111,17 @@ func (w *healthWatch) look(ctx context.Context) error {
 		}
 		w.log.Log(ctx, level, "problem found", "code", p.Code, "doctor", key.verdict, "what", p.Text, "fix", p.More())
 	}
+	gone := map[string]bool{}
 	for key := range w.logged {
-		if !slices.ContainsFunc(open, func(p health.Problem) bool { return p.Code == key.code }) {
-			w.log.Info("problem gone", "code", key.code)
-		}
+		gone[key.code] = true
+	}
+	for key := range now {
+		delete(gone, key.code)
+	}
+	for code := range gone {
+		w.log.Info("problem gone", "code", code)
 	}
 	w.logged = now
-	return nil
 }
 
 func (w *healthWatch) scrape(s metric.Scrape) {

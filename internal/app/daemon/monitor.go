@@ -24,7 +24,7 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	watch := &healthWatch{read: admin.Of(w.with.All, w.Database, w.log).Overview, changes: recorder.Changes, log: w.log}
 	watch.read = w.measureUnbilled(watch.read)
 	var lock sync.Mutex
-	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock))
+	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock, w.outage.recovered))
 	w.loops = append(w.loops, recorder.Run)
 	w.metrics.Add(metric.Scraped(watch.scrape))
 	return recorder

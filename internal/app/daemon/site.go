@@ -42,6 +42,7 @@ type site struct {
 	alone    bool // the process serves no other, and ends if this one fails
 	with     *process
 	log      *slog.Logger
+	outage   *outageWatch
 	accounts *billingLanes
 	sending  []relay.LaneConfig
 
@@ -85,7 +86,8 @@ func (p *process) openSites() error {
 			continue
 		}
 		s := &site{Database: d, alone: len(labels) <= 1, with: p, accounts: p.accounts.on(d)}
-		s.log = s.accounts.log
+		s.outage = newOutageWatch(s.accounts.log, s.ping, s.blocked)
+		s.log = s.outage.logger()
 		s.now.Store(&state{err: errors.New("the relay hasn't reached the database yet")})
 		p.served = append(p.served, s)
 		if err := s.openLanes(); err != nil {
@@ -95,6 +97,7 @@ func (p *process) openSites() error {
 			down := cmp.Or(s.check((*relay.Relay).Ready), s.check((*relay.Relay).Health))
 			m.Value("database_up", metric.Flag(down == nil),
 				"Whether the relay has started its work in the database, and is healthy there: 1 or 0.")
+			s.outage.scrape(m)
 		}))
 	}
 	return nil
@@ -155,6 +158,11 @@ const startAgain = 5 * time.Second
 
 // run works until ctx ends. What would end a process with one database only pauses this site.
 func (s *site) run(ctx context.Context) error {
+	var beside crash.Group
+	defer beside.Wait()
+	watching, endWatch := context.WithCancel(ctx)
+	defer endWatch()
+	beside.Go(func() { s.outage.run(watching) })
 	for said := ""; ; {
 		err := s.prepare(ctx)
 		if err == nil {
@@ -174,6 +182,12 @@ func (s *site) run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// blocked reports whether the site has no relay, or one whose work with the database fails.
+func (s *site) blocked() bool {
+	r := s.now.Load().relay
+	return r == nil || slices.ContainsFunc(r.Status().Troubles, relay.Trouble.Blocks)
 }
 
 // check returns what ask says of the site's relay, or why there is none.

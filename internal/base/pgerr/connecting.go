@@ -73,3 +73,13 @@ func quote(name string) string {
 	}
 	return pgx.Identifier{name}.Sanitize()
 }
+
+// Connecting reports whether err is the failure to open a connection, for whatever reason.
+func Connecting(err error) bool {
+	_, ok := errors.AsType[*pgconn.ConnectError](err)
+	return ok
+}
+
+// Disconnected reports whether the server or a pooler says that the connection is lost, or that the server is stopping
+// or starting.
+func Disconnected(err error) bool { return Is(err, "08", "57P") }

@@ -85,7 +85,7 @@ type running struct {
 	took      time.Duration
 	streak    streak
 	asked     time.Time // when the streak was last read from the database
-	logged    bool      // a failure, and no recovery yet
+	logged    time.Time // when a failure was logged; zero after its recovery
 }
 
 type runnerKey struct{}
@@ -197,12 +197,13 @@ func (r *Runner) call(ctx context.Context, j *running) error {
 // logNews logs the first of a job's failures, and its recovery.
 func (j *running) logNews(err error) {
 	switch {
-	case err != nil && !j.logged:
+	case err != nil && j.logged.IsZero():
+		j.logged = time.Now()
 		j.log.Warn(j.Failure, append(pgerr.Attrs(err), "error", err)...)
-	case err == nil && j.logged:
-		j.log.Info("a job works again", "was", j.Failure)
+	case err == nil && !j.logged.IsZero():
+		j.log.Info("a job works again", "was", j.Failure, "after", time.Since(j.logged).Round(time.Second))
+		j.logged = time.Time{}
 	}
-	j.logged = err != nil
 }
 
 // Reported returns the result of a run that has reported its own error, if any.

@@ -1,0 +1,41 @@
+package daemon
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
+	found := []health.Problem{health.New("payers.view", health.Bad, "", "")}
+	w := &healthWatch{log: slog.New(slog.DiscardHandler)}
+	for _, step := range []struct {
+		name     string
+		overview admin.Overview
+		err      error
+		want     string
+	}{
+		{name: "found", overview: admin.Overview{Needs: found, Safety: &monitor.Safety{Problems: found}}, want: "payers.view"},
+		{name: "nothing can be read", err: io.EOF, want: "payers.view unchecked.failed"},
+		{name: "a part can't be read", overview: admin.Overview{SafetyErr: io.EOF}, want: "unchecked.failed payers.view"},
+		{name: "the inspection is overdue", overview: admin.Overview{Safety: &monitor.Safety{}}, want: "payers.view"},
+		{name: "fixed", overview: admin.Overview{Safety: &monitor.Safety{Problems: []health.Problem{}}}},
+	} {
+		step.overview.Flow = &admin.Flow{}
+		w.read = func(context.Context) (*admin.Overview, error) { return &step.overview, step.err }
+		err := w.look(t.Context())
+		var codes []string
+		for _, p := range *w.open.Load() {
+			codes = append(codes, p.Code)
+		}
+		if got := strings.Join(codes, " "); got != step.want || err != step.err {
+			t.Errorf("%s: got %q, %v; want %q", step.name, got, err, step.want)
+		}
+	}
+}

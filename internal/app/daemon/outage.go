@@ -1,0 +1,226 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
+)
+
+const (
+	// pingEvery is the pause between two pings while something fails, and pingWithin limits each.
+	pingEvery  = 3 * time.Second
+	pingWithin = 5 * time.Second
+	// recoveryTime is how long after an outage the relays may need to reconnect, and to renew their reports.
+	recoveryTime = 30 * time.Second
+	// mostHeld limits the lines that wait for a ping. Further lines are written at once.
+	mostHeld = 1000
+)
+
+// outageWatch knows whether a site can reach Postgres.
+//
+// While Postgres is down, a dozen parts of the relay fail, each in its own words. So a line of the log whose error may
+// be a lost connection first waits for a ping. If Postgres answers, the line is written. Otherwise it becomes a debug
+// line, and the log says once that the outage began and once that it ended. While nothing fails, nothing is pinged.
+type outageWatch struct {
+	ping    func(context.Context) error
+	blocked func() bool  // whether the relay's work with the database fails
+	log     *slog.Logger // not filtered
+	wake    chan struct{}
+
+	mu       sync.Mutex
+	watching bool // run is running, so held lines will be released
+	held     []heldLine
+	down     bool
+	fix      string    // the advice that the log has for this outage
+	began    time.Time // the latest outage
+	ended    time.Time
+}
+
+type heldLine struct {
+	to     slog.Handler
+	record slog.Record
+}
+
+func newOutageWatch(log *slog.Logger, ping func(context.Context) error, blocked func() bool) *outageWatch {
+	return &outageWatch{ping: ping, blocked: blocked, log: log, wake: make(chan struct{}, 1)}
+}
+
+// logger returns the logger for all parts that work with the database.
+func (w *outageWatch) logger() *slog.Logger {
+	return slog.New(outageFilter{Handler: w.log.Handler(), watch: w})
+}
+
+// run watches until ctx ends.
+func (w *outageWatch) run(ctx context.Context) {
+	w.setWatching(true)
+	defer w.setWatching(false)
+	job.Run(ctx, w.log, job.Job{Run: job.Infallible(w.check), Every: pingEvery, Wake: w.wake})
+}
+
+func (w *outageWatch) setWatching(watching bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.watching = watching
+	w.release(len(w.held))
+}
+
+// check pings Postgres if there is a reason to, and releases the lines that have waited for that.
+func (w *outageWatch) check(ctx context.Context) {
+	w.mu.Lock()
+	waiting := len(w.held)
+	down := w.down
+	w.mu.Unlock()
+	if waiting == 0 && !down && !w.blocked() {
+		return
+	}
+	asked := time.Now()
+	err := w.ping(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.down = err != nil
+	switch {
+	case err != nil && !down:
+		w.began = asked
+		w.fix = pgerr.Fix(err)
+		w.log.Error("weir can't reach Postgres; usage and items wait", "error", pgerr.Text(err),
+			"fix", cmp.Or(w.fix, "check that the server runs; if database.url names a pooler, its log says why it can't connect"))
+	case pgerr.State(err) != "" && !pgerr.Disconnected(err) && pgerr.Fix(err) != w.fix:
+		w.fix = pgerr.Fix(err) // the server is back, and there is a new cause, such as a wrong password
+		w.log.Error("Postgres refuses weir's connections", append(pgerr.Attrs(err), "error", err)...)
+	case err == nil && down:
+		w.ended = time.Now()
+		w.log.Info("weir reaches Postgres again", "after", w.ended.Sub(w.began).Round(time.Second))
+	}
+	if w.down {
+		waiting = len(w.held)
+	}
+	w.release(waiting)
+}
+
+// release writes the first n held lines. mu must be held.
+func (w *outageWatch) release(n int) {
+	for _, line := range w.held[:n] {
+		_ = line.write(w.down) // as with any line of the log, there is nobody to tell
+	}
+	w.held = w.held[n:]
+}
+
+func (l heldLine) write(asDebug bool) error {
+	if asDebug {
+		l.record.Level = slog.LevelDebug
+	}
+	if !l.to.Enabled(context.Background(), l.record.Level) {
+		return nil
+	}
+	return l.to.Handle(context.Background(), l.record)
+}
+
+// take writes a line of the log, or holds it for a ping.
+func (w *outageWatch) take(line heldLine) error {
+	var failure bool
+	var failedSince time.Time // a line with the attribute "after" tells the end of a failure that has lasted so long
+	for a := range line.record.Attrs {
+		switch {
+		case a.Key == "error" && line.record.Level >= slog.LevelWarn:
+			failure = mayBeOutage(a.Value.Any())
+		case a.Key == "after" && a.Value.Kind() == slog.KindDuration:
+			failedSince = line.record.Time.Add(-a.Value.Duration())
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if failure && !w.down && w.watching && len(w.held) < mostHeld {
+		line.record = line.record.Clone()
+		w.held = append(w.held, line)
+		select {
+		case w.wake <- struct{}{}:
+		default:
+		}
+		return nil
+	}
+	return line.write(failure && w.down || w.explains(failedSince))
+}
+
+// explains reports whether a failure began in the latest outage. mu must be held.
+func (w *outageWatch) explains(failedSince time.Time) bool {
+	if w.began.IsZero() || failedSince.Before(w.began.Add(-pingEvery)) {
+		return false
+	}
+	return w.down || failedSince.Before(w.ended)
+}
+
+// mayBeOutage reports whether a logged error may come from an outage. That of an HTTP request doesn't, nor a statement
+// that Postgres has refused.
+func mayBeOutage(logged any) bool {
+	err, ok := logged.(error)
+	if !ok {
+		return true // only its text is known
+	}
+	if _, ok := errors.AsType[*url.Error](err); ok {
+		return false
+	}
+	return pgerr.State(err) == "" || pgerr.Disconnected(err) || pgerr.Connecting(err)
+}
+
+// recovered reports whether the database can be reached, and no longer has the relays' reports from an outage.
+func (w *outageWatch) recovered() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.down && time.Since(w.ended) > recoveryTime
+}
+
+func (w *outageWatch) scrape(m metric.Scrape) {
+	w.mu.Lock()
+	down := w.down
+	w.mu.Unlock()
+	m.Value("database_reachable", metric.Flag(!down),
+		"0 while the relay can't connect to Postgres, or gets no answer from it, else 1.")
+}
+
+// outageFilter is a slog.Handler that passes its lines through an outageWatch.
+type outageFilter struct {
+	slog.Handler
+	watch *outageWatch
+}
+
+func (f outageFilter) Handle(_ context.Context, r slog.Record) error {
+	return f.watch.take(heldLine{to: f.Handler, record: r})
+}
+
+func (f outageFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return outageFilter{Handler: f.Handler.WithAttrs(attrs), watch: f.watch}
+}
+
+func (f outageFilter) WithGroup(name string) slog.Handler {
+	return outageFilter{Handler: f.Handler.WithGroup(name), watch: f.watch}
+}
+
+// ping returns why the site's database doesn't answer. The pool alone can't tell: all its connections may be busy, or
+// somebody may have ended one of them.
+func (s *site) ping(ctx context.Context) error {
+	pooled, cancel := context.WithTimeout(ctx, pingWithin)
+	defer cancel()
+	if err := s.Pool.Ping(pooled); err == nil || pgerr.Connecting(err) {
+		return err
+	}
+	ctx, cancel = context.WithTimeout(ctx, pingWithin)
+	defer cancel()
+	fresh, err := connect.Open(ctx, s.Settings.Database.URL.Reveal(), 1, nil)
+	if err != nil {
+		return err
+	}
+	defer fresh.Close()
+	return fresh.Ping(ctx)
+}

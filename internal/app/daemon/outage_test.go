@@ -1,0 +1,62 @@
+package daemon
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// An outage is two lines of the log, however many parts fail. No other line is lost, and a quiet relay pings nothing.
+func TestOutageIsLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		var down atomic.Bool
+		var pings atomic.Int32
+		ping := func(context.Context) error {
+			pings.Add(1)
+			if down.Load() {
+				return io.EOF
+			}
+			return nil
+		}
+		w := newOutageWatch(slog.New(slog.NewTextHandler(&out, nil)), ping, func() bool { return false })
+		go w.run(t.Context())
+		log := w.logger().With("lane", "stripe")
+		aMinuteLater := func(lines int, recovered bool) {
+			t.Helper()
+			<-time.After(time.Minute)
+			synctest.Wait()
+			if w.recovered() != recovered || strings.Count(out.String(), "\n") != lines {
+				t.Fatalf("want %d lines, and recovered to be %t:\n%s", lines, recovered, &out)
+			}
+		}
+		aMinuteLater(0, true)
+		if n := pings.Load(); n > 0 {
+			t.Errorf("%d pings without a failure", n)
+		}
+		log.Warn("one connection was cut", "error", io.EOF)
+		aMinuteLater(1, true)
+
+		down.Store(true)
+		for range 40 {
+			log.Error("a part fails", "error", &pgconn.PgError{Code: "57P01"})
+		}
+		aMinuteLater(2, false)
+		log.Error("another part fails", "error", io.EOF)
+		log.Error("a statement was refused", "error", &pgconn.PgError{Code: "42501"})
+		aMinuteLater(3, false)
+
+		down.Store(false)
+		log.Info("a part works again", "after", 2*time.Minute)
+		aMinuteLater(4, true)
+		log.Info("an older failure ends", "after", time.Hour)
+		aMinuteLater(5, true)
+	})
+}
