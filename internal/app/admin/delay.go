@@ -13,7 +13,8 @@ import (
 const (
 	// behindAfter is the age of an open item that needs a person, as in the alert WeirBehind.
 	behindAfter = 5 * time.Minute
-	// outageAfter is how long several keys may fail while nothing is accepted. Too few keys never open the breaker.
+	// outageAfter is how long a lane may be paused, or several keys may fail while nothing is accepted, before that
+	// needs a person. Too few keys never open the breaker.
 	outageAfter = time.Minute
 	// longPause is how long a paused lane or a failing key is left to recover by itself.
 	longPause = time.Hour
@@ -58,7 +59,7 @@ func (p progress) delay(now time.Time) *Delay {
 	age := now.Sub(*p.Since)
 	d := &Delay{Brief: "behind"}
 	d.Problem = health.New("delayed.behind", health.Warn,
-		"See what holds that item up, and whether the provider is slow or the lane at its rate limit.",
+		fmt.Sprintf("`weir show %d` says what holds that item up, and `weir top` how fast the lane sends.", p.First),
 		"Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age))
 	d.Subject = health.Subject{Lane: p.Lane, Customer: p.longest.Key}
 	d.Item = p.First

@@ -16,7 +16,7 @@ import (
 // needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []health.Problem) []health.Problem {
 	all := append([]health.Problem{}, slices.Concat(unserved(f), losses(f, s), invoices,
-		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), slotAtRisk(f), unverifiable(f), polling(f))...)
+		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }
@@ -152,27 +152,47 @@ func standstills(f *Flow) (all []health.Problem) {
 				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
 				Fix:  "The lane keeps its order, and continues when that item is settled."}.In(l.Lane))
 		case l.Paused != nil:
-			n := health.Problem{Code: "paused.lane", Since: &l.Paused.Pause.Since}.In(l.Lane)
-			text := fmt.Sprintf("`%s` is paused, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
-			n.Text, n.Fix = "No action needed: lane "+text, "No attempts are used up, and nothing is lost. It tries again by itself"
-			if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
-				n.Fix += " in " + units.Age(next.Sub(f.Now))
-			}
-			if d := l.CatchUp(); d > 0 {
-				n.Fix += "; the backlog then takes about " + units.Age(d)
-			}
-			if n.Fix += "."; !l.MendsItself() {
-				n.Level, n.By, n.Text, n.Fix = health.Bad, l.Closes, "Lane "+text, l.Mend()+". "+n.Fix
-			} else if f.Age(*n.Since) > longPause && l.Since != nil {
-				n.Level, n.By, n.Text, n.Fix = health.Warn, l.Closes, "Lane "+text, "The pause has lasted over an hour: `weir doctor` tells whether the cause is on your side. "+n.Fix
-			}
-			n.Broken = n.Level != health.Info
-			all = append(all, n)
+			all = append(all, pausedLane(f, l))
 		case l.Delay != nil:
 			all = append(all, l.Delay.Problem)
 		}
 	}
 	return all
+}
+
+// pausedLane returns the problem of a paused lane. A short pause needs nobody, and one that may soon page does.
+func pausedLane(f *Flow, l *Lane) health.Problem {
+	p := health.Problem{Code: "paused.lane", Since: &l.Paused.Pause.Since}.In(l.Lane)
+	text := fmt.Sprintf("`%s` is paused, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
+	p.Text = "Lane " + text
+	p.Fix = "No attempts are used up, and nothing is lost. It tries again by itself"
+	if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
+		p.Fix += " in " + units.Age(next.Sub(f.Now))
+	}
+	if d := l.CatchUp(); d > 0 {
+		p.Fix += "; the backlog then takes about " + units.Age(d)
+	}
+	p.Fix += "."
+	lasted := f.Age(*p.Since)
+	switch {
+	case !l.MendsItself():
+		p.Level = health.Bad
+		p.Broken = true
+		p.By = l.Closes
+		p.Fix = l.Mend() + ". " + p.Fix
+	case l.Since != nil && (lasted > outageAfter || f.Age(*l.Since) > behindAfter):
+		p.Level = health.Warn
+		p.Broken = lasted > longPause
+		p.By = l.Closes
+		p.Fix = "Look at the provider's status page; `weir doctor` tells whether the cause is on your side. " + p.Fix
+	default:
+		p.Text = "No action needed: lane " + text
+	}
+	if calls := slices.Concat(l.Paused.Pause.Causes, l.Paused.Pause.Latest); len(calls) > 0 && p.Level != health.Info {
+		last := calls[len(calls)-1]
+		p.Cause = fmt.Sprintf("Item %d failed with %s", last.Item, last.Cause)
+	}
+	return p
 }
 
 // polling returns why no relay reads the WAL, if one is about to. What keeps them from it for good is a trouble.

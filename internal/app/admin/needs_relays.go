@@ -57,6 +57,21 @@ func reported(f *Flow) []health.Problem {
 	return all
 }
 
+// deadRelays returns the relays that are missing while others do the work.
+func deadRelays(f *Flow) (all []health.Problem) {
+	if !f.Runs() {
+		return nil
+	}
+	for _, r := range f.Dead {
+		p := health.New("stopped.one_relay", health.Warn,
+			"Start it again, or another in its place. If you mean to run fewer relays, restart one of the others.",
+			"Relay `%s` has died or lost the database, and none has replaced it. The others go on.", r.Owner)
+		p.Since = &r.SeenAt
+		all = append(all, p)
+	}
+	return all
+}
+
 // mostRetained is how much WAL a slot may keep before that needs a person, as in the alert WeirSlotRetainsLog.
 const mostRetained = 4 << 30
 

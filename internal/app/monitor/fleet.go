@@ -20,6 +20,14 @@ type Fleet struct {
 		Owner string    `json:"owner"`
 		At    time.Time `json:"at"`
 	} `json:"last"`
+	// Dead are the relays that ended in the last day without stopping in order, and that no other has replaced.
+	Dead []DeadRelay `json:"dead_relays,omitempty"`
+}
+
+// DeadRelay is a relay that the others have given up.
+type DeadRelay struct {
+	Owner  string    `json:"owner"`
+	SeenAt time.Time `json:"seen_at"`
 }
 
 // Relay is a relay that the others consider alive.
@@ -59,6 +67,8 @@ const (
 	idleFor = home.PresentEvery + busyFor
 )
 
+// fleetSQL takes any relay for a replacement that started after the dead one was last seen. A rolling deploy starts the
+// new relay first, so up to ten minutes earlier will do, unless the two started together.
 const fleetSQL = `
 SELECT now(),
        (SELECT json_agg(r ORDER BY owner)
@@ -71,7 +81,14 @@ SELECT now(),
                   UNION ALL
                  SELECT owner, seen_at FROM weir.relays) l
          ORDER BY at DESC
-         LIMIT 1) AS last`
+         LIMIT 1) AS last,
+       (SELECT json_agg(json_build_object('owner', d.owner, 'seen_at', d.seen_at) ORDER BY d.owner)
+          FROM weir.relays d
+         WHERE d.seen_at <= now() - $1 * interval '1 second'
+           AND NOT EXISTS (SELECT FROM weir.relays n
+                            WHERE n.started_at > d.seen_at
+                               OR n.started_at > greatest(d.seen_at - interval '10 minutes',
+                                                          d.started_at + interval '1 minute'))) AS dead_relays`
 
 // ReadFleet returns the relays and their reports.
 func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {

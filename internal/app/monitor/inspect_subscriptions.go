@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/subscription"
@@ -23,6 +24,9 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 			found := in.Add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Unbilled = true
+			if len(s.Sample) > 0 {
+				found.Text += sanitize.Line(", such as the row " + s.Sample[0].Key + ": " + s.Sample[0].Error)
+			}
 		}
 	}
 	return err
