@@ -34,6 +34,7 @@ type Doctor struct {
 
 	db       relay.DB // nil if the database can't be reached
 	place    place
+	roles    roles
 	node     *citus.Node // nil without Citus
 	name     count.Name
 	levels   []count.Level

@@ -11,6 +11,7 @@ import (
 
 // inSchema lists the checks that need weir's schema.
 var inSchema = []func(*Doctor, context.Context){
+	(*Doctor).identify,
 	(*Doctor).whole,
 	(*Doctor).home,
 	(*Doctor).privileges,

@@ -93,13 +93,16 @@ const lacksSQL = `
 SELECT CASE privilege WHEN 'EXECUTE' THEN 'EXECUTE ON FUNCTION ' || object
                       ELSE concat_ws(' ', object, privilege, '(' || col || ')') END
   FROM json_to_recordset($1::text::json) n (privilege text, object text, col text)
- WHERE NOT CASE WHEN privilege = 'EXECUTE' THEN has_function_privilege(to_regproc(object), privilege)
-                WHEN col IS NOT NULL THEN has_column_privilege(to_regclass(object), col, privilege)
-                WHEN (object, privilege) = ('weir.outbox', 'INSERT') THEN has_any_column_privilege(object, privilege)
-                ELSE has_table_privilege(to_regclass(object), privilege) END`
+ WHERE NOT CASE WHEN privilege = 'EXECUTE' THEN has_function_privilege($2::name, to_regproc(object), privilege)
+                WHEN col IS NOT NULL THEN has_column_privilege($2::name, to_regclass(object), col, privilege)
+                WHEN (object, privilege) = ('weir.outbox', 'INSERT') THEN has_any_column_privilege($2::name, object, privilege)
+                ELSE has_table_privilege($2::name, to_regclass(object), privilege) END`
 
-// lacks returns those of the grants that the role doesn't have.
+// lacks returns those of the grants that the relays' role doesn't have.
 func (d *Doctor) lacks(ctx context.Context, needed []grant) ([]string, error) {
+	if d.roles.relay == "" {
+		return nil, nil
+	}
 	list, _ := json.Marshal(needed) // plain data
-	return fetch.Values[string](ctx, d.db, "read privileges", lacksSQL, string(list))
+	return fetch.Values[string](ctx, d.db, "read privileges", lacksSQL, string(list), d.roles.relay)
 }

@@ -14,11 +14,12 @@ func TestEveryGrantIsChecked(t *testing.T) {
 	db.Exec(t, `GRANT USAGE ON SCHEMA weir TO PUBLIC;
 REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM PUBLIC; REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`)
 	all := slices.Concat(needsAlways, needsAfterwards, needsUsage, grants("EXECUTE", "record_events"))
-	if missing, err := (&Doctor{db: db.Pool()}).lacks(t.Context(), all); err != nil || len(missing) > 0 {
+	owner := roles{relay: db.Pool().Config().ConnConfig.User}
+	if missing, err := (&Doctor{db: db.Pool(), roles: owner}).lacks(t.Context(), all); err != nil || len(missing) > 0 {
 		t.Errorf("the owner lacks %v, %v", missing, err)
 	}
-	stranger := pgtest.Open(t, db.URL(), map[string]string{"role": "pg_read_all_settings"})
-	if missing, err := (&Doctor{db: stranger}).lacks(t.Context(), all); err != nil || len(missing) != len(all) {
+	stranger := roles{relay: "pg_read_all_settings"}
+	if missing, err := (&Doctor{db: db.Pool(), roles: stranger}).lacks(t.Context(), all); err != nil || len(missing) != len(all) {
 		t.Errorf("a stranger lacks %d of %d: %v, %v", len(missing), len(all), missing, err)
 	}
 }

@@ -14,11 +14,15 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// privileges checks the privileges of the role.
+// privileges checks the privileges of the relays' role.
 func (d *Doctor) privileges(ctx context.Context) {
+	role := d.roles.relay
+	if role == "" {
+		d.add("privileges", Note, "", "aren't checked, since weir can't tell which role the relays use")
+		return
+	}
 	var usage bool
-	var role string
-	if err := d.db.QueryRow(ctx, `SELECT has_schema_privilege('weir', 'USAGE'), current_user`).Scan(&usage, &role); d.failed("privileges", err) {
+	if err := d.db.QueryRow(ctx, `SELECT has_schema_privilege($1::name, 'weir', 'USAGE')`, role).Scan(&usage); d.failed("privileges", err) {
 		return
 	}
 	if !usage {
@@ -36,6 +40,9 @@ func (d *Doctor) privileges(ctx context.Context) {
 	}
 	switch {
 	case d.failed("privileges", err):
+	case len(missing) > 0 && d.roles.person:
+		d.add("privileges", Fail, "have the schema's owner run weir migrate roles",
+			"the relays' role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(missing) > 0:
 		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/roles.md", pgx.Identifier{role}.Sanitize()),
 			"role %s lacks %s", role, strings.Join(missing, ", "))

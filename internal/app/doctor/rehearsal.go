@@ -26,6 +26,10 @@ import (
 func (d *Doctor) rehearse(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
+	if d.roles.person {
+		d.obstacles(ctx)
+		return
+	}
 	tx, err := d.db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {
 		d.hindered(ctx, "begin a transaction", err)

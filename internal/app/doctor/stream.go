@@ -134,6 +134,10 @@ const streamPatience = time.Minute
 // for it, and there may be a pooler in between.
 func (d *Doctor) probe(ctx context.Context) {
 	const check = "replication"
+	if d.lacksStreamURL() {
+		d.add(check, Note, "", "wasn't tried, since that needs the relays' database.replication_url")
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, streamPatience)
 	defer cancel()
 	source, user, database, err := replication.Probe(ctx, d.Stream)

@@ -29,7 +29,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 	for name, s := range sorted.Map(found) {
 		_, follows := d.Config.Subscriptions[name]
 		var err error
-		if follows {
+		if follows && !d.roles.person {
 			err = subscription.Rehearse(ctx, d.db, name)
 		}
 		if pgerr.Kind(err) != "" {

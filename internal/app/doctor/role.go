@@ -1,0 +1,98 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
+)
+
+// roles says who runs weir doctor, and whose privileges it judges.
+type roles struct {
+	own string
+	// person reports that own is an operator's or a reader's role, which isn't meant to do a relay's work.
+	person bool
+	// relay is own, or for a person the role that relays use. It is "" if that isn't known.
+	relay string
+}
+
+// rolesSQL goes by privileges, since the roles may have any names. Only relays write the three tables. Of the roles
+// that don't, only operators and readers may read weir.migrations and call weir.usage_so_far. So a relay's role that
+// has lost privileges isn't taken for a person's.
+//
+// The relays' role is the one that has most of weir's connections, or else one that was granted those tables.
+const rolesSQL = `
+WITH tables AS (
+    SELECT oid, relacl, relowner
+      FROM pg_class
+     WHERE relnamespace = 'weir'::regnamespace AND relname IN ('relays', 'reports', 'checkpoints')
+), writers AS (
+    SELECT r.oid, r.rolname
+      FROM pg_roles r
+     WHERE EXISTS (SELECT FROM tables t WHERE has_table_privilege(r.oid, t.oid, 'INSERT'))
+)
+SELECT current_user::text,
+       current_user NOT IN (SELECT rolname FROM writers)
+       AND EXISTS (SELECT FROM pg_class
+                    WHERE relnamespace = 'weir'::regnamespace AND relname = 'migrations'
+                      AND has_table_privilege(oid, 'SELECT'))
+       AND EXISTS (SELECT FROM pg_proc
+                    WHERE pronamespace = 'weir'::regnamespace AND proname = 'usage_so_far'
+                      AND has_function_privilege(oid, 'EXECUTE')),
+       coalesce((SELECT w.rolname::text
+                   FROM writers w
+                   JOIN pg_stat_activity a ON a.usesysid = w.oid
+                  WHERE a.datname = current_database() AND a.application_name = 'weir'
+                  GROUP BY 1
+                  ORDER BY count(*) DESC, 1
+                  LIMIT 1),
+                (SELECT min(w.rolname::text)
+                   FROM tables t, aclexplode(t.relacl) g, writers w
+                  WHERE w.oid = g.grantee AND g.grantee <> t.relowner),
+                '')`
+
+// identify finds out the roles. It comes before all checks of privileges.
+func (d *Doctor) identify(ctx context.Context) {
+	const check = "role"
+	r := &d.roles
+	if d.failed(check, d.db.QueryRow(ctx, rolesSQL).Scan(&r.own, &r.person, &r.relay)) {
+		return
+	}
+	if !r.person {
+		r.relay = r.own
+		return
+	}
+	if d.lacksStreamURL() { // the warnings about that URL would be about the person's own
+		d.findings = slices.DeleteFunc(d.findings, func(f Finding) bool {
+			return f.Check == "config" && strings.HasPrefix(f.What, "database.replication_url:")
+		})
+	}
+	d.add(check, Note, "to try a relay's work too, run weir doctor with the relays' database.url",
+		"%s is an operator's or a reader's role, with which weir run can't work", r.own)
+}
+
+// lacksStreamURL reports whether a person runs weir doctor without the relays' database.replication_url.
+func (d *Doctor) lacksStreamURL() bool {
+	return d.roles.person && d.Config.Database.ReplicationURL == d.Config.Database.URL
+}
+
+// obstacles stands in for the rehearsal if a person runs weir doctor. It reads from the catalogs what would stop a relay.
+func (d *Doctor) obstacles(ctx context.Context) {
+	if err := machine.NewStore(d.db, d.Config.Policy).Staging(ctx); err != nil {
+		d.add(rehearsalCheck, Fail, Explain(err), "a relay can't stage an item: %s", pgerr.Text(err))
+	}
+	fixes, err := fetch.Values[string](ctx, d.db, "read publications", unpublishable)
+	if !d.failed(rehearsalCheck, err) && len(fixes) > 0 {
+		d.add(rehearsalCheck, Warn, "if relays can't claim items, have the owner run "+strings.Join(fixes, "; "),
+			"a publication or the replica identity may forbid updates of weir.deliveries")
+	}
+	holders, err := machine.Holders(ctx, d.db)
+	d.failed(rehearsalCheck, err)
+	for _, t := range holders {
+		d.add(rehearsalCheck, Warn, "if it stays, have its user or an administrator run "+t.End+
+			", which undoes that transaction's work", "%v", t)
+	}
+}

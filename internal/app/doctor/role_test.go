@@ -1,0 +1,38 @@
+package doctor
+
+import (
+	"os"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// A person's role is never judged as a relay's, and a relay's role always is, whatever it has lost.
+func TestWhoseRoleIsJudged(t *testing.T) {
+	t.Parallel()
+	url := pgtest.Installed(t, nil).URL("postgres")
+	granted, err := os.ReadFile("../../../migrations/grants.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const create = `CREATE ROLE weir_relay; CREATE ROLE weir_producer; CREATE ROLE weir_consumer; CREATE ROLE weir_reader;
+CREATE ROLE weir_operator; CREATE ROLE stripped; GRANT USAGE ON SCHEMA weir TO stripped;
+GRANT SELECT ON ALL TABLES IN SCHEMA weir TO stripped;`
+	session := map[string]string{"application_name": "test"}
+	if _, err := pgtest.Open(t, url, session).Exec(t.Context(), "DO $$ BEGIN "+create+string(granted)+" END $$"); err != nil {
+		t.Fatal(err)
+	}
+	for role, person := range map[string]bool{
+		"weir_operator": true, "weir_reader": true, "weir_relay": false, "weir_producer": false, "stripped": false,
+	} {
+		want := roles{own: role, person: person, relay: role}
+		if person {
+			want.relay = "weir_relay"
+		}
+		d := &Doctor{Config: &config.Config{}, db: pgtest.Open(t, url, map[string]string{"application_name": "test", "role": role})}
+		if d.identify(t.Context()); d.roles != want {
+			t.Errorf("got %+v, want %+v: %v", d.roles, want, d.findings)
+		}
+	}
+}
