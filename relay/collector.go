@@ -157,6 +157,14 @@ func collectTroubles(m metric.Scrape, s Status) {
 		"1 while a step of the relay's work with the database fails, else 0, by exporter and step. Steps of"+
 			" a lane: claim, sweep, due, settle, place, row. Steps of the relay, without an exporter: commit, "+
 			"look, home, stage, stream, checkpoint, relays, schema, clock, attend.", "exporter", "step")
+	cause := m.Series("trouble_cause",
+		"1 for a failing step whose cause Postgres has named, by exporter, step and cause: missing_privilege, "+
+			"row_security, lock, disk_full, read_only, constraint, trigger, missing_object.", "exporter", "step", "cause")
+	for _, t := range s.Troubles {
+		if name := t.cause(); name != "" {
+			cause(1, t.Lane, string(t.Step), name)
+		}
+	}
 	fails := func(lane string, step Step) float64 {
 		is := func(t Trouble) bool { return t.Lane == lane && t.Step == step }
 		return metric.Flag(slices.ContainsFunc(s.Troubles, is))

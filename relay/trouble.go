@@ -90,6 +90,29 @@ func (t Trouble) String() string {
 	return text
 }
 
+// cause names the kind of the latest error, for an alert's summary. It is "" for an unusual one.
+func (t Trouble) cause() string {
+	switch {
+	case pgerr.Missing(t.err):
+		return "missing_privilege"
+	case pgerr.Is(t.err, "42501"):
+		return "row_security"
+	case pgerr.Is(t.err, "55P03"):
+		return "lock"
+	case pgerr.Is(t.err, "53100"):
+		return "disk_full"
+	case pgerr.Is(t.err, "25006"):
+		return "read_only"
+	case pgerr.Is(t.err, "23"):
+		return "constraint"
+	case pgerr.Is(t.err, "P0"):
+		return "trigger"
+	case pgerr.Is(t.err, "3F000", "42P01", "42703", "42883"):
+		return "missing_object"
+	}
+	return ""
+}
+
 // troubles remembers which steps fail, and logs each kind of failure once.
 type troubles struct {
 	mu   sync.Mutex

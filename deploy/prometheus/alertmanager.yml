@@ -1,4 +1,5 @@
 # An example for the alerts of alerts.yml: a page wakes somebody, a ticket goes to a channel.
+# It needs no inhibit_rules: the alerts themselves stay quiet while their cause pages.
 route:
   receiver: ticket
   group_by: [alertname, exporter]
@@ -7,18 +8,6 @@ route:
     - matchers: ['severity="page"']
       receiver: page
       repeat_interval: 1h
-
-# A cause holds back its effects. Only pages do that, so that a ticket never keeps anybody asleep.
-inhibit_rules:
-  - source_matchers: ['alertname="WeirBlocked"', 'step=~"look|commit"']
-    target_matchers: ['alertname=~"WeirHindered|WeirNotStreaming|WeirBehind|WeirFallingBehind|WeirUsageFails|WeirUsageLags|WeirSubscriptionFails|WeirDatabaseDown"']
-    equal: [database]
-  - source_matchers: ['alertname=~"WeirLineHalted|WeirLaneUnauthorized|WeirWrongMode"']
-    target_matchers: ['alertname=~"WeirBehind|WeirFallingBehind"']
-    equal: [database, exporter]
-  - source_matchers: ['alertname="WeirUsageFails"']
-    target_matchers: ['alertname="WeirUsageLags"']
-    equal: [database]
 
 receivers:
   - name: page

@@ -1,14 +1,38 @@
 # Alerts on weir. page: money or the database is at risk now. ticket: a person should look today.
-# Every expression aggregates over the relays of one database, by the label database if the configuration lists several.
-# A metric is absent while its value is unknown, so
-# weir_trouble shows that the database doesn't respond. Alerts that wait for a day bridge such gaps, and restarts.
-# Each alert has a test in alerts_test.yml, and a section in docs/runbook.
+#
+# Every problem that fails weir doctor raises an alert: its own, or else WeirProblem, the last rule.
+# One cause makes one page. A rule's lines with "unless" keep it quiet while its cause pages, and its "for" begins anew
+# afterwards. Nothing keeps uncertain items quiet, or a risk to the disk.
+#
+# Expressions aggregate over the relays of one database, by the label database if the configuration lists several.
+# A metric is absent while its value is unknown. Alerts that wait for a day bridge such gaps, and restarts.
+# Each alert has a test in alerts_test.yml or long_waits_test.yml, and a section in docs/runbook.
 # A description names only the first step: the runbook has the procedure.
 groups:
+  - name: weir-causes
+    rules:
+      - record: weir:database:paging
+        # Somebody is paged for a cause that stops the work in a database.
+        expr: count by (database) (ALERTS{alertname=~"WeirDatabaseDown|WeirAway|WeirBlocked", step!~"stage|place|row", alertstate="firing"})
+
+      - record: weir:lane:paging
+        # Somebody is paged because a lane's provider takes nothing.
+        expr: count by (database, exporter) (ALERTS{alertname=~"WeirProviderDown|WeirLaneUnauthorized|WeirWrongMode", alertstate="firing"})
+
   - name: weir-items
     rules:
+      - record: weir:uncertain_items
+        # The last count holds while relays can't read the database.
+        expr: |
+          max by (database, exporter) (weir_attention_items{state="uncertain"})
+          or (weir:uncertain_items and on (database) weir_trouble{step="look"} == 1)
+
+      - record: weir:failing_steps
+        # A relay that can't reach Postgres fails at every step: that is WeirDatabaseDown, or WeirRelayDown.
+        expr: max by (database, exporter, step) (weir_trouble unless on (database, job, instance) weir_database_reachable == 0) > 0
+
       - alert: WeirUncertain
-        expr: max by (database, exporter) (weir_attention_items{state="uncertain"}) > 0
+        expr: weir:uncertain_items > 0
         for: 1m
         labels: {severity: page}
         annotations:
@@ -17,25 +41,45 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}recover` shows what the provider''s sums prove.'
 
       - alert: WeirAttention
-        expr: sum by (database, exporter) (max by (database, exporter, state) (weir_attention_items)) > 0
+        expr: |
+          sum by (database, exporter) (max by (database, exporter, state) (weir_attention_items{state!="uncertain"})) > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed, or nobody knows'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirattention
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}queue` counts them by reason, with the fix for each.'
 
       - alert: WeirBlocked
-        expr: max by (database, exporter, step) (weir_trouble{step!~"stream|checkpoint|relays|attend|schema|clock"}) > 0
+        # The steps stage, place and row have causes of their own. The others fail together, so one pages for all:
+        # commit, or else the one that this alert has already.
+        expr: |
+          weir:failing_steps{step=~"stage|place|row"}
+          or topk by (database) (1,
+            weir:failing_steps{step="commit"}
+            or on (database) (weir:failing_steps and on (database, exporter, step) ALERTS{alertname="WeirBlocked", step!~"stage|place|row"})
+            or on (database) weir:failing_steps{step!~"stage|place|row|stream|checkpoint|relays|attend|schema|clock"}
+          )
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}items wait because a relay fails at the step {{ $labels.step }} of its work with the database'
+          summary: >-
+            {{ with $labels.database }}{{ . }}: {{ end }}items wait because
+            {{- if eq $labels.step "commit" }} commits wait for a synchronous standby
+            {{- else if eq $labels.step "stage" }} the trigger of weir.outbox is off
+            {{- else if eq $labels.step "place" }} relays disagree about the destination of {{ $labels.exporter }}
+            {{- else if eq $labels.step "row" }} Postgres refuses to update some of them
+            {{- else if eq $labels.step "settle" }} Postgres doesn't let weir record their outcomes
+            {{- else }} Postgres answers, but doesn't let weir read or claim them{{ end }}
+            {{- with printf "weir_trouble_cause{database=%q, step=%q}" $labels.database $labels.step | query }} ({{ first . | label "cause" }}){{ end }}
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirblocked
-          description: '`weir doctor` tries every step, and says how to fix it.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` quotes the server''s error, and says how to fix it.'
 
       - alert: WeirHindered
-        expr: max by (database, step) (weir_trouble{step=~"stream|checkpoint|relays|attend"}) > 0
+        expr: |
+          max by (database, step) (weir:failing_steps{step=~"stream|checkpoint|relays|attend"})
+          unless on (database) weir:database:paging
+          unless on (database, step) (weir:failing_steps{step="stream"} and on (database) ALERTS{alertname="WeirNotStreaming"})
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -44,7 +88,9 @@ groups:
           description: '`weir doctor` says how to fix it.'
 
       - alert: WeirSchema
-        expr: max by (database) (weir_trouble{step="schema"}) > 0
+        expr: |
+          max by (database) (weir_trouble{step="schema"}) > 0
+          unless on (database) weir:failing_steps{step="stage"}
         for: 1m
         labels: {severity: page}
         annotations:
@@ -71,7 +117,9 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}adopt` says what kind of copy it is. Adopt it only if it replaces the original.'
 
       - alert: WeirHalves
-        expr: max by (database, missing) (weir_incomplete_items) > 0
+        expr: |
+          max by (database, missing) (weir_incomplete_items) > 0
+          unless on (database) ALERTS{alertname="WeirBlocked", step="stage", alertstate="firing"}
         for: 5m
         labels: {severity: page}
         annotations:
@@ -80,7 +128,9 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}mend` shows how many items are affected, and how to repair them.'
 
       - alert: WeirUnserved
-        expr: max by (database) (weir_unserved_lanes) > 0
+        expr: |
+          max by (database) (weir_unserved_lanes) > 0
+          unless on (database) weir:database:paging
         for: 5m
         labels: {severity: page}
         annotations:
@@ -88,19 +138,49 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirunserved
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the lanes.'
 
+      - alert: WeirProviderDown
+        # A lane with fewer than five customers doesn't pause: it isolates each of them.
+        expr: |
+          max by (database, exporter) (weir_oldest_open_age_seconds) > 300
+          and on (database, exporter) (
+            weir_lane_paused{reason="unreachable"} > 0
+            or (weir_isolated_keys > 1 unless on (database, exporter) increase(weir_deliveries_total{outcome="accepted"}[5m]) > 0)
+          )
+          unless on (database, exporter) ALERTS{alertname=~"WeirLaneUnauthorized|WeirWrongMode", alertstate="firing"}
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider of the lane {{ $labels.exporter }} is down or can''t be reached: items have waited for {{ $value | humanizeDuration }}'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirproviderdown
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows the last error. Check the provider''s status page and the network. Nothing is lost.'
+
       - alert: WeirBehind
-        expr: max by (database, exporter) (weir_oldest_open_age_seconds) > 300
+        expr: |
+          max by (database, exporter) (weir_oldest_open_age_seconds) > 300
+          unless on (database) weir:database:paging
+          unless on (database, exporter) weir:lane:paging
+          unless on (database, exporter) ALERTS{alertname=~"WeirLineHalted|WeirBlocked", alertstate="firing"}
+          unless on (database) ALERTS{alertname="WeirClock", alertstate="firing"}
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}'
+          summary: >-
+            {{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}
+            {{- $lane := printf "database=%q, exporter=%q" $labels.database $labels.exporter }}
+            {{- if printf "max_over_time(weir_lane_paused{reason='rate_limited', %s}[5m]) > 0" $lane | query }}: the provider limits the rate
+            {{- else if printf "weir_isolated_keys{%s} > 0" $lane | query }}: the provider fails for some customers{{ end }}
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirbehind
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows what waits.'
 
       - alert: WeirFallingBehind
-        expr: >-
+        expr: |
           max by (database, exporter) (deriv(weir_oldest_open_age_seconds[15m])) > 0.5
           and max by (database, exporter) (weir_oldest_open_age_seconds) > 60
+          unless on (database) weir:database:paging
+          unless on (database, exporter) weir:lane:paging
+          unless on (database, exporter) ALERTS{alertname=~"WeirLineHalted|WeirBlocked", alertstate="firing"}
+          unless on (database, exporter) (weir_isolated_keys > 0 or weir_lane_paused > 0)
+          unless on (database) ALERTS{alertname="WeirClock", alertstate="firing"}
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -109,7 +189,10 @@ groups:
           description: 'See WeirBehind.'
 
       - alert: WeirLanePaused
-        expr: max by (database, exporter, reason) (weir_lane_paused{reason!~"unauthorized|halted"}) > 0
+        expr: |
+          max by (database, exporter, reason) (weir_lane_paused{reason!~"unauthorized|halted"}) > 0
+          unless on (database, exporter) weir:lane:paging
+          unless on (database, exporter) ALERTS{alertname="WeirBehind"}
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -127,7 +210,10 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the item, and `weir {{ with $labels.database }}--database {{ . }} {{ end }}show ID` says what to do.'
 
       - alert: WeirIsolated
-        expr: max by (database, exporter) (weir_isolated_keys) > 0
+        expr: |
+          max by (database, exporter) (weir_isolated_keys) > 0
+          unless on (database) weir:database:paging
+          unless on (database, exporter) weir:lane:paging
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -144,11 +230,13 @@ groups:
           description: 'Producers use one subject_ref in two databases, or a relay runs on a clone or a restored backup.'
 
       - alert: WeirLaneUnauthorized
-        expr: max by (database, exporter) (weir_lane_paused{reason="unauthorized"}) > 0
+        expr: |
+          sum by (database, exporter) (weir_lane_paused{reason="unauthorized"}) > 0
+          unless on (exporter) ALERTS{alertname="WeirWrongMode", alertstate="firing"}
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider refuses the key of the lane {{ $labels.exporter }}: nothing is sent'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider refuses the key of the lane {{ $labels.exporter }} on {{ $value }} of the relays'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlaneunauthorized
           description: '`weir doctor` shows the provider''s answer.'
 
@@ -161,7 +249,9 @@ groups:
           description: 'Check url and key, then restart the relay.'
 
       - alert: WeirAccountWrong
-        expr: max by (database, exporter) (weir_stripe_account_issues{severity="error"}) > 0
+        expr: |
+          max by (database, exporter) (weir_stripe_account_issues{severity="error"}) > 0
+          unless on (exporter) weir:lane:paging
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -170,7 +260,11 @@ groups:
           description: '`weir doctor` says what to do.'
 
       - alert: WeirStaleWrites
-        expr: sum by (database, exporter) (increase(weir_stale_writes_total[15m])) > 0
+        # Leases end while the database is away.
+        expr: |
+          sum by (database, exporter) (increase(weir_stale_writes_total[15m])) > 0
+          unless on (database) max_over_time(weir:database:paging[20m])
+          unless on (database) min_over_time(weir_database_reachable[20m]) == 0
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}outcomes of {{ $labels.exporter }} arrived after their lease had ended'
@@ -188,15 +282,47 @@ groups:
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdown
           description: 'No item is lost: a relay sends everything in the outbox when it runs again.'
 
+      - record: weir:relay_targets
+        # The targets that have been relays, for as long as Prometheus tries to scrape them.
+        expr: |
+          count by (job, instance) (weir_streaming)
+          or (max by (job, instance) (last_over_time(weir:relay_targets[1d])) and on (job, instance) up)
+
+      - alert: WeirRelayDown
+        # Prometheus can't scrape a relay, or only that relay can't reach Postgres. If service discovery has dropped the
+        # target, the other relays still miss one that has died.
+        expr: |
+          (
+            (max by (job, instance) (up) == 0 and weir:relay_targets and on () weir_streaming)
+            or (max by (database, job, instance) (weir_database_reachable) == 0 and on (database) weir_database_reachable == 1)
+            or on () (
+              max by (database) (weir_problems{code="stopped.one_relay"})
+              unless on () max_over_time(ALERTS{alertname="WeirRelayDown", instance!=""}[3m])
+            )
+          )
+          unless on () ALERTS{alertname="WeirDatabaseUnserved"}
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ with $labels.instance }}the relay at {{ . }}{{ else }}a relay{{ end }} is gone, or cut off from Postgres; the others go on'
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirrelaydown
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` lists the relays that work. Start the missing one.'
+
       - alert: WeirDatabaseDown
-        # Without a list of databases, a relay that can't start ends, and WeirBlocked covers the rest.
-        expr: max by (database) (weir_database_up{database!=""}) == 0
+        # The value is 1 if no relay reaches Postgres. It is 0 if relays can't work in one of several databases for
+        # another reason; with a single database, a relay that can't start ends.
+        expr: |
+          max by (database) (weir_database_reachable) + 1 == 1
+          or (
+            max by (database) (weir_database_up{database!=""}) == 0
+            unless on (database) ALERTS{alertname=~"WeirBlocked|WeirAway", alertstate="firing"}
+          )
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.database }}: no relay works in this database, so its usage waits'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ if $value }}weir can''t reach Postgres{{ else }}no relay works in this database{{ end }}, so usage waits'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why. The other databases are not affected.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why. Relays continue by themselves after the fix.'
 
       - alert: WeirDatabaseUnserved
         # If a whole group of relays is gone, so are the metrics of its databases.
@@ -210,7 +336,9 @@ groups:
 
       - alert: WeirNotStreaming
         # Relays that are set to poll have no metrics of replication.
-        expr: max by (database) (weir_streaming) == 0 and count by (database) (weir_replication_reconnects_total)
+        expr: |
+          max by (database) (weir_streaming) == 0 and count by (database) (weir_replication_reconnects_total)
+          unless on (database) weir:database:paging
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -220,7 +348,9 @@ groups:
 
       - alert: WeirStreamLags
         # Items don't wait for a late stream, so a batch job that it catches up with needs nobody.
-        expr: max by (database) (weir_replication_lag_seconds and weir_streaming == 1) > 15 * 60
+        expr: |
+          max by (database) (weir_replication_lag_seconds and weir_streaming == 1) > 15 * 60
+          unless on (database) weir:database:paging
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -248,9 +378,15 @@ groups:
 
   - name: weir-slot
     rules:
+      - record: weir:slot_retained_bytes
+        # The last size holds while relays can't read the database.
+        expr: |
+          max by (database) (weir_slot_retained_bytes)
+          or (weir:slot_retained_bytes and on (database) weir_trouble{step="look"} == 1)
+
       - alert: WeirSlotRetainsLog
         # The relay gives the slot up at replication.max_retained_wal; this is half of its default.
-        expr: max by (database) (weir_slot_retained_bytes) > 4 * 1024 * 1024 * 1024
+        expr: weir:slot_retained_bytes > 4 * 1024 * 1024 * 1024
         for: 5m
         labels: {severity: page}
         annotations:
@@ -287,7 +423,9 @@ groups:
     rules:
       - alert: WeirDrift
         # Stripe's sums follow the events with a delay; a drift that lasts a day has another cause.
-        expr: max by (database, exporter, side) (last_over_time(weir_reconcile_drift_hours[30m])) > 0
+        expr: |
+          (max by (database, exporter, side) (weir_reconcile_drift_hours)
+           or max by (database, exporter, side) (last_over_time(weir_reconcile_drift_hours[30m]))) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -296,7 +434,9 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows which hours, and by how much.'
 
       - alert: WeirTwoReporters
-        expr: max by (database, exporter, finding) (last_over_time(weir_reconcile_cutover_findings{finding=~"doubled_hours|unlike_databases"}[30m])) > 0
+        expr: |
+          (max by (database, exporter, finding) (weir_reconcile_cutover_findings{finding=~"doubled_hours|unlike_databases"})
+           or max by (database, exporter, finding) (last_over_time(weir_reconcile_cutover_findings{finding=~"doubled_hours|unlike_databases"}[30m]))) > 0
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}usage of {{ $labels.exporter }} may be billed twice after a cutover: {{ $value }} {{ $labels.finding }}'
@@ -304,7 +444,9 @@ groups:
           description: '`weir doctor` says what to do. Stop the old job first.'
 
       - alert: WeirInvoiceDiffers
-        expr: max by (database, exporter) (last_over_time(weir_invoice_lines{result="unsettled"}[30m])) > 0
+        expr: |
+          (max by (database, exporter) (weir_invoice_lines{result="unsettled"})
+           or max by (database, exporter) (last_over_time(weir_invoice_lines{result="unsettled"}[30m]))) > 0
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} invoice lines of {{ $labels.exporter }} differ from the usage, and nobody has settled them'
@@ -312,7 +454,11 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}invoices late` shows the customers, the amounts and the causes.'
 
       - alert: WeirInvoicesNotCompared
-        expr: max by (database, exporter) (last_over_time(weir_invoice_comparison_incomplete[30m])) > 0
+        expr: |
+          (max by (database, exporter) (weir_invoice_comparison_incomplete)
+          or max by (database, exporter) (last_over_time(weir_invoice_comparison_incomplete[30m]))) > 0
+          unless on (database) weir:database:paging
+          unless on (database, exporter) weir:lane:paging
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -321,7 +467,9 @@ groups:
           description: '`weir doctor` says why. Delivery is not affected.'
 
       - alert: WeirReportedFailures
-        expr: max by (database, exporter) (last_over_time(weir_reconcile_reported_failures[30m])) > 0
+        expr: |
+          (max by (database, exporter) (weir_reconcile_reported_failures)
+           or max by (database, exporter) (last_over_time(weir_reconcile_reported_failures[30m]))) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -340,9 +488,11 @@ groups:
 
       - alert: WeirReconcileFails
         # Rounds that fail are up to eight intervals apart: two hours, by default.
-        expr: >-
+        expr: |
           sum by (database, exporter) (increase(weir_reconcile_rounds_total{result="failed"}[3h])) > 0
           unless sum by (database, exporter) (increase(weir_reconcile_rounds_total{result="done"}[1h])) > 0
+          unless on (database) weir:database:paging
+          unless on (database, exporter) weir:lane:paging
         for: 1h
         labels: {severity: ticket}
         annotations:
@@ -352,8 +502,29 @@ groups:
 
   - name: weir-usage
     rules:
+      - alert: WeirMeterBroken
+        # A deploy has three minutes between its own migrations and weir migrate up. The value is 2 if triggers are off.
+        expr: |
+          2 * group by (database) (weir_problems{code="tables.unrecorded"} > 0)
+          or group by (database) (weir_problems{code="tables.unreadable"} > 0)
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ with $labels.database }}{{ . }}: {{ end }}the usage of a followed table isn't billed:
+            {{ if eq $value 2.0 }}weir's triggers are off or not set up{{ else }}a meter's SQL fails{{ end }}
+            {{- range printf "count by (meter) (weir_unbilled_unknown{database=%q, reason=~'tables.(unreadable|unrecorded)'})" $labels.database | query }}
+            [meter {{ .Labels.meter }}]{{ end }}
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirmeterbroken
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the table and the meter.'
+
       - alert: WeirUsageFails
-        expr: max by (database) (weir_usage_failing) > 0
+        expr: |
+          max by (database) (
+            (weir_usage_failing or weir_problems{code="usage.source"})
+            unless on (database, job, instance) weir_database_reachable == 0
+          ) > 0
+          unless on (database) weir:database:paging
         for: 5m
         labels: {severity: page}
         annotations:
@@ -362,7 +533,10 @@ groups:
           description: 'The relay''s log says why, and `weir doctor` how to fix it. No row is lost meanwhile.'
 
       - alert: WeirUsageLags
-        expr: min by (database) (weir_usage_lag_seconds) > 300
+        expr: |
+          min by (database) (weir_usage_lag_seconds) > 300
+          unless on (database) weir:database:paging
+          unless on (database) ALERTS{alertname="WeirUsageFails", alertstate="firing"}
         for: 5m
         labels: {severity: page}
         annotations:
@@ -379,7 +553,9 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says where. A partition that differs stays until this is settled.'
 
       - alert: WeirUsageInDoubt
-        expr: max by (database) (last_over_time(weir_usage_items_in_doubt[30m])) > 0
+        expr: |
+          (max by (database) (weir_usage_items_in_doubt)
+           or max by (database) (last_over_time(weir_usage_items_in_doubt[30m]))) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -397,7 +573,10 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says which relay differs, and what to do.'
 
       - alert: WeirPeriodsUnknown
-        expr: max by (database, exporter) (weir_usage_periods_failing) > 0
+        expr: |
+          max by (database, exporter) (weir_usage_periods_failing) > 0
+          unless on (database) weir:database:paging
+          unless on (database, exporter) weir:lane:paging
         for: 1h
         labels: {severity: ticket}
         annotations:
@@ -426,7 +605,9 @@ groups:
   - name: weir-retention
     rules:
       - alert: WeirRetentionFails
-        expr: max by (database, table) (weir_retention_failing) > 0
+        expr: |
+          max by (database, table) (weir_retention_failing) > 0
+          unless on (database) weir:database:paging
         for: 3h
         labels: {severity: ticket}
         annotations:
@@ -446,7 +627,9 @@ groups:
   - name: weir-subscriptions
     rules:
       - alert: WeirSubscriptionFails
-        expr: max by (database, subscription) (weir_subscription_failing) > 0
+        expr: |
+          max by (database, subscription) (weir_subscription_failing unless on (database, job, instance) weir_database_reachable == 0) > 0
+          unless on (database) weir:database:paging
         for: 5m
         labels: {severity: page}
         annotations:
@@ -465,11 +648,53 @@ groups:
 
   - name: weir-problems
     rules:
-      - alert: WeirProblem
-        # Those that no other alert reports, and that end when they are fixed.
+      - record: weir:problems
+        # Every problem that fails weir doctor, whatever its code, and the warnings that end when they are fixed.
         expr: |
-          max by (database, code) (weir_problems{level!="note", code=~"(usage|payers|thresholds|cutover|combinations|twice)[.].*|unverified.(sums|confirmation)_behind",
-            code!~"usage.(no_meters|drift|source|uncounted|unwatched|max_series|(ended|negative|old)_level)|cutover.(two_reporters|late_usage)"}) > 0
+          max by (database, code) (
+            (
+              weir_problems{level="fail"}
+              or weir_problems{level="warn",
+                code=~"(tables|job|usage|payers|thresholds|cutover|combinations|twice)[.].*|unverified.(sums|confirmation)_behind",
+                code!~"usage.(unwatched|max_series|(ended|negative|old)_level)|cutover.late_usage"}
+            )
+            unless on (database, job, instance) (weir_database_reachable == 0 and on (database) weir_database_reachable == 1)
+          ) > 0
+
+      - record: weir:alerts
+        # Those that are about to fire, or fire. A relay may need minutes to see that a problem has ended with its alert.
+        expr: |
+          count by (database, alertname) (ALERTS{alertname=~"Weir.*"})
+          or count by (database, alertname) (max_over_time(ALERTS{alertname=~"Weir.*", alertstate="firing"}[3m]))
+
+      - alert: WeirProblem
+        # A problem is left out only while another alert really reports it, or its cause. So a code that is missing below
+        # costs a second ticket, and never the alarm. No new ticket begins while the whole database pages.
+        expr: |
+          weir:problems
+          unless (weir:problems{code=~"(reason|queue)[.]items"} and on (database) weir:alerts{alertname=~"WeirAttention|WeirUncertain"})
+          unless (weir:problems{code=~"old[.].*"} and on (database) weir:alerts{alertname=~"WeirUncertain"})
+          unless (weir:problems{code=~"(trouble|row|progress)[.].*"} and on (database) weir:alerts{alertname=~"WeirBlocked"})
+          unless (weir:problems{code=~"halted.lane"} and on (database) weir:alerts{alertname=~"WeirLineHalted"})
+          unless (weir:problems{code=~"unserved.lane"} and on (database) weir:alerts{alertname=~"WeirUnserved"})
+          unless (weir:problems{code=~"paused.lane|delayed[.].*|progress.stalled"} and on (database) weir:alerts{alertname=~"WeirBehind|WeirLanePaused|WeirIsolated"})
+          unless (weir:problems{code=~"(paused|delayed|job|unverified)[.].*|trouble.lane|periods.failing|cutover.(failing|overdue)"} and on (database) weir:alerts{alertname=~"WeirProviderDown|WeirLaneUnauthorized|WeirWrongMode"})
+          unless (weir:problems{code=~"drift.hours"} and on (database) weir:alerts{alertname=~"WeirDrift"})
+          unless (weir:problems{code=~"drift.dropped"} and on (database) weir:alerts{alertname=~"WeirReportedFailures"})
+          unless (weir:problems{code=~"cutover.(two_reporters|databases_differ)"} and on (database) weir:alerts{alertname=~"WeirTwoReporters"})
+          unless (weir:problems{code=~"invoice[.].*"} and on (database) weir:alerts{alertname=~"WeirInvoiceDiffers"})
+          unless (weir:problems{code=~"unverified.sums"} and on (database) weir:alerts{alertname=~"WeirReconcileFails"})
+          unless (weir:problems{code=~"tables[.].*|usage.(silent|tables)"} and on (database) weir:alerts{alertname=~"WeirMeterBroken"})
+          unless (weir:problems{code=~"trouble.counting|usage.(no_meters|source|uncounted|silent)|thresholds.overdue"} and on (database) weir:alerts{alertname=~"WeirUsageFails|WeirUsageLags"})
+          unless (weir:problems{code=~"usage.drift|lost.usage"} and on (database) weir:alerts{alertname=~"WeirUsageDrifts"})
+          unless (weir:problems{code=~"meters.differ"} and on (database) weir:alerts{alertname=~"WeirMetersDiffer"})
+          unless (weir:problems{code=~"periods.(failing|not_received)"} and on (database) weir:alerts{alertname=~"WeirPeriodsUnknown"})
+          unless (weir:problems{code=~"periods.conflict"} and on (database) weir:alerts{alertname=~"WeirPeriodsConflict"})
+          unless (weir:problems{code=~"held[.].*"} and on (database) weir:alerts{alertname=~"WeirUsageHeld"})
+          unless (weir:problems{code=~"subscription.failing"} and on (database) weir:alerts{alertname=~"WeirSubscriptionFails"})
+          unless (weir:problems{code=~"subscription.held"} and on (database) weir:alerts{alertname=~"WeirSubscriptionHoldsRows"})
+          unless (weir:problems and on (database) max_over_time(weir:database:paging[3m])
+                  unless on (database, code) ALERTS{alertname="WeirProblem", alertstate="firing"})
         for: 15m
         labels: {severity: ticket}
         annotations:

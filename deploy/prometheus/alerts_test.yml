@@ -5,6 +5,7 @@
 # alert_rule_test has the times at which the alert doesn't fire, promql_expr_test those at which it does.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
+group_eval_order: [weir-causes, weir-items, weir-relay, weir-slot, weir-reconcile, weir-usage, weir-retention, weir-subscriptions, weir-problems]
 tests:
   - name: WeirUncertain
     interval: 1m
@@ -67,7 +68,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'weir_trouble{step="stream"}', values: 0x4 1x6 0}
-      - {series: 'weir_trouble{step="look"}', values: 1x12}
+      - {series: 'weir_trouble{step="stage"}', values: 1x12}
     alert_rule_test:
       - {alertname: WeirHindered, eval_time: 9m}
       - {alertname: WeirHindered, eval_time: 12m}
@@ -420,16 +421,6 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirInvoiceDiffers",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
 
-  - name: WeirInvoicesNotCompared
-    interval: 10m
-    input_series:
-      - {series: 'weir_invoice_comparison_incomplete{exporter="stripe"}', values: 1x150 0}
-    alert_rule_test:
-      - {alertname: WeirInvoicesNotCompared, eval_time: 23h}
-      - {alertname: WeirInvoicesNotCompared, eval_time: 25h20m}
-    promql_expr_test:
-      - {expr: 'count(ALERTS{alertname="WeirInvoicesNotCompared",alertstate="firing"})', eval_time: 24h30m, exp_samples: [{value: 1}]}
-
   - name: WeirUsageDrifts
     interval: 1m
     input_series:
@@ -480,26 +471,6 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirUsageHeld",alertstate="firing"})', eval_time: 35m, exp_samples: [{value: 1}]}
 
-  - name: WeirRetentionFails
-    interval: 1m
-    input_series:
-      - {series: 'weir_retention_failing{table="items"}', values: 0x4 1x181 0}
-    alert_rule_test:
-      - {alertname: WeirRetentionFails, eval_time: 184m}
-      - {alertname: WeirRetentionFails, eval_time: 187m}
-    promql_expr_test:
-      - {expr: 'count(ALERTS{alertname="WeirRetentionFails",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
-
-  - name: WeirOldItemsStay
-    interval: 1m
-    input_series:
-      - {series: 'weir_retention_unconfirmed_items{exporter="stripe"}', values: 0x4 1x181 0}
-    alert_rule_test:
-      - {alertname: WeirOldItemsStay, eval_time: 184m}
-      - {alertname: WeirOldItemsStay, eval_time: 187m}
-    promql_expr_test:
-      - {expr: 'count(ALERTS{alertname="WeirOldItemsStay",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
-
   - name: WeirSubscriptionFails
     interval: 1m
     input_series:
@@ -526,30 +497,13 @@ tests:
       - {series: 'weir_problems{code="payers.unnamed",level="fail"}', values: _x5 1x16 stale}
       - {series: 'weir_problems{code="usage.silent",level="warn"}', values: _x5 1x16 stale}
       - {series: 'weir_problems{code="usage.drift",level="fail"}', values: 1x30}
+      - {series: 'weir_usage_drift', values: 1x30}
       - {series: 'weir_problems{code="cutover.shadow",level="note"}', values: 1x30}
     alert_rule_test:
       - {alertname: WeirProblem, eval_time: 19m}
       - {alertname: WeirProblem, eval_time: 23m}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirProblem",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 2}]}
-
-  - name: those that wait for a day, with a restart in it
-    interval: 1m
-    input_series:
-      - {series: 'weir_reconcile_drift_hours{exporter="stripe",side="weir"}', values: 0x4 1x599 stale _x9 1x831 0}
-      - {series: 'weir_reconcile_reported_failures{exporter="stripe"}', values: 0x4 1x599 stale _x9 1x831 0}
-      - {series: 'weir_usage_items_in_doubt', values: 0x4 1x599 stale _x9 1x831 0}
-    alert_rule_test:
-      - {alertname: WeirDrift, eval_time: 1444m}
-      - {alertname: WeirDrift, eval_time: 1447m}
-      - {alertname: WeirReportedFailures, eval_time: 1444m}
-      - {alertname: WeirReportedFailures, eval_time: 1447m}
-      - {alertname: WeirUsageInDoubt, eval_time: 1444m}
-      - {alertname: WeirUsageInDoubt, eval_time: 1447m}
-    promql_expr_test:
-      - {expr: 'count(ALERTS{alertname="WeirDrift",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
-      - {expr: 'count(ALERTS{alertname="WeirReportedFailures",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
-      - {expr: 'count(ALERTS{alertname="WeirUsageInDoubt",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
 
   - name: nothing fires or is about to while two relays do well
     interval: 1m
@@ -634,3 +588,193 @@ tests:
               description: 'Rows come faster than the database counts them, or an aggregation pass hangs. See `weir --database us usage status`.'
     promql_expr_test:
       - {expr: 'count by (database) (ALERTS{alertname="WeirNotStreaming",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{database="us"}', value: 1}]}
+
+  # Incidents with all their consequences. The last check of each counts the alerts that have ever fired.
+  - name: the provider is down
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x90 0x30}
+      - {series: 'weir_isolated_keys{exporter="stripe"}', values: 3x90 0x30}
+      - {series: 'weir_usage_periods_failing{exporter="stripe"}', values: 1x93 0x30}
+      - {series: 'weir_problems{code="paused.lane",level="fail"}', values: 1x92 stale}
+      - {series: 'weir_problems{code="job.overdue",level="fail"}', values: _x10 1x84 stale}
+      - {series: 'weir_lane_paused{exporter="stripe",reason="unreachable"}', values: 1x90 0x30}
+    alert_rule_test:
+      - {alertname: WeirProviderDown, eval_time: 7m}
+      - {alertname: WeirProviderDown, eval_time: 91m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirProviderDown",alertstate="firing"})', eval_time: 8m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 120m, exp_samples: [{value: 1}]}
+
+  - name: the provider is down for a lane with three customers
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x90 0x30}
+      - {series: 'weir_isolated_keys{exporter="stripe"}', values: 3x90 0x30}
+      - {series: 'weir_usage_periods_failing{exporter="stripe"}', values: 1x93 0x30}
+      - {series: 'weir_problems{code="paused.lane",level="fail"}', values: 1x92 stale}
+      - {series: 'weir_problems{code="job.overdue",level="fail"}', values: _x10 1x84 stale}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirProviderDown",alertstate="firing"})', eval_time: 8m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 120m, exp_samples: [{value: 1}]}
+
+  - name: the key has expired
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x90 0x30}
+      - {series: 'weir_isolated_keys{exporter="stripe"}', values: 3x90 0x30}
+      - {series: 'weir_usage_periods_failing{exporter="stripe"}', values: 1x93 0x30}
+      - {series: 'weir_problems{code="paused.lane",level="fail"}', values: 1x92 stale}
+      - {series: 'weir_problems{code="job.overdue",level="fail"}', values: _x10 1x84 stale}
+      - {series: 'weir_lane_paused{exporter="stripe",reason="unauthorized"}', values: 1x90 0x30}
+      - {series: 'weir_stripe_account_issues{exporter="stripe",severity="error"}', values: 1x91 0x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirLaneUnauthorized",alertstate="firing"})', eval_time: 1m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 120m, exp_samples: [{value: 1}]}
+
+  - name: Postgres is down
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x9 0x30 1x30}
+      - {series: 'weir_replication_reconnects_total', values: 0x70}
+      - {series: 'weir_trouble{step="look"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_trouble{step="stream"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_trouble{exporter="stripe",step="sweep"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_usage_failing', values: 0x9 1x30 0x30}
+      - {series: 'weir_usage_lag_seconds', values: 0x9 0+60x30 0x30}
+      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 0x41 2x30}
+      - {series: 'weir_problems{code="unchecked.failed",level="fail"}', values: _x10 1x31 stale}
+      - {series: 'weir_database_reachable', values: 1x9 0x30 1x30}
+    alert_rule_test:
+      - {alertname: WeirDatabaseDown, eval_time: 41m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirDatabaseDown",alertstate="firing"})', eval_time: 12m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 70m, exp_samples: [{value: 1}]}
+
+  - name: a lock fails several steps
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x9 0x30 1x30}
+      - {series: 'weir_replication_reconnects_total', values: 0x70}
+      - {series: 'weir_trouble{step="look"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_trouble{step="stream"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_trouble{exporter="stripe",step="sweep"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_usage_failing', values: 0x9 1x30 0x30}
+      - {series: 'weir_usage_lag_seconds', values: 0x9 0+60x30 0x30}
+      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 0x41 2x30}
+      - {series: 'weir_problems{code="unchecked.failed",level="fail"}', values: _x10 1x31 stale}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirBlocked",alertstate="firing"})', eval_time: 11m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 70m, exp_samples: [{value: 1}]}
+
+  - name: uncertain items and the disk still page while Postgres is down
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x9 0x30 1x30}
+      - {series: 'weir_replication_reconnects_total', values: 0x70}
+      - {series: 'weir_trouble{step="look"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_trouble{step="stream"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_trouble{exporter="stripe",step="sweep"}', values: 0x9 1x30 0x30}
+      - {series: 'weir_usage_failing', values: 0x9 1x30 0x30}
+      - {series: 'weir_usage_lag_seconds', values: 0x9 0+60x30 0x30}
+      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 0x41 2x30}
+      - {series: 'weir_problems{code="unchecked.failed",level="fail"}', values: _x10 1x31 stale}
+      - {series: 'weir_database_reachable', values: 1x9 0x30 1x30}
+      - {series: 'weir_attention_items{exporter="stripe",state="uncertain"}', values: 1x9 stale _x30 0x30}
+      - {series: 'weir_slot_retained_bytes', values: 5000000000x9 stale _x30 0x30}
+    alert_rule_test:
+      - {alertname: WeirUncertain, eval_time: 41m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirUncertain",alertstate="firing"})', eval_time: 40m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirSlotRetainsLog",alertstate="firing"})', eval_time: 40m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 70m, exp_samples: [{value: 3}]}
+
+  - name: a meter breaks
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_problems{code="tables.unreadable",level="fail"}', values: 1x30 stale}
+      - {series: 'weir_problems{code="tables.unrecorded",level="fail"}', values: _x10 1x20 stale}
+      - {series: 'weir_problems{code="usage.silent",level="warn"}', values: 1x33 stale}
+    alert_rule_test:
+      - {alertname: WeirMeterBroken, eval_time: 2m}
+      - {alertname: WeirMeterBroken, eval_time: 31m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirMeterBroken",alertstate="firing"})', eval_time: 3m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 60m, exp_samples: [{value: 1}]}
+
+  - name: a relay is gone, until its target is removed
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming{instance="a"}', values: 1x40}
+      - {series: 'weir_streaming{instance="b"}', values: 0x4 stale}
+      - {series: 'up{instance="b"}', values: 1x4 0x25 stale}
+      - {series: 'up{instance="no relay"}', values: 0x40}
+      - {series: 'weir_problems{code="stopped.one_relay",level="warn"}', values: _x8 1x22 stale}
+    alert_rule_test:
+      - {alertname: WeirRelayDown, eval_time: 9m}
+      - {alertname: WeirRelayDown, eval_time: 31m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirRelayDown",alertstate="firing"})', eval_time: 30m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 40m, exp_samples: [{value: 1}]}
+
+  - name: a relay has died, and its target with it
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_problems{code="stopped.one_relay",level="warn"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirRelayDown",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 30m, exp_samples: [{value: 1}]}
+
+  - name: one of two relays is cut off from Postgres
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_database_reachable{instance="a"}', values: 1x30}
+      - {series: 'weir_database_reachable{instance="b"}', values: 0x30}
+      - {series: 'weir_trouble{instance="b",step="look"}', values: 1x30}
+      - {series: 'weir_usage_failing{instance="b"}', values: 1x30}
+      - {series: 'weir_problems{instance="b",code="unchecked.failed",level="fail"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirRelayDown",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 30m, exp_samples: [{value: 1}]}
+
+  - name: a warning of the tables' comparison
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_problems{code="tables.uncompared",level="warn"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirProblem",alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 30m, exp_samples: [{value: 1}]}
+
+  - name: a replaced relay's last value doesn't outlast the fix
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming', values: 1x130}
+      - {series: 'weir_invoice_lines{instance="old",result="unsettled"}', values: 1x4 stale}
+      - {series: 'weir_invoice_lines{instance="new",result="unsettled"}', values: _x7 1x2 0x5}
+    alert_rule_test:
+      - {alertname: WeirInvoiceDiffers, eval_time: 10m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirInvoiceDiffers",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 12m, exp_samples: [{value: 1}]}
+
+  - name: WeirBehind names a rate limit
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 600x5}
+      - {series: 'weir_lane_paused{exporter="stripe",reason="rate_limited"}', values: 1 0 1 0 1 0}
+    alert_rule_test:
+      - alertname: WeirBehind
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: page, exporter: stripe}
+            exp_annotations:
+              summary: 'the oldest open item of stripe has waited for 10m 0s: the provider limits the rate'
+              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirbehind
+              description: '`weir status` shows what waits.'

@@ -29,12 +29,14 @@ var steps = map[string]string{
 	"WeirInvoiceDiffers":        "invoice.*",
 	"WeirLanePaused":            "paused.*",
 	"WeirLineHalted":            "halted.*",
+	"WeirMeterBroken":           "tables.unreadable tables.unrecorded",
+	"WeirRelayDown":             "stopped.one_relay",
 	"WeirMetersDiffer":          "meters.*",
 	"WeirNotStreaming":          "polling.*",
 	"WeirOldItemsStay":          "retention.unconfirmed",
 	"WeirPeriodsConflict":       "periods.conflict",
 	"WeirPeriodsUnknown":        "periods.*",
-	"WeirProblem":               "combinations.* cutover.* gap.* job.* payers.* snapshot.* thresholds.* twice.* unchecked.* usage.*",
+	"WeirProblem":               "combinations.* cutover.* gap.* job.* payers.* snapshot.* tables.* thresholds.* twice.* unchecked.* usage.*",
 	"WeirReconcileFails":        "unverified.*",
 	"WeirReportedFailures":      "drift.dropped",
 	"WeirRetentionFails":        "retention.failing",
@@ -68,6 +70,12 @@ func codesByAlert(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for code := range alerts { // a code whose case is computed isn't in the sources
+		if kind, _, _ := strings.Cut(code, "."); slices.Contains(codes, kind+".") {
+			codes = append(codes, code)
+		}
+	}
+	slices.Sort(codes)
 	used := map[string][]string{}
 	for _, code := range codes {
 		if kind, _, _ := strings.Cut(code, "."); alerts[code] == "" {

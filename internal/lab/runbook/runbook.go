@@ -31,18 +31,21 @@ func Sections(root string) (map[string]Section, error) {
 	})
 }
 
-var code = regexp.MustCompile(`(?:Code(?::| =) +|\b(?:[aA]dd|lost|New)\([^"\n]*)"([a-z]+\.[a-z_]*)"`)
+var code = regexp.MustCompile(`(?:Code(?::| =) +|\bcode\(\) string \{ return |\b(?:[aA]dd|lost|New)\([^"\n]*)"([a-z]+\.[a-z_]*)"`)
 
 // Codes returns the sorted codes. One whose case is computed ends in a dot.
 func Codes(root string) ([]string, error) {
 	all := map[string]bool{}
-	for _, folder := range []string{"app/admin", "app/daemon", "app/feature/*", "app/lanes", "app/monitor", "core/*"} {
+	for _, folder := range []string{"app/*", "app/feature/*", "core/*"} {
 		err := eachFile(filepath.Join(root, "internal", folder, "*.go"), func(name, text string) {
-			if strings.HasSuffix(name, "_test.go") {
+			usesProblems := strings.Contains(text, "health.") || strings.Contains(text, "job.") || name == "health.go"
+			if strings.HasSuffix(name, "_test.go") || !usesProblems {
 				return
 			}
 			for _, found := range code.FindAllStringSubmatch(text, -1) {
-				all[found[1]] = true
+				if !strings.HasPrefix(found[1], "setup.") { // only weir doctor knows those
+					all[found[1]] = true
+				}
 			}
 		})
 		if err != nil {

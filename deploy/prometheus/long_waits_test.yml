@@ -1,0 +1,51 @@
+# Like alerts_test.yml, for the alerts that wait for hours. Their rules are evaluated less often, to save time.
+rule_files: [alerts.yml]
+evaluation_interval: 5m
+tests:
+  - name: WeirInvoicesNotCompared
+    interval: 10m
+    input_series:
+      - {series: 'weir_invoice_comparison_incomplete{exporter="stripe"}', values: 1x150 0}
+    alert_rule_test:
+      - {alertname: WeirInvoicesNotCompared, eval_time: 23h}
+      - {alertname: WeirInvoicesNotCompared, eval_time: 25h20m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirInvoicesNotCompared",alertstate="firing"})', eval_time: 24h30m, exp_samples: [{value: 1}]}
+
+  - name: WeirRetentionFails
+    interval: 1m
+    input_series:
+      - {series: 'weir_retention_failing{table="items"}', values: 0x4 1x181 0}
+    alert_rule_test:
+      - {alertname: WeirRetentionFails, eval_time: 184m}
+      - {alertname: WeirRetentionFails, eval_time: 190m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirRetentionFails",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
+
+  - name: WeirOldItemsStay
+    interval: 1m
+    input_series:
+      - {series: 'weir_retention_unconfirmed_items{exporter="stripe"}', values: 0x4 1x181 0}
+    alert_rule_test:
+      - {alertname: WeirOldItemsStay, eval_time: 184m}
+      - {alertname: WeirOldItemsStay, eval_time: 190m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirOldItemsStay",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
+
+  - name: those that wait for a day, with a restart in it
+    interval: 1m
+    input_series:
+      - {series: 'weir_reconcile_drift_hours{exporter="stripe",side="weir"}', values: 0x4 1x599 stale _x9 1x831 0}
+      - {series: 'weir_reconcile_reported_failures{exporter="stripe"}', values: 0x4 1x599 stale _x9 1x831 0}
+      - {series: 'weir_usage_items_in_doubt', values: 0x4 1x599 stale _x9 1x831 0}
+    alert_rule_test:
+      - {alertname: WeirDrift, eval_time: 1444m}
+      - {alertname: WeirDrift, eval_time: 1450m}
+      - {alertname: WeirReportedFailures, eval_time: 1444m}
+      - {alertname: WeirReportedFailures, eval_time: 1450m}
+      - {alertname: WeirUsageInDoubt, eval_time: 1444m}
+      - {alertname: WeirUsageInDoubt, eval_time: 1450m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirDrift",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirReportedFailures",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirUsageInDoubt",alertstate="firing"})', eval_time: 1445m, exp_samples: [{value: 1}]}
