@@ -22,8 +22,10 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 		return strings.ToLower(words[:1]) + words[1:]
 	}}
 	for _, d := range all {
-		read := Of(all, d, slog.New(slog.DiscardHandler)).readUnbilled
-		c.Databases = append(c.Databases, explained.Database{Label: d.Label, Pool: d.Pool, ReadUnbilled: read})
+		db := Of(all, d, slog.New(slog.DiscardHandler))
+		c.Databases = append(c.Databases, explained.Database{
+			Label: d.Label, Pool: d.Pool, ReadUnbilled: db.readUnbilled, ReadComparisons: db.Comparisons,
+		})
 	}
 	c.Events = map[string]string{}
 	for meter := range all[0].Settings.Usage.Meters {

@@ -11,11 +11,12 @@ import (
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
-// Link is a step of the proof: recorded = aggregated = sent = counted by the provider = invoiced.
+// Link is a step of the proof: in the table = recorded = aggregated = sent = counted by the provider = invoiced.
 type Link string
 
 // The links, each named by its result.
 const (
+	Recorded   Link = "recorded"
 	Aggregated Link = "aggregated"
 	Sent       Link = "sent"
 	Counted    Link = "counted"

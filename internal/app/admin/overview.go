@@ -109,7 +109,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	invoices, lines := db.invoiceProblems(ctx, o.Invoices)
 	o.Needs = needsOf(f, s, queue, invoices)
 	db.addUnbilled(ctx, o, lines)
-	o.Unverified = gapsOf(f, o.Safety, o.Invoices, db.Settings)
+	o.Unverified = append(db.tableGaps(ctx), gapsOf(f, o.Safety, o.Invoices, db.Settings)...)
 	o.Retitle()
 	return o, nil
 }

@@ -6,26 +6,20 @@ import (
 	"github.com/weir-relay/weir/internal/app/follow"
 )
 
-// comparisons says how far each followed table was compared with its bill. What differs is a problem of the overview.
+// comparisons names the followed tables that agree with their usage, and what was left out. The overview reports those
+// that differ or aren't compared.
 func (d *Doctor) comparisons(ctx context.Context) {
 	const check = "tables"
-	if len(d.Config.Usage.Tables) == 0 {
-		return
-	}
-	if !d.Config.Usage.Comparison.Enabled {
-		d.add(check, Note, "`weir usage audit --compare` does it once",
-			"no table is compared with what it was billed, since usage.comparison.enabled is false")
+	if len(d.Config.Usage.Tables) == 0 || !d.Config.Usage.Comparison.Enabled {
 		return
 	}
 	comparisons, err := follow.ReadComparisons(ctx, d.db)
-	if d.failed(check, err) {
-		return
+	if err != nil {
+		return // the overview reports that too
 	}
 	for _, c := range comparisons {
 		if c.Compared() && !c.Differs() {
 			d.add(check, OK, "", "%s", c.Summary())
-		} else {
-			d.add(check, Note, "see docs/comparison.md", "%s", c.Summary())
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -31,6 +32,8 @@ type Database struct {
 	Pool  *connect.Pool
 	// ReadUnbilled returns the usage of all tenants that waits for a person. If it is nil, the report has none.
 	ReadUnbilled func(context.Context) (unbilled.Usage, error)
+	// ReadComparisons returns how the followed tables compare with their usage. If it is nil, the report has no tables.
+	ReadComparisons func(context.Context) ([]follow.Comparison, error)
 }
 
 // Lane is what a report needs to know of a lane.
@@ -51,6 +54,9 @@ type source struct {
 
 	unbilled    unbilled.Usage
 	unbilledErr error
+
+	comparisons    []follow.Comparison
+	comparisonsErr error
 }
 
 // sources are all databases, in their order.

@@ -70,6 +70,9 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 		return nil, err
 	}
 	r.addUnbilled(c, q, r.sources)
+	if err := r.readTables(ctx); err != nil {
+		return nil, err
+	}
 	r.frame()
 	r.Names, err = r.named(ctx, namesSQL, r.Tenants)
 	return r.Report, cmp.Or(err, ctx.Err())

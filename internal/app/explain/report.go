@@ -40,8 +40,9 @@ type Report struct {
 	Kind      string            `json:"kind"` // what the name is: tenant, customer or invoice
 	Customers []string          `json:"customers"`
 	Tenants   []string          `json:"tenants"`
-	Names     map[string]string `json:"names,omitempty"` // of the tenants that have one
-	At        time.Time         `json:"at,omitzero"`     // zero for a whole invoice
+	Names     map[string]string `json:"names,omitempty"`  // of the tenants that have one
+	At        time.Time         `json:"at,omitzero"`      // zero for a whole invoice
+	Tables    []Table           `json:"tables,omitempty"` // where the usage comes from
 	Bills     []*Bill           `json:"bills"`
 	// Unbilled is what isn't billed until somebody acts, of all periods and lanes. Its Uncounted part is in no Bill.
 	Unbilled unbilled.Usage `json:"unbilled_usage,omitempty"`

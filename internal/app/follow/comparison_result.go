@@ -90,7 +90,7 @@ var obstacles = map[string]string{
 	"counters":    "a counter doesn't show what it has gained",
 	"aggregate":   "only sums, counts and rows with until can be compared",
 	"no_key":      "the table has no primary key",
-	"unrecorded":  "the table waits for `weir migrate up`",
+	"unrecorded":  "the table waits for weir migrate up",
 	"unread_rows": "some of its rows wait unread",
 	"copy":        "this database is a copy whose usage isn't adopted",
 }
@@ -129,13 +129,8 @@ func (c Comparison) Verdict() string {
 
 // Omitted says what wasn't compared.
 func (c Comparison) Omitted() string {
-	switch {
-	case c.Obstacle != "":
-		return "all rows, since " + obstacles[c.Obstacle]
-	case c.Result == nil && c.Failure != "":
-		return "all rows, since the comparison has failed: " + c.Failure
-	case c.Result == nil:
-		return "all rows, since no relay has compared them with these settings"
+	if !c.Compared() {
+		return "all rows, since " + c.whyNotCompared()
 	}
 	r := c.Result
 	all := []string{"rows from before " + minute(r.From)}
@@ -161,11 +156,21 @@ func (c Comparison) Omitted() string {
 
 // Summary says what was compared, with what result, and what wasn't.
 func (c Comparison) Summary() string {
-	verdict := c.Verdict()
-	if c.Compared() {
-		verdict += fmt.Sprintf(" (%s read at %s)", units.Plural(c.Result.Rows, "row"), minute(*c.ComparedAt))
+	if !c.Compared() {
+		return fmt.Sprintf("%s isn't compared with its usage of %s, since %s", c.Table, c.Meter, c.whyNotCompared())
 	}
-	return fmt.Sprintf("%s, meter %s: %s. Left out: %s", c.Table, c.Meter, verdict, c.Omitted())
+	return fmt.Sprintf("%s, compared with its usage of %s at %s, %s. Left out: %s",
+		c.Table, c.Meter, minute(*c.ComparedAt), c.Verdict(), c.Omitted())
+}
+
+func (c Comparison) whyNotCompared() string {
+	switch {
+	case c.Obstacle != "":
+		return obstacles[c.Obstacle]
+	case c.Failure != "":
+		return "the comparison has failed: " + c.Failure
+	}
+	return "no comparison has run with these settings"
 }
 
 func minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/effort"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/attach"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -137,6 +138,7 @@ var firstSeed = flag.Uint64("seed", 0, "the first seed of the tests with a model
 
 // Sessions at each isolation level write at random, while migrations retype and rename the billed column.
 func TestBillAgreesWithTheModel(t *testing.T) {
+	pgtest.Long(t)
 	for i := range effort.Pick[uint64](8, 40) {
 		seed := *firstSeed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -102,6 +102,16 @@ func printBills(w kit.Text, r *explain.Report, days, hours bool) {
 	for _, note := range r.Notes {
 		w.Say("%s", note)
 	}
+	if len(r.Tables) > 0 {
+		w.Say("\nThe application's tables, for all tenants:")
+	}
+	for _, table := range r.Tables {
+		if table.Database != "" {
+			w.Say("  In database %s, %s.", table.Database, table.Summary)
+		} else {
+			w.Say("  %s.", table.Summary)
+		}
+	}
 	for _, b := range r.Bills {
 		title := cmp.Or(b.Meter, "An unknown meter")
 		if len(r.Customers) > 1 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
@@ -37,6 +38,8 @@ type usagePage struct {
 	WindowsErr  error
 	Unbilled    unbilled.Usage
 	UnbilledErr error
+	Tables      []follow.Comparison
+	TablesErr   error
 }
 
 // mostWindows limits the list of a tenant's windows.
@@ -56,6 +59,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.Tables, p.TablesErr = c.Read.Comparisons(ctx)
 	p.Unbilled, p.UnbilledErr = c.Read.UnbilledRawUsage(ctx, fleet)
 	for _, member := range fleet.Relays {
 		if s := cmp.Or(member.Report, &monitor.Report{}).Usage; s != nil && (p.Counter == nil || s.Drift || s.Error != "") {
@@ -129,6 +133,8 @@ func (p *usagePage) Headline() string {
 		return "Usage isn't being counted. The rows are kept."
 	case len(p.Unbilled.Uncounted()) > 0:
 		return "Some usage isn't counted: " + p.Unbilled.Uncounted().Words() + "."
+	case slices.ContainsFunc(p.Tables, follow.Comparison.Differs):
+		return "A table differs from its recorded usage."
 	case len(p.Meters) == 0 && p.Uncounted == nil:
 		return "No raw usage is counted: no meter is configured."
 	case p.Counter == nil:
