@@ -179,9 +179,17 @@ func (p *planner) examineBooks(ctx context.Context, b *books, some []*Stored, co
 		if !slices.ContainsFunc(some, func(asked *Stored) bool { return asked.ID == s.ID }) {
 			continue
 		}
-		b.Debts[i].Credited = s.credited(compared)
-		if err := p.examine(ctx, s, &b.Debts[i]); err != nil {
+		d := &b.Debts[i]
+		d.Credited = s.credited(compared)
+		if err := p.examine(ctx, s, d); err != nil {
 			return err
+		}
+		mayCharge := s.Missed().IsPositive() || s.Carried.IsPositive()
+		if mayCharge && !b.Open.Obstacle.Refuses {
+			d.Findings.Surplus, err = p.hasSurplus(ctx, s, d.SurplusSince(b.Open))
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -47,6 +47,7 @@ func (r *round) run(ctx context.Context) error {
 		r.compareNews,
 		r.compareDue,
 		r.findDebts,
+		r.watchCarries,
 
 		// Decide and write.
 		r.settleAccounts,

@@ -48,8 +48,9 @@ type Stored struct {
 	mode        string
 	carries     int
 	decisions   []decided
-	provisional bool // a decision about it may still be taken back
-	unbalanced  bool // its account is; only round.readBooks sets it
+	provisional bool      // a decision about it may still be taken back
+	reviewUntil time.Time // until then
+	unbalanced  bool      // its account is; only round.readBooks sets it
 }
 
 // decided is an element of the column decisions.
@@ -78,7 +79,7 @@ type Filter struct {
 const listSQL = `
 SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, ` + openSQL + `, compared_at,
        ` + uncomparedSQL + `, ` + settlingSQL + `, decisions, free, coalesce(policy_note, ''),
-       (review_until > now() AND status <> 'not_compared') IS TRUE
+       (review_until > now() AND status <> 'not_compared') IS TRUE, coalesce(review_until, 'epoch')
   FROM weir.invoice_lines `
 
 const filterSQL = `
@@ -110,7 +111,8 @@ func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stor
 	rows := fetch.Rows(ctx, db, "list invoice lines", listSQL+where, args...)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
 		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
-			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote, &s.provisional)
+			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote, &s.provisional,
+			&s.reviewUntil)
 		s.Item = s.facts.Line.Item
 		s.Origin = string(s.facts.Gap.Cause)
 		s.Settled = s.flawed() && !s.Unsettled

@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/shopspring/decimal"
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -326,4 +328,25 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 		return err
 	})
 	return terms, err
+}
+
+// Total tells package invoice what Stripe has counted for a customer's meter between two full minutes.
+func (r *invoices) Total(ctx context.Context, customer, meterID string, in invoice.Span, b *invoice.Budget,
+) (decimal.Decimal, error) {
+	query := url.Values{"customer": {customer}, "start_time": {unix(in.Start)}, "end_time": {unix(in.End)}}
+	path := sdk.FormatURLPath("/v1/billing/meters/%s/event_summaries", meterID)
+	var page summaryPage
+	err := r.get(ctx, b, "billing_meter_event_read", path, query, &page)
+	if api.Unknown(err) { // the customer is deleted
+		return decimal.Zero, nil
+	}
+	if err != nil || len(page.Data) == 0 {
+		return decimal.Zero, err
+	}
+	value := page.Data[0].Value // without a grouping window there is only one
+	total, ok := payload.ParseDecimal(value.String())
+	if !ok {
+		return decimal.Zero, fmt.Errorf("stripe: read %s: aggregated_value %s isn't a sum of usage", path, payload.Clip([]byte(value)))
+	}
+	return total, nil
 }

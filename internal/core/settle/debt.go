@@ -60,6 +60,8 @@ type Decision struct {
 	// If it doesn't, the customer has Overpaid, and is owed Amends: usage of that worth. They are a part of Free.
 	Overpaid decimal.Decimal `json:"overpaid,omitzero"`
 	Amends   decimal.Decimal `json:"amends,omitzero"`
+	// ReportedAgain means that the decision takes a carry back because of Findings.Surplus.
+	ReportedAgain bool `json:"reported_again,omitempty"`
 }
 
 // Empty reports whether the decision changes no amount.

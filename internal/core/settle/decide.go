@@ -239,6 +239,7 @@ func (s *settlement) carryObstacle(obstacle Obstacle, amount decimal.Decimal) Ob
 	if s.account.CountsEvents && amount.IsNegative() {
 		obstacle = worst(obstacle, creditOfEvents)
 	}
+	obstacle = worst(obstacle, s.duplicateObstacle(amount))
 	if obstacle.Effect >= NoCarry { // so the open line doesn't matter
 		return obstacle
 	}
@@ -248,6 +249,14 @@ func (s *settlement) carryObstacle(obstacle Obstacle, amount decimal.Decimal) Ob
 		return obstacle
 	}
 	return worst(obstacle, s.priceObstacle())
+}
+
+// duplicateObstacle returns why carrying an amount may repeat what somebody else has done, or none.
+func (s *settlement) duplicateObstacle(amount decimal.Decimal) Obstacle {
+	if amount.IsPositive() && s.debt.mayBeReportedAgain() {
+		return reportedAgain
+	}
+	return Obstacle{}
 }
 
 // priceObstacle returns why the price of the debt's own line or of the open line is unknown, or none.

@@ -25,6 +25,7 @@
 //	cause.go     what each cause allows; it follows the table of changes in docs/invoices.md
 //	gap.go       adds such usage up by term, and period.go has a period owe its peak or level only once
 //	obstacle.go  all else that speaks against a carry
+//	surplus.go   usage that the application may have reported again itself
 //	decide.go    the policy, in four steps; preview.go is the same for a person
 //	bound.go     how much of a debt is free, and how much the open line may bill
 //	reversal.go  when a decision is taken back; amends.go, when an invoiced carry has cost too much

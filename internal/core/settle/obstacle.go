@@ -93,6 +93,7 @@ type Findings struct {
 	DatabasesUncompared bool // there are several databases, and the line was compared with only one
 	Restored            bool // a database was restored or has failed over since the usage
 	RivalLine           bool // another line or gap accounts for some of the same time
+	Surplus             bool // the provider has counted more than weir has sent, since Debt.SurplusSince
 	PendingItem         bool // an invoice item that may bill the usage waits for an invoice
 }
 
@@ -303,6 +304,11 @@ var (
 	invoicedSurplus = Obstacle{
 		Name: "invoiced_surplus", Effect: NeedsPerson,
 		Why: "another line has more than weir sent, and may have billed it: if so, write this one off first",
+	}
+	reportedAgain = Obstacle{
+		Name: "reported_again", Effect: NoCarry,
+		Why: "the provider has since counted usage that weir didn't send: " +
+			"if the application has reported this usage again, write it off as billed by hand",
 	}
 	unclearWriteOff = Obstacle{
 		Name: "unclear_write_off", Effect: NeedsPerson,

@@ -8,6 +8,8 @@ type Opening struct {
 	Obstacle   Obstacle // if there is no such line, or it may not be paid exactly once
 	Subscribed bool     // a subscription has a price for the meter, and hasn't ended
 	Quote      Quote
+	// InvoicedUntil is the end of the account's latest finalized line, or zero.
+	InvoicedUntil time.Time
 }
 
 func (o *Opening) span() Span { return Span{Start: o.Start, End: o.Closes} }
@@ -35,6 +37,11 @@ func (h *History) Opening(now time.Time) (o Opening) {
 				lines++
 			}
 			uncollected = uncollected || s.Uncollected
+		}
+	}
+	for _, l := range h.Lines {
+		if !l.Interim {
+			o.InvoicedUntil = later(o.InvoicedUntil, l.End)
 		}
 	}
 	switch {

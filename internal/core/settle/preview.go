@@ -26,7 +26,7 @@ func PreviewCarry(d Debt, open Opening) Preview {
 	if p.Amount.IsZero() {
 		obstacles = append(obstacles, notRebillable)
 	}
-	obstacles = append(obstacles, open.Obstacle)
+	obstacles = append(obstacles, open.Obstacle, s.duplicateObstacle(p.Amount))
 	if !d.Void { // what was carried from a void invoice is taken back at any price
 		p.OwnCost, p.NewCost = s.costs(p.Amount)
 		if d.Own.hasOtherBalance(open.Quote.Line) {

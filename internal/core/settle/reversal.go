@@ -55,6 +55,7 @@ func (s *settlement) recallCarry() {
 		return
 	}
 	s.verdict.Reversed = why
+	s.made.ReportedAgain = d.Findings.Surplus && carry.Carried.IsPositive()
 	s.record(Split{Fits: carry.Carried.Neg(), Free: carry.Free.Neg()})
 	s.addCost(carry.Cost.Decimal.Neg())
 	open.Quote.Line = without
@@ -66,6 +67,8 @@ func (s *settlement) whyRecall(carry Decision, without Line) string {
 	switch {
 	case s.debt.Credited, s.debt.Void && tooMuch:
 		return "the invoice from which usage was carried is void or has a credit note"
+	case s.debt.Findings.Surplus && carry.Carried.IsPositive():
+		return "the provider has usage that weir didn't send, so the application may have reported this usage again"
 	case tooMuch:
 		return "usage that was carried has been corrected, or is billed otherwise"
 	case without.Tiers != nil && without.AddsAtMost(carry.Carried).GreaterThan(carry.Cost.Decimal):
