@@ -162,7 +162,8 @@ SELECT EXISTS (
           AND NOT o.result ? 'replaced_by' AND NOT ` + standsAloneSQL + `
           AND (o.carried <> 0 OR CASE WHEN $8 THEN o.written_off > 0
                                       WHEN o.invoice <> '' THEN NOT o.facts ? 'Why'
-                                      ELSE o.written_off > 0 AND (o.decisions @> '[{"actor": "weir"}]') IS NOT TRUE END))
+                                      ELSE o.written_off > 0 AND (o.decisions @? '$[*] ? (@.actor == "weir"
+                                           && (@.carried != 0 || @.written_off != 0 || @.free != 0))') IS NOT TRUE END))
        OR $8 AND EXISTS (SELECT FROM weir.invoice_lines
                           WHERE (exporter, mode, customer, invoice, part) = ($1, $2, $3, $5, $6)
                             AND carries > $10 AND carried <> 0),
@@ -219,7 +220,27 @@ func (p *planner) examine(ctx context.Context, s *Stored, d *settle.Debt) error 
 		return err
 	}
 	d.Own = &own
-	return nil
+	if d.Findings.BelowZero {
+		d.Corrects, err = p.correctedLine(ctx, s)
+	}
+	return err
+}
+
+// correctedSQL selects an account's latest line that has ended by $5, and has billed at least $6.
+const correctedSQL = `
+ WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4) AND invoice <> '' AND status <> 'not_compared'
+   AND period_end <= $5 AND (result ->> 'invoiced')::numeric >= $6::numeric
+ ORDER BY period_end + interval '0' DESC
+ LIMIT 1`
+
+// correctedLine returns settle.Debt.Corrects for a line whose usage is below 0. It has no price if there is none.
+func (p *planner) correctedLine(ctx context.Context, s *Stored) (settle.Quote, error) {
+	found, err := list(ctx, p.DB, correctedSQL, s.Lane, s.mode, s.Customer, s.Meter, s.Start, s.Lacks.Neg())
+	if err != nil || len(found) == 0 {
+		return settle.Quote{}, err
+	}
+	debt := found[0].debt()
+	return p.ownLine(ctx, &found[0], &debt)
 }
 
 // hasPendingItem reports whether an invoice item that may bill a debt waits for its subscription's next invoice.

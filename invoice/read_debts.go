@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/shopspring/decimal"
 
@@ -77,14 +78,32 @@ func (s *Stored) debt() settle.Debt {
 func (s *Stored) made() []settle.Decision {
 	all := []settle.Decision{{Carried: s.Carried, WrittenOff: s.WrittenOff}}
 	for _, made := range s.decisions {
-		if made.Actor == policyActor {
+		made.Manual = made.Actor != policyActor
+		if !made.Manual {
 			made.Intent = settle.Waived
 		}
 		all[0].Carried = all[0].Carried.Sub(made.Carried)
 		all[0].WrittenOff = all[0].WrittenOff.Sub(made.WrittenOff)
 		all = append(all, made.Decision)
 	}
+	// Release 0.5.0 has kept its request for a refund only in the note, which each decision clears.
+	if strings.HasPrefix(s.PolicyNote, settle.RefundDue) && all[len(all)-1].Refund == nil {
+		all = append(all, settle.Decision{Intent: settle.Waived, Refund: &settle.Refund{}})
+	}
 	return all
+}
+
+// refund returns Stored.Refund.
+func (s *Stored) refund() Cost {
+	if !s.Open().IsNegative() {
+		return Cost{}
+	}
+	d := s.debt()
+	requested := d.RequestedRefund()
+	if requested == nil || !requested.Units.Equal(s.Open().Neg()) {
+		return Cost{}
+	}
+	return Cost(requested.Worth)
 }
 
 // findings returns what the comparison has found that may speak against a carry.

@@ -44,6 +44,8 @@ type Stored struct {
 	PolicyNote string `json:"policy_note,omitempty"`
 	// Origin says why usage has no line, as in "unprorated" or "uninvoiced". It is "" for a line.
 	Origin string `json:"origin,omitempty"`
+	// Refund is what the customer has paid too much, if the policy has asked for a refund and knows the price.
+	Refund Cost `json:"refund,omitzero"`
 
 	mode        string
 	carries     int
@@ -116,6 +118,7 @@ func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stor
 		s.Item = s.facts.Line.Item
 		s.Origin = string(s.facts.Gap.Cause)
 		s.Settled = s.flawed() && !s.Unsettled
+		s.Refund = s.refund()
 		return s, err
 	})
 }

@@ -222,6 +222,9 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 		}
 		parts = append(parts, waiver)
 	}
+	if made.Refund != nil {
+		parts = append(parts, v.Why())
+	}
 	return strings.Join(parts, "; ")
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -117,7 +118,8 @@ type wrongBill struct {
 	customers []string
 	lines     int
 	lacks     decimal.Decimal
-	note      string // why the policy hasn't carried the latest
+	note      string         // why the policy hasn't carried the latest
+	refunds   []invoice.Cost // of the lines whose price is known
 }
 
 func (b wrongBill) problem() health.Problem {
@@ -143,10 +145,30 @@ func (b wrongBill) problem() health.Problem {
 	if b.note != "" && b.fault == otherDifference {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
 	}
+	if len(b.refunds) > 0 {
+		p.Text += " " + b.refundText()
+	}
 	p.Subject = b.Subject
 	p.Amount = b.lacks.Abs().String()
 	p.Unbilled = true
 	return p
+}
+
+// refundText says what the refunds come to in each currency.
+func (b wrongBill) refundText() string {
+	totals := map[string]decimal.Decimal{}
+	for _, cost := range b.refunds {
+		totals[cost.Currency] = totals[cost.Currency].Add(cost.Amount)
+	}
+	var texts []string
+	for _, currency := range slices.Sorted(maps.Keys(totals)) {
+		texts = append(texts, invoice.Cost{Amount: totals[currency], Currency: currency}.String())
+	}
+	text := "That is worth " + strings.Join(texts, " and ")
+	if unpriced := b.lines - len(b.refunds); unpriced > 0 {
+		text += ", without " + units.Plural(unpriced, "line") + " whose price is unknown"
+	}
+	return text + "."
 }
 
 const (
@@ -206,6 +228,9 @@ func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
 		}
 		if !slices.Contains(bills[i].customers, l.Customer) {
 			bills[i].customers = append(bills[i].customers, l.Customer)
+		}
+		if l.Refund.Currency != "" {
+			bills[i].refunds = append(bills[i].refunds, l.Refund)
 		}
 		bills[i].lines++
 		bills[i].note = cmp.Or(bills[i].note, l.PolicyNote)

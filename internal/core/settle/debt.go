@@ -29,6 +29,8 @@ type Debt struct {
 	Decisions []Decision // so far, oldest first
 	LastDay   time.Time  // of the latest verdict
 	Own       *Quote     // the price of its own line; nil until the debt was read anew
+	// Corrects is read with Own, for Findings.BelowZero. It is the latest earlier line that has billed as much usage.
+	Corrects Quote
 }
 
 // Intent says what a write-off means. A person need not say.
@@ -62,11 +64,15 @@ type Decision struct {
 	Amends   decimal.Decimal `json:"amends,omitzero"`
 	// ReportedAgain means that the decision takes a carry back because of Findings.Surplus.
 	ReportedAgain bool `json:"reported_again,omitempty"`
+	// Refund is what the policy has asked a person to refund. Such a decision may change no amount.
+	Refund *Refund `json:"refund,omitempty"`
+	// Manual means that a person has made the decision. It is stored as the actor.
+	Manual bool `json:"-"`
 }
 
-// Empty reports whether the decision changes no amount.
+// Empty reports whether there is nothing to record.
 func (d *Decision) Empty() bool {
-	return d.Carried.IsZero() && d.WrittenOff.IsZero() && d.Free.IsZero()
+	return d.Carried.IsZero() && d.WrittenOff.IsZero() && d.Free.IsZero() && d.Refund == nil
 }
 
 // Common returns the part that two amounts have in common: the one that is nearer to 0, or 0 if their signs differ.
@@ -157,7 +163,7 @@ func (d *Debt) Carriable() decimal.Decimal { return d.undecidedOf(d.Rebillable, 
 func (d *Debt) WriteOff(intent Intent) Decision {
 	b := d.balance()
 	stuck := b.stuck.Sub(b.lapsed)
-	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent}
+	return Decision{WrittenOff: b.owed.Add(stuck), Stuck: stuck, Withdrawn: d.Withdrawn, Intent: intent, Manual: true}
 }
 
 // ownLine returns the line on top of which some more of the debt would have been billed.

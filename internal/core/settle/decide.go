@@ -71,6 +71,9 @@ func (s *settlement) decide() (State, Obstacle) {
 
 	// 1. Some obstacles let the policy do nothing at all.
 	obstacle := worst(s.causeObstacle(), worst(s.obstacles...))
+	if obstacle == belowZero && s.owed.IsNegative() && s.policy.Limit.Valid {
+		return s.askForRefund(Obstacle{})
+	}
 	if obstacle.Effect.halts() {
 		return s.conclude(obstacle.Effect.state(), obstacle)
 	}
@@ -211,7 +214,7 @@ func (s *settlement) settleOwed(obstacle Obstacle) (State, Obstacle) {
 	}
 	state := s.settleRest(obstacle)
 	if state == Asking && s.owed.IsNegative() {
-		return Asking, refundDue(obstacle)
+		return s.askForRefund(obstacle)
 	}
 	return s.conclude(state, obstacle)
 }
@@ -255,6 +258,9 @@ func (s *settlement) carryObstacle(obstacle Obstacle, amount decimal.Decimal) Ob
 func (s *settlement) duplicateObstacle(amount decimal.Decimal) Obstacle {
 	if amount.IsPositive() && s.debt.mayBeReportedAgain() {
 		return reportedAgain
+	}
+	if s.awaitsRefund() {
+		return refundRequested
 	}
 	return Obstacle{}
 }

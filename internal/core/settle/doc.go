@@ -28,6 +28,7 @@
 //	surplus.go   usage that the application may have reported again itself
 //	decide.go    the policy, in four steps; preview.go is the same for a person
 //	bound.go     how much of a debt is free, and how much the open line may bill
+//	refund.go    a credit that no line can take
 //	reversal.go  when a decision is taken back; amends.go, when an invoiced carry has cost too much
 //
 // For example, a plan includes 1,000 units, and each further one costs 1 cent. March has billed 800, and 700 more come
@@ -45,6 +46,6 @@
 //   - The most that a carry can add to the open line <= what it and the free usage would have added to their own. A
 //     price that rounds to packs may exceed that by one pack for the whole line. A credit is the mirror image.
 //   - If a correction then puts that line into another tier, the customer is owed what the carry has cost beyond that.
-//   - What the customer is owed is credited or reported, and never written off.
+//   - What the customer is owed is credited or reported for a refund, never both, and never written off.
 //   - Deciding again, with the same facts, decides nothing.
 package settle

@@ -218,7 +218,7 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	}
 	// A line has 1,000 of usage and a correction of -3,000. It bills 0, so the customer is still owed 2,000.
 	if found.BelowZero {
-		all = append(all, refundDue(Obstacle{}))
+		all = append(all, belowZero)
 	}
 	if found.Unexplained {
 		all = append(all, Obstacle{
@@ -310,6 +310,11 @@ var (
 		Why: "the provider has since counted usage that weir didn't send: " +
 			"if the application has reported this usage again, write it off as billed by hand",
 	}
+	refundRequested = Obstacle{
+		Name: "refund_requested", Effect: NoCarry,
+		Why: "weir has asked for a refund, which somebody may have paid by now",
+	}
+	belowZero       = Obstacle{Name: "below_zero", Effect: NeedsPerson, Why: RefundDue}
 	unclearWriteOff = Obstacle{
 		Name: "unclear_write_off", Effect: NeedsPerson,
 		Why: "it corrects usage that a person wrote off, and may have billed by hand",

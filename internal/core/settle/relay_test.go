@@ -33,6 +33,8 @@ type row struct {
 	settle.Debt
 	state  settle.State
 	waived int64 // by the policy
+
+	refundAsked bool // and no person has decided since
 }
 
 func (r *row) open() int64 {
@@ -276,6 +278,9 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 			continue
 		}
 		decided = true
+		if r.refundAsked && made[i].Carried.IsNegative() && r.open() < 0 {
+			w.fail("%s are credited after a refund was asked for", made[i].Carried)
+		}
 		r.Decisions = append(r.Decisions, made[i])
 		if !made[i].Carried.IsZero() {
 			w.send(cmp.Or(made[i].Dated, w.now), made[i].Carried.IntPart(), r.Name)
@@ -315,6 +320,7 @@ func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
 		w.asked["a correction of a write-off without an intent"] = true
 	case r.open() < 0, v.Why() == settle.RefundDue:
 		w.asked["a refund"] = true
+		r.refundAsked = r.refundAsked || r.open() < 0 && strings.HasPrefix(v.Why(), settle.RefundDue)
 	case policy.Choices[r.Cause] == settle.Ask:
 		w.asked["the seller's choice"] = true
 	case unbilled > limit:
@@ -334,6 +340,7 @@ func (w *world) writeOff(intent settle.Intent) {
 				break
 			}
 			r.Decisions = append(r.Decisions, made)
+			r.refundAsked = false
 			w.refunded += w.refund(open)
 			if r.Cause != settle.Drafted {
 				w.forgiven += open

@@ -39,7 +39,7 @@ func (s *settlement) recallCarry() {
 	if d.Void || d.Credited { // a person's carry has lost its grounds too
 		carry = sumIn(d.Decisions, open.span())
 	}
-	if carry.Carried.IsZero() {
+	if carry.Carried.IsZero() || carry.Carried.IsPositive() && s.awaitsRefund() {
 		return
 	}
 	without := open.Quote.Line
@@ -86,7 +86,7 @@ const backdating = 30 * day
 // carry. They cancel the rise, whether both reach the invoice or both miss it.
 func (s *settlement) shrinkCarriedPeak() {
 	d := s.debt
-	if !d.Peak || !s.made.Carried.IsZero() {
+	if !d.Peak || !s.made.Carried.IsZero() || s.awaitsRefund() {
 		return
 	}
 	carry := d.policyCarriesIn(Span{Start: later(d.Period, s.now.Add(-backdating)), End: d.Closes})

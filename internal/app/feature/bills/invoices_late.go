@@ -93,6 +93,9 @@ func printLate(w kit.Text, lines []LateLine) {
 		if l.PolicyNote != "" {
 			why = append(why, "not carried: "+l.PolicyNote)
 		}
+		if l.Refund.Currency != "" {
+			why = append(why, "refund "+l.Refund.String())
+		}
 		if l.Settling {
 			why = append(why, "left to the standing policy")
 		}
