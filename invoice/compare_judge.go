@@ -45,8 +45,10 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	sum := t.total(nil).Sum
 	if t.Why == "" && (!equal || sum.IsNegative()) && len(t.cells) > 0 {
 		found, err := terms(&t.Line)
+		// Only a trial's line shows 0 for usage that came in time.
+		emptied := t.Quantity.IsZero() && slices.ContainsFunc(causes, func(c Cause) bool { return c.Code == LessAtProvider })
 		switch {
-		case found.Trial:
+		case found.Trial, found.MaybeTrial && emptied:
 			t.Why = freeTrial
 		case explained, !lacks:
 		case err != nil:

@@ -83,5 +83,5 @@ func (c *comparison) judgeOverlaps(ctx context.Context) {
 // mayBeFree reports whether the line is a trial, or that can't be read now.
 func (c *comparison) mayBeFree(ctx context.Context, t *tally) bool {
 	terms, err := c.terms(ctx, t)
-	return terms.Trial || err != nil
+	return terms.Trial || terms.MaybeTrial || err != nil
 }

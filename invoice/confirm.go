@@ -248,7 +248,8 @@ func (p *proof) closed() bool {
 		free := slices.Contains([]settle.Cause{settle.Trial, settle.Pause, settle.InItem}, g.Cause)
 		return p.flawed() || free || !g.Covered.IsZero()
 	}
-	return p.ReplacedBy == "" && (p.Status == Equal || p.flawed() || p.facts.Terms != nil && p.facts.Terms.Trial)
+	trial := p.Why == freeTrial || p.facts.Terms != nil && p.facts.Terms.Trial
+	return p.ReplacedBy == "" && (p.Status == Equal || p.flawed() || trial)
 }
 
 // sumsFor is how long after usage its hour can be compared with the provider's sum.

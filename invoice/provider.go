@@ -117,6 +117,8 @@ type Terms struct {
 	Trial bool
 	// Earlier has the quantities of invoices in the course of the period. They are running totals or remainders.
 	Earlier []decimal.Decimal
+	// MaybeTrial means that the line has charged nothing, and the provider doesn't show whether it was a trial.
+	MaybeTrial bool `json:",omitempty"`
 }
 
 // Budget counts requests to a provider.

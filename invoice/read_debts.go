@@ -122,6 +122,7 @@ func (s *Stored) findings() settle.Findings {
 		CarryUnaccepted: f.CarryOpen,
 		WindowDividing:  f.Dividing,
 		TrialUnread:     s.Invoice != "" && s.Status == Differs && f.Terms == nil,
+		MaybeTrial:      f.Terms != nil && f.Terms.MaybeTrial,
 		BelowZero:       s.hasCause(Swallowed),
 		HiddenFraction:  f.Rounded,
 	}

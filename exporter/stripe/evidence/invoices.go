@@ -309,8 +309,9 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 	if err != nil {
 		return terms, err
 	}
-	if terms.Trial = s.TrialEnd > 0 && l.Start.Before(minute(s.TrialEnd)) && l.End.After(minute(s.TrialStart)); terms.Trial || l.Total {
-		return terms, nil
+	terms, err = r.trial(ctx, b, s, l)
+	if err != nil || terms.Trial || l.Total {
+		return terms, err
 	}
 	query := url.Values{
 		"subscription": {l.Subscription}, "created[gte]": {unix(l.Start)}, "created[lte]": {unix(l.Fixed)},
@@ -328,6 +329,31 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 		return err
 	})
 	return terms, err
+}
+
+// trial returns whether a line is a trial. A subscription shows only one start and one end, however many trials it has
+// had. In classic mode those are the first trial's start and the latest one's end, so paid periods may lie between.
+func (r *invoices) trial(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (invoice.Terms, error) {
+	start := minute(s.TrialStart)
+	end := minute(s.TrialEnd)
+	if s.TrialEnd == 0 || !l.Start.Before(end) || !l.End.After(start) {
+		return invoice.Terms{}, nil
+	}
+	inFirstPeriod := !l.Start.After(start) || l.InvoiceStart.Equal(start)
+	inLastPeriod := !l.End.Before(end) || l.End.Equal(minute(s.EndedAt))
+	if inFirstPeriod || inLastPeriod {
+		return invoice.Terms{Trial: true}, nil
+	}
+	in, err := r.invoice(ctx, b, l.Invoice)
+	if err != nil {
+		return invoice.Terms{}, err
+	}
+	for _, raw := range in.Lines.Data {
+		if raw.Pricing.Details.Price == l.Price && minute(raw.Period.End).Equal(l.End) && raw.Amount > 0 {
+			return invoice.Terms{}, nil // a trial charges nothing
+		}
+	}
+	return invoice.Terms{MaybeTrial: true}, nil
 }
 
 // Total tells package invoice what Stripe has counted for a customer's meter between two full minutes.

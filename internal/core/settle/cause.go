@@ -111,6 +111,7 @@ var rules = map[Cause]Rule{
 	},
 
 	// A trial or a pause owes nothing. A price of 0 and included units are no causes: Bound finds that they are free.
+	// A paid period between two trials is like any other.
 	Trial: {Gap: "trial", Why: "it is from a trial, and free on purpose"},
 	Pause: {Gap: "pause", Why: "it is from a pause, and free on purpose"},
 

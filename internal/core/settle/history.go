@@ -223,7 +223,7 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	case open && price.priced && !price.endedInPeriod:
 		p.Cause = Current
 		return p
-	case s.Trial.Has(u.At), price.endedInPeriod && price.Kind == TrialTerm:
+	case s.Trial.Has(u.At) && !s.betweenTrials(price), price.endedInPeriod && price.Kind == TrialTerm:
 		p.Cause = Trial
 		h.awaitDrafts(s, u.At, &p, now)
 		return p
@@ -243,6 +243,12 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 		return Place{Cause: Pause}
 	}
 	return Place{Term: p.Term, Cause: Drafted, Period: draft.Start, Closes: draft.End, flexible: s.Flexible}
+}
+
+// betweenTrials reports whether an event shows that a term within s.Trial was paid. In classic mode that span reaches
+// from the first trial's start to the latest one's end.
+func (s *Subscription) betweenTrials(price pricing) bool {
+	return price.endedInPeriod && price.Kind == PricedTerm && price.Start.After(s.Trial.Start)
 }
 
 // inLatestPeriod reports whether a time is in the subscription's current period, or in its last one.

@@ -79,6 +79,7 @@ type Findings struct {
 	CarryUnaccepted bool   // the invoice is void, and the provider hasn't accepted what was carried from it
 	WindowDividing  bool   // a window across a bound is about to be divided
 	TrialUnread     bool   // the provider hasn't said yet whether the line is a trial
+	MaybeTrial      bool   // it has answered, but doesn't show that
 	BelowZero       bool   // corrections exceed the line's usage, and the provider has billed 0
 	Unexplained     bool   // a part of the difference has a cause that no policy settles
 	HiddenFraction  bool   // the line may bill a fraction of a unit that it doesn't show
@@ -214,6 +215,13 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 		all = append(all, Obstacle{
 			Name: "trial_unread", Effect: SkipsRound, Quiet: true,
 			Why: "the line may yet turn out to be a trial",
+		})
+	}
+	// January and March were trials, and February has billed 0. It may have been paid, or the trial was extended.
+	if found.MaybeTrial {
+		all = append(all, Obstacle{
+			Name: "maybe_trial", Effect: NoCarry,
+			Why: "its period lies between two trials and has charged nothing, so it may have been a trial too",
 		})
 	}
 	// A line has 1,000 of usage and a correction of -3,000. It bills 0, so the customer is still owed 2,000.

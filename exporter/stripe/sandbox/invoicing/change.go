@@ -23,6 +23,8 @@ type Change struct {
 	// IfPaid is the payment behavior pending_if_incomplete: a declined payment makes the change a PendingUpdate.
 	// Earlier invoice items stay pending.
 	IfPaid bool
+	// TrialEnd ends the period now, and begins another trial that lasts until then.
+	TrialEnd time.Time
 }
 
 // ItemChange changes the item with an ID, or adds one.

@@ -52,6 +52,7 @@ type Subscription struct {
 
 	Created, Anchor, Start, End time.Time
 	TrialEnd                    time.Time
+	TrialStart                  time.Time // of the first trial in classic mode, and of the latest in flexible mode
 	CancelAt, CanceledAt, Ended time.Time
 	CancelAtPeriodEnd           bool
 

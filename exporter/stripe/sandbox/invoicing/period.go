@@ -175,3 +175,16 @@ func (b *Books) reset(s *Subscription, reason string, prorate bool) *Invoice {
 	in.charges = append(in.charges, b.begin(s)...)
 	return in
 }
+
+// beginTrial ends the period now, begins a trial, and returns the invoice to issue.
+func (b *Books) beginTrial(s *Subscription, end time.Time) *Invoice {
+	in := b.invoice(s, reasonUpdate, b.usage(s, false))
+	if s.Flexible || s.TrialStart.IsZero() {
+		s.TrialStart = b.now
+	}
+	s.Status = Trialing
+	s.TrialEnd = end
+	s.Anchor = end
+	in.charges = append(in.charges, b.begin(s)...)
+	return in
+}

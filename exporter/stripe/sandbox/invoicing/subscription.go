@@ -33,6 +33,7 @@ func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
 	s.Items = items
 	if trial {
 		s.Status, s.Anchor = Trialing, s.TrialEnd
+		s.TrialStart = b.now
 	} else if !anchored {
 		s.Anchor = b.now
 	}
@@ -75,6 +76,10 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 		return Unsupported("", "this change of a paused subscription: resume it first")
 	case s.Status == Trialing && c.ResetAnchor && !c.EndTrial:
 		return refuse("billing_cycle_anchor", "The anchor can't be reset during a trial: set trial_end to now.")
+	case !c.TrialEnd.IsZero() && !c.TrialEnd.After(b.now):
+		return refuse("trial_end", "trial_end must be in the future.")
+	case !c.TrialEnd.IsZero() && (s.Status != Active || c.IfPaid || licensed(items)):
+		return Unsupported("trial_end", "a new trial with a licensed price, a pending update, or a status other than active")
 	case otherInterval && s.Flexible:
 		return Unsupported("items", "a change of the interval in flexible billing mode")
 	}
@@ -92,6 +97,8 @@ func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
 	b.settings(s, c)
 	var in *Invoice
 	switch {
+	case !c.TrialEnd.IsZero():
+		in = b.beginTrial(s, c.TrialEnd)
 	case reset:
 		in = b.reset(s, reasonUpdate, c.Proration != "none")
 	case c.Proration == "always_invoice" && len(s.pending) > 0:

@@ -61,7 +61,7 @@ func showChange(c *wire.Call, e invoicing.Event) object {
 			downgrade(c, invoicing.Event{Subscription: e.Previous}, previous)
 		}
 		changed := object{"items": previous["items"]}
-		for _, name := range []string{"discounts", "current_period_start", "current_period_end"} {
+		for _, name := range []string{"status", "discounts", "current_period_start", "current_period_end"} {
 			if !reflect.DeepEqual(previous[name], o[name]) {
 				changed[name] = previous[name]
 			}

@@ -126,7 +126,7 @@ func showSubscription(c *wire.Call, s *invoicing.Subscription) object {
 	}
 	o["discounts"] = showDiscounts(c, "discounts", s.ID, s.Discounts)
 	if !s.TrialEnd.IsZero() {
-		o["trial_start"] = s.Created.Unix()
+		o["trial_start"] = s.TrialStart.Unix()
 	}
 	if u := s.PendingUpdate; u != nil {
 		o["pending_update"] = object{"expires_at": u.Expires.Unix(), "subscription_items": showItems(c, &u.After)}

@@ -83,7 +83,12 @@ func GetSubscription(c *wire.Call) *wire.Response {
 func UpdateSubscription(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	change := readChange(c, f)
-	change.ResetAnchor, change.EndTrial = f.text("billing_cycle_anchor", "now", "unchanged") == "now", f.text("trial_end", "now") == "now"
+	change.ResetAnchor = f.text("billing_cycle_anchor", "now", "unchanged") == "now"
+	if f.unread["trial_end"] == "now" {
+		change.EndTrial = f.text("trial_end") == "now"
+	} else {
+		change.TrialEnd = f.time("trial_end")
+	}
 	change.IfPaid = f.text("payment_behavior", "allow_incomplete", "pending_if_incomplete") == "pending_if_incomplete"
 	if _, cleared := f.unread["pause_collection"]; cleared {
 		change.Pause = &invoicing.Pause{}
