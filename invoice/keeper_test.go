@@ -3,6 +3,7 @@ package invoice_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -328,8 +329,15 @@ func TestALineArrivesForItsUsage(t *testing.T) {
 	k := r.keeper("sk_test_weir", 0)
 	r.round(k)
 	r.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE period_start < $1`, r.zero.Add(hour))
+	r.rewrite.Store(new(func(asked *http.Request, reply map[string]any) int {
+		if asked.URL.Path == "/v1/invoices" { // or the round would find the line again at once
+			reply["data"] = []any{}
+		}
+		return 0
+	}))
 	r.round(k)
 	r.unsettled("100 no_line")
+	r.rewrite.Store(nil)
 	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = NULL`)
 	r.round(k)
 	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3 || s.Unsettled != 0 {

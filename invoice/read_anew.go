@@ -211,7 +211,7 @@ func (p *planner) examine(ctx context.Context, s *Stored, d *settle.Debt) error 
 	d.Findings.RivalLine = slices.Contains(rivals, true)
 	d.Findings.Restored = slices.Contains(restored, true)
 	d.Findings.DatabasesUncompared = p.several() && s.facts.Shared == nil
-	d.Findings.PendingItem, err = p.hasPendingItem(ctx, s.Customer, d)
+	d.Findings.Item, err = p.pendingItem(ctx, s, d)
 	if err != nil {
 		return err
 	}
@@ -243,14 +243,21 @@ func (p *planner) correctedLine(ctx context.Context, s *Stored) (settle.Quote, e
 	return p.ownLine(ctx, &found[0], &debt)
 }
 
-// hasPendingItem reports whether an invoice item that may bill a debt waits for its subscription's next invoice.
-func (p *planner) hasPendingItem(ctx context.Context, customer string, d *settle.Debt) (bool, error) {
+// pendingItem returns whether an invoice item that may bill a gap waits for its subscription's next invoice.
+func (p *planner) pendingItem(ctx context.Context, s *Stored, d *settle.Debt) (settle.ItemState, error) {
 	feed, lists := p.feed.(updateFeed)
-	goesOn := slices.ContainsFunc(p.subscriptions[customer], func(sub Subscription) bool {
+	goesOn := slices.ContainsFunc(p.subscriptions[s.Customer], func(sub Subscription) bool {
 		return sub.ID == d.Subscription && sub.Ended.IsZero()
 	})
-	if !lists || !goesOn || d.Cause != settle.Unprorated {
-		return false, nil
+	if !lists || !goesOn || d.Cause != settle.Unprorated && d.Cause != settle.Unknown {
+		return settle.NoItem, nil
 	}
-	return feed.Pending(ctx, customer, d.Term, p.budget)
+	if s.PolicyNote == settle.InPendingItem { // the item is no longer listed once a draft has it
+		for _, draft := range p.Position.Drafts {
+			if draft.Customer == s.Customer && draft.Created.After(s.End) && p.now.Sub(draft.Created) < settle.LongDraft {
+				return settle.ItemPending, nil
+			}
+		}
+	}
+	return feed.Pending(ctx, s.Customer, d.Term, p.budget)
 }

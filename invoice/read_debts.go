@@ -160,6 +160,7 @@ func (r *round) readBooks(ctx context.Context, of account) (*books, error) {
 		d.LastDay = r.Waits[s.ID].LastDay
 		d.Findings.Final = !s.Unsettled && !s.provisional
 		d.Findings.EventsComing = r.Events.coming(s.End, r.now)
+		d.Findings.EventsKnown = r.Events.known().Has(s.Start)
 		d.Findings.Unsent = s.hasCause(Unsent) && r.config.hasPolicy(s.Meter)
 		if !d.Lined || s.facts.Line.Void {
 			d.Findings.BeforeUpgrade = r.predates(cmp.Or(d.Closes, r.now))

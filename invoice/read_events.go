@@ -23,7 +23,7 @@ type updateFeed interface {
 	// Updates returns a page of the updates since a time, newest first, and the next page, or "".
 	Updates(ctx context.Context, since time.Time, page string, b *Budget) ([]settle.Update, string, error)
 	// Pending reports whether an invoice item that may bill a term's usage still waits for an invoice.
-	Pending(ctx context.Context, customer string, t settle.Term, b *Budget) (bool, error)
+	Pending(ctx context.Context, customer string, t settle.Term, b *Budget) (settle.ItemState, error)
 }
 
 // events is how far an updateFeed has been read.

@@ -119,6 +119,9 @@ func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stor
 		s.Origin = string(s.facts.Gap.Cause)
 		s.Settled = s.flawed() && !s.Unsettled
 		s.Refund = s.refund()
+		if s.PolicyNote == settle.InPendingItem && len(s.Causes) > 0 && s.Causes[0].Code == NoLine {
+			s.Causes[0].Why = "on no line yet" // the comparison doesn't know of the item, and advises to bill by hand
+		}
 		return s, err
 	})
 }

@@ -3,6 +3,7 @@ package evidence
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/url"
 	"slices"
 	"time"
@@ -117,12 +118,81 @@ func (e *updateJSON) ended() (terms []settle.Term) {
 	return terms
 }
 
-// Pending tells package invoice whether an invoice item that may bill a term's usage waits for an invoice.
-func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, b *invoice.Budget) (bool, error) {
-	var items listJSON[lineJSON]
+// pendingJSON is an invoice item that no invoice has yet.
+type pendingJSON struct {
+	lineJSON
+	Date   int64 `json:"date"`
+	Parent struct {
+		Details parentJSON `json:"subscription_details"`
+	} `json:"parent"`
+}
+
+// Pending tells package invoice whether an invoice item with a term's usage waits for an invoice. A term with a price
+// was ended by a change of that price, and any item that may be its own counts. For a term without one, the items must
+// show that they bill its meter and its time.
+func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, b *invoice.Budget) (settle.ItemState, error) {
+	var list listJSON[pendingJSON]
 	query := url.Values{"customer": {customer}, "pending": {"true"}, "limit": {"100"}}
-	err := r.get(ctx, b, "invoice_read", "/v1/invoiceitems", query, &items)
-	return items.HasMore || slices.ContainsFunc(items.Data, func(it lineJSON) bool {
-		return it.Pricing.Details.Price == t.Price || minute(it.Period.End).Equal(t.End.Truncate(time.Minute))
-	}), err
+	err := r.get(ctx, b, "invoice_read", "/v1/invoiceitems", query, &list)
+	if err != nil {
+		return settle.NoItem, err
+	}
+	var items []pendingJSON
+	switch {
+	case t.Price == "":
+		items, err = r.covering(ctx, b, list.Data, t)
+	case list.HasMore:
+		return settle.ItemPending, nil
+	default:
+		items = slices.DeleteFunc(list.Data, func(it pendingJSON) bool {
+			return it.Pricing.Details.Price != t.Price && !minute(it.Period.End).Equal(t.End.Truncate(time.Minute))
+		})
+	}
+	if err != nil || len(items) == 0 {
+		return settle.NoItem, err
+	}
+
+	// The invoice of an update may leave earlier items pending, but a renewal takes them all.
+	created := t.End
+	for _, it := range items {
+		if second(it.Date).After(created) {
+			created = second(it.Date)
+		}
+	}
+	state := settle.ItemPending
+	query = url.Values{"subscription": {t.Subscription}, "created[gte]": {unix(created.Add(invoiceLag))}}
+	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
+		if in.Reason == string(sdk.InvoiceBillingReasonSubscriptionCycle) {
+			state = settle.ItemOmitted
+		}
+		return nil
+	})
+	return state, err
+}
+
+// covering returns the items that bill a term's meter, if their periods together have all of its time.
+func (r *invoices) covering(ctx context.Context, b *invoice.Budget, all []pendingJSON, t settle.Term) ([]pendingJSON, error) {
+	slices.SortFunc(all, func(a, b pendingJSON) int { return cmp.Compare(a.Period.Start, b.Period.Start) })
+	var items []pendingJSON
+	coveredUntil := t.Start
+	for _, it := range all {
+		period := settle.Span{Start: minute(it.Period.Start), End: minute(it.Period.End)}
+		ofSubscription := settle.MayMatch(it.Parent.Details.Subscription, t.Subscription)
+		if !period.Has(coveredUntil) || !ofSubscription || it.Pricing.Details.Price == "" {
+			continue
+		}
+		price, err := r.price(ctx, b, &invoice.Line{Subscription: t.Subscription, Price: it.Pricing.Details.Price})
+		if err != nil && !errors.Is(err, errDeletedPrice) {
+			return nil, err
+		}
+		if price.MeterID != t.Meter {
+			continue
+		}
+		items = append(items, it)
+		coveredUntil = period.End
+		if !coveredUntil.Before(t.End) {
+			return items, nil
+		}
+	}
+	return nil, nil
 }

@@ -126,6 +126,7 @@ var rules = map[Cause]Rule{
 	},
 
 	// No line, and no event that says why. The usage may have had no price, so nobody can carry it.
+	// A pause or an anchor reset that leaves a pending invoice item looks the same. weir then waits: see Findings.Item.
 	Unknown: {
 		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
 		Why: unshownPrice + " (a relay must read Stripe's events within 30 days, with the permission event_read)" + byHand,

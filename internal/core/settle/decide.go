@@ -96,7 +96,11 @@ func (s *settlement) decide() (State, Obstacle) {
 	}
 
 	// 3. What is owed now may be a person's to decide, or it may be too early.
+	mayBeInItem := d.Cause == Unknown && d.Findings.EventsKnown && s.owed.IsPositive()
 	if s.policyShare().IsZero() {
+		if mayBeInItem && d.Own == nil { // even without a policy, nobody is called for a pending invoice item
+			return Unread, Obstacle{}
+		}
 		return s.conclude(Asking, outsidePolicy)
 	}
 	if doubt := s.mayBeSettledOtherwise(); doubt.Effect.halts() {
@@ -124,6 +128,9 @@ func (s *settlement) decide() (State, Obstacle) {
 // causeObstacle returns the obstacle of the debt's cause, unless the seller has chosen to carry such usage.
 func (s *settlement) causeObstacle() Obstacle {
 	if s.policy.Choices[s.debt.Cause] == Carry {
+		return Obstacle{}
+	}
+	if s.debt.Findings.Item != NoItem { // the item says better why there is no line
 		return Obstacle{}
 	}
 	return s.debt.Cause.obstacle()

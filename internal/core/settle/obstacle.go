@@ -87,16 +87,27 @@ type Findings struct {
 	// Only a relay's round sets these.
 	Final         bool // the debt is settled for good. It is in the account for its period's limit, or for amends
 	EventsComing  bool // the provider's events of its time are about to be read
+	EventsKnown   bool // they are read, and none is missing
 	Unsent        bool // some of its items are still to be sent
 	BeforeUpgrade bool // its period was invoiced under a release that didn't settle gaps and void lines
 
 	// These are known once the debt was read anew, together with Debt.Own.
-	DatabasesUncompared bool // there are several databases, and the line was compared with only one
-	Restored            bool // a database was restored or has failed over since the usage
-	RivalLine           bool // another line or gap accounts for some of the same time
-	Surplus             bool // the provider has counted more than weir has sent, since Debt.SurplusSince
-	PendingItem         bool // an invoice item that may bill the usage waits for an invoice
+	DatabasesUncompared bool      // there are several databases, and the line was compared with only one
+	Restored            bool      // a database was restored or has failed over since the usage
+	RivalLine           bool      // another line or gap accounts for some of the same time
+	Surplus             bool      // the provider has counted more than weir has sent, since Debt.SurplusSince
+	Item                ItemState // of an invoice item that may bill the usage, while its subscription goes on
 }
+
+// ItemState says whether an invoice item waits for an invoice.
+type ItemState int
+
+// The states of an invoice item.
+const (
+	NoItem      ItemState = iota
+	ItemPending           // the next invoice should bill it
+	ItemOmitted           // a renewal has been invoiced without it
+)
 
 // obstacles returns all that a debt's findings say against a carry. THEIR ORDER MATTERS: users see the first of those
 // with the strongest effect, and a preview the first that refuses.
@@ -125,10 +136,18 @@ func (d *Debt) obstacles() []Obstacle {
 			Why: "another line bills the same meter in this period",
 		})
 	}
-	if found.PendingItem {
+	if found.Item == ItemOmitted {
+		all = append(all, Obstacle{
+			Name: "omitted_item", Effect: NeedsPerson, Refuses: true,
+			Why: "a pending invoice item has it, but a later invoice has left that out: " +
+				"invoice the item, or delete it and write the usage off",
+		})
+	}
+	// A pause or a change of price has put the 900 so far into an invoice item. They get their line with the next invoice.
+	if found.Item == ItemPending {
 		all = append(all, Obstacle{
 			Name: "pending_item", Effect: AwaitsProvider, Refuses: true,
-			Why: "the change of its price has left an invoice item, which waits for the next invoice",
+			Why: InPendingItem,
 		})
 	}
 	return all
@@ -161,7 +180,7 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 			Why: "the price divides or rounds the usage, so the line doesn't tell how much it lacks",
 		})
 	}
-	if found.PriceUnproven {
+	if found.PriceUnproven && found.Item == NoItem {
 		all = append(all, Obstacle{Name: "price_unproven", Effect: NoCarry, Refuses: true, Why: unshownPrice})
 	}
 	if found.Unbillable {
@@ -348,6 +367,9 @@ var (
 		Why: "it would have lowered the price of the whole line, so the customer is owed a refund",
 	}
 )
+
+// InPendingItem is the Why of usage that waits in an invoice item.
+const InPendingItem = "it is in an invoice item, which waits for the next invoice"
 
 // RefundDue begins the Why of a credit that no line can take.
 const RefundDue = "a refund is due"

@@ -69,9 +69,10 @@ var assumptions = []probe{
 			s.update(s.card(failingCard))
 			s.advance(4 * hour)
 			s.swap("&proration_behavior=always_invoice&payment_behavior=pending_if_incomplete")
-			pending, err := s.reader().Pending(s.Context(), s.customer, settle.Term{Price: s.prices[0]}, budget())
+			term := settle.Term{Subscription: s.subscription.ID, Price: s.prices[0]}
+			pending, err := s.reader().Pending(s.Context(), s.customer, term, budget())
 			s.must(err)
-			return fmt.Sprintf("pending: %t; %s", pending, s.billed(1))
+			return fmt.Sprintf("pending: %t; %s", pending == settle.ItemPending, s.billed(1))
 		},
 	},
 	{
@@ -198,7 +199,7 @@ func (s *story) must(err error) {
 // reader is what relays read invoices with.
 type reader interface {
 	invoice.Feed
-	Pending(context.Context, string, settle.Term, *invoice.Budget) (bool, error)
+	Pending(context.Context, string, settle.Term, *invoice.Budget) (settle.ItemState, error)
 	Updates(context.Context, time.Time, string, *invoice.Budget) ([]settle.Update, string, error)
 }
 

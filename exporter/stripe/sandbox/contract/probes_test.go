@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 // probe is a question that Stripe's documentation leaves open.
@@ -128,6 +130,22 @@ var probes = []probe{
 		play: func(s *story) string {
 			s.start("&items[1][price]=" + s.price(""))
 			return s.quantities()
+		},
+	},
+	{
+		name: "the usage before a reset of the anchor", switches: `{"usage_left_pending": true}`,
+		usual: "invoiced", other: "pending",
+		play: func(s *story) string {
+			s.start("")
+			s.advance(2 * hour)
+			s.update("billing_cycle_anchor=now")
+			term := settle.Term{Subscription: s.subscription.ID, Price: s.prices[0]}
+			item, err := s.reader().Pending(s.Context(), s.customer, term, budget())
+			s.must(err)
+			if item == settle.NoItem {
+				return "invoiced"
+			}
+			return "pending"
 		},
 	},
 	{

@@ -166,7 +166,7 @@ func (b *Books) reset(s *Subscription, reason string, prorate bool) *Invoice {
 			b.prorate(s, it, -1)
 		}
 	}
-	in := b.invoice(s, reason, b.usage(s, false))
+	in := b.invoiceEarly(s, reason)
 	if s.Status == Trialing {
 		s.TrialEnd = b.now
 		s.Status = Active
@@ -187,4 +187,27 @@ func (b *Books) beginTrial(s *Subscription, end time.Time) *Invoice {
 	s.Anchor = end
 	in.charges = append(in.charges, b.begin(s)...)
 	return in
+}
+
+// invoiceEarly returns the invoice for a period that ends before its time.
+func (b *Books) invoiceEarly(s *Subscription, reason string) *Invoice {
+	usage := b.usage(s, false)
+	if !b.UsageLeftPending || reason != reasonUpdate {
+		return b.invoice(s, reason, usage)
+	}
+	in := b.invoice(s, reason, nil)
+	for _, c := range usage {
+		b.leavePending(s, c)
+	}
+	return in
+}
+
+// leavePending counts a metered charge now, and makes it an invoice item for the next invoice.
+func (b *Books) leavePending(s *Subscription, c charge) {
+	c.quantity = b.count(s.Customer, c)
+	c.counts = false
+	c.removed = c.item
+	c.item = ""
+	c.invoiceItem = newID("ii")
+	s.pending = append(s.pending, c)
 }

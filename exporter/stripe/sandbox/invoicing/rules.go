@@ -57,6 +57,8 @@ type Readings struct {
 	OldEvents bool `json:"old_events,omitempty"`
 	// PermissionCode adds the code more_permissions_required to a 403 for prices, subscriptions, invoices and events.
 	PermissionCode bool `json:"permission_code,omitempty"`
+	// UsageLeftPending has a pause or a reset of the anchor leave the usage so far in a pending invoice item.
+	UsageLeftPending bool `json:"usage_left_pending,omitempty"`
 }
 
 // Validate returns what is wrong with the rules.

@@ -137,11 +137,7 @@ func (b *Books) replaceItems(s *Subscription, items []Item, prorate bool) {
 		}
 		s.changed = s.changed || slices.ContainsFunc(items, func(it Item) bool { return it.ID == old.ID })
 		if prorate && s.Flexible {
-			c := b.metered(s, old)
-			c.quantity = b.count(s.Customer, c)
-			c.item, c.invoiceItem, c.counts = "", newID("ii"), false
-			c.removed = old.ID
-			s.pending = append(s.pending, c)
+			b.leavePending(s, b.metered(s, old))
 		}
 	}
 	for _, it := range items {
@@ -186,7 +182,7 @@ func (b *Books) Suspend(s *Subscription) *ledger.Problem {
 	if s.Status != Active {
 		return refuse("", "The subscription %s is %s: only an active one can be paused.", s.ID, s.Status)
 	}
-	b.issue(b.invoice(s, reasonUpdate, b.usage(s, false)))
+	b.issue(b.invoiceEarly(s, reasonUpdate))
 	s.Status = Paused
 	s.End = b.now
 	b.tellSubscription("paused", s)
