@@ -54,6 +54,7 @@ func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement
 	plan.OwnCost = Cost(preview.OwnCost)
 	plan.NewCost = Cost(preview.NewCost)
 	plan.Warning = strings.Join(preview.Warnings, "; ")
+	plan.onto = &read.Open.Quote.Line
 	plan.until = read.Open.Closes
 	unsendable, err := p.makeItems(ctx, plan, p.now)
 	plan.Refused = unsendable.Obstacle().Why

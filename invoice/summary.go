@@ -3,11 +3,13 @@ package invoice
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -142,3 +144,66 @@ SELECT to_char(at AT TIME ZONE 'UTC', 'YYYY-MM'), exporter, mode, meter, sum(car
 func Months(ctx context.Context, db machine.DB, f Filter) ([]Month, error) {
 	return fetch.Structs[Month](ctx, db, "add up settlements", monthsSQL, f.Lane, f.Customer, f.Invoice, f.Meter)
 }
+
+// Proceeds adds up what the usage has brought in that was carried in one month of UTC. It has only the carries whose
+// new lines have ended, and for which both prices are on record.
+type Proceeds struct {
+	Month    string `json:"month"` // as in 2026-04
+	Lane     string `json:"lane"`
+	Mode     string `json:"mode"`
+	Meter    string `json:"meter"`
+	Currency string `json:"currency"` // as in Cost
+
+	OwnCost decimal.Decimal `json:"own_cost"` // what the usage would have cost in its own periods
+	Billed  decimal.Decimal `json:"billed"`   // what it has added to the lines that got it
+	Forgone decimal.Decimal `json:"forgone"`  // OwnCost - Billed
+}
+
+// pricedCarriesSQL returns the accounts with a carry whose own cost is on record.
+const pricedCarriesSQL = `
+SELECT DISTINCT exporter, mode, customer, meter
+  FROM weir.invoice_lines
+ WHERE carries > 0 AND decisions @? '$[*].own_cost'
+   AND $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', meter)`
+
+// carryLinesSQL selects an account's lines that usage was carried from or to.
+const carryLinesSQL = `
+ WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4)
+   AND (carries > 0 OR facts -> 'Gap' ? 'carried_in' AND (invoice <> '' OR lacks <> 0))
+ ORDER BY period_start, id`
+
+// CarryProceeds adds up the carries from the lines of a filter's lane, customer, invoice and meter, oldest first.
+func CarryProceeds(ctx context.Context, db machine.DB, f Filter) ([]Proceeds, error) {
+	type laneAccount struct{ Lane, Mode, Customer, Meter string }
+	accounts, err := fetch.Structs[laneAccount](ctx, db, "add up carries", pricedCarriesSQL, f.Lane, f.Customer, f.Meter)
+	if err != nil {
+		return nil, err
+	}
+	all := []Proceeds{}
+	for _, a := range accounts {
+		lines, err := list(ctx, db, carryLinesSQL, a.Lane, a.Mode, a.Customer, a.Meter)
+		if err != nil {
+			return nil, err
+		}
+		var debts []settle.Debt
+		for i := range lines {
+			debts = append(debts, lines[i].debt())
+		}
+		for _, carry := range settle.CarryProceeds(debts) {
+			if f.Invoice != "" && f.Invoice != lines[carry.Debt].Invoice {
+				continue
+			}
+			row := Proceeds{Month: carry.At.UTC().Format("2006-01"), Lane: a.Lane, Mode: a.Mode, Meter: a.Meter, Currency: carry.Currency}
+			i, found := slices.BinarySearchFunc(all, row, func(a, b Proceeds) int { return slices.Compare(a.key(), b.key()) })
+			if !found {
+				all = slices.Insert(all, i, row)
+			}
+			all[i].OwnCost = all[i].OwnCost.Add(carry.OwnCost.Round(4))
+			all[i].Billed = all[i].Billed.Add(carry.Billed.Round(4))
+			all[i].Forgone = all[i].OwnCost.Sub(all[i].Billed)
+		}
+	}
+	return all, nil
+}
+
+func (p Proceeds) key() []string { return []string{p.Month, p.Lane, p.Mode, p.Meter, p.Currency} }

@@ -40,6 +40,7 @@ type Settlement struct {
 	line   *Stored        // as it was when this was planned
 	items  *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
 	until  time.Time      // the decision may be taken back until then: the column review_until
+	onto   *settle.Line   // the open line, if a person carries usage to it
 	byHand bool           // the customer may have paid for what is written off: see openSQL
 }
 
@@ -94,7 +95,12 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		return nil
 	}
 	if s.items != nil {
-		return s.record(ctx, tx, settle.Decision{Carried: s.Amount}, by)
+		made := settle.Decision{Carried: s.Amount}
+		if s.OwnCost.Currency != "" && s.OwnCost.Currency == s.NewCost.Currency {
+			made.OwnCost = s.OwnCost.Amount
+			made.Onto = s.onto
+		}
+		return s.record(ctx, tx, made, by)
 	}
 	d := s.line.debt()
 	made := d.WriteOff(settle.Intent(s.Intent))

@@ -55,7 +55,9 @@ type Decision struct {
 	Dated time.Time `json:"dated,omitzero"`
 	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
 	Cost decimal.NullDecimal `json:"cost,omitzero"`
-	// Onto is that line. It shows a change of price before the event does.
+	// OwnCost is what Carried would have cost on its own line. It is 0 if that wasn't recorded.
+	OwnCost decimal.Decimal `json:"own_cost,omitzero"`
+	// Onto is the open line. It shows a change of price before the event does.
 	Onto *Line `json:"onto,omitempty"`
 	// Floor is the other usage that it must keep for that cost.
 	Floor decimal.Decimal `json:"floor,omitzero"`
@@ -237,6 +239,7 @@ func sumIn(decisions []Decision, line Span) (sum Decision) {
 		sum.Carried = sum.Carried.Add(made.Carried)
 		sum.Free = sum.Free.Add(made.Free).Sub(made.Amends)
 		sum.Cost.Decimal = sum.Cost.Decimal.Add(made.Cost.Decimal)
+		sum.OwnCost = sum.OwnCost.Add(made.OwnCost)
 		sum.Floor = decimal.Max(sum.Floor, made.Floor)
 		sum.Onto = cmp.Or(made.Onto, sum.Onto)
 	}

@@ -309,7 +309,9 @@ func (s *settlement) noteGrounds(split Split, own, open Line) {
 	cost := open.AddsAtMost(split.Fits)
 	s.addCost(cost)
 	s.made.Onto = &open
-	s.verdict.OwnCost = s.verdict.OwnCost.Add(own.Adds(split.Free.Add(split.Fits)))
+	ownCost := own.Adds(split.Free.Add(split.Fits))
+	s.made.OwnCost = s.made.OwnCost.Add(ownCost)
+	s.verdict.OwnCost = s.verdict.OwnCost.Add(ownCost)
 	s.verdict.NewCost = s.verdict.NewCost.Add(cost)
 }
 

@@ -28,6 +28,7 @@
 //	surplus.go   usage that the application may have reported again itself
 //	decide.go    the policy, in four steps; preview.go is the same for a person
 //	bound.go     how much of a debt is free, and how much the open line may bill
+//	proceeds.go  what a carry has brought in; it decides nothing
 //	refund.go    a credit that no line can take
 //	reversal.go  when a decision is taken back; amends.go, when an invoiced carry has cost too much
 //

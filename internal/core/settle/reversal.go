@@ -58,6 +58,7 @@ func (s *settlement) recallCarry() {
 	s.made.ReportedAgain = d.Findings.Surplus && carry.Carried.IsPositive()
 	s.record(Split{Fits: carry.Carried.Neg(), Free: carry.Free.Neg()})
 	s.addCost(carry.Cost.Decimal.Neg())
+	s.made.OwnCost = carry.OwnCost.Neg()
 	open.Quote.Line = without
 }
 
@@ -96,6 +97,7 @@ func (s *settlement) shrinkCarriedPeak() {
 		return
 	}
 	s.made.Carried = back
+	s.made.OwnCost = carry.OwnCost.Mul(back).Div(carry.Carried)
 	s.made.Dated = carry.Dated
 	s.owed = s.owed.Sub(back)
 	s.addCost(back.Mul(paid.dearest()))

@@ -13,7 +13,10 @@ func invoicesSettledCommand() *kit.Command {
 		Use:   "settled",
 		Short: "Add up by month what was carried forward or written off",
 		Long: `Add up what people and the standing policy have carried forward or written off, by meter and by
-the month of the decision in UTC. The view weir.settlements has each decision.`,
+the month of the decision in UTC. The view weir.settlements has each decision.
+
+Carried usage may cost less on its new line, as among a larger plan's included units. Once that
+line is invoiced, a second table shows the money that you have forgone.`,
 		Example: "  weir invoices settled --meter tokens --json",
 		On:      kit.FirstDatabase,
 		Run: func(ctx context.Context, a *kit.App) error {
@@ -24,7 +27,11 @@ the month of the decision in UTC. The view weir.settlements has each decision.`,
 			if err != nil {
 				return err
 			}
-			w := a.Result(map[string]any{"months": months})
+			proceeds, err := invoice.CarryProceeds(ctx, a.DB, filter)
+			if err != nil {
+				return err
+			}
+			w := a.Result(map[string]any{"months": months, "proceeds": proceeds})
 			if len(months) == 0 {
 				w.Say("Nothing was carried forward or written off.")
 				return nil
@@ -35,9 +42,23 @@ the month of the decision in UTC. The view weir.settlements has each decision.`,
 				t.Row(m.Month, m.Lane, m.Mode, m.Meter, m.Carried, m.WrittenOff, m.Free, m.Decisions, m.ByPolicy)
 			}
 			t.Print()
+			printProceeds(w, proceeds)
 			return nil
 		},
 	}
 	lineFlags(c, &filter)
 	return c
+}
+
+func printProceeds(w kit.Text, proceeds []invoice.Proceeds) {
+	if len(proceeds) == 0 {
+		return
+	}
+	w.Say("")
+	w.Say("Carried usage that has been invoiced since:")
+	t := w.Table("MONTH", "LANE", "MODE", "METER", "WAS WORTH", "BILLED AS", "FORGONE", "IN")
+	for _, p := range proceeds {
+		t.Row(p.Month, p.Lane, p.Mode, p.Meter, p.OwnCost, p.Billed, p.Forgone, p.Currency)
+	}
+	t.Print()
 }
