@@ -47,6 +47,7 @@ type usage struct {
 	at        time.Time
 	value     int64 // of unique keys, a bit for each
 	corrected bool
+	batch     bool // of a heavy customer
 }
 
 func (m *model) adds() bool {
@@ -158,6 +159,23 @@ func (m *model) correct(now time.Time, s step) {
 		back.at = now
 	}
 	m.add(back)
+}
+
+// retract takes back the batches of the latest part that has any, with their own times.
+func (m *model) retract(now time.Time) {
+	for _, p := range slices.Backward(m.parts) {
+		before := len(p.used)
+		for i, u := range p.used {
+			if u.batch && !u.corrected && now.Sub(u.at) < 30*day {
+				p.used[i].corrected = true
+				p.used = append(p.used, usage{at: u.at, value: -u.value, corrected: true})
+			}
+		}
+		if len(p.used) > before {
+			m.corrected = true
+			return
+		}
+	}
 }
 
 // total returns the aggregate of some parts of a period.

@@ -20,6 +20,8 @@ type relay struct {
 
 	forgiven int64 // the units that a person has written off for good
 	refunded int64 // the cents that a person may have paid back
+
+	madeAmends bool
 }
 
 type window struct {
@@ -278,6 +280,7 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 			continue
 		}
 		decided = true
+		w.madeAmends = w.madeAmends || made[i].Amends.IsPositive()
 		if r.refundAsked && made[i].Carried.IsNegative() && r.open() < 0 {
 			w.fail("%s are credited after a refund was asked for", made[i].Carried)
 		}

@@ -85,6 +85,36 @@ func draw(seed uint64) story {
 	return s
 }
 
+// drawAny returns the story of a seed. One in three that add up their usage is a heavy customer's.
+func drawAny(seed uint64) story {
+	s := draw(seed)
+	r := rand.New(rand.NewPCG(seed, 1))
+	if s.Aggregate == "sum" && r.IntN(3) == 0 {
+		s.Steps = heavy(r, s.Steps)
+	}
+	return s
+}
+
+// heavy adds batches of usage to some steps, which take a line far beyond its first tier. Some batches are retracted
+// after a round, so that a line ends in another tier than a carry has found it in.
+func heavy(r *rand.Rand, steps []step) (all []step) {
+	add := func(wait time.Duration, act string) {
+		all = append(all, step{Wait: wait, Act: act, N: 1 + r.Int64N(120), M: r.Int64N(1000)})
+	}
+	for _, s := range steps {
+		all = append(all, s)
+		if r.IntN(3) == 0 {
+			add(pick(r, waits), "batch")
+		}
+		if (s.Act == "late" || s.Act == "correct") && r.IntN(2) == 0 {
+			add(3*time.Hour, "batch")
+			add(10*time.Minute, "round")
+			add(pick(r, waits), "retract")
+		}
+	}
+	return all
+}
+
 // shrink leaves out the steps without which a story still fails.
 func shrink(s story) story {
 	for i := len(s.Steps) - 1; i > 0; i-- {
@@ -101,8 +131,12 @@ func shrink(s story) story {
 func TestStories(t *testing.T) {
 	asked := map[string]int{}
 	failed := 0
+	amends := 0
 	for seed := *firstStory; seed < *firstStory+*stories && failed < 5; seed++ {
-		w := play(draw(seed))
+		w := play(drawAny(seed))
+		if w.madeAmends {
+			amends++
+		}
 		for why := range w.asked {
 			asked[why]++
 		}
@@ -112,6 +146,10 @@ func TestStories(t *testing.T) {
 			w = play(shrink(w.story))
 			t.Errorf("seed %d: %s\n%+v\n%s", seed, w.wrong, w.story, w.books())
 		}
+	}
+	t.Logf("%d stories make amends", amends)
+	if amends == 0 && *stories >= 4000 {
+		t.Error("no story makes amends")
 	}
 	for _, why := range slices.Sorted(maps.Keys(asked)) {
 		t.Logf("%5.1f %% of the stories need a person for %s", 100*float64(asked[why])/float64(*stories), why)
@@ -209,6 +247,10 @@ func (w *world) act(s step) {
 	switch s.Act {
 	case "use":
 		w.record(w.now.Add(-5*time.Minute), s)
+	case "batch":
+		w.add(usage{at: w.now.Add(-5 * time.Minute), value: 200 + s.M, batch: true})
+	case "retract":
+		w.retract(w.now)
 	case "late":
 		w.record(w.now.Add(-5*time.Minute-time.Duration(s.M)*20*time.Minute), s)
 	case "correct", "takeBack":
