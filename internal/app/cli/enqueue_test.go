@@ -250,6 +250,8 @@ func TestReplace(t *testing.T) {
 	c.run("replace", "--tenant", "t", "--payload", `{"customer": "cus_1", "customer": "cus_2"}`).wants(exitFindings, "customer is there twice")
 	fix := []string{"replace", "--tenant", "t", "--payload", `{"customer": "cus_1", "custmer": null}`}
 	token := tokenIn(c.run(fix...).wants(exitOK, "Would replace 2 items", "a~1").stdout)
+	c.run("replace", "--yes", "--token", token, "--reason", "r").wants(exitUsage, "--payload")
+	c.run("replace", "--tenant", "t", "--yes", "--token", token, "--reason", "r").wants(exitUsage)
 	c.run(append(fix, "--limit", "1", "--yes", "--token", token, "--reason", "r")...).wants(exitFailed, "nothing was done")
 	c.run(append(fix, "--yes", "--token", token, "--reason", "misspelt")...).wants(exitOK, "replaced 2 items")
 	c.run("show", "1").wants(exitOK, "abandoned", "replaced by item 3: misspelt")
