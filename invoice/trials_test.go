@@ -35,3 +35,14 @@ func TestPaidTimeBetweenTwoTrials(t *testing.T) {
 		})
 	}
 }
+
+// In flexible mode a second trial takes the first one's place on the subscription.
+func TestFirstTrialIsNotBilledAfterASecond(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", oneCent, "trial_period_days=1")
+	r.update(sub, day+12*hour, fmt.Sprint("trial_end=", r.zero.Add(2*day+12*hour).Unix()))
+	r.late("700")
+	r.settle(fullKey)
+	r.pays(0)
+	r.hasBooks(books{Waived: 700})
+}

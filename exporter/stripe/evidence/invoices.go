@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/shopspring/decimal"
 	sdk "github.com/stripe/stripe-go/v82"
@@ -333,16 +334,24 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 
 // trial returns whether a line is a trial. A subscription shows only one start and one end, however many trials it has
 // had. In classic mode those are the first trial's start and the latest one's end, so paid periods may lie between.
+// In flexible mode both are the latest one's, so the subscription may have begun with another.
 func (r *invoices) trial(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (invoice.Terms, error) {
 	start := minute(s.TrialStart)
 	end := minute(s.TrialEnd)
-	if s.TrialEnd == 0 || !l.Start.Before(end) || !l.End.After(start) {
+	if s.TrialEnd == 0 || !l.Start.Before(end) {
 		return invoice.Terms{}, nil
 	}
-	inFirstPeriod := !l.Start.After(start) || l.InvoiceStart.Equal(start)
-	inLastPeriod := !l.End.Before(end) || l.End.Equal(minute(s.EndedAt))
-	if inFirstPeriod || inLastPeriod {
-		return invoice.Terms{Trial: true}, nil
+	inPeriodFrom := func(t time.Time) bool { return !l.Start.After(t) || l.InvoiceStart.Equal(t) }
+	if l.End.After(start) {
+		inLastPeriod := !l.End.Before(end) || l.End.Equal(minute(s.EndedAt))
+		if inPeriodFrom(start) || inLastPeriod {
+			return invoice.Terms{Trial: true}, nil
+		}
+	} else {
+		flexible := s.BillingMode != nil && s.BillingMode.Type == sdk.SubscriptionBillingModeTypeFlexible
+		if !flexible || !inPeriodFrom(minute(s.StartDate)) {
+			return invoice.Terms{}, nil
+		}
 	}
 	in, err := r.invoice(ctx, b, l.Invoice)
 	if err != nil {

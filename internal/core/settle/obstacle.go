@@ -240,7 +240,7 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.MaybeTrial {
 		all = append(all, Obstacle{
 			Name: "maybe_trial", Effect: NoCarry,
-			Why: "its period lies between two trials and has charged nothing, so it may have been a trial too",
+			Why: "its line has charged nothing, and a later trial hides whether its period was a trial too",
 		})
 	}
 	// A line has 1,000 of usage and a correction of -3,000. It bills 0, so the customer is still owed 2,000.
