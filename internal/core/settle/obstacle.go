@@ -339,7 +339,7 @@ var (
 	}
 	refundRequested = Obstacle{
 		Name: "refund_requested", Effect: NoCarry,
-		Why: "weir has asked for a refund, which somebody may have paid by now",
+		Why: "relays no longer credit it, since somebody may have refunded it by now",
 	}
 	belowZero       = Obstacle{Name: "below_zero", Effect: NeedsPerson, Why: RefundDue}
 	unclearWriteOff = Obstacle{
