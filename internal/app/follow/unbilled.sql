@@ -16,9 +16,10 @@
     SELECT source, meter, string_agg(key || coalesce(', renamed to ' || renamed.attname, ''), '; ' ORDER BY key) AS names
       FROM tables
      CROSS JOIN jsonb_each(columns)
-      LEFT JOIN pg_attribute renamed ON attrelid = present AND present = relation AND to_jsonb(attnum) = value
-                                    AND NOT attisdropped
-     WHERE present IS NOT NULL AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = present AND attname = key)
+      LEFT JOIN LATERAL (SELECT attname FROM pg_attribute
+                          WHERE attrelid = present AND present = relation AND to_jsonb(attnum) = value AND NOT attisdropped
+                          LIMIT 1) renamed ON true
+     WHERE present IS NOT NULL AND (SELECT attnum FROM pg_attribute WHERE attrelid = present AND attname = key::name) IS NULL
      GROUP BY source, meter
 )
 SELECT p.source, p.reason, CASE WHEN l.names IS NULL THEN p.cause ELSE 'column_gone' END AS cause, p.meter, p.tenant,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // Waiting is what a table hasn't billed for one reason, cause, meter and tenant.
@@ -36,6 +37,8 @@ const (
 	otherCause = "other"
 	// mostRows limits the rows that are added up for one table, reason and meter.
 	mostRows = 100_000
+	// fewRows is the limit if that takes longer than the session's statement_timeout, which is short in the console.
+	fewRows = 2_000
 )
 
 // overdueSQL chooses the rows that wait for a person. It gives a relay time for what is Upkeep's.
@@ -58,7 +61,7 @@ WITH overdue AS NOT MATERIALIZED (
 // describedSQL gives each chosen row its tenant, amount and cause. The value of a peak, a level or a unique key doesn't
 // say what it adds to a bill, and neither does the 0 of a row that has moved: their amount is NULL.
 const describedSQL = `
-, described AS (
+, described AS MATERIALIZED (
     SELECT id, source, reason, meter, noted_at,
            coalesce(left(coalesce(usage ->> 'tenant_key', data ->> 'weir_known', was ->> 'weir_known'), 255), '') AS tenant,
            CASE WHEN usage ->> 'kind' IN ('max', 'unique', 'last', 'time_weighted', 'span') OR reason = 'resized' THEN NULL
@@ -107,7 +110,12 @@ type Backlog struct {
 // Backlogs returns what the followed tables haven't billed, in one statement. Tables whose usage isn't recorded at all
 // come first.
 func (s Settings) Backlogs(ctx context.Context, db fetch.DB) ([]Backlog, error) {
-	return s.backlogs(ctx, db, mostRows)
+	const queryCanceled = "57014"
+	found, err := s.backlogs(ctx, db, mostRows)
+	if pgerr.Is(err, queryCanceled) && ctx.Err() == nil {
+		return s.backlogs(ctx, db, fewRows)
+	}
+	return found, err
 }
 
 func (s Settings) backlogs(ctx context.Context, db fetch.DB, limit int) ([]Backlog, error) {

@@ -15,7 +15,7 @@ type Items struct {
 }
 
 // mostPayloads limits the items whose values are read. The amount of the others is unknown.
-const mostPayloads = 20_000
+const mostPayloads = 5_000
 
 const itemsSQL = `
 SELECT state, reason, coalesce(left(meter, 100), ''), tenant, coalesce(customer, ''),
