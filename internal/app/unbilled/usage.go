@@ -76,6 +76,11 @@ func Add(parts []Part) Usage {
 		usage[len(usage)-1].add(p.Share)
 	}
 	for _, sum := range usage {
+		if slices.ContainsFunc(sum.Shares, func(s Share) bool { return s.Anybody && s.Quantity.Unknown }) {
+			for i := range sum.Shares { // each tenant may have some of that
+				sum.Shares[i].Quantity.Unknown = true
+			}
+		}
 		slices.SortStableFunc(sum.Shares, func(a, b Share) int {
 			return cmp.Or(b.Quantity.size().Cmp(a.Quantity.size()), cmp.Compare(b.Rows, a.Rows))
 		})

@@ -46,3 +46,10 @@ func TestNothingAddsUpToAFalseZero(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnreadRestMayBeAnyTenants(t *testing.T) {
+	first := Add([]Part{part("m", "r", "a", "58"), {Meter: "m", Reason: "r", Share: UnknownRest}})[0].Shares[0]
+	if first.Tenant != "a" || first.Quantity.Net() != "58" || !first.Quantity.Unknown {
+		t.Errorf("got %+v, want at least 58 for a", first)
+	}
+}
