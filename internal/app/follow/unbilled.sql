@@ -36,7 +36,7 @@ SELECT p.source, p.reason, CASE WHEN l.names IS NULL THEN p.cause ELSE 'column_g
                            FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
                           WHERE indrelid = (w.columns ->> '')::oid AND indisprimary
                             AND (attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]))) END AS key
-         FROM weir.waiting_usage w, coalesce(usage ->> 'key', was ->> 'key') k (key)
+         FROM weir.waiting_usage w, coalesce(usage ->> 'row', usage ->> 'key', was ->> 'key') k (key)
         WHERE w.id = p.example
         LIMIT 1) e ON true
  UNION ALL
