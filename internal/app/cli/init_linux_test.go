@@ -51,3 +51,22 @@ func TestInitAsks(t *testing.T) {
 		finds(t, db, `SELECT DISTINCT source FROM weir.followed_meters`, step.tables)
 	}
 }
+
+// A person chooses the table, the payer, the kind of rows and the meter. Without an answer, a guess stays unsure.
+func TestInitAsksWhereItIsUnsure(t *testing.T) {
+	c, _, _ := withTables(t, `CREATE TABLE teams (id int PRIMARY KEY, stripe_customer_id text);
+		CREATE TABLE users (LIKE teams INCLUDING ALL);
+		CREATE TABLE calls (team_id int, tokens int, created_at timestamptz);
+		CREATE TABLE machines (team_id int, user_id int, cpus int, started_at timestamptz, stopped_at timestamptz)`, "")
+	const endOfInput = "\x04"
+	args := []string{"init", "--old-job=no", "--unprorated=ask", "--uninvoiced=ask"}
+	const want = "--table public.machines --tenant user_id --customer public.users.stripe_customer_id " +
+		"--at started_at --until stopped_at --meter cpus_hours=cpus"
+	shown := c.atTerminal("9\nyes\n2\n2\n\n2\n"+endOfInput, args...)
+	if !strings.Contains(shown, want) || strings.Contains(shown, "Unsure:") {
+		t.Errorf("the screen shows\n%s", shown)
+	}
+	if shown := c.atTerminal(endOfInput, args...); !strings.Contains(shown, "Unsure:") {
+		t.Errorf("the screen shows\n%s", shown)
+	}
+}

@@ -138,3 +138,19 @@ func TestInitWithRetriedJobs(t *testing.T) {
 	db.Exec(t, `UPDATE jobs SET status = 'done'`)
 	c.run("test", "billed", "--json").wants(exitOK, `"70"`)
 }
+
+// A period's row exists before weir does, and what it gains is billed. An empty table and a job's reports don't distract.
+func TestInitBillsAPeriodsCounter(t *testing.T) {
+	c, db, _ := withTables(t, `CREATE TABLE teams (id int PRIMARY KEY, stripe_customer_id text);
+		CREATE TABLE usage_events (team_id int, quantity int, created_at timestamptz);
+		CREATE TABLE usage_reports (LIKE usage_events);
+		CREATE TABLE team_usage (team_id int, cycle_start date, cycle_end date, credits_used int,
+			created_at timestamptz, PRIMARY KEY (team_id, cycle_start));
+		INSERT INTO teams SELECT n, 'cus_' || n FROM generate_series(1, 3) n;
+		INSERT INTO usage_reports SELECT 1, 5, now() FROM generate_series(1, 90);
+		INSERT INTO team_usage SELECT id, current_date - 9, current_date + 9, 40, now() - interval '9 days' FROM teams`, "")
+	c.run("init", "--old-job=no", "--apply").wants(exitOK, "rows: counters", "Unsure:")
+	c.run("init", "--old-job=no", "--apply", "--table=team_usage").wants(exitOK)
+	db.Exec(t, `UPDATE team_usage SET credits_used = 200 WHERE team_id = 1`)
+	c.run("test", "billed", "--json").wants(exitOK, `"160"`)
+}

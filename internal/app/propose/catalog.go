@@ -1,50 +1,90 @@
 package propose
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/usage/attach"
 )
 
 // catalog is the application's tables.
 type catalog struct {
-	db     fetch.DB
+	db     *connect.Pool
 	tables []*table
 }
 
 type table struct {
-	Name    string
-	SQL     string // quoted, with its schema
-	Rows    float64
-	Columns []*column
+	Name        string
+	SQL         string // quoted, with its schema
+	Partitioned bool
+	Parts       string  // an array of its OID and those of its partitions
+	Rows        float64 // by the statistics, until the survey knows better
+	Inserts     float64 // by the statistics, which may be missing
+	Updates     float64
+	Keys        [][]string // the columns of each unique key
+	Columns     []*column
+
+	words        string  // of its name
+	share        float64 // of its pages that a sample reads; 0 before the first
+	unread       error   // why there is no sample
+	sampled      float64 // rows that the survey has read
+	changedLater float64 // those of them that changed over an hour after their creation
 }
 
 type column struct {
 	Name, SQL string
-	Kind      string // number, text, uuid, json, jsonb, boolean, timestamp, timestamptz or other
+	Kind      string   // number, text, uuid, json, jsonb, boolean, date, timestamp, timestamptz or other
+	Labels    []string // of an enum
 	Nullable  bool
 	Primary   bool      // it is the whole primary key
 	Unique    bool      // no two rows have the same value
 	Foreign   [2]string // the SQL of the table and the column that its foreign key names
 
+	words  string // of its name
 	table  *table
 	refers *column // by a foreign key, or else by its name
+
+	filled   float64 // sampled rows in which it isn't NULL
+	negative float64 // and those in which it is below 0
+	greatest float64 // of the sampled numbers, or of the times in seconds since 1970
 }
 
+// catalogSQL locks none of the application's tables. The columns of a key's expressions are only in pg_depend.
 const catalogSQL = `
-SELECT c.relname::text, c.oid::regclass::text, greatest(c.reltuples, 0)::float8,
+WITH RECURSIVE parts (root, part) AS (
+    SELECT oid, oid FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition
+     UNION
+    SELECT root, inhrelid FROM parts JOIN pg_inherits ON inhparent = part
+), totals AS (
+    SELECT root, array_agg(part)::text AS parts,
+           sum(CASE relkind WHEN 'r' THEN greatest(reltuples, pg_stat_get_live_tuples(part)) ELSE 0 END) AS live,
+           sum(pg_stat_get_tuples_inserted(part)) AS inserts, sum(pg_stat_get_tuples_updated(part)) AS updates
+      FROM parts
+      JOIN pg_class ON oid = part
+     GROUP BY root
+)
+SELECT c.relname::text, c.oid::regclass::text, c.relkind = 'p', parts, live::float8, inserts::float8, updates::float8,
+       (SELECT jsonb_agg(ARRAY(
+                   SELECT attname FROM pg_attribute
+                    WHERE attrelid = indrelid AND attnum > 0
+                      AND (attnum = ANY (indkey[:indnkeyatts - 1]) OR indexprs IS NOT NULL AND attnum IN (
+                              SELECT refobjsubid FROM pg_depend
+                               WHERE classid = 'pg_class'::regclass AND objid = indexrelid AND refobjid = indrelid))))
+          FROM pg_index
+         WHERE indrelid = c.oid AND indisunique AND indisvalid AND indpred IS NULL),
        jsonb_agg(jsonb_build_object(
            'name', attname, 'sql', quote_ident(attname), 'nullable', NOT attnotnull,
-           'kind', CASE WHEN typcategory = 'N' THEN 'number'
+           'kind', CASE WHEN typcategory = 'N' AND typname !~ '^(oid$|reg)' THEN 'number'
                         WHEN typcategory IN ('S', 'E') THEN 'text'
                         WHEN typcategory = 'B' THEN 'boolean'
-                        WHEN typname IN ('uuid', 'json', 'jsonb', 'timestamp', 'timestamptz') THEN typname
+                        WHEN typname IN ('uuid', 'json', 'jsonb', 'date', 'timestamp', 'timestamptz') THEN typname
                         ELSE 'other' END,
+           'labels', ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY 1),
            'primary', key.is_primary, 'unique', key.is_primary IS NOT NULL,
            'foreign', (SELECT ARRAY[confrelid::regclass::text, quote_ident(f.attname)]
                          FROM pg_constraint
@@ -52,22 +92,25 @@ SELECT c.relname::text, c.oid::regclass::text, greatest(c.reltuples, 0)::float8,
                         WHERE conrelid = c.oid AND conkey = ARRAY[a.attnum] AND conparentid = 0
                         LIMIT 1)) ORDER BY attnum)
   FROM pg_class c
+  JOIN totals ON root = c.oid
   JOIN pg_namespace n ON n.oid = c.relnamespace
   JOIN pg_attribute a ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
   JOIN pg_type t ON t.oid = atttypid
  CROSS JOIN LATERAL (SELECT bool_or(indisprimary) FROM pg_index
                       WHERE indrelid = c.oid AND indisunique AND indnkeyatts = 1 AND indkey[0] = attnum
                         AND indpred IS NULL) key (is_primary)
- WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
-   AND nspname !~ '^(pg_|information_schema$|weir$|weir_citus$)'
- GROUP BY c.oid, c.relname, c.reltuples, nspname
+ WHERE nspname !~ '^(pg_|_timescaledb_|information_schema$|weir$|weir_citus$)'
+ GROUP BY c.oid, c.relname, c.relkind, parts, live, inserts, updates, nspname
  ORDER BY nspname <> 'public', length(c.relname), 2`
 
-func readCatalog(ctx context.Context, db fetch.DB) (catalog, error) {
+func readCatalog(ctx context.Context, db *connect.Pool) (catalog, error) {
 	tables, err := fetch.Structs[table](ctx, db, "read the tables", catalogSQL)
 	c := catalog{db: db}
 	named := map[string][]*table{} // by each ending of their names: Django's app_account is an account
+	bySQL := map[string]*table{}
 	for _, t := range tables {
+		t.words = words(t.Name)
+		bySQL[t.SQL] = &t
 		c.tables = append(c.tables, &t)
 		parts := strings.Split(singular(t.noun()), "_")
 		for i := range parts {
@@ -78,19 +121,37 @@ func readCatalog(ctx context.Context, db fetch.DB) (catalog, error) {
 	for _, t := range c.tables {
 		for _, col := range t.Columns {
 			col.table = t
-			stem, isID := strings.CutSuffix(words(col.Name), "_id")
-			alike := named[strings.ReplaceAll(stem, "_", "")]
+			col.words = words(col.Name)
 			if col.Foreign[0] != "" {
-				col.refers = c.table(col.Foreign[0]).column(col.Foreign[1])
-			} else if isID && len(alike) > 0 && alike[0] != t {
-				if key := alike[0].key(); key != nil && key.Kind == col.Kind {
-					col.refers = key
-				}
+				col.refers = bySQL[col.Foreign[0]].column(col.Foreign[1])
+			} else {
+				col.refers = col.keyByName(named)
 			}
 		}
 	}
 	return c, err
 }
+
+// keyByName returns the key that a column such as team_id refers to without a foreign key, or nil.
+func (c *column) keyByName(named map[string][]*table) *column {
+	stem, isID := strings.CutSuffix(c.words, "_id")
+	alike := named[strings.ReplaceAll(stem, "_", "")]
+	if stem == "org" {
+		alike = slices.Concat(alike, named["organization"], named["organisation"])
+	}
+	if !isID || len(alike) == 0 || alike[0] == c.table {
+		return nil
+	}
+	namesake := first(alike[0].Columns, func(k *column) bool {
+		return k.Name == c.Name && k.Unique && k.Kind == c.Kind
+	})
+	if key := cmp.Or(namesake, alike[0].key()); key != nil && key.Kind == c.Kind {
+		return key
+	}
+	return nil
+}
+
+func (c *column) isTime() bool { return c.Kind == "date" || strings.HasPrefix(c.Kind, "timestamp") }
 
 // table finds a table by its name, with or without its schema and quotes. It returns nil if there is none.
 func (c catalog) table(name string) *table {
@@ -108,14 +169,14 @@ func (t *table) column(name string) *column {
 }
 
 // noun returns what a table's name says of its rows.
-func (t *table) noun() string { return strings.TrimSuffix(words(t.Name), "_table") }
+func (t *table) noun() string { return strings.TrimSuffix(t.words, "_table") }
 
 func (t *table) key() *column { return first(t.Columns, func(c *column) bool { return c.Primary }) }
 
 // matching returns the columns whose names match, and whose kinds begin with kind.
 func (t *table) matching(kind string, name *regexp.Regexp) []*column {
 	return slices.DeleteFunc(slices.Clone(t.Columns), func(c *column) bool {
-		return !strings.HasPrefix(c.Kind, kind) || !name.MatchString(words(c.Name))
+		return !strings.HasPrefix(c.Kind, kind) || !name.MatchString(c.words)
 	})
 }
 
@@ -127,15 +188,6 @@ func (t *table) find(kind string, names ...*regexp.Regexp) *column {
 		}
 	}
 	return nil
-}
-
-// sample returns the different values of SQL in some rows of a table. It only improves a guess, so it returns nothing
-// if the table can't be read.
-func (c catalog) sample(ctx context.Context, t *table, sql string) []string {
-	const query = `
-SELECT DISTINCT v FROM (SELECT (%s)::text FROM %s LIMIT 10000) r (v) WHERE v <> '' ORDER BY v LIMIT 1000`
-	values, _ := fetch.Values[string](ctx, c.db, "sample", fmt.Sprintf(query, sql, t.SQL))
-	return values
 }
 
 func first[T any](all []*T, is func(*T) bool) *T {
@@ -151,6 +203,9 @@ func words(name string) string { return strings.TrimPrefix(attach.SourceName("x_
 func singular(name string) string {
 	if stem, ok := strings.CutSuffix(name, "ies"); ok {
 		return stem + "y"
+	}
+	if stem, ok := strings.CutSuffix(name, "xes"); ok {
+		return stem + "x"
 	}
 	return strings.TrimSuffix(name, "s")
 }

@@ -16,15 +16,21 @@ import (
 	"github.com/weir-relay/weir/usage/attach"
 )
 
-// Follow sets Entry and Followed, after checking the answers against the table. An entry that exists keeps its name.
-func (p *Proposal) Follow(ctx context.Context, db attach.Queryer, existing map[string]follow.Table) (err error) {
-	for name, t := range existing {
+// entryName returns the name of the table's entry in usage.tables. An entry that exists keeps its name.
+func (p *Proposal) entryName() string {
+	var existing string
+	for name, t := range p.site.Followed {
 		if t.Relation(name) == p.TableSQL {
-			p.Entry = max(p.Entry, name)
+			existing = max(existing, name)
 		}
 	}
-	p.Entry = cmp.Or(p.Source, p.Entry, attach.SourceName(p.table.Name))
-	old, exists := existing[p.Entry]
+	return cmp.Or(p.Source, existing, attach.SourceName(p.table.Name))
+}
+
+// Follow sets Entry and Followed, after checking the answers against the table.
+func (p *Proposal) Follow(ctx context.Context, db attach.Queryer) (err error) {
+	p.Entry = p.entryName()
+	old, exists := p.site.Followed[p.Entry]
 	if exists && old.Relation(p.Entry) != p.TableSQL {
 		return action.Inputf("usage.tables.%s is another table: choose a name with --name", p.Entry)
 	}

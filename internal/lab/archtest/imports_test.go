@@ -179,7 +179,7 @@ var siblings = []struct {
 		"internal/base/setting", "internal/base/sorted", "internal/base/wait", "internal/core/health", "usage/count"},
 		"it applies its own settings, and knows no command"},
 	{"weirtest", []string{"internal/app/admin", "internal/app/config", "internal/app/lanes", "internal/app/rehearsal", "internal/base/connect"}, "it only gives package rehearsal to the tests of applications"},
-	{"internal/app/propose", []string{"internal/app/follow", "internal/app/config", "internal/base/connect", "internal/base/fetch", "internal/base/sanitize", "internal/core/action", "usage/attach", "usage/count"}, "it reads the catalog to propose a set-up, and knows no command"},
+	{"internal/app/propose", []string{"internal/base/units", "internal/app/follow", "internal/app/config", "internal/base/connect", "internal/base/fetch", "internal/base/sanitize", "internal/core/action", "usage/attach", "usage/count"}, "it reads the catalog to propose a set-up, and knows no command"},
 	{"internal/app/cli", []string{"exporter/metronome/sandbox", "..."}, "its commands reach every part"},
 	{strings.TrimSuffix(module, "/"), []string{"exporter", "internal/app/cli"}, "it is the way in for a main of somebody else"},
 	{"examples/exporter", []string{"exporter", "machine"}, "it shows what another module can do"},

@@ -1,19 +1,16 @@
 package setup
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/propose"
-	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
@@ -27,7 +24,8 @@ func initCommand() *kit.Command {
 		Short: "Set weir up for the tables that your application has",
 		Long: `Find your table of usage, its meters and your customers, and set weir up for them. The command
 shows its guesses and the settings. It changes nothing until you agree, or add --apply. A flag
-replaces each guess.
+replaces each guess. Where the evidence is weak, it asks. With --apply, or without a terminal,
+it takes its guess and marks it as unsure.
 
 It then writes weir.yaml, and runs weir migrate up and weir usage meters. Run it as the role that
 owns your tables. Other databases need only that file and weir migrate up.
@@ -46,7 +44,7 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 		},
 		Run: func(ctx context.Context, a *kit.App) error { return run(ctx, a, given, apply) },
 	}
-	c.StringVar(&given.Table, "table", "", "`table` that gets a row for each use")
+	c.StringVar(&given.Table, "table", "", "`table` that has the usage")
 	c.StringVar(&given.Source, "name", "", "`name` of the entry in usage.tables (default: the table's)")
 	c.StringArrayVar(&meters, "meter", nil,
 		"`name=SQL` of a meter and its value, or a column's name for both; repeatable")
@@ -58,7 +56,8 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
 	c.StringVar(&given.At, "at", "", "`column` or SQL of a row's time")
 	c.StringVar(&given.Until, "until", "", "`column` or SQL of a row's end, to bill the hours from --at until then")
-	c.StringVar(&given.Rows, "rows", "", "`what` the rows are: events, counters or restarting_counters")
+	c.StringVar(&given.Rows, "rows", "",
+		"`what` the rows are: events, counters or restarting_counters")
 	c.BoolVar(&given.Convert, "convert", false, "write the settings that replace an attachment by mark")
 	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a timestamp that has none, such as America/Los_Angeles")
 	c.StringVar(&given.Where, "where", "", "count only the rows that meet this `condition`")
@@ -105,8 +104,12 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		return s.stay(ctx, given.OldJob, apply)
 	}
 	given.ByMark = s.byMark() && !given.Convert
-	ask := questions(a)
-	if given.OldJob == "" && ask != nil {
+	person := newTerminal(a)
+	ask := person.yesOrNo
+	if !apply {
+		s.ask = func(q propose.Question) (int, bool) { return person.choose(ctx, q) }
+	}
+	if given.OldJob == "" {
 		given.OldJob = ask(ctx, "Does a job report your usage to "+s.provider+" today?")
 	}
 	if given.OldJob == "" && apply {
@@ -114,7 +117,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	}
 	stripe := s.provider == provider.Stripe.Name
 	choose := func(choice *string, change string) {
-		if *choice == "" && ask != nil && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
+		if *choice == "" && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
 			answer := ask(ctx, "If you "+change+", do you mean to waive the usage so far?")
 			*choice = map[string]string{"yes": "waive", "no": "carry"}[answer]
 		}
@@ -125,7 +128,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	if err != nil {
 		return err
 	}
-	if p.CustomersView() != "" && (ask == nil || apply || ask(ctx, "Is this usage free in any paid plan?") != "no") {
+	if p.CustomersView() != "" && (apply || ask(ctx, "Is this usage free in any paid plan?") != "no") {
 		p.Note("weir reports a paid plan without a price for these meters, until the query that says who pays " +
 			"marks it as flat: see docs/guide/4-customers.md.")
 	}
@@ -135,7 +138,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		defer a.Result(p)
 	}
 	s.show(w, p)
-	if !apply && (ask == nil || p.OldJob == "" || ask(ctx, "Apply this?") != "yes") {
+	if !apply && (p.OldJob == "" || ask(ctx, "Apply this?") != "yes") {
 		if p.OldJob == "" {
 			w.Say("If a job reports this usage today, write --old-job yes below, or both would bill it.")
 		}
@@ -144,37 +147,6 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		return nil
 	}
 	return s.apply(ctx, w, p)
-}
-
-// questions returns a function that asks until it gets yes or no, and returns "" if the person gives up. It returns nil
-// if there is nobody to ask.
-func questions(a *kit.App) func(context.Context, string) string {
-	keyboard, ok := a.Stdin.(*os.File)
-	if !ok || !kit.IsTerminal(keyboard) || !a.Terminal || a.JSON {
-		return nil
-	}
-	lines := bufio.NewScanner(keyboard)
-	return func(ctx context.Context, question string) string {
-		for {
-			fmt.Fprint(a.Screen, question, " [yes/no] ")
-			read := make(chan bool, 1)
-			crash.Go(func() { read <- lines.Scan() })
-			select {
-			case <-ctx.Done():
-				return ""
-			case ok := <-read:
-				if !ok {
-					return ""
-				}
-			}
-			switch strings.ToLower(strings.TrimSpace(lines.Text())) {
-			case "y", "yes":
-				return "yes"
-			case "n", "no":
-				return "no"
-			}
-		}
-	}
 }
 
 // show prints a proposal. The guesses come last, where they stay on the screen.
@@ -206,4 +178,29 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 		t.Row("Note", note)
 	}
 	t.PrintBetween("", "\n")
+	showAlternatives(w, p)
+}
+
+// showAlternatives prints the next best tables, and the questions that nobody has answered.
+func showAlternatives(w kit.Text, p *propose.Proposal) {
+	listed := slices.ContainsFunc(p.Unsure, func(q propose.Question) bool { return q.About == "table" })
+	if len(p.Candidates) > 1 && !listed {
+		t := w.Table()
+		for _, c := range p.Candidates {
+			t.Row("  "+c.Table, c.Summary())
+		}
+		t.PrintBetween("The likeliest tables. For another one, run weir init --table NAME.\n", "\n")
+	}
+	for _, q := range p.Unsure {
+		w.Say("Unsure: %s", q.Text)
+		label := "guess"
+		for _, o := range q.Options {
+			w.Say("  %s  %s  (%s)", label, o.Flags, o.Text)
+			label = "   or"
+		}
+		if q.About == "table" {
+			w.Say("For another table, run weir init with only its --table, since the other guesses depend on it.")
+		}
+		fmt.Fprintln(w)
+	}
 }

@@ -29,6 +29,8 @@ type site struct {
 	file, text     string // of the settings; text is "" if there is no such file
 	lane, provider string
 
+	ask func(propose.Question) (int, bool) // nil with --apply
+
 	propose.Installation
 	keyless bool // the lane's settings don't reach a provider yet
 }
@@ -127,7 +129,8 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	account, unread := lanes.ExistingMeters(asking, s.settings, s.lane, s.app.Log())
 	existing := slices.Sorted(maps.Keys(account))
 	s.keyless = kit.Misused(unread)
-	p, err := propose.New(ctx, s.app.DB, given, existing)
+	p, err := propose.New(ctx, s.app.DB.Pool, given,
+		propose.Site{Meters: existing, Followed: s.settings.Usage.Tables, Attached: s.Attached, Ask: s.ask})
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +176,7 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 
 // follow gives a proposal its entry of usage.tables, and refuses one that would make the settings invalid.
 func (s *site) follow(ctx context.Context, p *propose.Proposal) error {
-	if err := p.Follow(ctx, s.app.DB, s.settings.Usage.Tables); err != nil {
+	if err := p.Follow(ctx, s.app.DB); err != nil {
 		return err
 	}
 	next := follow.Settings{Tables: map[string]follow.Table{p.Entry: p.Followed}, Meters: map[string]count.Meter{}}
@@ -255,6 +258,10 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 	}
 	p.Applied = true
 	w.Say("New rows of %s count from now on.", p.Table)
+	if len(p.Unsure) > 0 {
+		w.Say("Check the guesses marked Unsure above before you run weir. "+
+			"To correct one, edit %s and run weir migrate up.", s.file)
+	}
 	if s.configured() && p.Settings != s.text {
 		w.Say("Restart any relay that runs, so that it knows the new meters.")
 	}

@@ -1,0 +1,196 @@
+package propose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
+)
+
+// New completes the answers.
+func New(ctx context.Context, db *connect.Pool, given Answers, site Site) (*Proposal, error) {
+	c, err := readCatalog(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	p := &Proposal{Answers: given, site: site, catalog: c}
+	if p.View != "" {
+		if !strings.Contains(p.View, ".") {
+			p.View = "public." + p.View
+		}
+		const sql = "SELECT concat(tenant_key, customer) FROM %s LIMIT 0"
+		if _, err := fetch.Values[string](ctx, db, "--customers-from", fmt.Sprintf(sql, p.View)); err != nil {
+			return nil, errors.New(err.Error()) // its SQLSTATE would be explained as a fault of weir's schema
+		}
+	}
+	customers := c.customerColumns(ctx)
+	if p.Customer != "" {
+		named := c.customerColumn(p.Customer)
+		if named == nil {
+			return nil, action.Inputf("--customer names no text: write TABLE.COLUMN, or TABLE.COLUMN->>'KEY' for JSON")
+		}
+		customers = map[*column]int{named: 100}
+	}
+	c.linkOutsideTenants(customers)
+	if err := p.findTable(ctx, c, customers); err != nil {
+		return nil, err
+	}
+	p.TableSQL = p.table.SQL
+	if p.table.unread != nil {
+		p.Note("The rows of %s couldn't be read, so the guesses go by its names and keys: %s", p.Table, p.table.unread)
+	}
+	p.noteOldJob(c)
+	noTenant := p.findTenant(ctx, c, customers)
+	if noTenant != nil {
+		p.site.Ask = nil // the answers would be lost
+	}
+	p.findShape(ctx, c)
+	err = errors.Join(noTenant, p.findMeters(ctx, c), p.findTime(c))
+	if ctx.Err() != nil {
+		return nil, errors.New("interrupted: nothing was changed")
+	}
+	if err != nil && len(p.Candidates) > 1 {
+		var list strings.Builder
+		for _, candidate := range p.Candidates {
+			list.WriteString("\n  " + sanitize.Line(candidate.Table+": "+candidate.Summary()))
+		}
+		err = fmt.Errorf("%w\nThe likeliest tables for --table are:%s", err, &list)
+	}
+	return p, err
+}
+
+func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*column]int) error {
+	from := p.table.Columns
+	named := p.table.column(p.Tenant)
+	if named != nil {
+		from = []*column{named}
+	}
+	r := c.route(ctx, from, customers)
+	// A tenant that no foreign key explains is taken to be the key of the customers' table.
+	explained := r.customer != nil && (p.Tenant == "" || named != nil)
+	if !explained && p.Tenant != "" && p.Customer != "" {
+		for customer := range customers {
+			if key := customer.table.key(); key != nil {
+				p.viewSQL = route{path: []*column{{refers: key}}, customer: customer}.viewSQL()
+			}
+		}
+	}
+	switch {
+	case p.View != "" && p.Tenant == "":
+		return action.Inputf("--customers-from needs --tenant: the SQL that gives a row's tenant_key in that view")
+	case p.View != "" || p.viewSQL != "":
+		p.TenantSQL = p.Tenant
+	case !explained:
+		likely := "COLUMN"
+		if col := p.table.tenantColumn(); col != nil {
+			likely = sanitize.Argument(col.Name)
+		}
+		return fmt.Errorf("no column says who pays for a row of %s: name its tenant with --tenant %s, and "+
+			"the provider's id of that tenant with --customer TABLE.COLUMN. Or give --customers-from "+
+			"a view with the columns tenant_key and customer", p.Table, likely)
+	default:
+		r = p.chooseRoute(ctx, r, from, customers)
+		start := r.start()
+		p.Tenant = start.Name
+		p.Customer = r.flag()
+		p.TenantSQL = r.tenantSQL()
+		if len(r.path) > 0 {
+			p.viewSQL = r.viewSQL()
+		}
+		p.noteUnknownTenants(ctx, r)
+		if p.table.sampled > 0 && len(c.sample(ctx, r.customer.table, r.customer.SQL)) == 0 {
+			p.Note("weir saw no customer in %s, and tenants without one are free. Check --customer.", p.Customer)
+		}
+		if start.Nullable && p.Where == "" {
+			p.Note("weir reports a new row whose %s is NULL. If such rows are free, add --where %s.",
+				start.Name, sanitize.Argument(start.SQL+" IS NOT NULL"))
+		}
+	}
+	return nil
+}
+
+// closeRoutes is the difference in score up to which either route may be right, as when both a team and its member have
+// a customer.
+const closeRoutes = 10
+
+// chooseRoute asks if a route to another customer is almost as likely as the best.
+func (p *Proposal) chooseRoute(ctx context.Context, best route, from []*column, customers map[*column]int) route {
+	delete(customers, best.customer)
+	other := p.catalog.route(ctx, from, customers)
+	if other.customer == nil {
+		return best
+	}
+	lead := best.score - other.score
+	if lead > closeRoutes || lead > 0 && best.tenantSQL() == other.tenantSQL() {
+		p.Note("The customer may also be in %s: choose with --customer.", other.flag())
+		return best
+	}
+	routes := []route{best, other}
+	q := Question{About: "customer", Text: "Who pays for a row of " + p.Table + "?"}
+	for _, r := range routes {
+		text := "the customer in the row itself"
+		if len(r.path) > 0 {
+			text = "its " + singular(r.key().table.noun())
+		}
+		q.Options = append(q.Options, option(Answers{Tenant: r.start().Name, Customer: r.flag()}, text))
+	}
+	return routes[p.decide(q)]
+}
+
+// noteUnknownTenants tries a link that rests only on a column's name.
+func (p *Proposal) noteUnknownTenants(ctx context.Context, r route) {
+	start := r.start()
+	if len(r.path) == 0 || start.Foreign[0] != "" {
+		return
+	}
+	const query = `
+SELECT count(*) > 0 AND NOT EXISTS (SELECT FROM %s k WHERE k.%s IN (SELECT DISTINCT v FROM sampled LIMIT 1000))
+  FROM sampled
+ WHERE v IS NOT NULL`
+	key := start.refers
+	var unknown bool
+	err := p.catalog.readSample(ctx, p.table, start.SQL+" AS v", fmt.Sprintf(query, key.table.SQL, key.SQL), &unknown)
+	if err == nil && unknown {
+		p.Note("No sampled %s is in %s.%s, so nobody would be billed. Check --tenant and --customer.",
+			start.Name, unquoted(key.table.SQL), key.Name)
+	}
+}
+
+func (p *Proposal) findTime(c catalog) error {
+	at := p.table.column(p.At)
+	if p.At == "" && !p.counters() {
+		if at = p.table.time(); at == nil {
+			return fmt.Errorf("no column of %s says when a row was used: give its SQL with --at. %s", p.Table, forLevels)
+		}
+		p.At = at.Name
+		if at.Kind == "number" {
+			p.At = "to_timestamp(" + at.SQL + ")"
+			if at.greatest > 1e11 { // as seconds, that is after the year 5000
+				p.At = "to_timestamp(" + at.SQL + " / 1000.0)"
+			}
+			p.Note("%s is a number, and is read as %s. Check its unit.", at.Name, p.At)
+		}
+	}
+	if at != nil && at.Nullable && endName.MatchString(words(at.Name)) {
+		final := at.SQL + " IS NOT NULL"
+		if outcomeName.MatchString(strings.ToLower(p.Where)) { // a job that has failed may be tried again
+			final += " AND (" + p.Where + ")"
+		}
+		p.Final = cmp.Or(p.Final, final)
+	}
+	zoneless := at != nil && at.Kind == "timestamp"
+	// Rails and Prisma write timestamps in UTC, whatever the server's zone is.
+	if zoneless && cmp.Or(c.table("ar_internal_metadata"), c.table("_prisma_migrations")) != nil {
+		p.TimeZone = cmp.Or(p.TimeZone, "UTC")
+	}
+	if zoneless && p.TimeZone == "" {
+		p.Note("%s has no zone, and is read as UTC. --time-zone names another.", at.Name)
+	}
+	return nil
+}
