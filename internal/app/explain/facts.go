@@ -9,10 +9,28 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
+
+// source is a database while a report is read.
+type source struct {
+	Database
+	err error // once it is set, the database is left out
+
+	surroundings
+	windows []*window
+	items   []*items
+
+	unbilled    unbilled.Usage
+	unbilledErr error
+
+	comparisons    []follow.Comparison
+	comparisonsErr error
+}
 
 // surroundings is what a database knows before the usage is read.
 type surroundings struct {
