@@ -13,7 +13,7 @@ const module = "github.com/weir-relay/weir"
 
 func exportAPI(t *testing.T, apidiff string, b build) (file string) {
 	file = filepath.Join(t.TempDir(), "api")
-	execute(t, b.source, apidiff, "-m", "-w", file, module)
+	b.withGo(t, apidiff, "-m", "-w", file, module)
 	return file
 }
 

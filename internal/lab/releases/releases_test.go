@@ -106,8 +106,19 @@ func missing(want, got []string) []string {
 
 func compile(t *testing.T, b build) build {
 	b.program = filepath.Join(t.TempDir(), "weir")
-	execute(t, b.source, "go", "build", "-buildvcs=false", "-o", b.program, "./cmd/weir")
+	b.withGo(t, "go", "build", "-buildvcs=false", "-o", b.program, "./cmd/weir")
 	return b
+}
+
+// withGo runs a tool that compiles the source. Older releases are compiled without optimizations, which saves a third
+// of the time. The latest one shares many compiled packages with the working tree.
+func (b build) withGo(t *testing.T, command ...string) {
+	t.Helper()
+	flags := os.Getenv("GOFLAGS")
+	if slices.Contains(commits[:len(commits)-1], b.commit) {
+		flags += " '-gcflags=" + module + "/...=-N -l -dwarf=false'"
+	}
+	execute(t, b.source, "env", append([]string{"GOFLAGS=" + flags}, command...)...)
 }
 
 // execute returns the output of a tool that must succeed.
