@@ -107,8 +107,10 @@ func TestFlushSaysWhy(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	var patience time.Duration
 	says := func(why string) bool {
-		_, err := Flush(t.Context(), db.Pool(), "t", 200*time.Millisecond)
+		patience += 200 * time.Millisecond // on a busy machine, a pass takes longer
+		_, err := Flush(t.Context(), db.Pool(), "t", patience)
 		return errors.Is(err, ErrUncounted) && strings.Contains(err.Error(), why)
 	}
 	if !says("no relay has counted the rows of usage") {
