@@ -119,8 +119,8 @@ test-race: need-tools ## Run a part of test-all: the packages in RACE, with the 
 test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/thirdparty
 	@$(LONG_SUITE) -module internal/lab/thirdparty -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS) ./...
 
-test-newest: need-go ## Run the short tests of CORE on Postgres NEWEST, from the system or from conda-forge
-	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN; \
+test-newest: need-go ## Run the short tests of CORE, and those with pgtest.LongCore, on Postgres NEWEST, from the system or from conda-forge
+	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN WEIR_TEST_CORE=1; \
 	$(SUITE) -skips count -- -short -timeout 20m $(TESTFLAGS) $(CORE)
 
 # No skip is allowed here, and each listed test must run.

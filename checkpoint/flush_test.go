@@ -113,6 +113,7 @@ func TestWritesAreRare(t *testing.T) {
 
 // In a busy database with an idle outbox the position goes on, by a step of idleStep or so.
 func TestIdleOutboxInABusyDatabase(t *testing.T) {
+	pgtest.LongCore(t)
 	r := setUp(t)
 	r.countUpdates()
 	r.start().streaming()

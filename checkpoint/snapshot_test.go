@@ -22,6 +22,7 @@ import (
 //	second:      ─────────────────────────────────────── rollback
 //	late:                              insert, commit … … … … … … … … … … … ▶
 func TestSnapshotOfACommitOnItsWay(t *testing.T) {
+	pgtest.LongCore(t)
 	c := pgtest.Cluster(t, postgres.Options{})
 	url := c.URL("postgres")
 	if err := migrations.Up(t.Context(), url); err != nil {

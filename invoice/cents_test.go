@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -113,6 +114,7 @@ func (r *rig) pays(cents int64) {
 }
 
 func TestBillInCents(t *testing.T) {
+	pgtest.Long(t)
 	droppedBy := func(price, form string) func(*rig, object) {
 		return func(r *rig, sub object) {
 			r.use("9000", hour)
@@ -355,6 +357,7 @@ func TestBillOnceCollectionResumes(t *testing.T) {
 
 // The policy waits for a cheaper tier, but not beyond the last day of the line for which it began to wait.
 func TestBillOnceTheOpenLineIsCheaper(t *testing.T) {
+	pgtest.Long(t)
 	for name, reaches := range map[string]bool{"it gets there": true, "its last day comes": false} {
 		t.Run(name, func(t *testing.T) {
 			r := newRigAt(t, sandbox.Readings{}, 10*day)
@@ -400,6 +403,7 @@ func patch(reply any, kind, fields string) {
 
 // 700 come late for a line of 300 at one cent, about which Stripe says something that the sandbox never does.
 func TestBillWithOtherReplies(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		half  = `{"id": "di_1", "coupon": {"id": "c", "percent_off": 50, "duration": "forever"}}`
 		grant = `[{"type": "credit_balance_transaction", "amount": %d}]`
@@ -465,6 +469,7 @@ func TestBillWithOtherReplies(t *testing.T) {
 
 // 700 come late for a week with 300, at 3 cents unless the rates say otherwise. The open week has 2,000.
 func TestBillAtMetronome(t *testing.T) {
+	pgtest.Long(t)
 	included := []contracts.Tier{{Size: 500}, {Price: 3}}
 	type rates = map[time.Duration]contracts.Rate
 	for name, tt := range map[string]struct {

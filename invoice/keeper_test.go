@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -158,6 +159,7 @@ func TestKeeperSaysWhyItCannot(t *testing.T) {
 }
 
 func TestUsageWithoutALine(t *testing.T) {
+	pgtest.Long(t)
 	const classic = "billing_mode[type]=classic"
 	swap := func(r *rig, sub object) {
 		r.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))

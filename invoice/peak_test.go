@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -26,6 +27,7 @@ func (r *rig) sendCounted(at time.Duration) {
 // Two tenants have 45 seats each, and another level too late for a flexible change. The customer then leaves without an
 // invoice. The new price has only sent its gain over 90, but the period's level goes on record.
 func TestUninvoicedPeriodRecordsItsLevel(t *testing.T) {
+	pgtest.Long(t)
 	for _, tt := range []struct{ late, last, recorded int64 }{{80, 80, 160}, {40, 30, 80}, {40, 43, 86}, {0, 60, 120}} {
 		t.Run(fmt.Sprint(tt.late, " and ", tt.last), func(t *testing.T) {
 			r := newKept(t)

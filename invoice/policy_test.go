@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -70,6 +71,7 @@ func (r *rig) subscribeAgain(at time.Duration, form string) object {
 
 // Each change comes unannounced at the second hour, after 100 were sent. The usage of its last minutes follows it.
 func TestStandingPolicy(t *testing.T) {
+	pgtest.Long(t)
 	const at = 2 * hour
 	upgrade := func(r *rig, sub object) { r.upgrade(sub, at, "") }
 	cancel := func(r *rig, sub object) { r.cancelNow(sub, at, "invoice_now=true") }
@@ -237,6 +239,7 @@ func TestCarriedUsageKeepsItsTenantAndDimensions(t *testing.T) {
 
 // No policy hides that a payer's usage is on two finalized lines, or on none.
 func TestUsageEndsOnExactlyOneLine(t *testing.T) {
+	pgtest.Long(t)
 	vouch := func(r *rig) {
 		r.db.Exec(r, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('t', $1, true)`, r.customer)
 		r.db.Exec(r, `UPDATE weir.payers SET since = '-infinity', noted_at = noted_at - interval '4 days'`)

@@ -48,6 +48,7 @@ func (r *rig) crowd(customers int, meters ...string) {
 
 // Rounds that never get to their end still compare every line, find usage without a line, and carry what is late.
 func TestInterruptedRoundsGoOn(t *testing.T) {
+	pgtest.Long(t)
 	const customers = 60
 	for name, run := range map[string]func(*rig, *invoice.Keeper){
 		"killed": func(r *rig, k *invoice.Keeper) {

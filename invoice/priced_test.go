@@ -8,10 +8,12 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // A customer owes only usage that had a price at its time.
 func TestUsageBeforeItsPriceIsNotCarried(t *testing.T) {
+	pgtest.Long(t)
 	add := func(at time.Duration) func(*rig, object) {
 		return func(r *rig, sub object) {
 			r.post(at, "/v1/subscriptions/"+sub.ID, "items[0][price]="+r.price("tokens", plain))
@@ -130,6 +132,7 @@ func (r *rig) carriesOnly(listed, carried string) {
 
 // All usage that a removed price leaves unbilled is listed, and only what had a price is carried.
 func TestRemovedAndRestoredPrice(t *testing.T) {
+	pgtest.Long(t)
 	early := interruption{form: classicMode, removed: 2 * hour, restored: 4 * hour}
 	sameItem := early
 	sameItem.sameItem = true
@@ -179,6 +182,7 @@ func TestRestoredPriceJustAfterARenewal(t *testing.T) {
 }
 
 func TestNothingIsGuessedWithoutEvents(t *testing.T) {
+	pgtest.Long(t)
 	for listed, readings := range map[string]sandbox.Readings{"300 no_line": {}, "300 less_at_provider": {WholePeriodLines: true}} {
 		t.Run(listed, func(t *testing.T) {
 			r := newRigAt(t, readings, present)
@@ -203,6 +207,7 @@ func TestSwapOnALineWithTheWholePeriodIsCarried(t *testing.T) {
 
 // Events expire after 30 days. What a round has read by then still counts, and nothing else does.
 func TestExpiredEvents(t *testing.T) {
+	pgtest.Long(t)
 	for name, read := range map[string]bool{"read in time": true, "never read": false} {
 		t.Run(name, func(t *testing.T) {
 			r := newRigAt(t, sandbox.Readings{}, 32*day+6*hour)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -58,6 +59,7 @@ func (r *rig) sumsAgree(k *invoice.Keeper) {
 
 // A line confirms exactly the items that the provider must have counted, and hourly sums still agree afterwards.
 func TestLinesConfirmItems(t *testing.T) {
+	pgtest.Long(t)
 	const thousands = plain + "&transform_quantity[divide_by]=1000&transform_quantity[round]=up"
 	second := func(r *rig) { r.send("7", 3*hour, 3*hour) }
 	for name, tt := range map[string]struct {

@@ -51,6 +51,7 @@ func (r *rig) twin(other *rig, value string) {
 }
 
 func TestLinesAreComparedWithTheTotal(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		then func(a, b *rig)
 		want []string
@@ -142,6 +143,7 @@ func TestKeysOfAMovedTenantAcrossABound(t *testing.T) {
 }
 
 func TestNothingIsDecidedWithoutADatabase(t *testing.T) {
+	pgtest.Long(t)
 	a, b := newPair(t)
 	k := a.before(b, "tokens")
 	a.round(k)
@@ -203,6 +205,7 @@ func TestCarriedOnceInAnyOrder(t *testing.T) {
 }
 
 func TestWrittenOffOnceInAnyOrder(t *testing.T) {
+	pgtest.Long(t)
 	a, b := newPair(t)
 	b.send("7", hour, 2*day)
 	a.round(a.before(b))
@@ -223,6 +226,7 @@ func TestWrittenOffOnceInAnyOrder(t *testing.T) {
 }
 
 func TestDatabasesThatRanAloneAreJoined(t *testing.T) {
+	pgtest.Long(t)
 	t.Run("one has carried", func(t *testing.T) {
 		a := newKept(t)
 		a.subscribe("tokens", plain, "")

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 )
@@ -63,6 +64,7 @@ func (r *rig) asEarlierRelease() {
 }
 
 func TestSettledInCents(t *testing.T) {
+	pgtest.Long(t)
 	corrected := func(intent, by string) func(*rig, object) {
 		return func(r *rig, _ object) {
 			r.use("1000", today)
@@ -300,6 +302,7 @@ func TestSettledInCents(t *testing.T) {
 // A period owes its keys or its maximum once. Before a classic change there are the users 1 to 5, and then three from
 // some number on.
 func TestPeakAcrossAClassicChange(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		aggregate string
 		then      int
@@ -331,6 +334,7 @@ func TestPeakAcrossAClassicChange(t *testing.T) {
 }
 
 func TestHoldInAnotherDatabaseStopsACarry(t *testing.T) {
+	pgtest.Long(t)
 	a, b := newPair(t)
 	b.send("7", hour, 2*day)
 	b.db.Exec(t, `INSERT INTO weir.holds (tenant_key, exporter, actor, reason) VALUES ('t', '', 'operator', 'a dispute')`)
@@ -359,6 +363,7 @@ func TestUnbalancedAccountWaitsForAPerson(t *testing.T) {
 
 // A declined upgrade divides a period without an edge. Its void invoice is the only problem.
 func TestPeakGoesOnAfterADeclinedUpgrade(t *testing.T) {
+	pgtest.Long(t)
 	r := newRigAt(t, sandbox.Readings{}, 8*day)
 	r.interval = "week"
 	sub := r.subscribe("tokens", oneCent, "")

@@ -8,12 +8,14 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
 
 // A subscriber whose tenants are all free is reported only if their usage would cost money, and has for a day.
 func TestSweepFindsFreeSubscribers(t *testing.T) {
+	pgtest.Long(t)
 	r := newKept(t)
 	r.interval = "month"
 	const includes = "billing_scheme=tiered&tiers_mode=graduated&tiers[0][unit_amount]=0" +
@@ -98,6 +100,7 @@ func (r *rig) reportsFree(learner periods.Learner, sweep func(), want string) {
 
 // The tenant had its seats before it subscribed, so the period has only their repetition.
 func TestSweepFindsAFreeSubscribersRepeatedLevel(t *testing.T) {
+	pgtest.Long(t)
 	r := newKept(t)
 	r.interval = "month"
 	r.subscribe("seats", plain, "")
@@ -118,6 +121,7 @@ func TestSweepFindsFreeSubscribersAtMetronome(t *testing.T) {
 
 // The tenant turns free before its subscription ends. Its level was sent, so nothing is unbilled.
 func TestSentLevelOfATenantThatTurnsFreeIsNoProblem(t *testing.T) {
+	pgtest.Long(t)
 	r := newKept(t)
 	r.interval = "month"
 	r.subscribe("seats", plain, "")

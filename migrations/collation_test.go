@@ -47,6 +47,7 @@ SELECT format('%s.%s is in an index, and COLLATE %s', a.attrelid::regclass, a.at
 // The tables of a database that is in use are neither rewritten nor locked for long: the migration changes the
 // catalog, and builds its indexes beside the work.
 func TestCollationOfFilledTables(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	upTo(t, db, 6)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, order_key)

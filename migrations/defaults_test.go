@@ -11,6 +11,7 @@ import (
 // Default privileges are meant for the application's own tables. They give nobody anything on weir's, also not on
 // partitions that are made later.
 func TestDefaultPrivilegesGiveNothing(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	app := role(t, db, `ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO %[1]s; ALTER DEFAULT PRIVILEGES GRANT ALL ON SEQUENCES TO %[1]s; ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO %[1]s`)
 	if err := migrations.Up(t.Context(), db.URL()); err != nil {

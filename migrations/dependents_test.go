@@ -11,6 +11,7 @@ import (
 
 // Whatever would stop a migration is named before the first one runs, and nothing else is.
 func TestDependentsAreNamedBeforeTheFirstStep(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	db := pgtest.New(t)
 	upTo(t, db, 2)
@@ -70,6 +71,7 @@ DROP PUBLICATION reports`)
 
 // The rows that one command wrote to weir.operations become one act.
 func TestOldOperationsBecomeActs(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	db := pgtest.New(t)
 	upTo(t, db, 2)

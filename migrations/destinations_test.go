@@ -11,6 +11,7 @@ import (
 
 // A lane that has sent live items before the upgrade keeps its destination, also before it sends the next one.
 func TestUpgradeRecordsDestinations(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	url := pgtest.Pooled(t, db.URL())
 	steps := status(t, url)

@@ -11,6 +11,7 @@ import (
 // An outbox that is older than weir.home is at home from its first row on, and a copy that is made right
 // after the migration knows whether relays were at work.
 func TestHomeOfALongExistingOutbox(t *testing.T) {
+	pgtest.LongCore(t)
 	for _, claimed := range []bool{false, true} {
 		db := pgtest.New(t)
 		if err := migrations.Up(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {

@@ -9,6 +9,7 @@ import (
 
 // The names that release df61312 has imported outlast their events, in their normal form.
 func TestImportedNamesAreRemembered(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	db := pgtest.New(t)
 	upTo(t, db, 37)

@@ -51,6 +51,7 @@ func commit(t *testing.T, conn *pgx.Conn, statements string) string {
 
 // SERIALIZABLE has its own way of staging an item. It must end as the others do.
 func TestEveryLevelStagesAlike(t *testing.T) {
+	pgtest.LongCore(t)
 	const outcome = `
 SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_error, d.order_key, d.source,
                             to_jsonb(a) - 'id' - 'since', a.since = inserted_at), E'\n' ORDER BY id)
@@ -158,6 +159,7 @@ ALTER TABLE weir.deliveries ENABLE TRIGGER transition`
 
 // Two items at rest may have one identity. The upgrade keeps both.
 func TestUpgradeWithTwins(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	upTo(t, db, 62)
 	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)

@@ -15,6 +15,7 @@ import (
 
 // Any role can take any advisory lock. None keeps a migration waiting.
 func TestAdvisoryLocksDontMatter(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {

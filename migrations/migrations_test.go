@@ -80,6 +80,7 @@ func TestStatusWritesNothing(t *testing.T) {
 }
 
 func TestDownLeavesNothing(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	for range migrations.Latest() {
 		if err := migrations.Down(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
@@ -98,6 +99,7 @@ func TestDownLeavesNothing(t *testing.T) {
 }
 
 func TestManyProcessesAtOnce(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	var all sync.WaitGroup
 	for range 5 {

@@ -27,6 +27,7 @@ func problemOf(kind string, text []byte) string {
 // The rule for payloads stands in Go and in SQL. Both say the same of each case, and of any mixture of the cases'
 // fields.
 func TestPayloadProblem(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	text, err := os.ReadFile("../exporter/stripe/payload/testdata/cases.txt")
 	if err != nil {
@@ -94,6 +95,7 @@ func TestPayloadProblem(t *testing.T) {
 // The door lets plain payloads pass without reading them by the rule. Each case, as of today and alone in its
 // statement, is held where the rule says so.
 func TestDoorKeepsToTheRule(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Vet(t)
 	text, err := os.ReadFile("../exporter/stripe/payload/testdata/cases.txt")
@@ -138,6 +140,7 @@ func TestDoorKeepsToTheRule(t *testing.T) {
 
 // What the schema refuses of a text, the relay refuses too: a character that can be sent is never held at the door.
 func TestShortTexts(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	var refused []int32
 	err := db.Pool().QueryRow(t.Context(), `

@@ -99,6 +99,7 @@ func TestPrivilegesAreListed(t *testing.T) {
 
 // A trigger function that runs as its owner would run there on a table of anybody's making.
 func TestNobodyTakesTheSchemasFunctions(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	roles := asDocumented(t, db)
 	stranger := role(t, db, `GRANT USAGE ON SCHEMA weir TO %s`)
@@ -270,6 +271,7 @@ func (a acting) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, err
 
 // Who could insert every column before keeps those that are a producer's.
 func TestProducersKeepTheirGrants(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	for one[bool](t, db, `SELECT to_regproc('weir.follow') IS NOT NULL`) {
 		if err := migrations.Down(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {

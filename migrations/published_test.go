@@ -14,6 +14,7 @@ import (
 // A first installation names the publication that would include its tables, and changes nothing. After
 // the fix that it prints, the subscriber goes on.
 func TestInstallBesideASubscriber(t *testing.T) {
+	pgtest.LongCore(t)
 	for _, publishes := range []string{"ALL TABLES", "TABLES IN SCHEMA public, weir"} {
 		db := pgtest.New(t)
 		subscriber := pgtest.New(t)
@@ -46,6 +47,7 @@ func TestInstallBesideASubscriber(t *testing.T) {
 // Every migration runs under a publication of all tables. An installation that has one keeps upgrading,
 // and is warned only if there is something to apply.
 func TestUpgradeUnderAllTables(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	db.Exec(t, `CREATE PUBLICATION everything FOR ALL TABLES`)
 	if err := migrations.UpWith(t.Context(), db.URL(), migrations.Options{AllowPublished: true}); err != nil {

@@ -87,6 +87,7 @@ func TestRecordEvents(t *testing.T) {
 
 // Who sends an event again while it is being recorded waits for the outcome.
 func TestRecordUsageAtOnce(t *testing.T) {
+	pgtest.LongCore(t)
 	for _, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
 		for name, tt := range map[string]struct {
 			end   string // of the first

@@ -66,6 +66,7 @@ func complete(t *testing.T, db *pgtest.DB) {
 }
 
 func TestScriptInstallsAndUpgrades(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	for _, script := range []migrations.Script{{}, {From: 2}, {From: 62, SingleTransaction: true}} {
 		t.Run(fmt.Sprint(script), func(t *testing.T) {

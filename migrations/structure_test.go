@@ -28,6 +28,7 @@ SELECT tenant AS tenant_key, 'm'::text AS meter, 1.0 AS value, now() AS at, '{}'
 SELECT weir.attach_usage('jobs'), weir.extend_usage()`
 
 func TestStructureWorksAfterUp(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	revived(t, migrations.Latest())
 }
@@ -72,6 +73,7 @@ func revived(t *testing.T, version int64) {
 
 // A copy with data doesn't pass for a new installation.
 func TestStructureWithCopiedRowsIsRefused(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	original := pgtest.Migrated(t)
 	original.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)

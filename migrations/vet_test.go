@@ -56,6 +56,7 @@ func TestVet(t *testing.T) {
 
 // Plain payloads skip the rule, so none that the rule refuses may count as plain.
 func TestVetAgreesWithTheRule(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Vet(t)
 	// One statement an item: a lane's other items are read by the rule as soon as one isn't plain.

@@ -167,6 +167,7 @@ CREATE TRIGGER die AFTER INSERT ON weir.buckets EXECUTE FUNCTION die()`)
 }
 
 func TestTwins(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		between func(a *rig)
 		value   string
@@ -199,6 +200,7 @@ func TestTwins(t *testing.T) {
 }
 
 func TestVerdictsUseTheTotal(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		given func(a, b *rig)
 		want  machine.State
@@ -265,6 +267,7 @@ func TestCancellationInAnotherDatabase(t *testing.T) {
 }
 
 func TestLostHistoriesOfSeveralDatabases(t *testing.T) {
+	pgtest.Long(t)
 	samePeriod := func(_ context.Context, _ []string, at []time.Time) ([]time.Time, error) {
 		return make([]time.Time, len(at)), nil
 	}

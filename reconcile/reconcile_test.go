@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -18,6 +19,7 @@ const minute = time.Minute
 
 // For each formula, weir confirms what Stripe has counted, and nothing else.
 func TestFormulas(t *testing.T) {
+	pgtest.Long(t)
 	tests := []struct {
 		name    string
 		sent    []usage
@@ -238,6 +240,7 @@ func TestPreAggregatedMetersAreLeftAlone(t *testing.T) {
 
 // Many items are confirmed in portions.
 func TestPortions(t *testing.T) {
+	pgtest.Long(t)
 	r := newRig(t, sandbox.Config{})
 	var list []usage
 	for range 1200 {

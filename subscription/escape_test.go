@@ -4,10 +4,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // A row that the cursor would miss is reported, and becomes one item after the fix.
 func TestNoRowEscapes(t *testing.T) {
+	pgtest.Long(t)
 	bill := func(what string) string { return `SELECT weir.bill_escaped('subscription_orders', '` + what + `')` }
 	for name, tt := range map[string]struct{ does, says, fix, ids string }{
 		"copied":      {`INSERT INTO orders (account, labels, weir_orders) SELECT account, 1, weir_orders FROM orders WHERE id = 2`, "1 copied", bill("copied"), "4"},

@@ -65,6 +65,7 @@ func (a app) shows(billed, drift string) {
 
 // Whatever the application does to its table, weir bills each row or says that it doesn't, and bills it once after the fix.
 func TestNoRowEscapes(t *testing.T) {
+	pgtest.Long(t)
 	bill := func(what string) string { return `SELECT weir.bill_escaped('source_calls', '` + what + `')` }
 	const (
 		five = `INSERT INTO calls (value) VALUES (5);`
@@ -116,6 +117,7 @@ func TestNoRowEscapes(t *testing.T) {
 
 // A write is judged by what the pass has seen, also if it commits after the pass.
 func TestWritesDuringAPass(t *testing.T) {
+	pgtest.Long(t)
 	for write, says := range map[string]string{`DELETE FROM calls`: "", `UPDATE calls SET value = 7`: "1 changed"} {
 		a := attached(t, plain, Options{})
 		a.exec(`INSERT INTO calls (value) VALUES (5)`)
@@ -138,6 +140,7 @@ func TestWritesDuringAPass(t *testing.T) {
 
 // The rows of a table that has taken the attached one's name wait until the view reads them.
 func TestReplacedTable(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{Final: "done"})
 	a.exec(`ALTER TABLE calls RENAME TO calls_old; INSERT INTO calls_old (value, done) VALUES (10, true)`)
 	a.shows("10", "")
@@ -152,6 +155,7 @@ func TestReplacedTable(t *testing.T) {
 
 // Rows of the old table that weren't counted keep the new one waiting, until they are in it.
 func TestReplacedTableWithARest(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{})
 	a.exec(`INSERT INTO calls (value) VALUES (10)`)
 	a.exec(replace + `INSERT INTO calls (value) VALUES (500); CREATE OR REPLACE VIEW weir.source_calls AS
@@ -188,6 +192,7 @@ func TestFinalAndSince(t *testing.T) {
 
 // A column's type can change, and the view comes back with its grant. The application needs no privilege of weir's.
 func TestRestoredView(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{Final: "done"})
 	a.exec(`GRANT SELECT ON weir.usage TO pg_monitor; GRANT ALL ON calls TO pg_signal_backend`)
 	const writes = `SET LOCAL ROLE pg_signal_backend; INSERT INTO calls (value) VALUES (5); UPDATE calls SET done = true`
@@ -226,6 +231,7 @@ func TestIDsGoBackwards(t *testing.T) {
 // The owner of a partitioned table goes on adding partitions, without a role of weir's. The first pass that can
 // lock a partition gives it the triggers.
 func TestOwnerAddsPartitions(t *testing.T) {
+	pgtest.Long(t)
 	const as = `SET LOCAL ROLE pg_signal_backend;`
 	a := attached(t, `GRANT CREATE ON SCHEMA public TO pg_signal_backend;`+as+partitioned, Options{Final: "done"})
 	a.exec(as + `CREATE TABLE calls_b PARTITION OF calls FOR VALUES IN ('b'); INSERT INTO calls (value, note) VALUES (5, 'b')`)
@@ -293,6 +299,7 @@ func TestNoTriggers(t *testing.T) {
 // The triggers abort no write: not between concurrent transactions of a role without privileges of weir's, while the
 // cursor moves, and not after a migration has dropped the mark.
 func TestTriggersRefuseNothing(t *testing.T) {
+	pgtest.Long(t)
 	for _, level := range []pgx.TxIsoLevel{pgx.RepeatableRead, pgx.Serializable} {
 		a := attached(t, partitioned+`; GRANT ALL ON calls, calls_a, calls_null TO pg_signal_backend`, Options{})
 		var open []pgx.Tx

@@ -49,6 +49,7 @@ func (a app) before(migration string) (upgrade func()) {
 // No trigger takes a subtransaction's id, also on a table that was attached before the upgrade. A row
 // that a subtransaction writes has that id as its xmin.
 func TestNoSubtransactions(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{Final: "value > 0"})
 	a.exec(subscribed + `INSERT INTO calls (id, value) VALUES (-1, 1), (-2, 1)`)
 	a.shows("2", "")
@@ -64,6 +65,7 @@ func TestNoSubtransactions(t *testing.T) {
 
 // The triggers fail no write if the mark has another name, or if weir may not read the table.
 func TestTriggersOutliveTheMark(t *testing.T) {
+	pgtest.Long(t)
 	const writes = `INSERT INTO calls (value) VALUES (1); UPDATE calls SET value = 2;
 		DELETE FROM calls WHERE id = 1; TRUNCATE calls`
 	for _, harm := range []string{
@@ -83,6 +85,7 @@ func TestTriggersOutliveTheMark(t *testing.T) {
 // An escaped row is kept without the columns that billing doesn't need, and is billed all the same.
 // Notes from before the upgrade lose them too.
 func TestPersonalDataStaysOut(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		person = `; CREATE DOMAIN address AS text CHECK (VALUE ~ '@');
 			ALTER TABLE calls ADD email text NOT NULL, ADD name text DEFAULT 'x', ADD other address,
@@ -129,6 +132,7 @@ func TestPersonalDataStaysOut(t *testing.T) {
 
 // A constraint is no reason to keep a column. The deleted rows are billed once, and stay deleted.
 func TestConstrainedColumnsStayOut(t *testing.T) {
+	pgtest.Long(t)
 	const email = `; ALTER TABLE calls ADD email text NOT NULL `
 	for name, table := range map[string]string{
 		"unique":         plain + email + `UNIQUE CHECK (email ~ '@')`,
@@ -158,6 +162,7 @@ func TestConstrainedColumnsStayOut(t *testing.T) {
 // A row that can't be inserted again counts through the application's views. It stays noted while
 // its key is taken, it is noted twice, or a row that it joins is gone.
 func TestBilledFromItsNote(t *testing.T) {
+	pgtest.Long(t)
 	a := unattached(t, plain+`; ALTER TABLE calls ADD UNIQUE (note), ADD weir_xact xid8 DEFAULT pg_current_xact_id();
 		CREATE INDEX ON calls (weir_xact);
 		CREATE TABLE rates AS SELECT 't' AS tenant_key, 10 AS rate;
@@ -188,6 +193,7 @@ func TestDeletedLevels(t *testing.T) {
 
 // A deleted row counts as it was, whatever its usage is computed from, and whatever made it final.
 func TestDeletedRowKeepsItsUsage(t *testing.T) {
+	pgtest.Long(t)
 	const base = `CREATE TABLE calls (id serial PRIMARY KEY, tenant_key text DEFAULT 't',
 		at timestamptz DEFAULT '2026-03-10Z', done boolean, prompt text, value int`
 	for name, tt := range map[string]struct{ table, final, first string }{
@@ -231,6 +237,7 @@ func (a app) bills(want string) {
 
 // Billing an escaped row for one source of a table leaves the other's bill as it is.
 func TestTwoSources(t *testing.T) {
+	pgtest.Long(t)
 	const renew = `UPDATE calls SET weir_xact = (SELECT pg_current_xact_id());`
 	for name, tt := range map[string]struct{ does, what, one, both string }{
 		"changed":       {`UPDATE calls SET output = 900`, "changed", "500 900", "500 900"},
@@ -264,6 +271,7 @@ func TestTwoSources(t *testing.T) {
 
 // If one view makes a row for each of two meters, billing a change counts only the meter that has changed.
 func TestTwoMetersOfOneView(t *testing.T) {
+	pgtest.Long(t)
 	for _, table := range []string{plain, partitioned} {
 		a := unattached(t, table+`; ALTER TABLE calls ADD output int, ADD weir_xact xid8 DEFAULT pg_current_xact_id();
 			CREATE INDEX ON calls (weir_xact);

@@ -15,6 +15,7 @@ const dismiss = `DELETE FROM weir.escaped_rows WHERE what = 'lost'`
 
 // weir says how many uncounted rows have vanished without a trigger, and nothing if all of them were counted.
 func TestLostRows(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		late  = `INSERT INTO calls (value, note, done) VALUES (5, 'a', true), (5, 'a', true);`
 		other = `INSERT INTO calls (value, done) VALUES (1, true);`
@@ -56,6 +57,7 @@ func TestLostRows(t *testing.T) {
 
 // A counted row that a transaction deletes and inserts again stops the cursor, until the statement that weir prints is run.
 func TestMovedWithoutMarks(t *testing.T) {
+	pgtest.Long(t)
 	const again = `INSERT INTO calls (id, value, note) VALUES (1, 10, 'a'), (2, 5, 'a');`
 	const keyed = calls + `, PRIMARY KEY (id)) PARTITION BY RANGE (id); CREATE TABLE calls_low PARTITION OF calls FOR VALUES FROM (0) TO (2);
 		CREATE TABLE calls_high PARTITION OF calls DEFAULT`
@@ -84,6 +86,7 @@ func TestMovedWithoutMarks(t *testing.T) {
 
 // An application that keeps its last rows inserts one with the values of the one that it deletes. That is new usage.
 func TestLastRowsKept(t *testing.T) {
+	pgtest.Long(t)
 	for table, hashes := range map[string]string{plain: "1", partitioned: "0"} {
 		a := attached(t, table, Options{})
 		a.exec(`INSERT INTO calls (value) VALUES (10)`)
@@ -110,6 +113,7 @@ func TestReplacedTableWithWaitingRows(t *testing.T) {
 
 // A deleted row that a constraint keeps out stays reported, and the others are billed.
 func TestRefusedByAConstraint(t *testing.T) {
+	pgtest.Long(t)
 	for _, when := range []string{"IMMEDIATE", "DEFERRED"} {
 		a := attached(t, plain+`; CREATE TABLE notes (note text PRIMARY KEY); INSERT INTO notes VALUES ('a'), ('b');
 			ALTER TABLE calls ADD FOREIGN KEY (tenant_key) REFERENCES notes ON DELETE CASCADE INITIALLY `+when, Options{})
@@ -121,6 +125,7 @@ func TestRefusedByAConstraint(t *testing.T) {
 
 // A renewed row that is deleted can't be billed again, whichever call comes first. Other deleted rows can.
 func TestRenewedAndDeleted(t *testing.T) {
+	pgtest.Long(t)
 	const (
 		deleted = `SELECT weir.bill_escaped('source_calls', 'deleted')`
 		renew   = `UPDATE calls SET weir_xact = (SELECT pg_current_xact_id());`
@@ -141,6 +146,7 @@ func TestRenewedAndDeleted(t *testing.T) {
 
 // A changed row that is deleted can't get a new mark, so its last version stays reported. The other rows are billed.
 func TestChangedAndDeleted(t *testing.T) {
+	pgtest.Long(t)
 	for _, table := range []string{plain, partitioned} {
 		a := attached(t, table, Options{})
 		a.exec(`INSERT INTO calls (id, value) VALUES (1, 0), (2, 0)`)
@@ -158,6 +164,7 @@ func TestChangedAndDeleted(t *testing.T) {
 
 // Rows wait while row security may hide some from the view, and count once it doesn't.
 func TestRowSecurity(t *testing.T) {
+	pgtest.Long(t)
 	const owner = `GRANT SELECT ON calls TO pg_signal_backend; ALTER VIEW weir.source_calls OWNER TO pg_signal_backend;`
 	for _, fix := range []string{`CREATE POLICY weir ON calls FOR SELECT TO pg_signal_backend USING (true)`, `ALTER TABLE calls OWNER TO pg_signal_backend`} {
 		a := attached(t, plain, Options{})

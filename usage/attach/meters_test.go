@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -38,6 +39,7 @@ func (a app) cannotAttach(o Options, want string) {
 
 // One row counts for each meter that it has a value for. Writes to the rows that the filter leaves out raise nothing.
 func TestMetersWithAFilter(t *testing.T) {
+	pgtest.Long(t)
 	o := Options{Meters: map[string]string{"calls": "value", "output": "output"}, Where: "note LIKE 'ok%' OR done"}
 	a := attached(t, twoValues, o)
 	a.exec(`INSERT INTO calls (value, output, note) VALUES (1, 0, 'ok'), (2, 20, 'failed'), (4, NULL, 'ok')`)
@@ -57,6 +59,7 @@ func TestMetersWithAFilter(t *testing.T) {
 
 // An added meter counts the rows from then on, however often the command runs, and the first one goes on.
 func TestAddedMeter(t *testing.T) {
+	pgtest.Long(t)
 	for source, o := range map[string]Options{
 		"calls_output": {Meters: map[string]string{"calls": "value", "output": "output"}, Final: "done"},
 		"output":       {Source: "output", Mapping: map[string]string{"value": "output"}},
@@ -84,6 +87,7 @@ func TestAddedMeter(t *testing.T) {
 
 // A mapping needs no schemas, and its mistakes aren't taken for faults of weir's schema.
 func TestUnqualifiedNames(t *testing.T) {
+	pgtest.Long(t)
 	const id = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 	a := attached(t, plain+`; CREATE TABLE "Keys" AS SELECT 'é' AS key, 7 AS account; CREATE DOMAIN amount AS int;
 		CREATE TABLE accounts AS SELECT 7 AS n, '`+id+`'::uuid AS id, now() AS at;
@@ -110,6 +114,7 @@ func TestUnqualifiedNames(t *testing.T) {
 
 // Deleting an API key raises nothing, whatever the view takes from it. A real change is still reported.
 func TestDeletedAPIKey(t *testing.T) {
+	pgtest.Long(t)
 	const keys = plain + `; CREATE TABLE keys (id int PRIMARY KEY, account int); INSERT INTO keys VALUES (1, 7), (2, 7);
 		ALTER TABLE calls ADD key_id int `
 	for _, constraint := range []string{`REFERENCES keys ON DELETE SET NULL`, ``} {
@@ -131,6 +136,7 @@ func TestDeletedAPIKey(t *testing.T) {
 
 // A row for which a meter's value fails keeps only its own transaction waiting, and counts once it is corrected.
 func TestFailingMeter(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{Meters: map[string]string{"calls": "note::int"}})
 	a.exec(`INSERT INTO calls (note) VALUES ('n/a'); COMMIT; INSERT INTO calls (note) VALUES ('1')`)
 	a.is(`SELECT total::text FROM weir.usage_so_far('t', 'calls', '2026-03-10Z')`, "1")

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // always has all rows from before the attachment count.
@@ -40,6 +42,7 @@ func TestRenewedAndChanged(t *testing.T) {
 
 // A table that was rebuilt without the marks is refused while it has copies of counted rows.
 func TestRebuiltTable(t *testing.T) {
+	pgtest.Long(t)
 	for _, old := range []string{`SELECT`, `DROP TABLE calls_old CASCADE`} {
 		a := attached(t, plain, Options{})
 		a.exec(`INSERT INTO calls (value) VALUES (10)`)
@@ -70,6 +73,7 @@ func TestSinceAfterAMove(t *testing.T) {
 
 // A view that reads the whole row reads every column, but not the mark of another view.
 func TestWholeRow(t *testing.T) {
+	pgtest.Long(t)
 	const price = `; ALTER TABLE calls DROP done, ADD weir_s xid8; CREATE FUNCTION price(calls) RETURNS int IMMUTABLE
 		LANGUAGE sql AS 'SELECT $1.value'`
 	for value, table := range map[string]string{"public.price(calls)": plain, "(to_jsonb(calls) ->> 'value')::int": partitioned} {
@@ -87,6 +91,7 @@ func TestWholeRow(t *testing.T) {
 
 // Billing a deleted row for one view of a table leaves the other's bill as it is.
 func TestTwoViews(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{})
 	a.exec(`ALTER TABLE calls ADD weir_s xid8 NOT NULL DEFAULT pg_current_xact_id();
 		CREATE VIEW weir.subscription_s AS SELECT id AS key, weir_s AS xact, tenant_key, id::text AS subject_ref, 'test' AS mode,
@@ -106,6 +111,7 @@ func TestTwoViews(t *testing.T) {
 
 // A row that became final without the trigger is reported and billed, also after the condition's column was renamed.
 func TestFinalWithoutTheTrigger(t *testing.T) {
+	pgtest.Long(t)
 	a := attached(t, plain, Options{Final: "done AND note IS DISTINCT FROM 'new.x'"})
 	a.exec(`INSERT INTO calls (value, note) VALUES (900, NULL), (1, 'new.x'); ALTER TABLE calls RENAME done TO "Ended"`)
 	a.exec(`ALTER TABLE calls DISABLE TRIGGER USER; UPDATE calls SET "Ended" = true; ALTER TABLE calls ENABLE TRIGGER USER`)

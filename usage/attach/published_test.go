@@ -15,6 +15,7 @@ import (
 
 // However a table is published, attaching names the publication before it changes anything.
 func TestPublishedTable(t *testing.T) {
+	pgtest.Long(t)
 	const listing = "publish only the other columns"
 	for name, tt := range map[string]struct {
 		table, publishes string

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -16,6 +17,7 @@ const (
 
 // Attaching asks for the zone of a timestamp where something speaks against UTC, and only there.
 func TestAsksForTheTimeZone(t *testing.T) {
+	pgtest.Long(t)
 	const byDefault = `ALTER TABLE calls ALTER at SET DEFAULT `
 	for name, tt := range map[string]struct{ sql, zone, says string }{
 		"in UTC":          {"", "", ""},
@@ -67,6 +69,7 @@ func TestTimeZone(t *testing.T) {
 
 // Fresh rows that are hours off are reported. Late rows, backfills and rollups aren't.
 func TestRowsThatAreHoursOff(t *testing.T) {
+	pgtest.Long(t)
 	in := func(zone string) string {
 		return `BEGIN; SET LOCAL timezone = '` + zone + `'; INSERT INTO calls DEFAULT VALUES; COMMIT;`
 	}

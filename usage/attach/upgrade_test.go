@@ -20,6 +20,7 @@ SELECT weir.attach_usage('calls');`
 
 // A table that the last release has attached goes on counting, and weir notices its replacement without triggers.
 func TestTableOfTheLastRelease(t *testing.T) {
+	pgtest.Long(t)
 	a := app{t, pgtest.Migrated(t)}
 	steps, err := migrations.Status(t.Context(), a.db.URL())
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 // After a dump each row is counted once: those that the original counted before, others here.
 func TestAdopt(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	c := cutter(t, db.URL())

@@ -151,6 +151,7 @@ func TestDestinationChangesWithinAWindow(t *testing.T) {
 
 // After a wrong maximum is corrected, a true higher one is billed.
 func TestLowerMaximum(t *testing.T) {
+	pgtest.LongCore(t)
 	const byHand = `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 		VALUES ('t', 'fix', 'test', '1', '{"customer": "t", "meter": "max", "value": "-990", "timestamp": "2026-03-11T12:00:00Z"}')`
 	for enqueued, before := range map[int64]string{0: ``, -990: byHand} {

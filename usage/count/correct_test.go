@@ -11,6 +11,7 @@ import (
 
 // What the provider lacks is emitted once, in the window to which it belongs; where that isn't clear, nothing is.
 func TestCorrect(t *testing.T) {
+	pgtest.LongCore(t)
 	const hour, end = "2026-03-10T12:00:00Z", "2026-03-10T13:00:00Z"
 	for name, tt := range map[string]struct {
 		meter, usage, edge string

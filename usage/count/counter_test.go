@@ -24,6 +24,7 @@ func (a *asked) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, err
 
 // While the log stands still the database is asked nothing, unless a window is due or a transaction is still running.
 func TestCounterAsksNothingInVain(t *testing.T) {
+	pgtest.LongCore(t)
 	// Any other transaction on the server, also one of autovacuum, is a reason to look again.
 	server := pgtest.Installed(t, map[string]string{"autovacuum": "off"})
 	if err := pgtest.Migrate(t.Context(), server.URL("postgres")); err != nil {

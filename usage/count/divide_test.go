@@ -93,6 +93,7 @@ func (d diary) play(t *testing.T, tenant, meter, story string) {
 
 // Each line gets the aggregate of its own usage, however late its edge comes.
 func TestLinesAreOwedTheirUsage(t *testing.T) {
+	pgtest.LongCore(t)
 	d := newDiary(t)
 	const sent = "14:10 900, 14:50 40, = 940, "
 	for _, tt := range []struct{ name, meter, story string }{
@@ -164,6 +165,7 @@ func TestOnceSendsOldGains(t *testing.T) {
 
 // A running relay divides beside its cuts.
 func TestRunDividesWindows(t *testing.T) {
+	pgtest.LongCore(t)
 	d := newDiary(t)
 	d.play(t, "t", "sum", "14:10 900, 14:50 40, = 940, edge 14:40")
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)

@@ -8,11 +8,14 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // A standby that is promoted has lost the latest commits, cuts among them. Each row that it has is counted once, also
 // those of transactions that were prepared before.
 func TestFailover(t *testing.T) {
+	pgtest.LongCore(t)
 	s := newStage(t)
 	standby, err := s.cluster.Standby(t.Context(), nil)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 
 // What was committed before the call is in the outbox when it returns, whatever others do meanwhile.
 func TestFlush(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
 	c := &Counter{Cutter: Cutter{DB: cutter(t, db.URL()).DB, Items: 2, span: 3}, Interval: time.Millisecond}

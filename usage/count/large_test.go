@@ -190,6 +190,7 @@ func TestLargeTransactionsKeepTheirDestination(t *testing.T) {
 
 // A sum that no longer fits is not counted: its rows are, once.
 func TestSumsThatDontFit(t *testing.T) {
+	pgtest.LongCore(t)
 	const totals = `SELECT string_agg(concat(rows, ' ', total), ', ' ORDER BY from_at) FROM weir.windows`
 	for name, test := range map[string]struct {
 		meanwhile func(bulk, *Cutter)

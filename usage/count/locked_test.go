@@ -17,6 +17,7 @@ import (
 
 // Somebody has written a window's item and left the transaction open: that window waits, and all others are billed.
 func TestLockedItemHoldsOneWindow(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, api+`; UPDATE weir.cursors SET database_name = ''`)
 	tx, err := db.Pool().Begin(t.Context())

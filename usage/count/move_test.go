@@ -265,6 +265,7 @@ func TestEdgesFollowAMoveBack(t *testing.T) {
 
 // Only the database that has the tenant repeats its level, and an event that is sent again after a move counts once.
 func TestMoveCarriesLevelsAndEventIDs(t *testing.T) {
+	pgtest.LongCore(t)
 	f := newFleet(t, "a", "b", "c")
 	const events = `SELECT concat_ws(' ', weir.record_usage('t', 'sum', 1.50, 'e1', '2026-03-10Z', '{"r": "x"}'), weir.record_usage('t', 'sum', 0, 'e2'), weir.record_usage('u', 'sum', 0, 'e3'))`
 	text(t, f.dbs["a"].Pool(), events)
@@ -316,6 +317,7 @@ func TestNameFollowsFromFirstUsage(t *testing.T) {
 
 // A move and a check need no more than the documented roles.
 func TestRolesMayMove(t *testing.T) {
+	pgtest.LongCore(t)
 	f := newFleet(t, "a", "b")
 	role := f.dbs["a"].Name() + "_mover"
 	f.dbs["a"].Exec(t, `CREATE ROLE `+role)

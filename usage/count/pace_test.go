@@ -145,6 +145,7 @@ func TestOldSnapshotCostsLittle(t *testing.T) {
 // Two relays rest together and name the transaction. No row waits for a minute, and neither a flush
 // nor the end of a period waits at all.
 func TestRestsUnderAnOldSnapshot(t *testing.T) {
+	pgtest.LongCore(t)
 	p := newPaced(t, 2)
 	cuts := func() int {
 		n, _ := strconv.Atoi(text(t, p.db, `SELECT cut::text FROM weir.cursors`))

@@ -105,6 +105,7 @@ func TestLaterLevelHolds(t *testing.T) {
 
 // A correction takes nothing back for an item that a person has abandoned. One that weir has given up is still owed.
 func TestLowerAnAbandonedMaximum(t *testing.T) {
+	pgtest.LongCore(t)
 	for actor, want := range map[string]string{"support": "= t max 03 12", "weir": "= t max 03 -38"} {
 		db := pgtest.Migrated(t)
 		play(t, db, everyAggregate, "t max 50 2026-03-11T12:00:00Z", "= t max 03 50",

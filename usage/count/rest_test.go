@@ -23,6 +23,7 @@ const noRows = `SET LOCAL session_replication_role = replica; DELETE FROM weir.u
 
 // A held window isn't due again for hours, but the next cut after its cause is gone sends it.
 func TestHeldWindowsRest(t *testing.T) {
+	pgtest.LongCore(t)
 	const rows = "t api 1 2026-03-10T12:10:00Z {\"n\":1}\n t api 2 2026-03-10T12:20:00Z {\"n\":2}"
 	for held, tt := range map[string]struct{ cause, fix string }{
 		"no_customer": {`UPDATE weir.meters SET needs_customer = true`, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'cus_1')`},

@@ -82,6 +82,7 @@ func TestRetention(t *testing.T) {
 
 // A partition whose rows weren't all counted stays until they agree, and somebody is told. The others go.
 func TestRetentionProvesFirst(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	c := &Counter{Cutter: *cutter(t, db.URL()), Keep: time.Millisecond}
@@ -104,6 +105,7 @@ func TestRetentionProvesFirst(t *testing.T) {
 
 // The default partition takes rows at any time. None goes that isn't counted, whether or not trim_usage can see it.
 func TestDefaultPartitionKeepsUncountedRows(t *testing.T) {
+	pgtest.LongCore(t)
 	const (
 		row  = `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'api')`
 		trim = `SELECT weir.trim_usage('0')`
@@ -202,6 +204,7 @@ func TestPartitionsAreMadeWithOneScan(t *testing.T) {
 
 // A week passes between a partition's proof and its end. What has changed in it meanwhile doesn't go with it.
 func TestPartitionIsProvedAgainBeforeItGoes(t *testing.T) {
+	pgtest.LongCore(t)
 	for name, test := range map[string]struct{ change, want string }{
 		"unchanged": {`SELECT`, "0 f"},
 		"copied":    {`INSERT INTO weir.usage SELECT * FROM weir.usage WHERE value = 1`, "4 t"},
@@ -230,6 +233,7 @@ func TestPartitionIsProvedAgainBeforeItGoes(t *testing.T) {
 
 // While a dump keeps old partitions from going, retention comes to an end all the same. Their proofs don't hold later.
 func TestKeptPartitionsAreReadOnceARound(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	full(t, db, "usage_a", 1000)
 	full(t, db, "usage_b", 1000)

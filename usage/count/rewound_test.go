@@ -10,6 +10,7 @@ import (
 // A restart stops nothing, unless the server has since given out ids that the cursor has passed. Moving the cursor ahead
 // leaves the same state as pg_resetwal -x does.
 func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
+	pgtest.LongCore(t)
 	server := pgtest.Installed(t, nil)
 	url := server.URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {

@@ -9,6 +9,7 @@ import (
 
 // A published row keeps its decimals, and everything that reads it rounds it.
 func TestPublishedUsageIsRounded(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, everyAggregate+`; CREATE PUBLICATION app FOR ALL TABLES`)
 	c := cutter(t, db.URL())

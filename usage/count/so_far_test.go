@@ -60,6 +60,7 @@ func TestUsageSoFarIsThatOfTheRows(t *testing.T) {
 
 // Each row counts once: that of a transaction which a pass has seen running, the caller's own, and an attached table's.
 func TestUsageSoFarHasEachTransactionOnce(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, everyAggregate+`;`+around+`;
 		CREATE TABLE public.calls (tenant text, n text, weir_xact xid8 DEFAULT pg_current_xact_id());

@@ -134,6 +134,7 @@ func TestPanicLeavesRun(t *testing.T) {
 
 // A scheduled job whose attached table is broken says so, and still bills and removes the other usage.
 func TestOnceGoesOnBesideABrokenSource(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('late', 'sum', 'test')`)
 	full(t, db, "usage_a", 1)

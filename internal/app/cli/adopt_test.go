@@ -8,11 +8,13 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/feature/status"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/relay"
 )
 
 // What a copy is, and what to do about it, is said by the commands that people run; package relay makes the copies.
 func TestAdopt(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	check := func(lvl doctor.Level, text string, code int) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/rehearsal"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // Totals are right before any relay has run, and the migration decides nothing about billing.
@@ -36,6 +37,7 @@ func TestUsageSoFarBeforeAnyRelay(t *testing.T) {
 
 // The provider takes the same usage as new after a reset and from a clone. Other copies are still detected.
 func TestTestDatabasesSendAtOnce(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
@@ -68,6 +70,7 @@ func TestTestDatabasesSendAtOnce(t *testing.T) {
 }
 
 func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `SELECT weir.record_usage('t', 'm')`)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -15,6 +16,7 @@ import (
 // In a restored copy, an item that was never attempted here may be billed: every action says so, before and after the
 // adoption.
 func TestActionsKnowOfOtherCopies(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	b.env = append(b.env, "WEIR_REPLICATION_ENABLED=false", "WEIR_HTTP_LISTEN=off")
@@ -82,6 +84,7 @@ func TestRecoverOnWordShowsTheSum(t *testing.T) {
 
 // An operator can replace the item of a window, and the audit counts the window once.
 func TestOperatorReplacesAWindowsItem(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}}, "calls: {grace: 1ms}")
 	role := m.db.Name() + "_operator"
@@ -111,6 +114,7 @@ func TestOperatorReplacesAWindowsItem(t *testing.T) {
 }
 
 func TestReasonMakesNoReplacement(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}}, "calls: {grace: 1ms}")
 	m.rows("calls", 100)

@@ -143,6 +143,7 @@ func TestNothingOfAnybodyElseIsCalled(t *testing.T) {
 
 // A producer's search_path is its own, and the trigger that checks each row sets none.
 func TestProducersReplaceNoCheck(t *testing.T) {
+	pgtest.Long(t)
 	db := pgtest.Migrated(t)
 	// plant has no traps for functions that take any type.
 	db.Exec(t, `

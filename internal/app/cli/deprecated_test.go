@@ -11,6 +11,7 @@ import (
 )
 
 func TestYesWithoutAToken(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	yes := func(args ...string) *result { return b.run(append(args, "--yes", "--reason", "the cause is fixed")...) }

@@ -72,6 +72,7 @@ func TestDoctor(t *testing.T) {
 }
 
 func TestDoctorFindsStripeTrouble(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, _ := onDatabase(t)
 	expect(t, diagnose(c, exitFindings), "lane stripe", doctor.Fail, "no Stripe key")
@@ -86,6 +87,7 @@ func TestDoctorFindsStripeTrouble(t *testing.T) {
 }
 
 func TestDoctorFindsDatabaseTrouble(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	t.Run("unreachable", func(t *testing.T) {
 		c := newCLI(t, "WEIR_DATABASE_URL=postgres://127.0.0.1:1/d")
@@ -194,6 +196,7 @@ func TestDoctorTakesTheDocumentedRoles(t *testing.T) {
 
 // Stripe's clock decides in which hour usage is billed: the database's is held against it.
 func TestDoctorComparesStripesClock(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, _ := onDatabase(t)
 	var behind atomic.Int64

@@ -164,6 +164,7 @@ func TestDoctorAsksTheProviderOnceAndStaysShort(t *testing.T) {
 }
 
 func TestCommandsWorkAsPrintedAndTokensOnlyInTheirDatabase(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
 	c := withList(t, "eu", polled(eu), "us", polled(us))

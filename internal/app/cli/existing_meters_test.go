@@ -94,6 +94,7 @@ func askSandbox(t *testing.T, s *sandbox.Sandbox, method, path, form string) (o 
 
 // With the page's steps, the invoices of a classic subscription have all usage once. Only time is the test's.
 func TestMeterIsReplacedAtARenewal(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for aggregate, tt := range map[string]struct {
 		old  sandbox.Meter
@@ -161,6 +162,7 @@ SELECT 'cus_A', 'tokens', value, key, $1::timestamptz + minute * interval '1 min
 }
 
 func TestHeldUsageNamesTheLaneOfTheTenantsRow(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{{EventName: "calls"}}}, "")
 	configure(t, m.cli, `{lanes: {stripe: {}, eu: {type: "null"}}, usage: {interval: 10ms, meters: {calls: {customers: table, grace: 1ms}}}}`)

@@ -205,6 +205,7 @@ const subscribeOrders = `CREATE VIEW weir.subscription_orders AS SELECT id AS ke
 
 // Nothing that creates an object gives an unrelated role a right, whatever the default privileges are.
 func TestInstallingGrantsNothing(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		defaults string
@@ -265,6 +266,7 @@ func TestInstallingGrantsNothing(t *testing.T) {
 
 // The upgrade takes back what release 0.4.0 has granted, and keeps the user's query.
 func TestUpgradeClosesViews(t *testing.T) {
+	pgtest.Long(t)
 	h := newHosted(t, defaultsEverywhere("@anon, @app"))
 	check := h.watch()
 	h.installOld()
@@ -284,6 +286,7 @@ func TestUpgradeClosesViews(t *testing.T) {
 }
 
 func TestUpgradeKeepsAHarmlessReader(t *testing.T) {
+	pgtest.Long(t)
 	h := newHosted(t, defaultsInPublic)
 	h.installOld()
 	h.admin(`ALTER ROLE @other BYPASSRLS`)
@@ -297,6 +300,7 @@ func TestUpgradeKeepsAHarmlessReader(t *testing.T) {
 }
 
 func TestUpgradeLeavesAnotherOwnersViewToDoctor(t *testing.T) {
+	pgtest.Long(t)
 	h := newHosted(t, "")
 	h.installOld()
 	h.admin(openView + `GRANT ALL ON weir_customers TO PUBLIC`)
@@ -307,6 +311,7 @@ func TestUpgradeLeavesAnotherOwnersViewToDoctor(t *testing.T) {
 
 // weir doctor fails for a user's own view if it gives a role more than its tables do, and its fix ends that.
 func TestDoctorFindsExposedViews(t *testing.T) {
+	pgtest.Long(t)
 	h := newHosted(t, "")
 	h.weir("migrate up")
 	h.weir(grantRoles)

@@ -77,6 +77,7 @@ func TestListExpired(t *testing.T) {
 
 // The list has the items that gc then removes, also beyond its first page.
 func TestGCListsWhatItRemoves(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	for _, state := range machine.States {

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
 // However an item is removed, enqueueing it again doesn't bill it: it waits for a person, who is told the risk.
 func TestRemovedItemsAreNotBilled(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for name, remove := range map[string]func(*billing){
 		"gc": func(b *billing) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // carries confirms what weir invoices carry offers, and checks the values of all carries.
@@ -23,6 +24,7 @@ func (d *invoicedDay) carries(want string) {
 
 // In classic mode Stripe drops the usage before a change of price, and a maximum starts again.
 func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		aggregate     string
 		before, after int
@@ -66,6 +68,7 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 
 // A maximum of 1000 is billed at a price that then changes, and is lowered to 10. Each line shows its own difference.
 func TestMaximumLoweredAfterAPriceChange(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		after    int // seats at the new price
 		readings sandbox.Readings

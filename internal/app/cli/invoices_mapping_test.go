@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // invoicedDay has customers whose first day is invoiced, and whose second is under way.
@@ -83,6 +84,7 @@ func (d *invoicedDay) compareNow() {
 const acceptsOld = `version: "2", accepted_versions: ["1"]`
 
 func TestRemappedFeatureIsBilledOnce(t *testing.T) {
+	pgtest.Long(t)
 	for name, versions := range map[string]string{
 		"the old version is accepted": acceptsOld,
 		"the version stays":           `version: "1"`,
@@ -137,6 +139,7 @@ func (d *invoicedDay) explains(meter, amount string) {
 }
 
 func TestRemappedRawUsageStaysWithItsMeter(t *testing.T) {
+	pgtest.Long(t)
 	const meters = "usage: {meters: {chats: {feature: chat}}}"
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.subscribeBoth()
@@ -152,6 +155,7 @@ func TestRemappedRawUsageStaysWithItsMeter(t *testing.T) {
 
 // Stripe may have the first attempt, so a retry to another meter could bill the usage on both.
 func TestRetryKeepsTheMeterOfItsFirstAttempt(t *testing.T) {
+	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.subscribeBoth()
 	d.mapChat("tokens", `version: "1"`, "")
@@ -180,6 +184,7 @@ func TestRetryKeepsTheMeterOfItsFirstAttempt(t *testing.T) {
 
 // An earlier release has noted no mapping, so the first one that is stored may be the wrong one.
 func TestCarryingAGuessedMeterNeedsAPerson(t *testing.T) {
+	pgtest.Long(t)
 	const meters = "usage: {meters: {chats: {feature: chat, carry_forward: true}}}"
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.subscribeBoth()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -33,6 +34,7 @@ func (d *invoicedDay) upgradeEdge(kind string) {
 
 // A classic upgrade drops 15 seats, and the new price bills 10.
 func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
+	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.configure("usage: {meters: {seats: {aggregate: max, write_off_up_to: 0}}}")
 	sub := d.subscribe(0, "c", "classic", "seats")
@@ -58,6 +60,7 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 
 // A cancellation stops the renewal's draft from finalizing. Above the limit, that needs a person.
 func TestDraftThatACancellationLeaves(t *testing.T) {
+	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.configure("usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 4000}}}")
 	sub := d.subscribe(0, "c", "flexible", "tokens")
@@ -78,6 +81,7 @@ func TestDraftThatACancellationLeaves(t *testing.T) {
 // In flexible mode a maximum goes on at the new price, so no line has what an upgrade without proration drops.
 // The seller may have meant to waive it.
 func TestPolicyWaivesAPeakThatGoesOn(t *testing.T) {
+	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 5}}}")
 	sub := d.subscribe(0, "c", "flexible", "seats")
@@ -95,6 +99,7 @@ func TestPolicyWaivesAPeakThatGoesOn(t *testing.T) {
 
 // The new price's line makes up for the period's own 15 seats, but not for the 56 that were carried into the period.
 func TestPolicyCarriesADroppedCarryOfAPeak(t *testing.T) {
+	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
 	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 0}}}")
 	sub := d.subscribe(0, "c", "classic", "seats")

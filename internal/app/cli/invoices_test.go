@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -85,6 +86,7 @@ func lateBilling(t *testing.T) (b *billing, enqueue func(value int)) {
 
 // Nobody asks for a comparison: doctor fails until a person has decided.
 func TestLateUsage(t *testing.T) {
+	pgtest.Long(t)
 	b, enqueue := lateBilling(t)
 	settle := func(verb string) []string {
 		var preview struct{ Token string }

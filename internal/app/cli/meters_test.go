@@ -116,6 +116,7 @@ var otherMeter = sandbox.Meter{EventName: "other"}
 
 // No window goes to a meter with the wrong formula, whenever that meter was created.
 func TestMeterWithWrongFormulaGetsNoWindow(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	right := sandbox.Meter{ID: "mtr_first", EventName: "calls"}
 	for name, c := range map[string]struct {
@@ -160,6 +161,7 @@ func TestRelayWithoutMetersChecksWindows(t *testing.T) {
 
 // If Stripe doesn't list its meters at the start, windows wait for the list. A key that may not read it still delivers.
 func TestWindowsWaitForTheFormula(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	t.Run("Stripe is in trouble", func(t *testing.T) {
 		t.Parallel()

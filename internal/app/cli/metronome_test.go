@@ -76,6 +76,7 @@ func (m *metronomeSite) confirm(command string, preview *result) *result {
 
 // Metronome accepts events for unknown customers and event types, but they aren't confirmed.
 func TestMetronomeSums(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	m := onMetronome(t, "", metronome.Summing("tokens"))
 	id := m.sandbox.AddCustomer(metronome.Customer{Aliases: []string{"left", "right"}})
@@ -132,6 +133,7 @@ func TestMetronomeWithSeveralDatabases(t *testing.T) {
 
 // The search tells two uncertain items of one value apart, which no sum can.
 func TestMetronomeSearch(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	m := onMetronome(t, "policy: {max_attempts: 1, backoff_base: 1ms, backoff_max: 1ms}\n", metronome.Summing("tokens"))
 	m.enqueue(m.db, "arrived", "acme", "tokens", 7)

@@ -169,6 +169,7 @@ func TestRemovalAsDocumented(t *testing.T) {
 
 // What DROP SCHEMA leaves behind can be removed, and is no obstacle to a new schema.
 func TestAfterDropSchema(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	h := newHost(t)
 	h.exec(h.app, `DROP SCHEMA weir CASCADE`)
@@ -187,6 +188,7 @@ func TestAfterDropSchema(t *testing.T) {
 
 // Nothing goes that is unsent, the user's own, or another database's.
 func TestRemovalKeepsWhatIsNotWeirs(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	h := newHost(t)
 	h.exec(h.app, `

@@ -145,6 +145,7 @@ func TestOneRunSendsAnOldItemBesideAYoungOne(t *testing.T) {
 
 // A copy that nothing tells from its original bills nothing that the original has billed, and all that it hasn't.
 func TestCopyThatLooksLikeTheOriginal(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	stripe, then := newAccount(t), ago(30*time.Hour)
 	original, clone := stripe.volume(t), stripe.volume(t)
@@ -209,6 +210,7 @@ SELECT count(*) FROM weir.deliveries a JOIN weir.deliveries b ON b.order_key = a
 
 // While sums can't be read, only the old items of those customers wait. Fresh items don't, even if their usage is old.
 func TestSumsThatFailHoldNothingElse(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	stripe, then := newAccount(t), ago(30*time.Hour)
 	stripe.refusing(func(customer string) int {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // One run counts raw usage, sends its windows and the other items, and ends. The next one bills nothing again.
@@ -29,6 +30,7 @@ func TestRunOnce(t *testing.T) {
 
 // A scheduled job fails if usage isn't billed, and still sends what it can.
 func TestRunOnceFails(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})

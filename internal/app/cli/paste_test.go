@@ -146,6 +146,7 @@ func TestAdviceCanBePasted(t *testing.T) {
 
 // The command that a preview prints finds the same database, wherever its URL came from.
 func TestPreviewsNameTheDatabase(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	id := stage(t, db, "a", machine.Quarantined)

@@ -80,6 +80,7 @@ func TestLateEdgeLeavesALineInDoubt(t *testing.T) {
 
 // The original's window begins before the edge, and the correction's at the edge.
 func TestCorrectionFollowsItsOriginalAcrossALateEdge(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(time.Hour, "a", "classic", "tokens")
 	s.subscribe(time.Hour, "b", "classic", "tokens")
@@ -118,6 +119,7 @@ func TestMissedLevelsAreReported(t *testing.T) {
 
 // The last release counts by calendar month. The first learnt period credits what it has sent.
 func TestFirstPeriodCreditsWhatWasSent(t *testing.T) {
+	pgtest.Long(t)
 	for keep, want := range map[string]string{"kept": "c[{6}]", "trimmed": "c[{3}]"} { // without the rows, only later keys are known
 		t.Run(keep, func(t *testing.T) {
 			s := newSubscribed(t, sandbox.Readings{})
@@ -165,6 +167,7 @@ func TestTwoLateEdgesInOneWindow(t *testing.T) {
 }
 
 func TestTenantsThatShareACustomerAddTheirLevels(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "c", "classic", "disk")
 	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_c'), ('cus_b', 'cus_c')`)
@@ -177,6 +180,7 @@ func TestTenantsThatShareACustomerAddTheirLevels(t *testing.T) {
 
 // A tenant whose level never changes still takes it to its next customer.
 func TestLevelFollowsATenantToAnotherCustomer(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "disk")
 	s.subscribe(time.Hour, "b", "classic", "disk")

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 const sentTotalSQL = `SELECT coalesce(sum((payload ->> 'value')::int), 0)::text FROM weir.outbox`
 
 // Neither Stripe's list nor a recent event shows these subscriptions. The second customer is named later.
 func TestSubscriptionOnATestClock(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	var customers []string
 	for range 2 {
@@ -30,6 +32,7 @@ func TestSubscriptionOnATestClock(t *testing.T) {
 }
 
 func TestDoctorReportsASubscriberWhoStaysFree(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	const start = -30 * time.Hour
 	price := s.ask(start, http.MethodPost, "/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&"+
@@ -45,6 +48,7 @@ func TestDoctorReportsASubscriberWhoStaysFree(t *testing.T) {
 }
 
 func TestSteadyLevelHasNotFallenSilent(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(-60*time.Hour, "a", "classic", "tokens")
 	s.use(-50*time.Hour, "a", "tokens", 1)

@@ -173,6 +173,7 @@ func TestPeriodsAreLearnt(t *testing.T) {
 }
 
 func TestEdgesFollowTheCustomer(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "seats")
 	s.subscribe(time.Hour, "b", "classic", "seats")
@@ -189,6 +190,7 @@ func TestEdgesFollowTheCustomer(t *testing.T) {
 
 // The edge of a customer who had left the tenant begins no period, even if it has passed before a relay notices.
 func TestEdgeOfAnEarlierCustomerRestartsNoTotal(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "tokens")
 	s.subscribe(time.Hour, "b", "classic", "tokens")
@@ -243,6 +245,7 @@ func TestLevelsAreRepeatedOncePerPeriod(t *testing.T) {
 }
 
 func TestConflictingPeriodsFailDoctor(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "hand", "classic", "seats")
 	s.subscribe(0, "two", "classic", "seats")
@@ -258,6 +261,7 @@ func TestConflictingPeriodsFailDoctor(t *testing.T) {
 }
 
 func TestPeriodsNeedPermissions(t *testing.T) {
+	pgtest.Long(t)
 	for name, tt := range map[string]struct {
 		allow       []string
 		edges, says string

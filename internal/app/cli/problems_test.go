@@ -130,6 +130,7 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 }
 
 func TestProblemsNameTenantAndAmount(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	s := troubled(t)
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload)
@@ -197,6 +198,7 @@ func TestFailingCustomersAreNoOutage(t *testing.T) {
 
 // Rounds of invoices that have failed for an hour fail doctor with their error, across restarts, until one succeeds.
 func TestFailingRoundsAreOverdue(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	b.env = append(b.env, "WEIR_RECONCILE_INTERVAL=1s")
@@ -227,6 +229,7 @@ func TestFailingRoundsAreOverdue(t *testing.T) {
 
 // A job that can't read from the provider has no success, and becomes overdue with the provider's error.
 func TestOutageIsNoSuccess(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	b.env = append(b.env, "WEIR_RECONCILE_INTERVAL=250ms", "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", "usage: {meters: {tokens: {}}}"))
@@ -261,6 +264,7 @@ func TestOutageIsNoSuccess(t *testing.T) {
 
 // A lower interval holds at once, for sums, invoices and periods.
 func TestLowerIntervalHoldsAtOnce(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	b.env = append(b.env, "WEIR_HTTP_LISTEN=off", "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", "usage: {meters: {tokens: {}}}"))

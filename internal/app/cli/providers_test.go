@@ -18,6 +18,7 @@ import (
 
 // A subscription gives edges only once its first invoice is paid, and then from its start.
 func TestDeclinedFirstPaymentGivesNoEdges(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	fee := s.ask(0, "POST", "/v1/prices",
 		"currency=usd&unit_amount=900&product_data[name]=p&recurring[interval]=day").ID
@@ -43,6 +44,7 @@ func TestDeclinedFirstPaymentGivesNoEdges(t *testing.T) {
 
 // One call to weir sandbox gives an invoice that weir checks, although the database's clock hasn't moved.
 func TestSandboxClosesThePeriod(t *testing.T) {
+	pgtest.Long(t)
 	for provider, settings := range map[string]string{
 		"stripe":    "key: sk_test_weir",
 		"metronome": "mode: test, token: " + metronome.Token,
@@ -84,6 +86,7 @@ reconcile: {interval: 1ms}`, provider, address, settings))
 }
 
 func TestSubscriptionsAreListedIfEventsFail(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.subscribe(0, "a", "classic", "seats")
 	_, err := s.sandbox.AddFault(fault.Rule{Match: fault.Match{PathPrefix: "/v1/events"},
@@ -96,6 +99,7 @@ func TestSubscriptionsAreListedIfEventsFail(t *testing.T) {
 
 // Usage until a customer's deletion is written off by the policy, and later usage raises nothing.
 func TestDeletedCustomerLeavesNoProblem(t *testing.T) {
+	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{DeletedUnlisted: true})
 	configure(t, s.cli, `
 reconcile: {interval: 1ms, grace: 1ms, requests_per_hour: 100000000}

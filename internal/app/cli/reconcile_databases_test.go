@@ -21,6 +21,7 @@ func onAccount(t *testing.T, url string, entries ...string) *cli {
 }
 
 func TestReconcileAndRecoverInSeveralDatabases(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	eu := newBilling(t, sandbox.Config{})
 	us := &billing{cli: eu.cli, db: pgtest.Migrated(t), stripe: eu.stripe, hour: eu.hour, refs: 100}

@@ -38,6 +38,7 @@ func (c *consumer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 const agedSQL = `UPDATE weir.deliveries SET from_state = state, cleared_at = now() - interval '3 days' WHERE attention`
 
 func TestRejectedMessagesAreSentAgain(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for order, tt := range map[machine.Order]struct{ all, rejected int }{
 		machine.BestEffort: {320, 300}, machine.PerKey: {50, 30}, machine.StopTheLine: {50, 1},
@@ -145,6 +146,7 @@ func (b *billing) reject(id int64) string {
 }
 
 func TestRejectedUsageIsBilledOnce(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	given, plain := b.enqueue("cus_1"), b.enqueue("cus_1")
@@ -176,6 +178,7 @@ func TestCorrectionBeforeACopyIsRejected(t *testing.T) {
 }
 
 func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
+	pgtest.Long(t)
 	b, enqueue := lateBilling(t)
 	b.run("run", "--once").wants(exitOK)
 	enqueue(7)
@@ -192,6 +195,7 @@ func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
 }
 
 func TestOnlyAPlausibleCorrectionNeedsConsent(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, later := range []struct {
 		name, tenant, customer, kind, ref string

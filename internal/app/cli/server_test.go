@@ -70,6 +70,7 @@ func TestDoctorFindsPendingSettings(t *testing.T) {
 
 // Postgres stops all writes when the ids of any one database are about to wrap around.
 func TestDoctorFindsWraparound(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	address, exec := ownServer(t, map[string]string{"autovacuum": "off"})
 	c := newCLI(t, "WEIR_DATABASE_URL="+address.String())
@@ -87,6 +88,7 @@ func TestDoctorFindsWraparound(t *testing.T) {
 
 // The optional checks of PL/pgSQL stop neither the migrations nor the functions that run in a producer's session.
 func TestWorksWithExtraErrors(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.New(t)
 	db.Exec(t, `ALTER DATABASE `+db.Name()+` SET plpgsql.extra_errors = 'all'`)

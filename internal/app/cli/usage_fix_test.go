@@ -66,6 +66,7 @@ func TestUsageIsCorrectedAndWrittenOff(t *testing.T) {
 
 // A flush for a tenant that doesn't exist isn't a success, and a change of mode counts the windows of attached tables.
 func TestFlushAndModeTellTheTruth(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `CREATE TABLE public.requests (account text, at timestamptz); INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)

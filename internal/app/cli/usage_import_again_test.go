@@ -87,6 +87,7 @@ func TestUsageImportOfAMarkerAsID(t *testing.T) {
 
 // Each refused line is an event of its own, in whichever part and round it is corrected.
 func TestUsageImportOfRefusedLinesInParts(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	refused, again := filepath.Join(im.dir, "bad.ndjson"), filepath.Join(im.dir, "again.ndjson")
@@ -125,6 +126,7 @@ func TestUsageImportOfADimensionInCapitals(t *testing.T) {
 
 // A copy of a file is recognised by its lines, whatever its name is.
 func TestUsageImportOfACopy(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.lines("march.csv", "value", "1 2 2").wants(exitOK, "3 recorded")

@@ -29,6 +29,7 @@ func wantsRecorded(t *testing.T, db *pgtest.DB, meter, want string) {
 
 // A file gives the rows of the clean file, or nothing until it gets the flag that the message names.
 func TestUsageImportOfSavedFiles(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	const clean = "tenant_key,meter,value,at\nann,METER,2048,2026-03-01T09:15:00Z\nbob,METER,7.25,2026-03-01T11:45:00Z\n"

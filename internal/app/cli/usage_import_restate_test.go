@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // export imports lines of "DAY,VALUE" in March, with an id behind them if the first has one.
@@ -36,6 +37,7 @@ func (im importer) days(want string, rows int) {
 }
 
 func TestUsageImportRestatesAnExport(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.export("daily.csv", "1,700 2,500").wants(exitOK)
@@ -101,6 +103,7 @@ func TestUsageImportRestatesOnlyWhatItKnows(t *testing.T) {
 }
 
 func TestUsageImportKnowsRestatedLines(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.export("daily.csv", "1,1200 2,30").wants(exitOK)
@@ -141,6 +144,7 @@ func TestUsageImportKnowsTheLatestVersionOfAnID(t *testing.T) {
 
 // Whatever the earlier exports were, the usage is that of the latest, and repeating it in any way adds nothing.
 func TestUsageImportFollowsRandomExports(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, ids := range []string{"", ",a ,b ,c ,d"} {
 		im := newImporter(t)

@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // With the settings of docs/levels.md, Stripe bills level × time, and a late level corrects that. The page's SQL runs.
 func TestRunBillsLevels(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "storage"}}})

@@ -197,6 +197,7 @@ func TestSeparateDatabasesLearnWhatWasLost(t *testing.T) {
 
 // The provider keeps one level for a customer, whichever databases its tenants are in.
 func TestDoctorFindsLevelsInTwoDatabases(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	s := newTwoShards(t, pgtest.Migrated(t), pgtest.Migrated(t))
 	const level = `INSERT INTO weir.windows (source, tenant_key, meter, from_at, to_at, dimensions, aggregate, rows, value, total, last_at)

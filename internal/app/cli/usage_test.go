@@ -195,6 +195,7 @@ func TestUsageAdoptWarns(t *testing.T) {
 
 // A tenant's usage is enqueued before its hour is over.
 func TestUsageFlush(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	c.run("usage", "flush").wants(exitUsage, "no tenant is given")

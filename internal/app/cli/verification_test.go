@@ -38,6 +38,7 @@ func (c *cli) comesToSay(command string, texts ...string) (out string) {
 
 // Relays verify where they may, deliver in any case, and no verdict claims what they haven't checked.
 func TestVerificationIsOnWhereItMayBe(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	const unverified = "weir has lost no item, but the provider's count isn't fully verified."
 	for name, tt := range map[string]struct {

@@ -112,6 +112,7 @@ func (s *site) awaitText(path, text string) {
 }
 
 func TestLongActIsStoppedAndTakenUp(t *testing.T) {
+	pgtest.Long(t)
 	n := max(2100, manyItems(t)/100)
 	s := newStripeSite(t)
 	s.stage(n, "a", "meter_inactive")

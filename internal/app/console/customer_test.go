@@ -61,6 +61,7 @@ VALUES ('stripe', 'test', 'cus_Qa81', 'in_1PqX', $1, $1, $2, $3, $4, $5, jsonb_b
 }
 
 func TestCustomersPageLeadsFromTheInvoiceToTheRows(t *testing.T) {
+	pgtest.Long(t)
 	s := newStripeSite(t, "http.console.redact=key")
 	begins := s.billed()
 	s.get("/customer").is(http.StatusOK).has("Find out why")

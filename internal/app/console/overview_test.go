@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -22,6 +23,7 @@ SELECT 1, date_trunc('minute', now()) - n * interval '1 minute', 'eu', 29000 + 9
     ON CONFLICT DO NOTHING`
 
 func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
+	pgtest.Long(t)
 	p := newPlant(t)
 	p.shows("/", `No relay runs\.`, `\[stopped\]`)
 	stop := p.relay()

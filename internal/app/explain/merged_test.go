@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -146,6 +147,7 @@ func TestMergedLevels(t *testing.T) {
 
 // Each change concerns the first of three windows, whose first item is 1.
 func TestWindowsThatStayWhole(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	const line = `INSERT INTO weir.invoice_lines
 		(exporter, mode, customer, invoice, part, meter, status, result, lacks, period_start, period_end, facts)

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -157,6 +158,7 @@ func TestEachDifferenceToTheLineHasItsName(t *testing.T) {
 
 // Retention removes rows, then windows or items. The page goes by what is left, and says so.
 func TestWhatIsRemovedIsSaid(t *testing.T) {
+	pgtest.Long(t)
 	for gone, want := range map[string]struct{ bill, note string }{
 		"windows": {"tokens 30 = 30 = 30", "no longer keeps all hourly totals"},
 		"items":   {"tokens 30 = 30 = 30", "no longer keeps the items for 30"},

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/effort"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // paidJob is an event, and what each of two tenants has paid for it.
@@ -30,6 +31,7 @@ func (p *paidJob) change(to job, tenant int) {
 // The tenant of all rows changes, a lookup is locked, and data migrations run or the billed column is replaced and
 // filled bit by bit. A relay comes at any time. Nobody is called.
 func TestCorrectionsAgreeWithWhatWasPaid(t *testing.T) {
+	pgtest.Long(t)
 	for i := range effort.Pick[uint64](8, 40) {
 		seed := *firstSeed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

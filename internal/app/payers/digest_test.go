@@ -56,6 +56,7 @@ func crowd(t *testing.T) (w *world, scans func(table string, do func()) float64)
 
 // While nothing changes, a copy reads the accounts once, and neither it nor a round of periods reads the free tenants.
 func TestFreeAccountsCostOneScan(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	w, scans := crowd(t)
 	idle := func() {
@@ -112,6 +113,7 @@ func TestFreeAccountsCostOneScan(t *testing.T) {
 
 // Of an idle usage.customers_query, only the rows with a customer are computed. What can change a bill still arrives at once.
 func TestIdleQueryIsOnlyGlancedAt(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	w, _ := crowd(t)
 	w.mirror.View = follow.CustomersView
@@ -163,6 +165,7 @@ func TestNewsReadsNoFreeUsageOfOthers(t *testing.T) {
 // Between its minutes, a large view is only read after a write to its tables. Each hour, its copy is only compared after
 // a write to that.
 func TestUnwrittenTablesRest(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	w, scans := crowd(t)
 	write := func(sql string) { w.exec(sql + `; SELECT pg_stat_force_next_flush()`) }

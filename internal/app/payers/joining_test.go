@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // The tenant a has used 3,000 and b 21,000 when the application changes who pays. Then b uses 5.
 func TestWhoOwesItsPast(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	const (
 		apart = `('a', 'cus', true), ('b', NULL, NULL)`
@@ -70,6 +72,7 @@ func TestAJoinThatWasBilledStays(t *testing.T) {
 
 // weir bills the first period of whoever subscribes after a cutover, and tells the old job so from the start.
 func TestSignUpAfterACutover(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for aggregate, want := range map[string]string{
 		"max":    "back seats 12, free seats 12, new seats 12",

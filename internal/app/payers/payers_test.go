@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -406,6 +407,7 @@ func TestMistypedCustomerMakesNothingFree(t *testing.T) {
 
 // The subscription is in its second period when a free tenant gets its customer.
 func TestJoiningTenantKeepsItsFreePast(t *testing.T) {
+	pgtest.Long(t)
 	const join = `UPDATE accounts SET customer = 'cus_a' WHERE tenant_key = 'free';`
 	for name, tt := range map[string]struct{ change, want string }{
 		"it joins the other":   {change: join, want: "cus_a tokens 3"},

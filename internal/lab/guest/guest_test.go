@@ -30,6 +30,7 @@ type harm struct {
 }
 
 func TestApplicationDoesNotNotice(t *testing.T) {
+	pgtest.Long(t)
 	h := newHost(t)
 	for _, level := range []pgx.TxIsoLevel{pgx.Serializable, pgx.RepeatableRead, pgx.ReadCommitted} {
 		t.Run(string(level), func(t *testing.T) {

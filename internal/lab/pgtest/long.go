@@ -1,13 +1,24 @@
 package pgtest
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
-// Long leaves a test to make test-all: it takes many seconds, or needs more than Go and Postgres. Call it first, in a
+// Long leaves a test to make test-all: it takes over a second, or needs more than Go and Postgres. Call it first, in a
 // top-level test or in a helper that such a test calls.
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
+	}
+}
+
+// LongCore is Long for a test that make test-newest runs too, with the short tests of the Makefile's CORE.
+func LongCore(t testing.TB) {
+	t.Helper()
+	if os.Getenv("WEIR_TEST_CORE") == "" {
+		Long(t)
 	}
 }
 
