@@ -166,6 +166,10 @@ func (r *round) untilNext() time.Duration {
 	if r.denied() {
 		pause = roundsIfDenied * r.Interval
 	}
+	if r.failure() != nil { // soon after an outage, but ever less often, so that a lasting failure spares the requests
+		overdue := r.now.Sub(r.ReadAt) - r.Interval
+		pause = min(r.Interval, max(3*time.Minute, overdue/10))
+	}
 	if r.moreToConfirm || r.databaseMissing || errors.Is(r.problem, errMore) {
 		pause = min(r.Interval, time.Minute)
 	}
