@@ -35,28 +35,27 @@ BEGIN
                      WHERE (source, meter, reason, usage ->> 'key') = ($1, $2, 'invalid', key)
                        AND usage ->> 'tenant_key' IS NULL AND usage ->> 'reason' IS NULL AND tenant IS NOT NULL
                  RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', tenant)) AS r, noted_at)
-                SELECT weir.record_changes($1, NULL, ARRAY[r], noted_at, '') FROM found$q$, rows) USING m.source, m.meter;
+                SELECT weir.record_changes($1, NULL, ARRAY[r], noted_at, 'approved') FROM found$q$, rows) USING m.source, m.meter;
         END IF;
         CONTINUE WHEN m.unread IS NULL;
 
         LOCK weir.usage IN ACCESS SHARE MODE;
         trimmed := (SELECT coalesce(max(newest), '-infinity') FROM weir.usage_partitions WHERE emptied_at IS NOT NULL);
-        hold := CASE WHEN m.trusted_at > trimmed THEN '' ELSE 'missed' END;
+        hold := CASE WHEN m.trusted_at > trimmed THEN 'approved' ELSE 'missed' END;
         IF kind = 'span' THEN
             EXECUTE format('LOCK %s IN SHARE MODE', m.mapping ->> 'table');
             EXECUTE format('SELECT weir.end_spans($1, $2, ARRAY(SELECT key FROM %s t))', rows) USING m.source, m.meter;
             EXECUTE format($q$
-                SELECT weir.record_span(jsonb_populate_record(r, '{"kind": "drift"}'), clock_timestamp(), false)
+                SELECT weir.record_span(r, clock_timestamp(), 'reread')
                   FROM %s t JOIN weir.spans s USING (meter, key)
-                 WHERE (seen ->> 'until')::timestamptz > now() AND (seen_at < $1 OR $2 AND kind = 'span')$q$, rows)
+                 WHERE (seen ->> 'until')::timestamptz > now() AND (seen_at < $1 OR $2 AND NOT t.excluded)$q$, rows)
               USING CASE WHEN lower(m.unread) < m.mapped_from THEN m.remapped_at END, weir.varies(m.mapping);
             EXECUTE format($q$
-                SELECT weir.record_changes($1, array_agg(ROW(t.meter, kind, NULL, NULL, NULL, NULL, NULL, NULL, t.key,
-                                                             NULL)::weir.reading), array_agg(r), clock_timestamp(),
-                                           CASE WHEN seen IS NULL THEN $2 ELSE '' END)
+                SELECT weir.record_changes($1, array_agg(weir.new_reading(t.meter, kind, t.key)), array_agg(r), clock_timestamp(),
+                                           CASE WHEN seen IS NULL THEN $2 ELSE 'approved' END)
                   FROM %s t LEFT JOIN weir.spans s USING (meter, key)
                  WHERE coalesce(until > now() OR (seen ->> 'until')::timestamptz <> until, until > began)
-                   AND (seen IS NOT NULL OR value <> 0 AND ($2 = '' OR until > now() - interval '90 days'))
+                   AND (seen IS NOT NULL OR value <> 0 AND ($2 = 'approved' OR until > now() - interval '90 days'))
                  GROUP BY seen IS NULL$q$, rows)
               USING m.source, hold;
         ELSIF kind LIKE '%counters' THEN -- nobody knows what they have gained
@@ -85,16 +84,17 @@ BEGIN
                     WINDOW own AS (PARTITION BY key)
                 )
                 SELECT array_agg(r)
-                  FROM (SELECT ROW($1, $2, NULL, tenant_key, coalesce(level, trim_scale(round(lacking, 20) / copies)),
-                                   at, NULL, dimensions, key, NULL)::weir.reading AS r, row_number() OVER () AS i
+                  FROM (SELECT weir.new_reading($1, $2, key, tenant_key, at, dimensions,
+                                                coalesce(level, trim_scale(round(lacking, 20) / copies))) AS r,
+                               row_number() OVER () AS i
                           FROM compared, abs(CASE $2 WHEN 'count' THEN lacking ELSE 1 END) copies,
                                generate_series(1, copies)
-                         WHERE CASE WHEN level IS NOT NULL THEN unseen ELSE differs OR $5 = '' AND lacking > 0 END) u
+                         WHERE CASE WHEN level IS NOT NULL THEN unseen ELSE differs OR $5 = 'approved' AND lacking > 0 END) u
                  GROUP BY i / 50000$q$, rows)
-                USING m.meter, kind, m.unread * tstzrange(CASE WHEN hold <> '' THEN trimmed END, NULL, '()'),
+                USING m.meter, kind, m.unread * tstzrange(CASE WHEN hold = 'missed' THEN trimmed END, NULL, '()'),
                       m.source, hold
             LOOP
-                PERFORM weir.record_changes(m.source, NULL, missed, CASE hold WHEN '' THEN '-infinity' ELSE now() END, hold);
+                PERFORM weir.record_changes(m.source, NULL, missed, CASE hold WHEN 'approved' THEN '-infinity' ELSE now() END, hold);
             END LOOP;
         END IF;
         UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);

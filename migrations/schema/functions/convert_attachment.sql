@@ -46,7 +46,7 @@ BEGIN
         EXECUTE format('DROP VIEW weir.%I', c.view);
     END LOOP;
     -- Rows that weren't final may be inside the new filter.
-    EXECUTE format('SELECT weir.record_changes($1, NULL, ARRAY(%s), now(), '''')',
+    EXECUTE format('SELECT weir.record_changes($1, NULL, ARRAY(%s), now(), ''approved'')',
                    weir.readings_sql(ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name),
                                      format('(SELECT * FROM %s WHERE weir_xact = ''1'')', relation))) USING name;
     EXECUTE format('ALTER TABLE %s DROP COLUMN weir_xact', relation);

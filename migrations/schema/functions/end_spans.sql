@@ -4,7 +4,7 @@ CREATE OR REPLACE FUNCTION weir.end_spans(source text, meter_name text, left_key
  LANGUAGE sql
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-SELECT weir.record_span(jsonb_populate_record(NULL::weir.reading, seen), clock_timestamp(), true)
+SELECT weir.record_span(weir.stored_reading(seen), clock_timestamp(), 'deleted')
   FROM weir.spans
  WHERE starts_with(key, source || ':') AND meter = coalesce(meter_name, meter)
    AND NOT EXISTS (SELECT FROM unnest(left_keys) k WHERE k = key)

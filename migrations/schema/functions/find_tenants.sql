@@ -10,17 +10,18 @@ DECLARE
     batch record;
 BEGIN
     FOR batch IN
-        SELECT source, meter, hold, array_agg(id) AS ids,
+        SELECT source, meter, handling, array_agg(id) AS ids,
                weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass, array_agg(data)) AS rows
-          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter), concat(usage ->> 'reason') hold
+          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter),
+               coalesce(usage ->> 'reason', 'approved') handling
          WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked') AND weir.is_followed(m)
-         GROUP BY source, meter, m.*, m.mapping, hold, id / 10000
+         GROUP BY source, meter, m.*, m.mapping, handling, id / 10000
     LOOP
         WITH found AS (
             DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
              WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL
-         RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', j -> 'weir_known')) AS r, noted_at)
-        SELECT count(weir.record_changes(batch.source, NULL, ARRAY[r], noted_at, batch.hold)) FROM found INTO batch.hold;
+         RETURNING weir.stored_reading(usage || jsonb_build_object('tenant_key', j -> 'weir_known')) AS r, noted_at)
+        SELECT count(weir.record_changes(batch.source, NULL, ARRAY[r], noted_at, batch.handling)) FROM found INTO batch.handling;
         UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked'
            AND NOT batch.rows[1] ? 'weir_locked';
     END LOOP;

@@ -9,10 +9,10 @@ CREATE OR REPLACE FUNCTION weir.measure_change(m weir.followed_meters, w weir.wa
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    o         weir.reading := jsonb_populate_record(NULL::weir.reading, w.was -> 0);
-    n         weir.reading := jsonb_populate_record(NULL::weir.reading, w.was -> 1);
+    o         weir.reading := weir.stored_reading(w.was -> 0);
+    n         weir.reading := weir.stored_reading(w.was -> 1);
     remapped  boolean := jsonb_array_length(w.was) > 2;
-    base      weir.reading := jsonb_populate_record(NULL::weir.reading, coalesce(w.was -> 2, w.was -> 0));
+    base      weir.reading := weir.stored_reading(coalesce(w.was -> 2, w.was -> 0));
     looked_up boolean := weir.has_lookup(m.mapping ->> 'tenant');
     era       weir.followed_meters := jsonb_populate_record(m, CASE WHEN remapped THEN m.earlier ELSE '{}' END);
     varies    boolean := weir.varies(era.mapping);
@@ -31,8 +31,7 @@ DECLARE
 BEGIN
     SELECT array_agg(ctid) AS places, coalesce(sum(value), 0) AS billed, coalesce(sum(seen), 0) AS seen,
            (remapped OR o.at < m.remapped_at) AND (bool_or(whole) OR coalesce(base.at, o.at) >= m.shared_from) AS whole,
-           array_agg(ROW(meter, n.kind, NULL, tenant_key, value, at, NULL, dimensions, key, NULL)::weir.reading
-                     ORDER BY noted_at) AS shares
+           array_agg(weir.new_reading(meter, n.kind, key, tenant_key, at, dimensions, value) ORDER BY noted_at) AS shares
       INTO noted
       FROM weir.row_shares
      WHERE (key, meter) = (o.key, w.meter) AND noted_at <= w.noted_at
@@ -110,7 +109,7 @@ BEGIN
         bill := bill || share;
     END LOOP;
     IF n.value <> 0 AND NOT weir.recordable(n) THEN -- it waits as invalid
-        PERFORM weir.record_changes(w.source, NULL, ARRAY[n], w.noted_at, '');
+        PERFORM weir.record_changes(w.source, NULL, ARRAY[n], w.noted_at, 'approved');
         n.value := 0;
     END IF;
     bill := bill || n;

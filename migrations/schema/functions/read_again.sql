@@ -11,7 +11,7 @@ BEGIN
         WITH taken AS (DELETE FROM weir.waiting_usage
                         WHERE (source, meter) = (m.source, m.meter) AND columns IS NOT NULL AND reason = ANY (reasons) RETURNING *)
         SELECT array_agg(o) FILTER (WHERE was IS NOT NULL) AS olds,
-               array_agg(n) FILTER (WHERE data IS NOT NULL) AS news, noted_at, usage ->> 'reason' AS hold
+               array_agg(n) FILTER (WHERE data IS NOT NULL) AS news, noted_at, coalesce(usage ->> 'reason', 'usual') AS handling
           FROM taken, LATERAL ( -- a column that is renamed since also gets its new name
                SELECT was || coalesce(jsonb_object_agg(attname, was -> key), '{}') AS o,
                       data || coalesce(jsonb_object_agg(attname, data -> key), '{}') AS n
@@ -22,7 +22,7 @@ BEGIN
          ORDER BY noted_at
     LOOP
         PERFORM weir.record_rows(m, (m.mapping ->> 'table')::regclass, waited.olds, waited.news, waited.noted_at,
-                                 waited.hold);
+                                 waited.handling);
         IF EXISTS (SELECT FROM weir.waiting_usage
                     WHERE (reason, source, meter, noted_at) = ('locked', m.source, m.meter, waited.noted_at)) THEN
             RAISE lock_not_available;

@@ -19,7 +19,7 @@ BEGIN
                AND tenant IN ('', tenant_key) AND row_key IN ('', key)
          RETURNING *
         LOOP
-            PERFORM weir.record_changes(name, NULL, array_agg(r), clock_timestamp(), '')
+            PERFORM weir.record_changes(name, NULL, array_agg(r), clock_timestamp(), 'approved')
                FROM weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, t.value) r;
             INSERT INTO weir.row_notes (meter, key, row_at, note) VALUES (t.meter, t.key, t.at, 'decided');
             RETURN NEXT t;

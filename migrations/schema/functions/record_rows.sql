@@ -1,6 +1,6 @@
 -- Is weir.record_changes for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
 -- them by halving.
-CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, hold text)
+CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, handling text)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -51,15 +51,15 @@ BEGIN
     END IF;
     IF waited.id IS NOT NULL THEN
         PERFORM weir.record_rows(m, relation, CASE WHEN waited.was IS NOT NULL THEN ARRAY[waited.was] END, news, moment,
-                                 coalesce(waited.usage ->> 'reason', hold));
+                                 coalesce(waited.usage ->> 'reason', handling));
     ELSIF query IS NOT NULL THEN
-        PERFORM weir.record_changes(m.source, before, after, moment, hold);
+        PERFORM weir.record_changes(m.source, before, after, moment, handling);
     ELSIF half > 0 THEN
-        PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, hold),
-                weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, hold);
-    ELSIF (hold = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
+        PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, handling),
+                weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, handling);
+    ELSIF (handling = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
-        SELECT m.source, m.meter, cause, jsonb_build_object('reason', hold), o, n, moment,
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual')), o, n, moment,
                (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
                   FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
           FROM unnest(olds, news) r (o, n)

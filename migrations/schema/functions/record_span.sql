@@ -1,6 +1,11 @@
 -- Bills a row with a start and an end as it is now. These are the rules for such rows.
--- The kind drift says that the row is unchanged. If a lookup or new settings give it another value, that holds from now on.
-CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, deleted boolean)
+-- change says what has happened to the row:
+--
+--   written  it was inserted or updated
+--   deleted  it ends now
+--   reread   it is unchanged. If a lookup or new settings give it another value, that holds from now on
+--   moving   a data migration has written it, which can end or start it, but changes no quantity
+CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, change text)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -15,7 +20,7 @@ DECLARE
     steps weir.reading[]; -- the levels to record
     cut   timestamptz;    -- the new reading holds from here on
 BEGIN
-    IF n.kind = 'drift' AND NOT weir.measurable(n, false) THEN
+    IF change = 'reread' AND NOT weir.measurable(n, false) THEN
         RETURN;
     END IF;
     -- Unlike a SELECT, this takes no predicate lock.
@@ -24,17 +29,17 @@ BEGIN
     IF moment < now() AND moment < known.seen_at THEN -- the change has waited, and a later one is recorded
         RETURN;
     END IF;
-    o := jsonb_populate_record(o, known.seen);
-    IF deleted THEN
+    o := weir.stored_reading(known.seen);
+    IF change = 'deleted' THEN
         n := o;
         n.until := least(o.until, moment);
-    ELSIF n.kind = 'drift' THEN
+    ELSIF change = 'reread' THEN
         IF o.value = n.value THEN
             RETURN;
         END IF;
-        n := jsonb_populate_record(n, CASE WHEN weir.measurable(o, false) THEN known.seen - 'value' ELSE '{}' END);
+        n := jsonb_populate_record(n, CASE WHEN weir.measurable(o, false) THEN to_jsonb(o) - 'value' ELSE '{}' END);
         cut := moment;
-    ELSIF n.kind = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
+    ELSIF change = 'moving' THEN
         IF o.value IS NOT NULL AND o.until > moment THEN
             n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
             n.value := o.value;
@@ -46,10 +51,11 @@ BEGIN
             RETURN;
         END IF;
     END IF;
-    IF n.reason = o.reason AND greatest(o.until, n.until) <= moment AND n.at < o.until THEN -- it ended before its parent moved
+    IF n.lookup = o.lookup AND greatest(o.until, n.until) <= moment AND n.at < o.until THEN -- it ended before its parent moved
         n.tenant_key := o.tenant_key;
     END IF;
     n.kind := 'span';
+    n.reason := NULL;
     n.began := greatest(n.began, o.began);
     cut := CASE
         WHEN cut IS NOT NULL THEN cut
@@ -87,12 +93,12 @@ BEGIN
       FROM unnest(steps), LATERAL (VALUES (value, at), (0, until)) l (level, since)
      WHERE since < '2200-01-01Z';
     -- A change that waits needs the pieces, or it would bill the row again.
-    IF deleted AND (o.key IS NULL OR NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C")) THEN
+    IF change = 'deleted' AND (o.key IS NULL OR NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C")) THEN
         DELETE FROM weir.spans WHERE (meter, key) = (known.meter, known.key);
     ELSE
         INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
             ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), pieces = to_jsonb(kept),
-                                                   seen_at = CASE WHEN deleted THEN known.seen_at ELSE moment END;
+                                                   seen_at = CASE WHEN change = 'deleted' THEN known.seen_at ELSE moment END;
     END IF;
 END
 $function$;

@@ -40,17 +40,17 @@ BEGIN
         FOR run IN -- a running row follows its parent
             SELECT r.*
               FROM (SELECT array_agg(seen) AS runs, weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass,
-                                                                      array_agg((seen ->> 'reason')::jsonb)) AS rows
-                      FROM weir.spans
+                                                                      array_agg(stored.lookup)) AS rows
+                      FROM weir.spans s, weir.stored_reading(seen) stored
                      WHERE seen ->> 'until' > to_char(now() - interval '1 day', 'YYYY-MM-DD') COLLATE "C"
-                       AND meter = m.meter AND starts_with(key, m.source || ':') AND seen ->> 'reason' LIKE '{%') a,
+                       AND s.meter = m.meter AND starts_with(s.key, m.source || ':') AND stored.lookup IS NOT NULL) a,
                    unnest(runs, rows) u (was, j), weir.spans s,
-                   jsonb_populate_record(NULL::weir.reading, was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
+                   weir.stored_reading(was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
              WHERE j ->> 'weir_known' <> was ->> 'tenant_key' AND r.until > clock_timestamp() AND weir.recordable(r)
                AND (s.meter, s.key, s.seen) = (m.meter, r.key, was)
                FOR UPDATE OF s SKIP LOCKED
         LOOP
-            PERFORM weir.record_span(run, clock_timestamp(), false);
+            PERFORM weir.record_span(run, clock_timestamp(), 'written');
         END LOOP;
     END LOOP;
     PERFORM weir.find_tenants(false);

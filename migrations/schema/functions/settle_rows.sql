@@ -25,8 +25,8 @@ BEGIN
             w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
             INSERT INTO weir.waiting_usage OVERRIDING SYSTEM VALUE SELECT w.*;
         ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN
-            PERFORM weir.record_changes(w.source, NULL, ARRAY[jsonb_populate_record(NULL::weir.reading, w.usage)],
-                                        w.noted_at, CASE WHEN bill THEN '' ELSE 'moving' END);
+            PERFORM weir.record_changes(w.source, NULL, ARRAY[weir.stored_reading(w.usage)],
+                                        w.noted_at, CASE WHEN bill THEN 'approved' ELSE 'moving' END);
         END IF;
     END LOOP;
     PERFORM weir.measure_changes(10000);

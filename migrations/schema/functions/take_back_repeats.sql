@@ -42,7 +42,7 @@ BEGIN
       JOIN paid USING (key, at)
      WHERE jsonb_array_length(payers) = 1 AND (cause = 'differs' OR together >= 5);
 
-    PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, '')
+    PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, 'approved')
        FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r
       WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment)
       GROUP BY t.tenant_key, date_trunc('hour', t.at);

@@ -1,8 +1,14 @@
--- Only a type: what a row of a followed table says about one meter. The value is NULL outside the filter. The kind is
--- span, counters, restarting_counters, or for events the meter's aggregate. The reason says why it is set aside.
--- If a mapping varies, the kind first ends in ! where the row's own columns keep it outside the filter.
--- A counter keeps its value outside the filter, and has an until there.
--- For a span, or if a lookup has found no tenant, the reason first holds the JSON with which to ask again.
+-- Only a type: what a row of a followed table says about one meter.
+--
+--   kind      span for a row with a start and an end; a name that ends in counters; or an event's aggregate
+--   began     usage before this time isn't billed. NULL: the row has no such bound
+--   value     NULL outside the filter, except for a counter
+--   until     a span's end, which is infinity while it runs
+--   reason    why the usage is set aside
+--   lookup    the columns with which to look up the tenant again. Only a span has them, or a row without a tenant
+--   excluded  the row's own columns keep it outside the filter, whatever a lookup says. See weir.varies
+--   paused    the counter is outside the filter
 CREATE VIEW weir.reading AS
 SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
-  NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason WHERE false;
+  NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason,
+  NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused WHERE false;

@@ -1,0 +1,3373 @@
+-- +goose Up
+
+-- The triggers of followed tables must not run while the functions that they call are replaced.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    followed regclass;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR followed IN
+        SELECT DISTINCT tgrelid
+          FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
+    LOOP
+        IF NOT has_table_privilege(followed, 'UPDATE, DELETE, TRUNCATE') THEN
+            RAISE EXCEPTION 'this migration renews weir''s triggers on %: run it as a role that owns that table and '
+                            'the schema weir', followed;
+        END IF;
+        EXECUTE format('LOCK %s IN SHARE ROW EXCLUSIVE MODE', followed);
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
+DROP FUNCTION weir.difference;
+DROP FUNCTION weir.record_changes;
+DROP FUNCTION weir.record_rows;
+DROP FUNCTION weir.record_span;
+
+-- Only a type: what a row of a followed table says about one meter.
+--
+--   kind      span for a row with a start and an end; a name that ends in counters; or an event's aggregate
+--   began     usage before this time isn't billed. NULL: the row has no such bound
+--   value     NULL outside the filter, except for a counter
+--   until     a span's end, which is infinity while it runs
+--   reason    why the usage is set aside
+--   lookup    the columns with which to look up the tenant again. Only a span has them, or a row without a tenant
+--   excluded  the row's own columns keep it outside the filter, whatever a lookup says. See weir.varies
+--   paused    the counter is outside the filter
+CREATE OR REPLACE VIEW weir.reading AS
+SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
+  NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason,
+  NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused WHERE false;
+
+-- +goose StatementBegin
+-- Returns the new reading of an event or a counter whose tenant was set to NULL. Anonymising a row refunds nothing: it
+-- stays with its tenant, and its value can only rise.
+CREATE OR REPLACE FUNCTION weir.anonymised(old weir.reading, new weir.reading)
+ RETURNS weir.reading
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+BEGIN
+    new.tenant_key := old.tenant_key;
+    new.value := greatest(old.value, new.value);
+    new.lookup := NULL;
+    RETURN new;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.anonymised FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Reports whether a reading has no usage, or only usage from before billing began. A level or a peak of 0 is usage. So is
+-- a row of the year 1970, whose time is wrong rather than early. It has no settings, so that Postgres inlines it.
+CREATE OR REPLACE FUNCTION weir.bills_nothing(r weir.reading)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT (r.value IS NULL
+        OR r.value = 0 AND r.kind NOT IN ('max', 'unique', 'last', 'time_weighted')
+        OR r.at >= '2000-01-01Z' AND coalesce(r.until, r.at) < r.began) IS TRUE
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.bills_nothing FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Bills the usage of followed tables that can be read by now, and looks for rows that no trigger has recorded.
+--
+-- Triggers record a change in its own transaction. So one statement sees a table and its recorded usage at the same
+-- point, and their difference is exact without a lock. Only rows with a start and an end need one.
+CREATE OR REPLACE FUNCTION weir.catch_up()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    m       weir.followed_meters;
+    kind    text;
+    rows    text;
+    hold    text;
+    missed  weir.reading[];
+    trimmed timestamptz; -- weir.usage has all that was recorded later
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.find_tenants(true);
+    FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.is_followed(f) LOOP
+        PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+        kind := m.mapping ->> 'kind';
+        rows := format('(SELECT r, (r).* FROM (%s) q (r))', weir.readings_sql(ARRAY[m], m.mapping ->> 'table'));
+        PERFORM weir.read_again(m, '{unreadable,locked}');
+        CONTINUE WHEN (m.source, m.meter) IN (SELECT source, meter FROM weir.waiting_usage WHERE columns IS NOT NULL);
+        IF m.remapped_at > now() - interval '1 hour' -- the new settings may know more tenants
+           AND (m.source, m.meter, 'invalid') IN (SELECT source, meter, reason FROM weir.waiting_usage) THEN
+            EXECUTE format($q$
+                WITH found AS (
+                    DELETE FROM weir.waiting_usage w
+                     USING (SELECT key, min(tenant_key) AS tenant FROM %s t GROUP BY key HAVING count(*) = 1) t
+                     WHERE (source, meter, reason, usage ->> 'key') = ($1, $2, 'invalid', key)
+                       AND usage ->> 'tenant_key' IS NULL AND usage ->> 'reason' IS NULL AND tenant IS NOT NULL
+                 RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', tenant)) AS r, noted_at)
+                SELECT weir.record_changes($1, NULL, ARRAY[r], noted_at, 'approved') FROM found$q$, rows) USING m.source, m.meter;
+        END IF;
+        CONTINUE WHEN m.unread IS NULL;
+
+        LOCK weir.usage IN ACCESS SHARE MODE;
+        trimmed := (SELECT coalesce(max(newest), '-infinity') FROM weir.usage_partitions WHERE emptied_at IS NOT NULL);
+        hold := CASE WHEN m.trusted_at > trimmed THEN 'approved' ELSE 'missed' END;
+        IF kind = 'span' THEN
+            EXECUTE format('LOCK %s IN SHARE MODE', m.mapping ->> 'table');
+            EXECUTE format('SELECT weir.end_spans($1, $2, ARRAY(SELECT key FROM %s t))', rows) USING m.source, m.meter;
+            EXECUTE format($q$
+                SELECT weir.record_span(r, clock_timestamp(), 'reread')
+                  FROM %s t JOIN weir.spans s USING (meter, key)
+                 WHERE (seen ->> 'until')::timestamptz > now() AND (seen_at < $1 OR $2 AND NOT t.excluded)$q$, rows)
+              USING CASE WHEN lower(m.unread) < m.mapped_from THEN m.remapped_at END, weir.varies(m.mapping);
+            EXECUTE format($q$
+                SELECT weir.record_changes($1, array_agg(weir.new_reading(t.meter, kind, t.key)), array_agg(r), clock_timestamp(),
+                                           CASE WHEN seen IS NULL THEN $2 ELSE 'approved' END)
+                  FROM %s t LEFT JOIN weir.spans s USING (meter, key)
+                 WHERE coalesce(until > now() OR (seen ->> 'until')::timestamptz <> until, until > began)
+                   AND (seen IS NOT NULL OR value <> 0 AND ($2 = 'approved' OR until > now() - interval '90 days'))
+                 GROUP BY seen IS NULL$q$, rows)
+              USING m.source, hold;
+        ELSIF kind LIKE '%counters' THEN -- nobody knows what they have gained
+            EXECUTE format('INSERT INTO weir.waiting_usage (source, meter, reason) SELECT $1, $2, ''unknown''
+                              FROM %s t LIMIT 1', rows) USING m.source, m.meter;
+        ELSIF hold = 'missed' AND kind IN ('sum', 'count') AND m.row_key !~ 'epoch FROM' THEN
+            PERFORM weir.find_missed(m, m.unread * tstzrange(trimmed, NULL, '()'));
+        ELSE
+            FOR missed IN EXECUTE format($q$
+                WITH sides AS (
+                    SELECT tenant_key COLLATE "C", at, dimensions, key COLLATE "C", value, 1 AS sign FROM %s t
+                     UNION ALL
+                    SELECT tenant_key, at, dimensions, key, value, -1 FROM weir.usage WHERE meter = $1
+                     UNION ALL
+                    SELECT tenant_key, at, dimensions, key, value, -1
+                      FROM weir.waiting_usage w, jsonb_populate_recordset(NULL::weir.reading,
+                           CASE jsonb_typeof(data) WHEN 'array' THEN data ELSE jsonb_build_array(coalesce(usage, '{}')) END)
+                     WHERE w.meter = $1 AND w.reason <> 'posted'
+                ), compared AS (
+                    SELECT tenant_key, at, dimensions, key, level, min(sign) = 1 AS unseen, sum(amount) AS lacking,
+                           max(max(sign)) OVER own = 1 AND sum(sum(amount)) OVER own <> 0 AS differs
+                      FROM sides, trim_scale(round(sign * value, 20)) amount,
+                           LATERAL (SELECT CASE WHEN $2 NOT IN ('sum', 'count') THEN value END) l (level)
+                     WHERE at <@ $3 AND (level IS NOT NULL OR starts_with(key, $4 || ':'))
+                     GROUP BY 1, 2, 3, 4, 5
+                    WINDOW own AS (PARTITION BY key)
+                )
+                SELECT array_agg(r)
+                  FROM (SELECT weir.new_reading($1, $2, key, tenant_key, at, dimensions,
+                                                coalesce(level, trim_scale(round(lacking, 20) / copies))) AS r,
+                               row_number() OVER () AS i
+                          FROM compared, abs(CASE $2 WHEN 'count' THEN lacking ELSE 1 END) copies,
+                               generate_series(1, copies)
+                         WHERE CASE WHEN level IS NOT NULL THEN unseen ELSE differs OR $5 = 'approved' AND lacking > 0 END) u
+                 GROUP BY i / 50000$q$, rows)
+                USING m.meter, kind, m.unread * tstzrange(CASE WHEN hold = 'missed' THEN trimmed END, NULL, '()'),
+                      m.source, hold
+            LOOP
+                PERFORM weir.record_changes(m.source, NULL, missed, CASE hold WHEN 'approved' THEN '-infinity' ELSE now() END, hold);
+            END LOOP;
+        END IF;
+        UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
+    END LOOP;
+    PERFORM weir.measure_changes(10000);
+    PERFORM weir.find_admitted(f) FROM weir.followed_meters f WHERE admitted IS NOT NULL AND unread IS NULL AND weir.is_followed(f);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Decides what the change of a summed event bills. A plain rise, as from 100 to 130, returns its 30 in to_bill. Any other
+-- change returns to_measure, which a relay gives to weir.measure_change: a refund must go by what the row has cost, and
+-- a trigger can't read that without conflicts. If both are NULL, the change bills nothing.
+--
+-- predates says that the row is older than its meter's settings, and drifting that the meter is in weir.drifting_meters.
+CREATE OR REPLACE FUNCTION weir.change_of_sum(old weir.reading, new weir.reading, earlier_old weir.reading, earlier_new weir.reading, predates boolean, drifting boolean, moment timestamp with time zone, handling text, late_before timestamp with time zone, OUT to_bill weir.reading[], OUT to_measure weir.waiting_usage)
+ RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    earlier_changed boolean := earlier_old.value IS DISTINCT FROM earlier_new.value;
+    backfill        boolean := false; -- a new column gets the value that the earlier settings have billed
+    difference      weir.reading[];
+    leaves_at_zero  boolean;          -- the row leaves the filter. It reads 0 today, but may have cost more
+    orphan          boolean;          -- its parent is gone, so only its shares know the tenant
+    needs_shares    boolean;          -- the readings alone don't say who was billed how much
+    moves           boolean;
+    falls           boolean;
+    unusual         boolean;
+BEGIN
+    IF predates AND earlier_old.meter IS NOT NULL THEN
+        backfill := coalesce(old.value, 0) = 0 AND earlier_old.value IS NOT DISTINCT FROM new.value;
+        IF backfill AND old.at < moment - interval '90 days' THEN
+            RETURN;
+        END IF;
+    END IF;
+
+    -- Only the earlier settings may see all of a change. Say they read n, and the present ones read total, which isn't
+    -- filled yet. If n falls from 8 to 5, that counts, as far as total doesn't contradict it.
+    IF predates AND earlier_changed THEN
+        IF old = new OR coalesce(old.value, 0) = new.value
+           OR earlier_old.value IS NULL AND old.value <> 0 AND new.value <= earlier_new.value THEN -- it enters their filter
+            IF new.value = 0 THEN
+                new.value := earlier_new.value;
+            END IF;
+            old.value := coalesce(earlier_old.value, 0);
+            new.value := weir.clamp(coalesce(new.value, 0), old.value, coalesce(earlier_new.value, 0));
+        END IF;
+    ELSIF old = new THEN
+        RETURN;
+    END IF;
+
+    IF new.tenant_key IS NULL AND old.tenant_key IS NOT NULL THEN
+        new := weir.anonymised(old, new);
+        IF old = new AND NOT earlier_changed THEN
+            RETURN;
+        END IF;
+    END IF;
+    IF old.at IS NULL AND earlier_old.at < old.began THEN -- a row from before billing began gets a new column's time
+        RETURN;
+    END IF;
+
+    difference := weir.event_difference(old, new, moment);
+    IF difference IS NULL THEN
+        RETURN;
+    END IF;
+    IF cardinality(difference) = 1 AND difference[1].value = coalesce(new.value, 0) AND old.value <> 0 THEN
+        old.value := 0; -- it was invalid, and never billed
+    END IF;
+
+    leaves_at_zero := drifting AND old.value = 0 AND new.value IS NULL;
+    orphan := old.lookup = new.lookup AND (old.value <> 0 OR leaves_at_zero);
+    needs_shares := predates OR orphan;
+    moves := cardinality(difference) > 1 OR (old.tenant_key, old.at, old.key) <> (new.tenant_key, new.at, new.key);
+    falls := leaves_at_zero OR weir.clamp(old.value, 0, new.value) <> old.value;
+    unusual := handling <> 'usual' OR old.at < moment - interval '24 hours';
+    IF (needs_shares OR moves OR falls OR unusual) IS NOT TRUE THEN
+        to_bill := difference;
+        RETURN;
+    END IF;
+    IF NOT weir.measurable(old, lenient => needs_shares) OR NOT weir.measurable(new, lenient => needs_shares) THEN
+        to_bill := difference; -- its invalid part is set aside
+        RETURN;
+    END IF;
+
+    IF handling NOT IN ('usual', 'approved') THEN
+        to_measure.reason := handling;
+    ELSIF old.at < late_before AND NOT backfill AND (difference[1].value <> 0 OR difference[2].value <> 0) THEN
+        to_measure.reason := 'late';
+    ELSIF needs_shares OR new.at < new.began THEN
+        to_measure.reason := 'pending';
+    ELSE -- the difference is most likely right, so it is billed in advance
+        to_measure.reason := 'posted';
+    END IF;
+    IF new.at < new.began THEN
+        new.value := NULL;
+    END IF;
+    to_measure.meter := new.meter;
+    to_measure.usage := jsonb_build_object('key', new.key, 'tenant_key', new.tenant_key,
+                                           'value', coalesce(new.value, 0) - coalesce(old.value, 0));
+    to_measure.data := to_jsonb(difference);
+    to_measure.was := jsonb_build_array(old, new);
+    IF predates THEN
+        to_measure.was := to_measure.was || jsonb_build_array(coalesce(to_jsonb(earlier_old), '{}'), earlier_new.value);
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.change_of_sum FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Ends the attachments by mark of a table that is followed from now on. What they haven't counted becomes raw usage.
+-- The caller has locked the table.
+CREATE OR REPLACE FUNCTION weir.convert_attachment(name text, relation regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    c       record;
+    problem text;
+    unread  text;
+BEGIN
+    FOR c IN SELECT view, source, snapshot, copied FROM weir.cursors k JOIN weir.views ON view = 'source_' || source
+              WHERE relation = ANY (tables) FOR UPDATE OF k LOOP
+        PERFORM weir.settle_escaped(c.view, array_agg(id ORDER BY id), true)
+           FROM weir.escaped_rows
+          WHERE view = c.view AND what IN ('changed', 'copied', 'deleted')
+            AND id NOT IN (SELECT weir.harmless_notes(c.view))
+            AND (certain OR (what = 'deleted') <> pg_visible_in_snapshot(mark, c.snapshot))
+          GROUP BY what;
+        problem := coalesce(nullif((SELECT s.problem FROM weir.view_state(c.view) s), ''),
+                            CASE WHEN c.copied THEN 'its marks come from another server: run weir doctor' END);
+        IF problem IS NOT NULL THEN
+            RAISE EXCEPTION 'weir.% can''t be converted yet: %', c.view, problem;
+        END IF;
+        unread := weir.uncounted('xact', c.snapshot);
+        EXECUTE format('INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+                        SELECT tenant_key, meter, value, at, coalesce(dimensions, ''{}''), key FROM weir.%I WHERE %s',
+                       c.view, unread);
+        EXECUTE format('WITH counted AS (
+                            SELECT meter, min(at) AS at
+                              FROM (SELECT meter, at FROM weir.%I WHERE %s OR xact = ''1''
+                                     UNION ALL
+                                    SELECT meter, coalesce(first_at, from_at) FROM weir.windows WHERE source = $1) u
+                             GROUP BY meter
+                        ), continued AS (
+                            UPDATE weir.followed_meters m SET began = least(began, at), mapped_from = clock_timestamp()
+                              FROM counted c WHERE (m.source, m.meter) = ($2, c.meter) RETURNING m.meter
+                        )
+                        SELECT min(meter) FROM counted WHERE meter NOT IN (TABLE continued)', c.view, unread)
+           INTO problem USING c.source, name;
+        IF problem IS NOT NULL THEN
+            RAISE EXCEPTION 'weir.% also counts the meter %: add it to the table''s meters', c.view, problem;
+        END IF;
+        PERFORM weir.unguard(c.view), weir.detach_usage(c.source, true);
+        EXECUTE format('DROP VIEW weir.%I', c.view);
+    END LOOP;
+    -- Rows that weren't final may be inside the new filter.
+    EXECUTE format('SELECT weir.record_changes($1, NULL, ARRAY(%s), now(), ''approved'')',
+                   weir.readings_sql(ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name),
+                                     format('(SELECT * FROM %s WHERE weir_xact = ''1'')', relation))) USING name;
+    EXECUTE format('ALTER TABLE %s DROP COLUMN weir_xact', relation);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the entries that the change of a counter bills. An entry with a reason waits for a person.
+--
+--                          counters                 restarting_counters
+--   100 → 130              30                       30
+--   100 → 70               -30                      70 waits: it may be a correction
+--   100 → 1                -99 waits: a reset?      1
+--   100 leaves the filter  -100 waits: a pause?     nothing
+--   100 enters the filter  100 waits                nothing
+CREATE OR REPLACE FUNCTION weir.counter_difference(old weir.reading, new weir.reading)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+BEGIN
+    IF old.paused AND new.paused THEN
+        RETURN '{}';
+    END IF;
+
+    IF new.kind = 'restarting_counters' THEN
+        IF old.value > coalesce(new.value, 0) THEN
+            IF new.paused THEN
+                RETURN '{}';
+            ELSIF new.value > old.value / 2 THEN
+                new.reason := 'reset';
+            END IF;
+            old.value := 0;
+        END IF;
+    ELSE
+        IF new.paused THEN
+            new.value := 0;
+        ELSIF old.paused AND old.value <> 0 THEN
+            old.value := 0;
+            new.reason := 'reset';
+        END IF;
+        IF old.value > 0 AND coalesce(new.value, 0) BETWEEN 0 AND old.value / 100 THEN
+            new.reason := 'reset';
+        END IF;
+    END IF;
+    new.paused := false;
+    RETURN weir.value_difference(old, new, moves => false);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.counter_difference FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Creates or replaces the function that records a followed table's usage. The mapping stands in it as static SQL, so
+-- that Postgres keeps its plans but knows of no dependency on a column. weir.create_triggers says when it runs.
+CREATE OR REPLACE FUNCTION weir.create_trigger_function(name text, relation regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    meters  weir.followed_meters[] := ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name ORDER BY meter);
+    portion int := 400000 / cardinality(meters); -- rows, so that a statement of any size fits into memory
+    rows    text := format('(TABLE %%s_rows OFFSET weir_done LIMIT %s)', portion);
+    called  text := format('weir.%I()', 'table_' || name);
+    depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
+    -- An UPDATE of other columns makes no lookup, which might wait for a lock. A mapping may also read the whole row.
+    same    text := (SELECT format($part$
+    BEGIN
+        IF TG_OP = 'UPDATE' AND TG_LEVEL = 'ROW' THEN
+            IF (SELECT %1$s FROM (SELECT OLD.*) t) = (SELECT %1$s FROM (SELECT NEW.*) t) THEN
+                RETURN NULL;
+            END IF;
+        ELSIF TG_OP = 'UPDATE' THEN
+            IF (SELECT %1$s FROM old_rows t) IS NOT DISTINCT FROM (SELECT %1$s FROM new_rows t) THEN
+                RETURN NULL;
+            END IF;
+        END IF;
+    EXCEPTION WHEN OTHERS THEN
+    END;$part$, format('string_agg(record_send(ROW(%s)), '''')', string_agg(DISTINCT format('t.%I', col), ', ')))
+                       FROM unnest(meters), jsonb_object_keys(columns || coalesce(earlier -> 'columns', '{}')) col,
+                            concat(mapping - 'table') sql,
+                            regexp_replace((parse_ident(mapping ->> 'table'))[2], '\W', '.', 'g') alias
+                      WHERE col IN (SELECT attname FROM pg_attribute WHERE attrelid = create_trigger_function.relation)
+                     HAVING bool_or(weir.has_lookup(sql)) AND NOT bool_or(sql ~* (alias || '\M(?![\\"]*\.[^*])')));
+    -- Each meter's earlier settings read the rows too, for as long as they can.
+    earlier text := (SELECT string_agg(format($part$
+                BEGIN
+                    IF TG_LEVEL = 'ROW' THEN
+                        weir_meter_old := ARRAY(%s);
+                        weir_meter_new := ARRAY(%s);
+                    ELSE
+                        weir_meter_old := ARRAY(%s);
+                        weir_meter_new := ARRAY(%s);
+                    END IF;
+                    FOR weir_i IN 1..cardinality(weir_meter_old) LOOP
+                        weir_earlier_old[(weir_i - 1) * %5$s + %6$s] := weir_meter_old[weir_i];
+                        weir_earlier_new[(weir_i - 1) * %5$s + %6$s] := weir_meter_new[weir_i];
+                    END LOOP;
+                EXCEPTION WHEN OTHERS OR assert_failure THEN
+                END;$part$, weir.readings_sql(ARRAY[e], '(SELECT OLD.*)'), weir.readings_sql(ARRAY[e], '(SELECT NEW.*)'),
+                            weir.readings_sql(ARRAY[e], format(rows, 'old')), weir.readings_sql(ARRAY[e], format(rows, 'new')),
+                            cardinality(meters), ordinality), '')
+                       FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
+                            CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
+                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
+                      WHERE e.mapping ->> 'kind' ~ 'sum|count|span');
+    looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
+    body    text := format($body$
+#variable_conflict use_column
+DECLARE
+    weir_old         weir.reading[]; -- these five are the arguments of weir.record_changes
+    weir_new         weir.reading[];
+    weir_earlier_old weir.reading[];
+    weir_earlier_new weir.reading[];
+    weir_handling    text;
+    weir_meter_old   weir.reading[]; -- what one meter's earlier settings read
+    weir_meter_new   weir.reading[];
+    weir_wait        text %12$s;     -- the application's lock_timeout, if the mapping has a lookup
+    weir_done        bigint := 0;    -- rows of earlier portions
+    weir_read        int;
+    weir_kept        text;           -- if the mapping has failed: the columns to keep,
+    weir_was         jsonb[];        -- their old values,
+    weir_data        jsonb[];        -- and their new ones
+    weir_callers     text;
+    weir_ignored     text;           -- an assignment costs less than PERFORM
+BEGIN
+    IF TG_NARGS > 0 THEN -- the table is partitioned
+        IF TG_LEVEL = 'STATEMENT' THEN
+            GET DIAGNOSTICS weir_callers = PG_CONTEXT;
+            IF %2$s = 0 AND (TG_WHEN = 'AFTER'
+                OR concat(current_query(), weir_callers) ~* 'merge[[:space:]]+into|^[[:space:]]*execute') THEN
+                RETURN NULL;
+            END IF;
+            PERFORM set_config('weir.in_' || %1$L, (%2$s + TG_ARGV[0]::int)::text, true);
+        ELSIF TG_OP = 'DELETE' THEN
+            PERFORM set_config('weir.moved_' || %1$L, to_json(OLD)::text, true);
+            RETURN NULL;
+        ELSIF current_setting('weir.moved_' || %1$L, true) <> '' THEN
+            OLD := json_populate_record(NEW, current_setting('weir.moved_' || %1$L)::json);
+            TG_OP := 'UPDATE';
+            PERFORM set_config('weir.moved_' || %1$L, '', true);
+        END IF;
+    END IF;
+    IF TG_WHEN = 'BEFORE' THEN
+        RETURN NULL;
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        PERFORM weir.end_spans(%1$L, NULL, NULL);
+        RETURN NULL;
+    END IF;%8$s
+    LOOP
+        BEGIN -- THIS BLOCK ONLY READS, so it takes no subtransaction's id.
+            IF weir_wait IS NOT NULL THEN
+                weir_ignored := weir.begin_lookup(%1$L, %11$L);
+            END IF;
+            IF TG_LEVEL = 'ROW' THEN
+                weir_old := CASE TG_OP WHEN 'UPDATE' THEN ARRAY(%3$s) END;
+                weir_new := ARRAY(%4$s);
+            ELSIF TG_OP = 'INSERT' THEN
+                weir_new := ARRAY(%6$s);
+            ELSIF TG_OP = 'UPDATE' THEN
+                SELECT ARRAY(%5$s), ARRAY(%6$s) INTO weir_old, weir_new;
+            ELSE
+                weir_old := ARRAY(%5$s);
+            END IF;
+            IF TG_OP = 'UPDATE' THEN
+                weir_earlier_old := NULL;
+                weir_earlier_new := NULL;%10$s
+            END IF;
+            IF weir_wait IS NOT NULL THEN
+                weir_ignored := set_config('lock_timeout', weir_wait, true);
+            END IF;
+            EXIT WHEN weir_old = weir_new AND weir_earlier_old IS NULL AND cardinality(weir_new) < %7$s;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            -- Of texts and documents, only those are kept that the mapping names, or did before they were renamed.
+            -- The type json takes escapes that jsonb refuses.
+            SELECT string_agg(DISTINCT format(CASE typname WHEN 'json' THEN
+                       $$regexp_replace(%%I::text, '\\u(0000|d[89a-f]..)', '\\u0020', 'gi')::json AS %%1$I$$
+                       ELSE '%%I' END, attname), ', ') INTO weir_kept
+              FROM weir.followed_meters, pg_attribute
+              JOIN pg_type t ON t.oid = atttypid
+             WHERE source = %1$L AND attrelid = coalesce(pg_partition_root(TG_RELID), TG_RELID) AND attnum > 0
+               AND (typcategory IN ('N', 'D', 'T', 'B', 'E') OR typname = 'uuid' OR columns ? attname
+                    OR attrelid = relation AND jsonb_path_query_array(columns, '$.*') @> to_jsonb(attnum));
+            weir_kept := concat(weir_kept);
+        END;
+        -- The script of pg_dump turns check_function_bodies off.
+        weir_handling := CASE WHEN %9$s THEN 'moving'
+                              WHEN current_setting('session_replication_role') = 'replica'
+                                OR current_setting('check_function_bodies') = 'off' THEN 'loaded'
+                              ELSE 'usual' END;
+        IF weir_kept IS NULL THEN
+            weir_read := weir.record_changes(%1$L, weir_old, weir_new, clock_timestamp(), weir_handling,
+                                             weir_earlier_old, weir_earlier_new);
+        ELSE
+            EXECUTE (SELECT 'SELECT ' || string_agg(CASE TG_OP WHEN lacking THEN 'NULL::jsonb[]' ELSE
+                            format('ARRAY(SELECT to_jsonb(r.*) FROM (SELECT %%s FROM %%s t OFFSET $3 LIMIT %7$s) r)',
+                                   weir_kept, CASE TG_LEVEL WHEN 'ROW' THEN one ELSE many END) END, ', ')
+                       FROM (VALUES ('INSERT', '(SELECT ($1).*)', 'old_rows'),
+                                    ('DELETE', '(SELECT ($2).*)', 'new_rows')) s (lacking, one, many))
+               INTO weir_was, weir_data USING OLD, NEW, weir_done;
+            PERFORM weir.record_rows(m, coalesce(pg_partition_root(TG_RELID), TG_RELID), weir_was, weir_data,
+                                     clock_timestamp(), weir_handling)
+               FROM weir.followed_meters m WHERE source = %1$L;
+            weir_read := cardinality(coalesce(weir_data, weir_was));
+        END IF;
+        EXIT WHEN weir_read < %7$s OR TG_LEVEL = 'ROW';
+        weir_done := weir_done + %7$s;
+    END LOOP;
+    RETURN NULL;
+END
+$body$, name, depth, weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
+        weir.readings_sql(meters, format(rows, 'old')), weir.readings_sql(meters, format(rows, 'new')), portion,
+        concat(same, weir.shortcut_sql(meters)),
+        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$,
+        earlier, meters[1].mapping ->> 'kind', CASE WHEN looks THEN $$:= current_setting('lock_timeout')$$ END);
+BEGIN
+    EXECUTE format('CREATE OR REPLACE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+                    SET search_path = pg_catalog, pg_temp SET row_security = off SET jit = off
+                    SET plan_cache_mode = force_generic_plan SET standard_conforming_strings = on SET TimeZone = %L
+                    AS %L; REVOKE ALL ON FUNCTION %1$s FROM PUBLIC', called, meters[1].mapping ->> 'zone', body);
+    UPDATE weir.followed_meters SET digest = md5(body) WHERE source = name;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.create_trigger_function FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Creates the triggers of a followed table, and their function.
+--
+-- Postgres lists the old and the new rows of a statement in the same order. A statement that names a partition fires no
+-- statement trigger of the parent, so an inherited row trigger takes over while no statement on the parent runs.
+-- It also takes over for a MERGE, whose transition tables mistake a row that moves to another partition. To row
+-- triggers, such a move is the DELETE of a row that was about to be updated, and then an INSERT.
+CREATE OR REPLACE FUNCTION weir.create_triggers(name text, relation regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    called  text := format('weir.%I()', 'table_' || name);
+    depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
+    spans   boolean := EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ->> 'kind' = 'span');
+    tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
+    place   text := 'concat(OLD.tableoid, OLD.ctid)';
+    step    text;
+BEGIN
+    IF EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN
+        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- another table has taken the place of that one
+    END IF;
+    PERFORM weir.create_trigger_function(name, relation);
+    FOR step IN
+        SELECT format('REVOKE ALL ON FUNCTION %s FROM %s', called, grantee::regrole)
+          FROM pg_proc, aclexplode(proacl)
+         WHERE oid = called::regprocedure AND grantee <> proowner
+         UNION ALL -- whoever adds a partition needs it
+        SELECT format('GRANT EXECUTE ON FUNCTION %s TO %s', called, relowner::regrole)
+          FROM pg_class WHERE oid = relation AND relkind = 'p'
+         UNION ALL
+        SELECT format('CREATE OR REPLACE TRIGGER %1$I %2$s ON %3$s %4$s EXECUTE FUNCTION weir.%5$I(%6$s);
+                       ALTER TABLE %3$s ENABLE ALWAYS TRIGGER %1$I', 'weir_' || name || job, event, oid::regclass, rest,
+                      'table_' || name, CASE relkind WHEN 'p' THEN quote_literal(change) END)
+          FROM pg_class, LATERAL (VALUES
+               ('_insert', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', -1, true),
+               ('_update', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', -1, true),
+               ('_delete', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 0, spans),
+               ('_empty', 'AFTER TRUNCATE', '', 0, spans),
+               ('_parent', 'BEFORE INSERT OR UPDATE', '', 1, relkind = 'p'),
+               ('_row', 'AFTER INSERT OR UPDATE', format('FOR EACH ROW WHEN (%s = 0)', depth), 0, relkind = 'p'),
+               ('_place', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (set_config(''weir.place'', %s, true) IS NULL)',
+                                                  place), 0, relkind = 'p'),
+               ('_move', 'AFTER DELETE',
+                format('FOR EACH ROW WHEN (%s = 0 AND current_setting(''weir.place'', true) = %s)', depth, place),
+                0, relkind = 'p')) t (job, event, rest, change, wanted)
+         WHERE wanted AND oid = relation
+    LOOP
+        EXECUTE step;
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the meters of a table by which an unchanged row may read otherwise than it was billed: the settings have
+-- changed, or they look up a price or a plan. weir.catch_up sees to the spans that it has yet to read.
+CREATE OR REPLACE FUNCTION weir.drifting_meters(source text)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    RETURN ARRAY(
+        SELECT meter
+          FROM weir.followed_meters m
+         WHERE m.source = drifting_meters.source
+           AND (remapped_at IS NOT NULL OR weir.varies(mapping) AND (unread IS NULL OR mapping ->> 'kind' <> 'span')));
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.drifting_meters FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Bills a row with a start and an end as it is now. These are the rules for such rows.
+-- change says what has happened to the row:
+--
+--   written  it was inserted or updated
+--   deleted  it ends now
+--   reread   it is unchanged. If a lookup or new settings give it another value, that holds from now on
+--   moving   a data migration has written it, which can end or start it, but changes no quantity
+CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, change text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    known weir.spans;
+    o     weir.reading;
+    piece weir.reading;
+    kept  weir.reading[];
+    steps weir.reading[]; -- the levels to record
+    cut   timestamptz;    -- the new reading holds from here on
+BEGIN
+    IF change = 'reread' AND NOT weir.measurable(n, false) THEN
+        RETURN;
+    END IF;
+    -- Unlike a SELECT, this takes no predicate lock.
+    INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
+        ON CONFLICT (meter, key) DO UPDATE SET seen = s.seen RETURNING * INTO known;
+    IF moment < now() AND moment < known.seen_at THEN -- the change has waited, and a later one is recorded
+        RETURN;
+    END IF;
+    o := weir.stored_reading(known.seen);
+    IF change = 'deleted' THEN
+        n := o;
+        n.until := least(o.until, moment);
+    ELSIF change = 'reread' THEN
+        IF o.value = n.value THEN
+            RETURN;
+        END IF;
+        n := jsonb_populate_record(n, CASE WHEN weir.measurable(o, false) THEN to_jsonb(o) - 'value' ELSE '{}' END);
+        cut := moment;
+    ELSIF change = 'moving' THEN
+        IF o.value IS NOT NULL AND o.until > moment THEN
+            n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
+            n.value := o.value;
+            n.at := o.at;
+        ELSIF o.value IS NULL OR n.until > moment THEN
+            n.began := moment;
+            known.pieces := NULL;
+        ELSE
+            RETURN;
+        END IF;
+    END IF;
+    IF n.lookup = o.lookup AND greatest(o.until, n.until) <= moment AND n.at < o.until THEN -- it ended before its parent moved
+        n.tenant_key := o.tenant_key;
+    END IF;
+    n.kind := 'span';
+    n.reason := NULL;
+    n.began := greatest(n.began, o.began);
+    cut := CASE
+        WHEN cut IS NOT NULL THEN cut
+        WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
+        THEN least(o.until, n.until)
+        WHEN n.at >= o.until THEN n.at -- started again
+        WHEN o.value IS NULL AND n.value IS NULL THEN n.until
+        WHEN o.value IS NULL AND known.pieces IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
+        WHEN o.until > moment THEN least(moment, n.until)
+        WHEN o.tenant_key <> n.tenant_key
+        THEN least((SELECT begins FROM weir.period(o.tenant_key, o.meter, moment)), n.until)
+        ELSE '-infinity' END;
+    FOR piece IN SELECT * FROM jsonb_populate_recordset(NULL::weir.reading, known.pieces) LOOP
+        IF piece.until = cut AND cut < n.until AND piece.value = n.value AND piece.at > greatest(cut - interval '1 day', n.at) THEN
+            cut := piece.at; -- an end that moves on every minute makes one piece a day
+        END IF;
+        IF piece.until > cut THEN
+            piece.until := greatest(piece.at, cut);
+            steps := steps || piece;
+            steps[cardinality(steps)].at := NULL; -- its start is recorded
+        END IF;
+        IF piece.at < piece.until AND (n.at >= o.until) IS NOT TRUE THEN -- no later change concerns an earlier run
+            kept := kept || piece;
+        END IF;
+    END LOOP;
+    piece := n;
+    piece.at := greatest(n.at, n.began, cut);
+    piece.key := left(n.key, 60) || '#' || left(md5(gen_random_uuid()::text), 12);
+    IF piece.at < n.until AND n.value <> 0 THEN
+        steps := steps || piece;
+        kept := kept || piece;
+    END IF;
+    INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+    SELECT tenant_key, meter, level, since, dimensions, key
+      FROM unnest(steps), LATERAL (VALUES (value, at), (0, until)) l (level, since)
+     WHERE since < '2200-01-01Z';
+    -- A change that waits needs the pieces, or it would bill the row again.
+    IF change = 'deleted' AND (o.key IS NULL OR NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C")) THEN
+        DELETE FROM weir.spans WHERE (meter, key) = (known.meter, known.key);
+    ELSE
+        INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
+            ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), pieces = to_jsonb(kept),
+                                                   seen_at = CASE WHEN change = 'deleted' THEN known.seen_at ELSE moment END;
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_span FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the reading that weir.waiting_usage or weir.spans keeps as JSON. Release 0.5.0 stored the lookup as the reason.
+CREATE OR REPLACE FUNCTION weir.stored_reading(stored jsonb)
+ RETURNS weir.reading
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+DECLARE
+    reading weir.reading := jsonb_populate_record(NULL::weir.reading, stored);
+BEGIN
+    IF starts_with(reading.reason, '{') THEN
+        reading.lookup := reading.reason::jsonb;
+        reading.reason := NULL;
+    END IF;
+    RETURN reading;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.stored_reading FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Ends the rows of a followed table that have a start and an end, except those that are left. No meter stands for all.
+CREATE OR REPLACE FUNCTION weir.end_spans(source text, meter_name text, left_keys text[])
+ RETURNS void
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT weir.record_span(weir.stored_reading(seen), clock_timestamp(), 'deleted')
+  FROM weir.spans
+ WHERE starts_with(key, source || ':') AND meter = coalesce(meter_name, meter)
+   AND NOT EXISTS (SELECT FROM unnest(left_keys) k WHERE k = key)
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the entries that the change of an event bills, if its two readings are believed, or NULL if it bills nothing.
+CREATE OR REPLACE FUNCTION weir.event_difference(old weir.reading, new weir.reading, moment timestamp with time zone)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    summed boolean := new.kind IN ('sum', 'count');
+    moves  boolean := false; -- the usage belongs to another tenant, time or series now
+BEGIN
+    IF weir.withdraw_invalid(old) THEN
+        old := NULL;
+    ELSIF old.at < old.began THEN -- an event from before billing began stays unbilled
+        RETURN NULL;
+    END IF;
+
+    IF old.tenant_key IS NOT NULL THEN
+        moves := (old.tenant_key, old.at, old.dimensions) IS DISTINCT FROM (new.tenant_key, new.at, new.dimensions)
+              OR summed AND old.key <> new.key; -- so that a key's usage adds up to its row's
+    END IF;
+    IF moves AND old.value IS NOT NULL AND weir.recordable(new) THEN -- what is invoiced stays where it is
+        moves := (SELECT ends FROM weir.period(old.tenant_key, old.meter, old.at)) > moment;
+    END IF;
+    IF summed THEN
+        RETURN weir.value_difference(old, new, moves);
+    END IF;
+
+    -- A peak, a unique key or a level can't be taken back. The new one is recorded as well.
+    IF NOT moves AND (old.value, old.key) IS NOT DISTINCT FROM (new.value, new.key) THEN
+        RETURN NULL;
+    END IF;
+    IF NOT moves AND new.kind IN ('last', 'time_weighted') AND old.value <> new.value THEN
+        new.reason := 'level';
+        new.at := moment;
+    END IF;
+    RETURN ARRAY[new];
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.event_difference FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Bills the rows whose lookup finds a tenant by now, as when a deferred foreign key let the parent come later. It marks
+-- the others as asked, and looks those up only if told to ask again.
+CREATE OR REPLACE FUNCTION weir.find_tenants(again boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+AS $function$
+DECLARE
+    batch record;
+BEGIN
+    FOR batch IN
+        SELECT source, meter, handling, array_agg(id) AS ids,
+               weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass, array_agg(data)) AS rows
+          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter),
+               coalesce(usage ->> 'reason', 'approved') handling
+         WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked') AND weir.is_followed(m)
+         GROUP BY source, meter, m.*, m.mapping, handling, id / 10000
+    LOOP
+        WITH found AS (
+            DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
+             WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL
+         RETURNING weir.stored_reading(usage || jsonb_build_object('tenant_key', j -> 'weir_known')) AS r, noted_at)
+        SELECT count(weir.record_changes(batch.source, NULL, ARRAY[r], noted_at, batch.handling)) FROM found INTO batch.handling;
+        UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked'
+           AND NOT batch.rows[1] ? 'weir_locked';
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the time before which a changed row is late. Its change then waits until a relay can tell it from a backfill.
+-- A few changes don't wait in a transaction whose backdated rows weir.record_new_rows has just let pass.
+CREATE OR REPLACE FUNCTION weir.late_changes_before(moment timestamp with time zone, changes integer)
+ RETURNS timestamp with time zone
+ LANGUAGE sql
+ STABLE
+AS $function$
+SELECT CASE WHEN changes <= 20 AND current_setting('weir.backdated', true) = 'true' THEN '-infinity'
+            ELSE moment - interval '24 hours' END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.late_changes_before FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the usage that the change of a summed event bills, and notes the row's new shares. A refund or a move takes
+-- only what was billed for the row, from those who were billed. If that isn't known, it returns NULL and notes nothing.
+-- w.was has the old and the new reading. For a row of earlier settings, their old reading and new value follow.
+--
+-- What weir.row_shares doesn't account for was billed as the settings of the row's time read it, unless they vary.
+CREATE OR REPLACE FUNCTION weir.measure_change(m weir.followed_meters, w weir.waiting_usage)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    o         weir.reading := weir.stored_reading(w.was -> 0);
+    n         weir.reading := weir.stored_reading(w.was -> 1);
+    remapped  boolean := jsonb_array_length(w.was) > 2;
+    base      weir.reading := weir.stored_reading(coalesce(w.was -> 2, w.was -> 0));
+    looked_up boolean := weir.has_lookup(m.mapping ->> 'tenant');
+    era       weir.followed_meters := jsonb_populate_record(m, CASE WHEN remapped THEN m.earlier ELSE '{}' END);
+    varies    boolean := weir.varies(era.mapping);
+    expired   boolean := o.at < now() - interval '90 days';
+    before    numeric := coalesce(o.value, 0);
+    after     numeric := coalesce(n.value, 0);
+    noted     record;
+    refund    numeric; -- is still to be taken from the shares
+    staying   numeric; -- is neither refunded nor new, and so may move
+    taken     numeric;
+    moved     numeric;
+    share     weir.reading;
+    arrival   weir.reading;
+    shares    weir.reading[];
+    bill      weir.reading[] := '{}';
+BEGIN
+    SELECT array_agg(ctid) AS places, coalesce(sum(value), 0) AS billed, coalesce(sum(seen), 0) AS seen,
+           (remapped OR o.at < m.remapped_at) AND (bool_or(whole) OR coalesce(base.at, o.at) >= m.shared_from) AS whole,
+           array_agg(weir.new_reading(meter, n.kind, key, tenant_key, at, dimensions, value) ORDER BY noted_at) AS shares
+      INTO noted
+      FROM weir.row_shares
+     WHERE (key, meter) = (o.key, w.meter) AND noted_at <= w.noted_at
+       AND (row_at = o.at OR remapped AND base.at IS DISTINCT FROM o.at);
+    IF noted.whole AND expired IS NOT TRUE AND (m.row_key !~ 'epoch FROM' OR noted.billed = base.value) THEN
+        base.value := 0;
+    ELSIF remapped AND (base.at IS NULL OR expired OR noted.whole OR NOT weir.measurable(base, true)
+                        OR base.at < (m.earlier ->> 'remapped_at')::timestamptz
+                        OR nullif(base.value, 0) / nullif(before, 0) NOT BETWEEN 0.02 AND 50) THEN -- a new unit?
+        IF w.reason <> 'approved' THEN
+            RETURN CASE WHEN w.reason = 'moving' OR o.value = n.value AND (expired OR o.tenant_key IS NULL) THEN bill END;
+        END IF;
+        base := o;
+        remapped := false;
+    ELSIF varies AND NOT expired AND (o.at >= era.mapped_from OR era.mapped_from = era.began) THEN
+        base.value := 0;
+    ELSIF expired OR varies OR looked_up AND NOT remapped THEN
+        base.tenant_key := NULL;
+    END IF;
+    base.value := weir.clamp(coalesce(base.value, 0) - noted.seen, 0, coalesce(base.value, 0));
+    noted.billed := noted.billed + base.value;
+    noted.seen := after + CASE WHEN remapped THEN 0 ELSE noted.seen + base.value - before END;
+    IF w.reason = 'moving' THEN
+        before := 0;
+        after := 0;
+    ELSIF remapped THEN -- a backfill bills nothing again, and a column that isn't filled yet refunds nothing
+        after := CASE WHEN before = n.value OR before = 0 AND n.value = 0 THEN noted.billed
+                      WHEN after BETWEEN 0 AND before -- a fall goes as far as either settings say
+                      THEN least(after, weir.clamp(coalesce((w.was ->> 3)::numeric, after), noted.billed + after - before, noted.billed))
+                      ELSE weir.clamp(noted.billed + after - before, 0, after) END;
+        before := noted.billed;
+    ELSIF varies AND m.row_key !~ 'epoch FROM' THEN -- a fall refunds its part of the cost, and a rise has today's price
+        after := CASE WHEN o.value IS NOT DISTINCT FROM n.value OR before = n.value THEN noted.billed
+                      WHEN before * after <= 0 THEN after
+                      WHEN after / before > 1 THEN noted.billed + after - before
+                      ELSE trunc(noted.billed * after / before, greatest(min_scale(noted.billed), min_scale(after))) END;
+        before := noted.billed;
+    ELSIF after = 0 AND before <> 0 AND noted.seen = 0 AND m.row_key !~ 'epoch FROM' THEN
+        before := noted.billed;
+    END IF;
+    staying := weir.clamp(before, 0, after);
+    refund := before - staying;
+    n.value := after - staying;
+
+    FOR share IN
+        SELECT w.meter, n.kind, NULL, tenant_key, sum(value), at, NULL, dimensions, o.key, NULL
+          FROM unnest(noted.shares || base) WITH ORDINALITY
+         GROUP BY tenant_key, at, dimensions HAVING sum(value) <> 0
+         ORDER BY tenant_key = o.tenant_key DESC NULLS LAST, dimensions = o.dimensions DESC, max(ordinality) DESC
+    LOOP
+        share.tenant_key := coalesce(share.tenant_key, CASE w.reason WHEN 'approved' THEN o.tenant_key END);
+        n.tenant_key := coalesce(n.tenant_key, share.tenant_key);
+        n.at := coalesce(n.at, share.at);
+        taken := weir.clamp(refund, 0, share.value);
+        moved := 0;
+        IF (o.tenant_key, o.at, o.dimensions, o.key) <> (n.tenant_key, n.at, n.dimensions, n.key) THEN
+            SELECT CASE WHEN max(ends) > w.noted_at THEN weir.clamp(staying, 0, share.value - taken) ELSE 0 END INTO moved
+              FROM weir.period(coalesce(share.tenant_key, o.tenant_key, ''), w.meter, share.at); -- what is invoiced stays
+        END IF;
+        IF share.tenant_key IS NULL AND taken + moved <> 0 THEN
+            RETURN NULL;
+        END IF;
+        refund := refund - taken;
+        staying := staying - moved;
+        IF o.tenant_key = n.tenant_key AND share.tenant_key <> n.tenant_key THEN -- only its parent has another tenant
+            arrival := n;
+            arrival.tenant_key := share.tenant_key;
+            arrival.value := moved;
+            bill := bill || arrival;
+        ELSE
+            n.value := n.value + moved;
+        END IF;
+        shares := shares || share;
+        share.value := -taken - moved;
+        bill := bill || share;
+    END LOOP;
+    IF n.value <> 0 AND NOT weir.recordable(n) THEN -- it waits as invalid
+        PERFORM weir.record_changes(w.source, NULL, ARRAY[n], w.noted_at, 'approved');
+        n.value := 0;
+    END IF;
+    bill := bill || n;
+
+    DELETE FROM weir.row_shares WHERE ctid = ANY (noted.places) AND key = o.key;
+    WITH sums AS (
+        SELECT tenant_key, at, dimensions, sum(value) AS value, max(ordinality) AS place,
+               CASE WHEN max(ordinality) = cardinality(shares || bill) THEN noted.seen ELSE 0 END AS seen
+          FROM unnest(shares || bill) WITH ORDINALITY GROUP BY 1, 2, 3
+    )
+    INSERT INTO weir.row_shares
+    SELECT coalesce(n.at, w.noted_at), at, w.noted_at, (remapped OR n.at < m.remapped_at) IS TRUE, w.meter, n.key,
+           tenant_key, dimensions, value, seen
+      FROM sums
+     WHERE (value <> 0 OR place = cardinality(shares || bill))
+       AND (looked_up OR varies OR remapped OR n.at < m.remapped_at OR EXISTS (SELECT FROM sums WHERE value <> seen));
+    RETURN bill;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns a reading with the given fields, so that callers needn't list all others.
+CREATE OR REPLACE FUNCTION weir.new_reading(meter text, kind text, key text, tenant_key text DEFAULT NULL::text, at timestamp with time zone DEFAULT NULL::timestamp with time zone, dimensions jsonb DEFAULT NULL::jsonb, value numeric DEFAULT NULL::numeric)
+ RETURNS weir.reading
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    reading weir.reading;
+BEGIN
+    reading.meter := meter;
+    reading.kind := kind;
+    reading.key := key;
+    reading.tenant_key := tenant_key;
+    reading.at := at;
+    reading.dimensions := dimensions;
+    reading.value := value;
+    RETURN reading;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.new_reading FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Notes a summed event that a data migration has inserted, or a person has dismissed, so that its refund takes nothing
+-- from its tenant. A row with an earlier time may be the copy of one that was billed: weir then doesn't know to whom.
+CREATE OR REPLACE FUNCTION weir.note_unbilled_row(source text, event weir.reading, moment timestamp with time zone)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    may_be_copy boolean := event.at < now() AND event.began IS NOT NULL;
+    remapped_at timestamptz;
+BEGIN
+    IF event.kind IN ('sum', 'count') AND weir.recordable(event) AND event.at > moment - interval '91 days' THEN
+        SELECT m.remapped_at INTO remapped_at
+          FROM weir.followed_meters m WHERE m.source = note_unbilled_row.source AND m.meter = event.meter;
+        INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
+        VALUES (event.at, event.at, moment, (event.at < remapped_at) IS TRUE, event.meter, event.key, NULL,
+                event.dimensions, CASE WHEN may_be_copy THEN event.value ELSE 0 END, event.value);
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.note_unbilled_row FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Records the rows that a meter has set aside unread, in their order.
+CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    waited record;
+BEGIN
+    FOR waited IN
+        WITH taken AS (DELETE FROM weir.waiting_usage
+                        WHERE (source, meter) = (m.source, m.meter) AND columns IS NOT NULL AND reason = ANY (reasons) RETURNING *)
+        SELECT array_agg(o) FILTER (WHERE was IS NOT NULL) AS olds,
+               array_agg(n) FILTER (WHERE data IS NOT NULL) AS news, noted_at, coalesce(usage ->> 'reason', 'usual') AS handling
+          FROM taken, LATERAL ( -- a column that is renamed since also gets its new name
+               SELECT was || coalesce(jsonb_object_agg(attname, was -> key), '{}') AS o,
+                      data || coalesce(jsonb_object_agg(attname, data -> key), '{}') AS n
+                 FROM jsonb_each(columns)
+                 JOIN pg_attribute ON attrelid = m.relation AND to_jsonb(attnum) = value
+                WHERE columns -> '' = to_jsonb(m.relation)) renamed
+         GROUP BY noted_at, usage, was IS NULL, data IS NULL
+         ORDER BY noted_at
+    LOOP
+        PERFORM weir.record_rows(m, (m.mapping ->> 'table')::regclass, waited.olds, waited.news, waited.noted_at,
+                                 waited.handling);
+        IF EXISTS (SELECT FROM weir.waiting_usage
+                    WHERE (reason, source, meter, noted_at) = ('locked', m.source, m.meter, waited.noted_at)) THEN
+            RAISE lock_not_available;
+        END IF;
+    END LOOP;
+EXCEPTION WHEN lock_not_available THEN -- all go on waiting, in their order
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the SQL of one meter's weir.reading of a row, for weir.readings_sql.
+-- A line ends after each piece of the settings, which may end in a comment.
+CREATE OR REPLACE FUNCTION weir.reading_sql(m weir.followed_meters)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    sql      jsonb := m.mapping;
+    kind     text := m.mapping ->> 'kind';
+    value    text := format(E'(%s\n)::numeric', sql ->> 'value');
+    filter   text := format(E'(%s\n)', sql ->> 'where');
+    lookup   text := 'NULL';
+    excluded text := 'false';
+    paused   text := 'false';
+BEGIN
+    IF kind LIKE '%counters' THEN
+        paused := filter || ' IS NOT TRUE';
+    ELSIF kind IN ('sum', 'count') THEN -- a column that isn't filled yet gives 0, which differs from a refund
+        value := format('CASE coalesce((true AND %s)::int, 2) WHEN 1 THEN coalesce(%s, 0) WHEN 2 THEN 0 END', filter, value);
+    ELSE
+        value := format('CASE WHEN %s THEN %s END', filter, value);
+    END IF;
+
+    IF weir.varies(m.mapping) THEN
+        excluded := format('(%s) IS FALSE', weir.own_filter(sql ->> 'where'));
+    END IF;
+    IF weir.has_lookup(m.mapping ->> 'tenant') THEN
+        SELECT format('weir.named_texts(jsonb_build_object(%s), NULL, %L, 8)',
+                      string_agg(format('%L, %1$I', name), ', '), sql ->> 'tenant')
+          INTO lookup
+          FROM jsonb_object_keys(m.columns) name
+         WHERE sql ->> 'tenant' ~* format('\m%s\M', regexp_replace(name, '\W', '.+', 'g'));
+        IF kind <> 'span' THEN
+            lookup := format('CASE WHEN weir_tenant IS NULL THEN %s END', lookup);
+        END IF;
+    END IF;
+
+    RETURN format('ROW(%s)::weir.reading', array_to_string(ARRAY[
+        quote_literal(m.meter),
+        quote_literal(kind),
+        quote_nullable(m.began),
+        'weir_tenant',
+        value,
+        format(E'(%s\n)::timestamptz', sql ->> 'at'),
+        sql ->> 'until',
+        format(E'(%s\n)::jsonb', sql ->> 'dimensions'),
+        format(E'(%s\n)', coalesce(sql ->> 'key', m.row_key)),
+        'NULL', -- reason
+        lookup,
+        excluded,
+        paused], ', '));
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.reading_sql FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns a query with one column: the weir.reading of each meter, for each row of a relation in its order.
+CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], relation text)
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
+              string_agg(weir.reading_sql(m), ', ' ORDER BY meter), min(mapping ->> 'tenant'),
+              readings_sql.relation, min((parse_ident(mapping ->> 'table'))[2]))
+  FROM unnest(meters) m
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Bills again what the comparison has taken back from a followed table up to a time, and returns that. An empty tenant
+-- or key stands for all. The comparison leaves these rows alone from then on.
+CREATE OR REPLACE FUNCTION weir.rebill_repeats(name text, tenant text, row_key text, up_to timestamp with time zone)
+ RETURNS SETOF weir.repeated_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    m weir.followed_meters;
+    t weir.repeated_usage;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR m IN SELECT * FROM weir.followed_meters WHERE source = name LOOP
+        FOR t IN
+            UPDATE weir.repeated_usage
+               SET rebilled_at = now()
+             WHERE (source, meter) = (m.source, m.meter) AND taken_at <= up_to AND rebilled_at IS NULL
+               AND tenant IN ('', tenant_key) AND row_key IN ('', key)
+         RETURNING *
+        LOOP
+            PERFORM weir.record_changes(name, NULL, array_agg(r), clock_timestamp(), 'approved')
+               FROM weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, t.value) r;
+            INSERT INTO weir.row_notes (meter, key, row_at, note) VALUES (t.meter, t.key, t.at, 'decided');
+            RETURN NEXT t;
+        END LOOP;
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Is the part of weir.record_changes for updated counters. A change is billed to the tenant that the row then has.
+CREATE OR REPLACE FUNCTION weir.record_changed_counters(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text, earlier_olds weir.reading[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    remapped text[] := ARRAY(SELECT meter FROM weir.followed_meters m
+                              WHERE m.source = record_changed_counters.source AND remapped_at IS NOT NULL);
+    old      weir.reading;
+    new      weir.reading;
+    earlier  weir.reading;
+    entry    weir.reading;
+    entries  weir.reading[];
+BEGIN
+    IF handling = 'moving' THEN
+        RETURN;
+    END IF;
+    FOR i IN 1..cardinality(news) LOOP
+        old := olds[i];
+        new := news[i];
+        CONTINUE WHEN old = new;
+
+        IF new.tenant_key IS NULL AND old.tenant_key IS NOT NULL THEN
+            new := weir.anonymised(old, new);
+            CONTINUE WHEN old = new;
+        ELSIF new.meter = ANY (remapped) AND coalesce(old.value, 0) = 0 THEN
+            -- The first value of a new column may be a copy of what the earlier column has billed.
+            earlier := earlier_olds[i];
+            IF old.value IS NULL AND (earlier.meter IS NULL OR earlier.value <> 0)
+               OR earlier.value <> 0 AND new.value >= earlier.value THEN
+                new.reason := 'reset';
+            END IF;
+        END IF;
+        IF weir.withdraw_invalid(old) THEN
+            old := NULL;
+        END IF;
+
+        FOREACH entry IN ARRAY weir.counter_difference(old, new) LOOP
+            entry.at := moment;
+            CONTINUE WHEN entry.paused OR weir.bills_nothing(entry);
+            entries := entries || entry;
+        END LOOP;
+    END LOOP;
+    PERFORM weir.record_entries(source, entries, moment, handling, weir.late_changes_before(moment, cardinality(news)));
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_changed_counters FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Is the part of weir.record_changes for updated events.
+CREATE OR REPLACE FUNCTION weir.record_changed_events(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text, earlier_olds weir.reading[], earlier_news weir.reading[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    late_before timestamptz := weir.late_changes_before(moment, cardinality(news));
+    drifting    text[] := weir.drifting_meters(source);
+    remapped_at jsonb; -- for each meter, when its settings last changed
+    predates    boolean;
+    old         weir.reading;
+    new         weir.reading;
+    change      record;
+    difference  weir.reading[];
+    entry       weir.reading;
+    entries     weir.reading[];
+    to_measure  weir.waiting_usage[];
+BEGIN
+    SELECT jsonb_object_agg(m.meter, m.remapped_at) INTO remapped_at
+      FROM weir.followed_meters m WHERE m.source = record_changed_events.source;
+
+    FOR i IN 1..cardinality(news) LOOP
+        old := olds[i];
+        new := news[i];
+        -- A row that excludes itself is refunded, even if a lookup has put it outside the filter before.
+        IF new.excluded AND NOT old.excluded AND new.value IS NULL THEN
+            old.value := coalesce(old.value, 0);
+        END IF;
+        old.excluded := NULL;
+        new.excluded := NULL;
+        CONTINUE WHEN old = new AND (earlier_olds[i]).value IS NOT DISTINCT FROM (earlier_news[i]).value;
+
+        -- A data migration bills nothing. It matters only to the later refund of a recent sum that was billed.
+        IF handling = 'moving' THEN
+            CONTINUE WHEN new.kind NOT IN ('sum', 'count') OR new.at < moment - interval '91 days';
+            CONTINUE WHEN old.at < old.began OR NOT weir.measurable(old, lenient => false);
+        END IF;
+        IF old.at < old.began AND weir.is_new_row(source, old, inserted => false) THEN
+            old.began := NULL;
+            new.began := NULL;
+        END IF;
+
+        IF new.kind IN ('sum', 'count') THEN
+            predates := (coalesce(old.at, '-infinity') < (remapped_at ->> new.meter)::timestamptz) IS TRUE;
+            change := weir.change_of_sum(old, new, earlier_olds[i], earlier_news[i], predates,
+                                         new.meter = ANY (drifting), moment, handling, late_before);
+            difference := change.to_bill;
+            IF (change.to_measure).reason IS NOT NULL THEN
+                to_measure := to_measure || change.to_measure;
+            END IF;
+        ELSE
+            IF new.tenant_key IS NULL AND old.tenant_key IS NOT NULL THEN
+                new := weir.anonymised(old, new);
+                CONTINUE WHEN old = new;
+            END IF;
+            difference := weir.event_difference(old, new, moment);
+        END IF;
+        FOREACH entry IN ARRAY coalesce(difference, '{}') LOOP
+            CONTINUE WHEN weir.bills_nothing(entry);
+            entries := entries || entry;
+        END LOOP;
+    END LOOP;
+
+    IF to_measure IS NOT NULL THEN
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at)
+        SELECT record_changed_events.source, meter, reason, usage, was, data, moment FROM unnest(to_measure);
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+        SELECT r.tenant_key, r.meter, r.value, r.at, r.dimensions, r.key
+          FROM unnest(to_measure) c, jsonb_populate_recordset(NULL::weir.reading, c.data) r
+         WHERE c.reason = 'posted' AND r.value <> 0;
+    END IF;
+    PERFORM weir.record_entries(source, entries, moment, handling, late_before);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_changed_events FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Is the part of weir.record_changes for updated rows with a start and an end. It brings weir.spans up to the row's old
+-- state. weir.record_span then bills the new one.
+CREATE OR REPLACE FUNCTION weir.record_changed_spans(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text, earlier_olds weir.reading[], earlier_news weir.reading[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    drifting       text[] := weir.drifting_meters(source);
+    old            weir.reading;
+    new            weir.reading;
+    left_earlier   boolean; -- the row has left the filter of the earlier settings
+    runs_again     boolean; -- its new start isn't before its old end
+    only_runs_on   boolean;
+    waiting        weir.waiting_usage;
+    has_waited     boolean;
+    entries        weir.reading[];
+BEGIN
+    FOR i IN 1..cardinality(news) LOOP
+        old := olds[i];
+        new := news[i];
+        -- A row that excludes itself is refunded, even if a lookup or new settings have put it outside the filter before.
+        left_earlier := (earlier_olds[i]).value IS NOT NULL AND (earlier_news[i]).value IS NULL;
+        IF (new.excluded OR left_earlier) AND old.excluded IS NOT TRUE AND new.value IS NULL THEN
+            old.value := coalesce(old.value, 0);
+        END IF;
+        old.excluded := NULL;
+        new.excluded := NULL;
+        CONTINUE WHEN old = new AND (earlier_olds[i]).value IS NOT DISTINCT FROM (earlier_news[i]).value;
+        runs_again := new.at >= old.until;
+
+        -- weir forgets a row 90 days after its end. It can bill more time then, but can't correct the earlier time.
+        IF old.until < moment - interval '90 days' AND old.until > old.began AND old.value <> 0 AND weir.recordable(old) THEN
+            DELETE FROM weir.spans WHERE (meter, key) = (old.meter, old.key); -- as weir.review_rows does
+            CONTINUE WHEN new.tenant_key IS NULL;
+            new.began := old.until;
+            only_runs_on := new.until >= old.until AND (old.tenant_key, old.value, old.at) = (new.tenant_key, new.value, new.at);
+            IF (runs_again OR only_runs_on OR handling = 'moving') IS NOT TRUE THEN
+                INSERT INTO weir.waiting_usage (source, meter, reason, usage, was)
+                VALUES (source, new.meter, 'unknown', jsonb_build_object('tenant_key', old.tenant_key), to_jsonb(old));
+            END IF;
+        END IF;
+
+        -- The new state replaces one that waits. But a new run doesn't replace the end of the run before it.
+        has_waited := false;
+        FOR waiting IN
+            DELETE FROM weir.waiting_usage WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter RETURNING *
+        LOOP
+            has_waited := true;
+            IF runs_again AND waiting.reason = 'late' THEN
+                PERFORM weir.record_span(weir.stored_reading(waiting.usage), moment, 'written');
+            END IF;
+        END LOOP;
+
+        -- A new price or plan isn't part of this change: it holds only from now on.
+        IF new.meter = ANY (drifting) AND NOT has_waited AND new.tenant_key IS NOT NULL AND handling <> 'moving' THEN
+            PERFORM weir.record_span(old, moment, 'reread');
+        END IF;
+        IF old.key <> new.key THEN
+            UPDATE weir.spans SET key = new.key, seen = seen || jsonb_build_object('key', new.key)
+             WHERE (meter, key) = (old.meter, old.key)
+               AND NOT EXISTS (SELECT FROM weir.spans WHERE (meter, key) = (new.meter, new.key));
+        END IF;
+        IF new.tenant_key IS NULL THEN -- an anonymised row keeps its tenant and its value
+            SELECT max(seen ->> 'tenant_key'), coalesce(max(seen ->> 'value')::numeric, new.value)
+              INTO new.tenant_key, new.value
+              FROM weir.spans WHERE (meter, key) = (new.meter, new.key);
+        END IF;
+        entries := entries || new;
+    END LOOP;
+    PERFORM weir.record_entries(source, entries, moment, handling, weir.late_changes_before(moment, cardinality(news)));
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_changed_spans FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Records what one statement on a followed table bills, or sets it aside. It returns the number of readings.
+--
+-- olds and news have the readings of the rows before and after the statement, in the same order. olds is NULL for new
+-- rows, and news for deleted ones. After a change of the settings, earlier_olds and earlier_news have what the earlier
+-- settings read, under the same subscripts. handling is one of:
+--
+--   usual     the application has written the rows, and all rules apply
+--   approved  a person or a relay has decided to bill them
+--   moving    a data migration has written them, which bills nothing
+--   a reason of weir.waiting_usage, such as loaded: all usage is set aside for that reason
+--
+-- NEITHER THIS FUNCTION NOR THOSE THAT IT CALLS MAY FAIL, since they run in the application's transaction. They catch
+-- no error: a block that did would take a subtransaction's id for each statement. Those that it calls rely on its search
+-- path, since setting their own would slow down each write.
+CREATE OR REPLACE FUNCTION weir.record_changes(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text, earlier_olds weir.reading[] DEFAULT NULL::weir.reading[], earlier_news weir.reading[] DEFAULT NULL::weir.reading[])
+ RETURNS integer
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    kind text := (olds[1]).kind; -- the meters of a table are all spans, all counters or all events
+BEGIN
+    IF olds IS NULL THEN
+        PERFORM weir.record_new_rows(source, coalesce(news, '{}'), moment, handling);
+    ELSIF news IS NULL THEN
+        IF kind = 'span' THEN -- deleting an event or a counter refunds nothing
+            PERFORM weir.record_deleted_spans(olds, moment);
+        END IF;
+    ELSIF kind = 'span' THEN
+        PERFORM weir.record_changed_spans(source, olds, news, moment, handling, earlier_olds, earlier_news);
+    ELSIF kind LIKE '%counters' THEN
+        PERFORM weir.record_changed_counters(source, olds, news, moment, handling, earlier_olds);
+    ELSE
+        PERFORM weir.record_changed_events(source, olds, news, moment, handling, earlier_olds, earlier_news);
+    END IF;
+    RETURN coalesce(cardinality(news), cardinality(olds), 0);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_changes FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Is the part of weir.record_changes for deleted rows with a start and an end. Each ends now, also where it waits.
+CREATE OR REPLACE FUNCTION weir.record_deleted_spans(olds weir.reading[], moment timestamp with time zone)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    old weir.reading;
+BEGIN
+    FOREACH old IN ARRAY olds LOOP
+        PERFORM weir.record_span(old, moment, 'deleted');
+        IF old.until > moment THEN
+            UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('until', moment)
+             WHERE usage ->> 'key' = old.key COLLATE "C";
+        END IF;
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_deleted_spans FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Is the last step of weir.record_changes: it bills each entry, or sets it aside. An entry is an amount of usage, or the
+-- new state of a span.
+CREATE OR REPLACE FUNCTION weir.record_entries(source text, entries weir.reading[], moment timestamp with time zone, handling text, late_before timestamp with time zone)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    entry  weir.reading;
+    billed weir.reading[];
+BEGIN
+    FOREACH entry IN ARRAY coalesce(entries, '{}') LOOP
+        IF entry.reason IN ('reset', 'level') THEN
+            entry.lookup := NULL;
+        END IF;
+        IF handling = 'approved' THEN
+            entry.reason := NULL;
+        ELSIF handling <> 'usual' THEN
+            entry.reason := handling;
+        ELSIF coalesce(entry.until, entry.at) < late_before AND coalesce(entry.until, entry.at) >= entry.began THEN
+            entry.reason := coalesce(entry.reason, 'late');
+        END IF;
+
+        IF handling = 'moving' AND entry.kind <> 'span' THEN
+            PERFORM weir.note_unbilled_row(source, entry, moment);
+        ELSIF entry.value IS NOT NULL AND NOT weir.recordable(entry) THEN
+            -- The entry keeps its reason, which applies once weir.find_tenants has found its tenant.
+            INSERT INTO weir.waiting_usage (source, meter, reason, usage, data, noted_at)
+            VALUES (source, entry.meter, 'invalid', to_jsonb(entry) - 'lookup',
+                    CASE WHEN entry.tenant_key IS NULL THEN entry.lookup END, moment);
+        ELSIF handling = 'moving' THEN
+            PERFORM weir.record_span(entry, moment, 'moving');
+        ELSIF entry.reason IS NOT NULL THEN
+            INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
+            VALUES (source, entry.meter, entry.reason, to_jsonb(entry) - 'reason', moment);
+        ELSIF entry.kind = 'span' THEN
+            PERFORM weir.record_span(entry, moment, 'written');
+        ELSE
+            billed := billed || entry;
+        END IF;
+    END LOOP;
+    IF billed IS NULL THEN
+        RETURN;
+    END IF;
+
+    INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+    SELECT tenant_key, meter, value, at, dimensions, key FROM unnest(billed);
+
+    -- A row can't tell later what it has cost if its mapping has a lookup, or if it is older than its mapping.
+    WITH sharing AS MATERIALIZED (
+        SELECT meter, remapped_at,
+               CASE WHEN weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
+                    THEN 'infinity' ELSE remapped_at END AS before
+          FROM weir.followed_meters m
+         WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count')
+    )
+    INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
+    SELECT at, at, moment, (at < remapped_at) IS TRUE, meter, key, tenant_key, dimensions, value, value
+      FROM unnest(billed) JOIN sharing USING (meter)
+     WHERE EXISTS (SELECT FROM sharing WHERE before IS NOT NULL) AND at < before AND at > now() - interval '91 days';
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_entries FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Is the part of weir.record_changes for inserted rows of any kind, and for usage that has waited.
+CREATE OR REPLACE FUNCTION weir.record_new_rows(source text, news weir.reading[], moment timestamp with time zone, handling text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    new         weir.reading;
+    entries     weir.reading[];
+    late_before timestamptz := moment - interval '72 hours'; -- older rows may be a backfill
+    late_rows   int := 0;
+BEGIN
+    FOREACH new IN ARRAY news LOOP
+        IF new.kind LIKE '%counters' AND handling <> 'approved' THEN
+            CONTINUE WHEN new.paused;
+            new.at := moment;
+        END IF;
+
+        IF handling = 'usual' THEN
+            -- A new event is billed even if it is dated a little before billing began. A person decides on an older one.
+            IF new.at < new.began AND new.kind <> 'span' THEN
+                IF weir.is_new_row(source, new, inserted => true) THEN
+                    new.began := NULL;
+                    IF new.at < moment - interval '24 hours' THEN
+                        new.reason := 'old';
+                    END IF;
+                END IF;
+            END IF;
+            IF coalesce(new.until, new.at) < late_before THEN
+                late_rows := late_rows + 1;
+            END IF;
+        END IF;
+
+        -- An approved span may be a change that has waited. Without a value, it refunds the row.
+        IF NOT weir.bills_nothing(new) OR new.kind = 'span' AND handling = 'approved' THEN
+            entries := entries || new;
+        END IF;
+    END LOOP;
+
+    -- A connection's first 20 late rows don't wait, so that an application's test with a frozen clock sees its bill.
+    IF late_rows > 0 THEN
+        late_rows := late_rows + concat(0, substring(current_setting('weir.aged', true) FROM '^[0-9]{1,2}'))::int;
+        PERFORM set_config('weir.aged', least(late_rows, 20)::text, false);
+        PERFORM set_config('weir.backdated', (late_rows <= 20)::text, true); -- for weir.late_changes_before
+        IF late_rows <= 20 THEN
+            late_before := '-infinity';
+        END IF;
+    END IF;
+    PERFORM weir.record_entries(source, entries, moment, handling, late_before);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_new_rows FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Is weir.record_changes for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
+-- them by halving.
+CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, handling text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    known  weir.followed_meters := m; -- also reads the tenant that a row had when it was set aside
+    half   int := cardinality(coalesce(news, olds)) / 2;
+    query  text;
+    before weir.reading[];
+    after  weir.reading[];
+    single boolean := half = 0; -- the cause may be in the only row
+    waited weir.waiting_usage;
+    cause  text := 'unreadable';
+    theirs text := current_setting('lock_timeout');
+BEGIN
+    known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
+    BEGIN
+        PERFORM weir.begin_lookup(m.source, m.mapping ->> 'kind') WHERE weir.has_lookup(concat(m.mapping - 'table'));
+        SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[known],
+               format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (weir_known text, %s))',
+                      string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
+          INTO query
+          FROM pg_attribute
+         WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname;
+        EXECUTE query INTO before USING olds;
+        EXECUTE query INTO after USING news;
+        PERFORM set_config('lock_timeout', theirs, true);
+    EXCEPTION WHEN OTHERS OR assert_failure THEN
+        query := NULL;
+        cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
+        IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
+            half := 0;
+            single := false;
+        END IF;
+    END;
+    IF query IS NULL AND half = 0 THEN
+        olds := weir.rows_to_keep(m, relation, olds);
+        news := weir.rows_to_keep(m, relation, news);
+    END IF;
+    -- A change of a row that waits may correct it. SERIALIZABLE writers leave that to weir.catch_up: they would conflict.
+    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL
+       AND (moment < now() OR current_setting('transaction_isolation') <> 'serializable') THEN
+        DELETE FROM weir.waiting_usage
+         WHERE id = (SELECT id FROM weir.waiting_usage
+                      WHERE (source, meter, reason, data) = (m.source, m.meter, 'unreadable', olds[1])
+                      LIMIT 1 FOR UPDATE SKIP LOCKED)
+        RETURNING * INTO waited;
+    END IF;
+    IF waited.id IS NOT NULL THEN
+        PERFORM weir.record_rows(m, relation, CASE WHEN waited.was IS NOT NULL THEN ARRAY[waited.was] END, news, moment,
+                                 coalesce(waited.usage ->> 'reason', handling));
+    ELSIF query IS NOT NULL THEN
+        PERFORM weir.record_changes(m.source, before, after, moment, handling);
+    ELSIF half > 0 THEN
+        PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, handling),
+                weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, handling);
+    ELSIF (handling = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual')), o, n, moment,
+               (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
+                  FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
+          FROM unnest(olds, news) r (o, n)
+         WHERE o IS DISTINCT FROM n;
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_rows FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Does what a trigger couldn't know yet: it repeats lookups, tells late events from a backfill, and forgets old rows.
+-- Up to few late events are billed without waiting for more.
+CREATE OR REPLACE FUNCTION weir.review_rows(few integer)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    m    weir.followed_meters;
+    late record;
+    run  weir.reading;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
+    FOR late IN
+        SELECT source, max(rows) AS rows, min(first) AS first, max(last) AS last
+          FROM (SELECT source, count(*) AS rows, min(noted_at) AS first, max(noted_at) AS last
+                  FROM weir.waiting_usage WHERE reason = 'late' GROUP BY source, meter) l
+         GROUP BY source
+    LOOP
+        IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
+                                         WHERE (source, reason) = (late.source, 'old')
+                                           AND noted_at > late.first - interval '5 min') THEN
+            UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
+        ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
+            PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
+        END IF;
+    END LOOP;
+
+    FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.has_lookup(concat(mapping - 'table')) AND weir.is_followed(f) LOOP
+        PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+        PERFORM weir.read_again(m, '{locked}');
+        CONTINUE WHEN m.mapping ->> 'kind' <> 'span'
+                   OR EXISTS (SELECT FROM weir.waiting_usage WHERE source = m.source AND columns IS NOT NULL);
+        FOR run IN -- a running row follows its parent
+            SELECT r.*
+              FROM (SELECT array_agg(seen) AS runs, weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass,
+                                                                      array_agg(stored.lookup)) AS rows
+                      FROM weir.spans s, weir.stored_reading(seen) stored
+                     WHERE seen ->> 'until' > to_char(now() - interval '1 day', 'YYYY-MM-DD') COLLATE "C"
+                       AND s.meter = m.meter AND starts_with(s.key, m.source || ':') AND stored.lookup IS NOT NULL) a,
+                   unnest(runs, rows) u (was, j), weir.spans s,
+                   weir.stored_reading(was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
+             WHERE j ->> 'weir_known' <> was ->> 'tenant_key' AND r.until > clock_timestamp() AND weir.recordable(r)
+               AND (s.meter, s.key, s.seen) = (m.meter, r.key, was)
+               FOR UPDATE OF s SKIP LOCKED
+        LOOP
+            PERFORM weir.record_span(run, clock_timestamp(), 'written');
+        END LOOP;
+    END LOOP;
+    PERFORM weir.find_tenants(false);
+
+    DELETE FROM weir.spans WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.spans WHERE seen ->> 'until' < to_char(now() - interval '91 days', 'YYYY-MM-DD') COLLATE "C"
+         ORDER BY seen ->> 'until' COLLATE "C" LIMIT 100000 FOR UPDATE SKIP LOCKED));
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Bills or dismisses rows of weir.waiting_usage in their order, and returns them.
+CREATE OR REPLACE FUNCTION weir.settle_rows(ids bigint[], bill boolean)
+ RETURNS SETOF weir.waiting_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    w weir.waiting_usage;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR w IN
+        WITH settled AS (
+            DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *
+        )
+        SELECT * FROM settled ORDER BY noted_at, id
+    LOOP
+        RETURN NEXT w;
+        PERFORM weir.note_decision(w, bill);
+        IF bill AND w.reason IN ('unreadable', 'invalid', 'unknown', 'locked') THEN
+            RAISE EXCEPTION 'usage that is % can''t be billed as it is: weir doctor says what to do', w.reason;
+        ELSIF w.reason = 'resized' THEN
+            PERFORM weir.resize_span(w) WHERE bill;
+        ELSIF jsonb_typeof(w.was) = 'array' THEN
+            w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
+            INSERT INTO weir.waiting_usage OVERRIDING SYSTEM VALUE SELECT w.*;
+        ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN
+            PERFORM weir.record_changes(w.source, NULL, ARRAY[weir.stored_reading(w.usage)],
+                                        w.noted_at, CASE WHEN bill THEN 'approved' ELSE 'moving' END);
+        END IF;
+    END LOOP;
+    PERFORM weir.measure_changes(10000);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the part of a trigger that records the usual statement at half the cost: one valid and recent row of sums,
+-- which is new or only raises its quantities. It leaves all else to weir.record_changes, whose rules it must follow.
+CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT format($part$
+    DECLARE
+        weir_r    weir.reading;
+        weir_to   numeric[];
+        weir_from numeric[];
+        weir_same boolean;
+    BEGIN
+        BEGIN %7$s
+            IF TG_OP = 'INSERT' THEN
+                SELECT %1$s, %2$s, 0 FROM new_rows %3$I
+                  INTO STRICT weir_r.tenant_key, weir_r.at, weir_r.dimensions, weir_to, weir_r.key, weir_r.value;
+            ELSIF (SELECT ROW(%1$s, %2$s) FROM old_rows %3$I %9$s) = (SELECT ROW(%1$s, %2$s) FROM new_rows %3$I) THEN %8$s
+                RETURN NULL;
+            ELSE
+                SELECT n.*, 0, o.v, (o.t, o.a, o.d, o.k) = (n.t, n.a, n.d, n.k) IS TRUE
+                  FROM (SELECT %1$s, %2$s FROM old_rows %3$I) o (t, a, d, v, k),
+                       (SELECT %1$s, %2$s FROM new_rows %3$I) n (t, a, d, v, k)
+                  INTO STRICT weir_r.tenant_key, weir_r.at, weir_r.dimensions, weir_to, weir_r.key, weir_r.value,
+                              weir_from, weir_same;
+            END IF; %8$s
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            weir_same := false;
+        END;
+        IF weir_same IS NOT FALSE AND weir.recordable(weir_r) AND 1e29 > ALL (weir_to || weir_from)
+           AND 0 <= ALL (weir_to || weir_from) AND %4$s AND current_setting('session_replication_role') <> 'replica'
+           AND current_setting('check_function_bodies') = 'on'
+           AND (lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')) IS NOT TRUE THEN
+            %10$s INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+            SELECT weir_r.tenant_key, (%5$L::text[])[i], weir_to[i] - coalesce(weir_from[i], 0), %6$s,
+                   weir_r.dimensions, weir_r.key
+              FROM generate_subscripts(weir_to, 1) i
+             WHERE weir_to[i] <> coalesce(weir_from[i], 0) %11$s;
+            RETURN NULL;
+        END IF;
+    END;$part$,
+       format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
+              min(dimensions),
+              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric %s END, 0)', "where", value,
+                                CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
+                                     WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
+       min(row_key), min((parse_ident("table"))[2]),
+       (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ') FROM generate_subscripts(meters, 1) i) ||
+       CASE WHEN min(kind) LIKE '%counters' THEN
+                 CASE WHEN max(remapped_at) IS NOT NULL THEN ' AND 0 < ALL (coalesce(weir_from, ''{}''))' ELSE '' END
+            ELSE format(' AND weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END,
+       array_agg(meter), CASE WHEN min(kind) LIKE '%counters' THEN 'clock_timestamp()' ELSE 'weir_r.at' END,
+       min($$weir_ignored := set_config('lock_timeout', '10ms', true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
+       min($$weir_ignored := set_config('lock_timeout', weir_wait, true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
+       'WHERE (' || min(at) || E'\n)::timestamptz >= ' || quote_literal(max(remapped_at)),
+       min('WITH billed AS (') FILTER (WHERE shared),
+       'RETURNING *) INSERT INTO weir.row_shares
+            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
+             WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
+  FROM unnest(meters), jsonb_to_record(mapping)
+    AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
+       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant) OR weir.varies(mapping)) s (shared)
+HAVING bool_and(kind ~ 'sum|count')
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Notes who has paid for the overbilled rows of a pass, and takes back what one tenant was billed a second time.
+--
+-- A row that is deleted and inserted again, as by pg_partman, gets an entry that repeats all of its earlier usage:
+-- 60, 40, and then 100. A row that doubles has such an entry too, but no surplus. If its price then halves, it seems to
+-- have one. So repriced rows count only if one transaction has repeated at least five.
+CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir.comparisons)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    moment timestamptz := clock_timestamp();
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.row_differences WHERE pass = c.pass AND lacking < 0) THEN
+        RETURN;
+    END IF;
+    WITH entries AS (
+        SELECT key, at, u.tenant_key, u.dimensions, u.value, xact, inserted_at, cause, offered,
+               d.value AS row_value, -lacking AS surplus,
+               u.value > 0 AND 2 * u.value = sum(u.value) OVER (PARTITION BY key, at ORDER BY inserted_at, u.ctid) AS repeats
+          FROM weir.usage u
+          JOIN weir.row_differences d USING (key, at)
+         WHERE pass = c.pass AND lacking < 0 AND meter = m.meter AND pg_visible_in_snapshot(xact, c.snapshot)
+    ), paid AS (
+        SELECT key, at, jsonb_agg(jsonb_build_object('tenant_key', tenant_key, 'dimensions', dimensions, 'value', value)) AS payers
+          FROM (SELECT key, at, tenant_key, dimensions, sum(value) AS value FROM entries GROUP BY 1, 2, 3, 4) sums
+         WHERE value > 0
+         GROUP BY key, at
+    ), noted AS (
+        UPDATE weir.row_differences d SET payers = p.payers FROM paid p WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at)
+    ), repeated AS (
+        SELECT key, at, surplus, cause, count(*) OVER (PARTITION BY max(xact)) AS together
+          FROM entries
+         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'repriced')
+           AND (value = surplus OR value = row_value AND surplus % nullif(value, 0) = 0)
+         GROUP BY key, at, surplus, cause
+        HAVING (min(inserted_at) < m.upgraded_at) IS NOT TRUE -- somebody may have refunded that by hand
+    )
+    INSERT INTO weir.repeated_usage (source, meter, key, at, tenant_key, dimensions, value, taken_at)
+    SELECT m.source, m.meter, key, at, payers -> 0 ->> 'tenant_key', payers -> 0 -> 'dimensions', surplus, moment
+      FROM repeated
+      JOIN paid USING (key, at)
+     WHERE jsonb_array_length(payers) = 1 AND (cause = 'differs' OR together >= 5);
+
+    PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, 'approved')
+       FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r
+      WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment)
+      GROUP BY t.tenant_key, date_trunc('hour', t.at);
+    DELETE FROM weir.row_differences d
+     USING weir.repeated_usage t
+     WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment) AND (d.pass, d.key, d.at) = (c.pass, t.key, t.at);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the entries that take a row's bill from one value to another: from 100 to 130, that is 30. If the usage moves,
+-- they are -100 where it was, and 130 where it is now. So they are if the new value is one such as NaN, which must wait.
+CREATE OR REPLACE FUNCTION weir.value_difference(old weir.reading, new weir.reading, moves boolean)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+BEGIN
+    IF moves OR abs(new.value) >= 1e29 THEN
+        old.value := -old.value;
+        RETURN ARRAY[old, new];
+    END IF;
+    new.value := coalesce(new.value, 0) - coalesce(old.value, 0);
+    RETURN ARRAY[new];
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.value_difference FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Reports whether a changed row was invalid before, and so was never billed. It removes what waits for that old state,
+-- since the change bills the whole row. A row without a tenant for which nothing waits was billed, and then anonymised.
+CREATE OR REPLACE FUNCTION weir.withdraw_invalid(old weir.reading)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF old.value IS NULL OR old.paused OR weir.recordable(old) THEN
+        RETURN false;
+    END IF;
+    DELETE FROM weir.waiting_usage
+     WHERE id = (SELECT id FROM weir.waiting_usage
+                  WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter
+                    AND usage -> 'value' = to_jsonb(old.value) AND reason = 'invalid'
+                  LIMIT 1 FOR UPDATE SKIP LOCKED);
+    RETURN FOUND OR old.tenant_key IS NOT NULL;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.withdraw_invalid FROM PUBLIC;
+
+SELECT weir.create_trigger_function(source, tgrelid)
+  FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
+ GROUP BY source, tgrelid;
+
+-- +goose Down
+
+-- The triggers of followed tables must not run while the functions that they call are replaced.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    followed regclass;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR followed IN
+        SELECT DISTINCT tgrelid
+          FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
+    LOOP
+        IF NOT has_table_privilege(followed, 'UPDATE, DELETE, TRUNCATE') THEN
+            RAISE EXCEPTION 'this migration renews weir''s triggers on %: run it as a role that owns that table and '
+                            'the schema weir', followed;
+        END IF;
+        EXECUTE format('LOCK %s IN SHARE ROW EXCLUSIVE MODE', followed);
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
+DROP FUNCTION IF EXISTS weir.anonymised;
+DROP FUNCTION IF EXISTS weir.bills_nothing;
+DROP FUNCTION IF EXISTS weir.change_of_sum;
+DROP FUNCTION IF EXISTS weir.counter_difference;
+DROP FUNCTION IF EXISTS weir.create_trigger_function;
+DROP FUNCTION IF EXISTS weir.difference_readings;
+DROP FUNCTION IF EXISTS weir.drifting_meters;
+DROP FUNCTION IF EXISTS weir.event_difference;
+DROP FUNCTION IF EXISTS weir.is_new_row;
+DROP FUNCTION IF EXISTS weir.late_changes_before;
+DROP FUNCTION IF EXISTS weir.measurable;
+DROP FUNCTION IF EXISTS weir.measure_change;
+DROP FUNCTION IF EXISTS weir.new_reading;
+DROP FUNCTION IF EXISTS weir.note_unbilled_row;
+DROP FUNCTION IF EXISTS weir.reading_sql;
+DROP FUNCTION IF EXISTS weir.readings_sql;
+DROP FUNCTION IF EXISTS weir.record_changed_counters;
+DROP FUNCTION IF EXISTS weir.record_changed_events;
+DROP FUNCTION IF EXISTS weir.record_changed_spans;
+DROP FUNCTION IF EXISTS weir.record_changes;
+DROP FUNCTION IF EXISTS weir.record_deleted_spans;
+DROP FUNCTION IF EXISTS weir.record_entries;
+DROP FUNCTION IF EXISTS weir.record_new_rows;
+DROP FUNCTION IF EXISTS weir.record_rows;
+DROP FUNCTION IF EXISTS weir.record_span;
+DROP FUNCTION IF EXISTS weir.recordable;
+DROP FUNCTION IF EXISTS weir.stored_reading;
+DROP FUNCTION IF EXISTS weir.value_difference;
+DROP FUNCTION IF EXISTS weir.withdraw_invalid;
+
+DROP VIEW weir.reading;
+-- Only a type: what a row of a followed table says about one meter. The value is NULL outside the filter. The kind is
+-- span, counters, restarting_counters, or for events the meter's aggregate. The reason says why it is set aside.
+-- If a mapping varies, the kind first ends in ! where the row's own columns keep it outside the filter.
+-- A counter keeps its value outside the filter, and has an until there.
+-- For a span, or if a lookup has found no tenant, the reason first holds the JSON with which to ask again.
+CREATE VIEW weir.reading AS
+SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
+  NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason WHERE false;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.catch_up()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    m       weir.followed_meters;
+    kind    text;
+    rows    text;
+    hold    text;
+    missed  weir.reading[];
+    trimmed timestamptz; -- weir.usage has all that was recorded later
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.find_tenants(true);
+    FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.is_followed(f) LOOP
+        PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+        kind := m.mapping ->> 'kind';
+        rows := format('(SELECT r, (r).* FROM (%s) q (r))', weir.readings_sql(ARRAY[m], m.mapping ->> 'table'));
+        PERFORM weir.read_again(m, '{unreadable,locked}');
+        CONTINUE WHEN (m.source, m.meter) IN (SELECT source, meter FROM weir.waiting_usage WHERE columns IS NOT NULL);
+        IF m.remapped_at > now() - interval '1 hour' -- the new settings may know more tenants
+           AND (m.source, m.meter, 'invalid') IN (SELECT source, meter, reason FROM weir.waiting_usage) THEN
+            EXECUTE format($q$
+                WITH found AS (
+                    DELETE FROM weir.waiting_usage w
+                     USING (SELECT key, min(tenant_key) AS tenant FROM %s t GROUP BY key HAVING count(*) = 1) t
+                     WHERE (source, meter, reason, usage ->> 'key') = ($1, $2, 'invalid', key)
+                       AND usage ->> 'tenant_key' IS NULL AND usage ->> 'reason' IS NULL AND tenant IS NOT NULL
+                 RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', tenant)) AS r, noted_at)
+                SELECT weir.record_changes($1, NULL, ARRAY[r], noted_at, '') FROM found$q$, rows) USING m.source, m.meter;
+        END IF;
+        CONTINUE WHEN m.unread IS NULL;
+
+        LOCK weir.usage IN ACCESS SHARE MODE;
+        trimmed := (SELECT coalesce(max(newest), '-infinity') FROM weir.usage_partitions WHERE emptied_at IS NOT NULL);
+        hold := CASE WHEN m.trusted_at > trimmed THEN '' ELSE 'missed' END;
+        IF kind = 'span' THEN
+            EXECUTE format('LOCK %s IN SHARE MODE', m.mapping ->> 'table');
+            EXECUTE format('SELECT weir.end_spans($1, $2, ARRAY(SELECT key FROM %s t))', rows) USING m.source, m.meter;
+            EXECUTE format($q$
+                SELECT weir.record_span(jsonb_populate_record(r, '{"kind": "drift"}'), clock_timestamp(), false)
+                  FROM %s t JOIN weir.spans s USING (meter, key)
+                 WHERE (seen ->> 'until')::timestamptz > now() AND (seen_at < $1 OR $2 AND kind = 'span')$q$, rows)
+              USING CASE WHEN lower(m.unread) < m.mapped_from THEN m.remapped_at END, weir.varies(m.mapping);
+            EXECUTE format($q$
+                SELECT weir.record_changes($1, array_agg(ROW(t.meter, kind, NULL, NULL, NULL, NULL, NULL, NULL, t.key,
+                                                             NULL)::weir.reading), array_agg(r), clock_timestamp(),
+                                           CASE WHEN seen IS NULL THEN $2 ELSE '' END)
+                  FROM %s t LEFT JOIN weir.spans s USING (meter, key)
+                 WHERE coalesce(until > now() OR (seen ->> 'until')::timestamptz <> until, until > began)
+                   AND (seen IS NOT NULL OR value <> 0 AND ($2 = '' OR until > now() - interval '90 days'))
+                 GROUP BY seen IS NULL$q$, rows)
+              USING m.source, hold;
+        ELSIF kind LIKE '%counters' THEN -- nobody knows what they have gained
+            EXECUTE format('INSERT INTO weir.waiting_usage (source, meter, reason) SELECT $1, $2, ''unknown''
+                              FROM %s t LIMIT 1', rows) USING m.source, m.meter;
+        ELSIF hold = 'missed' AND kind IN ('sum', 'count') AND m.row_key !~ 'epoch FROM' THEN
+            PERFORM weir.find_missed(m, m.unread * tstzrange(trimmed, NULL, '()'));
+        ELSE
+            FOR missed IN EXECUTE format($q$
+                WITH sides AS (
+                    SELECT tenant_key COLLATE "C", at, dimensions, key COLLATE "C", value, 1 AS sign FROM %s t
+                     UNION ALL
+                    SELECT tenant_key, at, dimensions, key, value, -1 FROM weir.usage WHERE meter = $1
+                     UNION ALL
+                    SELECT tenant_key, at, dimensions, key, value, -1
+                      FROM weir.waiting_usage w, jsonb_populate_recordset(NULL::weir.reading,
+                           CASE jsonb_typeof(data) WHEN 'array' THEN data ELSE jsonb_build_array(coalesce(usage, '{}')) END)
+                     WHERE w.meter = $1 AND w.reason <> 'posted'
+                ), compared AS (
+                    SELECT tenant_key, at, dimensions, key, level, min(sign) = 1 AS unseen, sum(amount) AS lacking,
+                           max(max(sign)) OVER own = 1 AND sum(sum(amount)) OVER own <> 0 AS differs
+                      FROM sides, trim_scale(round(sign * value, 20)) amount,
+                           LATERAL (SELECT CASE WHEN $2 NOT IN ('sum', 'count') THEN value END) l (level)
+                     WHERE at <@ $3 AND (level IS NOT NULL OR starts_with(key, $4 || ':'))
+                     GROUP BY 1, 2, 3, 4, 5
+                    WINDOW own AS (PARTITION BY key)
+                )
+                SELECT array_agg(r)
+                  FROM (SELECT ROW($1, $2, NULL, tenant_key, coalesce(level, trim_scale(round(lacking, 20) / copies)),
+                                   at, NULL, dimensions, key, NULL)::weir.reading AS r, row_number() OVER () AS i
+                          FROM compared, abs(CASE $2 WHEN 'count' THEN lacking ELSE 1 END) copies,
+                               generate_series(1, copies)
+                         WHERE CASE WHEN level IS NOT NULL THEN unseen ELSE differs OR $5 = '' AND lacking > 0 END) u
+                 GROUP BY i / 50000$q$, rows)
+                USING m.meter, kind, m.unread * tstzrange(CASE WHEN hold <> '' THEN trimmed END, NULL, '()'),
+                      m.source, hold
+            LOOP
+                PERFORM weir.record_changes(m.source, NULL, missed, CASE hold WHEN '' THEN '-infinity' ELSE now() END, hold);
+            END LOOP;
+        END IF;
+        UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
+    END LOOP;
+    PERFORM weir.measure_changes(10000);
+    PERFORM weir.find_admitted(f) FROM weir.followed_meters f WHERE admitted IS NOT NULL AND unread IS NULL AND weir.is_followed(f);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.convert_attachment(name text, relation regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    c       record;
+    problem text;
+    unread  text;
+BEGIN
+    FOR c IN SELECT view, source, snapshot, copied FROM weir.cursors k JOIN weir.views ON view = 'source_' || source
+              WHERE relation = ANY (tables) FOR UPDATE OF k LOOP
+        PERFORM weir.settle_escaped(c.view, array_agg(id ORDER BY id), true)
+           FROM weir.escaped_rows
+          WHERE view = c.view AND what IN ('changed', 'copied', 'deleted')
+            AND id NOT IN (SELECT weir.harmless_notes(c.view))
+            AND (certain OR (what = 'deleted') <> pg_visible_in_snapshot(mark, c.snapshot))
+          GROUP BY what;
+        problem := coalesce(nullif((SELECT s.problem FROM weir.view_state(c.view) s), ''),
+                            CASE WHEN c.copied THEN 'its marks come from another server: run weir doctor' END);
+        IF problem IS NOT NULL THEN
+            RAISE EXCEPTION 'weir.% can''t be converted yet: %', c.view, problem;
+        END IF;
+        unread := weir.uncounted('xact', c.snapshot);
+        EXECUTE format('INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+                        SELECT tenant_key, meter, value, at, coalesce(dimensions, ''{}''), key FROM weir.%I WHERE %s',
+                       c.view, unread);
+        EXECUTE format('WITH counted AS (
+                            SELECT meter, min(at) AS at
+                              FROM (SELECT meter, at FROM weir.%I WHERE %s OR xact = ''1''
+                                     UNION ALL
+                                    SELECT meter, coalesce(first_at, from_at) FROM weir.windows WHERE source = $1) u
+                             GROUP BY meter
+                        ), continued AS (
+                            UPDATE weir.followed_meters m SET began = least(began, at), mapped_from = clock_timestamp()
+                              FROM counted c WHERE (m.source, m.meter) = ($2, c.meter) RETURNING m.meter
+                        )
+                        SELECT min(meter) FROM counted WHERE meter NOT IN (TABLE continued)', c.view, unread)
+           INTO problem USING c.source, name;
+        IF problem IS NOT NULL THEN
+            RAISE EXCEPTION 'weir.% also counts the meter %: add it to the table''s meters', c.view, problem;
+        END IF;
+        PERFORM weir.unguard(c.view), weir.detach_usage(c.source, true);
+        EXECUTE format('DROP VIEW weir.%I', c.view);
+    END LOOP;
+    -- Rows that weren't final may be inside the new filter.
+    EXECUTE format('SELECT weir.record_changes($1, NULL, ARRAY(%s), now(), '''')',
+                   weir.readings_sql(ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name),
+                                     format('(SELECT * FROM %s WHERE weir_xact = ''1'')', relation))) USING name;
+    EXECUTE format('ALTER TABLE %s DROP COLUMN weir_xact', relation);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.create_triggers(name text, relation regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    meters  weir.followed_meters[] := ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name ORDER BY meter);
+    portion int := 400000 / cardinality(meters); -- rows, so that a statement of any size fits into memory
+    rows    text := format('(TABLE %%s_rows OFFSET weir_done LIMIT %s)', portion);
+    called  text := format('weir.%I()', 'table_' || name);
+    depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
+    spans   boolean := meters[1].mapping ->> 'kind' = 'span';
+    -- An UPDATE of other columns makes no lookup, which might wait for a lock. A mapping may also read the whole row.
+    same    text := (SELECT format($part$
+    BEGIN
+        IF TG_OP = 'UPDATE' AND TG_LEVEL = 'ROW' THEN
+            IF (SELECT %1$s FROM (SELECT OLD.*) t) = (SELECT %1$s FROM (SELECT NEW.*) t) THEN
+                RETURN NULL;
+            END IF;
+        ELSIF TG_OP = 'UPDATE' THEN
+            IF (SELECT %1$s FROM old_rows t) IS NOT DISTINCT FROM (SELECT %1$s FROM new_rows t) THEN
+                RETURN NULL;
+            END IF;
+        END IF;
+    EXCEPTION WHEN OTHERS THEN
+    END;$part$, format('string_agg(record_send(ROW(%s)), '''')', string_agg(DISTINCT format('t.%I', col), ', ')))
+                       FROM unnest(meters), jsonb_object_keys(columns || coalesce(earlier -> 'columns', '{}')) col,
+                            concat(mapping - 'table') sql,
+                            regexp_replace((parse_ident(mapping ->> 'table'))[2], '\W', '.', 'g') alias
+                      WHERE col IN (SELECT attname FROM pg_attribute WHERE attrelid = create_triggers.relation)
+                     HAVING bool_or(weir.has_lookup(sql)) AND NOT bool_or(sql ~* (alias || '\M(?![\\"]*\.[^*])')));
+    -- Each meter's earlier settings read the rows too, for as long as they can.
+    earlier text := (SELECT string_agg(format($part$
+                BEGIN
+                    IF TG_LEVEL = 'ROW' THEN
+                        weir_past := ARRAY(%s) || ARRAY(%s);
+                    ELSE
+                        weir_past := ARRAY(%s) || ARRAY(%s);
+                    END IF;
+                    FOR weir_i IN 1..cardinality(weir_past) LOOP
+                        weir_old[cardinality(weir_new) + (weir_i - 1) * %s + %s] := weir_past[weir_i];
+                    END LOOP;
+                EXCEPTION WHEN OTHERS OR assert_failure THEN
+                END;$part$, weir.readings_sql(ARRAY[e], '(SELECT OLD.*)'), weir.readings_sql(ARRAY[e], '(SELECT NEW.*)'),
+                            weir.readings_sql(ARRAY[e], format(rows, 'old')), weir.readings_sql(ARRAY[e], format(rows, 'new')),
+                            cardinality(meters), ordinality), '')
+                       FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
+                            CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
+                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
+                      WHERE e.mapping ->> 'kind' ~ 'sum|count|span');
+    looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
+    body    text := format($body$
+#variable_conflict use_column
+DECLARE
+    weir_old  weir.reading[];
+    weir_new  weir.reading[];
+    weir_past weir.reading[];
+    weir_wait text %12$s;
+    weir_done bigint := 0;
+    weir_read int;
+    weir_hold text;
+    weir_kept text;
+    weir_was  jsonb[];
+    weir_data jsonb[];
+BEGIN
+    IF TG_NARGS > 0 THEN -- the table is partitioned
+        IF TG_LEVEL = 'STATEMENT' THEN
+            GET DIAGNOSTICS weir_hold = PG_CONTEXT;
+            IF %2$s = 0 AND (TG_WHEN = 'AFTER'
+                OR concat(current_query(), weir_hold) ~* 'merge[[:space:]]+into|^[[:space:]]*execute') THEN
+                RETURN NULL;
+            END IF;
+            PERFORM set_config('weir.in_' || %1$L, (%2$s + TG_ARGV[0]::int)::text, true);
+        ELSIF TG_OP = 'DELETE' THEN
+            PERFORM set_config('weir.moved_' || %1$L, to_json(OLD)::text, true);
+            RETURN NULL;
+        ELSIF current_setting('weir.moved_' || %1$L, true) <> '' THEN
+            OLD := json_populate_record(NEW, current_setting('weir.moved_' || %1$L)::json);
+            TG_OP := 'UPDATE';
+            PERFORM set_config('weir.moved_' || %1$L, '', true);
+        END IF;
+    END IF;
+    IF TG_WHEN = 'BEFORE' THEN
+        RETURN NULL;
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        PERFORM weir.end_spans(%1$L, NULL, NULL);
+        RETURN NULL;
+    END IF;%8$s
+    LOOP
+        BEGIN -- THIS BLOCK ONLY READS, so it takes no subtransaction's id.
+            IF weir_wait IS NOT NULL THEN
+                weir_hold := weir.begin_lookup(%1$L, %11$L);
+            END IF;
+            IF TG_LEVEL = 'ROW' THEN
+                weir_old := CASE TG_OP WHEN 'UPDATE' THEN ARRAY(%3$s) END;
+                weir_new := ARRAY(%4$s);
+            ELSIF TG_OP = 'INSERT' THEN
+                weir_new := ARRAY(%6$s);
+            ELSIF TG_OP = 'UPDATE' THEN
+                SELECT ARRAY(%5$s), ARRAY(%6$s) INTO weir_old, weir_new;
+            ELSE
+                weir_old := ARRAY(%5$s);
+            END IF;
+            IF TG_OP = 'UPDATE' THEN%10$s
+            END IF;
+            IF weir_wait IS NOT NULL THEN
+                weir_hold := set_config('lock_timeout', weir_wait, true);
+            END IF;
+            EXIT WHEN weir_old = weir_new AND cardinality(weir_new) < %7$s;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            -- Of texts and documents, only those are kept that the mapping names, or did before they were renamed.
+            -- The type json takes escapes that jsonb refuses.
+            SELECT string_agg(DISTINCT format(CASE typname WHEN 'json' THEN
+                       $$regexp_replace(%%I::text, '\\u(0000|d[89a-f]..)', '\\u0020', 'gi')::json AS %%1$I$$
+                       ELSE '%%I' END, attname), ', ') INTO weir_kept
+              FROM weir.followed_meters, pg_attribute
+              JOIN pg_type t ON t.oid = atttypid
+             WHERE source = %1$L AND attrelid = coalesce(pg_partition_root(TG_RELID), TG_RELID) AND attnum > 0
+               AND (typcategory IN ('N', 'D', 'T', 'B', 'E') OR typname = 'uuid' OR columns ? attname
+                    OR attrelid = relation AND jsonb_path_query_array(columns, '$.*') @> to_jsonb(attnum));
+            weir_kept := concat(weir_kept);
+        END;
+        -- The script of pg_dump turns check_function_bodies off.
+        weir_hold := CASE WHEN %9$s THEN 'moving'
+                          WHEN current_setting('session_replication_role') = 'replica'
+                            OR current_setting('check_function_bodies') = 'off' THEN 'loaded' END;
+        IF weir_kept IS NULL THEN
+            weir_read := weir.record_changes(%1$L, weir_old, weir_new, clock_timestamp(), weir_hold);
+        ELSE
+            EXECUTE (SELECT 'SELECT ' || string_agg(CASE TG_OP WHEN lacking THEN 'NULL::jsonb[]' ELSE
+                            format('ARRAY(SELECT to_jsonb(r.*) FROM (SELECT %%s FROM %%s t OFFSET $3 LIMIT %7$s) r)',
+                                   weir_kept, CASE TG_LEVEL WHEN 'ROW' THEN one ELSE many END) END, ', ')
+                       FROM (VALUES ('INSERT', '(SELECT ($1).*)', 'old_rows'),
+                                    ('DELETE', '(SELECT ($2).*)', 'new_rows')) s (lacking, one, many))
+               INTO weir_was, weir_data USING OLD, NEW, weir_done;
+            PERFORM weir.record_rows(m, coalesce(pg_partition_root(TG_RELID), TG_RELID), weir_was, weir_data,
+                                     clock_timestamp(), weir_hold)
+               FROM weir.followed_meters m WHERE source = %1$L;
+            weir_read := cardinality(coalesce(weir_data, weir_was));
+        END IF;
+        EXIT WHEN weir_read < %7$s OR TG_LEVEL = 'ROW';
+        weir_done := weir_done + %7$s;
+    END LOOP;
+    RETURN NULL;
+END
+$body$, name, depth, weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
+        weir.readings_sql(meters, format(rows, 'old')), weir.readings_sql(meters, format(rows, 'new')), portion,
+        concat(same, weir.shortcut_sql(meters)),
+        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$,
+        earlier, meters[1].mapping ->> 'kind', CASE WHEN looks THEN $$:= current_setting('lock_timeout')$$ END);
+    tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
+    place   text := 'concat(OLD.tableoid, OLD.ctid)';
+    step    text;
+BEGIN
+    IF EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN
+        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- another table has taken the place of that one
+    END IF;
+    EXECUTE format('CREATE OR REPLACE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+                    SET search_path = pg_catalog, pg_temp SET row_security = off SET jit = off
+                    SET plan_cache_mode = force_generic_plan SET standard_conforming_strings = on SET TimeZone = %L
+                    AS %L; REVOKE ALL ON FUNCTION %1$s FROM PUBLIC', called, meters[1].mapping ->> 'zone', body);
+    FOR step IN
+        SELECT format('REVOKE ALL ON FUNCTION %s FROM %s', called, grantee::regrole)
+          FROM pg_proc, aclexplode(proacl)
+         WHERE oid = called::regprocedure AND grantee <> proowner
+         UNION ALL -- whoever adds a partition needs it
+        SELECT format('GRANT EXECUTE ON FUNCTION %s TO %s', called, relowner::regrole)
+          FROM pg_class WHERE oid = relation AND relkind = 'p'
+         UNION ALL
+        SELECT format('CREATE OR REPLACE TRIGGER %1$I %2$s ON %3$s %4$s EXECUTE FUNCTION weir.%5$I(%6$s);
+                       ALTER TABLE %3$s ENABLE ALWAYS TRIGGER %1$I', 'weir_' || name || job, event, oid::regclass, rest,
+                      'table_' || name, CASE relkind WHEN 'p' THEN quote_literal(change) END)
+          FROM pg_class, LATERAL (VALUES
+               ('_insert', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', -1, true),
+               ('_update', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', -1, true),
+               ('_delete', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 0, spans),
+               ('_empty', 'AFTER TRUNCATE', '', 0, spans),
+               ('_parent', 'BEFORE INSERT OR UPDATE', '', 1, relkind = 'p'),
+               ('_row', 'AFTER INSERT OR UPDATE', format('FOR EACH ROW WHEN (%s = 0)', depth), 0, relkind = 'p'),
+               ('_place', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (set_config(''weir.place'', %s, true) IS NULL)',
+                                                  place), 0, relkind = 'p'),
+               ('_move', 'AFTER DELETE',
+                format('FOR EACH ROW WHEN (%s = 0 AND current_setting(''weir.place'', true) = %s)', depth, place),
+                0, relkind = 'p')) t (job, event, rest, change, wanted)
+         WHERE wanted AND oid = relation
+    LOOP
+        EXECUTE step;
+    END LOOP;
+    UPDATE weir.followed_meters SET digest = md5(body) WHERE source = name;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.difference(o weir.reading, n weir.reading, moment timestamp with time zone)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    moved boolean; -- the usage belongs to another tenant, time or series now
+BEGIN
+    IF o.value IS NOT NULL AND o.until IS NULL AND NOT weir.recordable(o) THEN
+        DELETE FROM weir.waiting_usage
+         WHERE id = (SELECT id FROM weir.waiting_usage
+                      WHERE usage ->> 'key' = o.key COLLATE "C" AND meter = o.meter
+                        AND usage -> 'value' = to_jsonb(o.value) AND reason = 'invalid'
+                      LIMIT 1 FOR UPDATE SKIP LOCKED);
+        IF FOUND OR o.tenant_key IS NOT NULL THEN -- it was never billed
+            o := NULL;
+        END IF;
+    END IF;
+    IF o.at < o.began THEN
+        RETURN NULL;
+    END IF;
+    moved := o.tenant_key IS NOT NULL
+         AND ((o.tenant_key, o.at, o.dimensions) IS DISTINCT FROM (n.tenant_key, n.at, n.dimensions)
+              OR n.kind IN ('sum', 'count') AND o.key <> n.key); -- so that a key's usage adds up to its row's
+    IF n.kind LIKE '%counters' THEN
+        moved := false;
+        IF o.until = n.until OR n.kind <> 'counters' AND n.until IS NOT NULL AND o.value > coalesce(n.value, 0) THEN
+            RETURN NULL; -- outside the filter nothing counts, and a restarting counter pauses
+        ELSIF n.kind = 'counters' AND n.until IS NOT NULL THEN -- only a person can tell a refund from a pause
+            n.value := 0;
+        ELSIF n.kind = 'counters' AND o.until IS NOT NULL AND o.value <> 0 THEN
+            o.value := 0;
+            n.reason := 'reset';
+        END IF;
+        n.until := NULL;
+        IF n.kind = 'counters' AND o.value > 0 AND coalesce(n.value, 0) BETWEEN 0 AND o.value / 100 THEN
+            n.reason := 'reset';
+        ELSIF n.kind <> 'counters' AND o.value > coalesce(n.value, 0) THEN -- a small fall may be a correction
+            n.reason := CASE WHEN n.value > o.value / 2 THEN 'reset' ELSE n.reason END;
+            o.value := 0;
+        END IF;
+    ELSIF moved AND o.value IS NOT NULL AND weir.recordable(n) THEN -- what is invoiced stays where it is
+        moved := (SELECT ends FROM weir.period(o.tenant_key, o.meter, o.at)) > moment;
+    END IF;
+
+    IF n.kind IN ('max', 'unique', 'last', 'time_weighted') THEN
+        IF n.kind IN ('last', 'time_weighted') AND o.value <> n.value AND NOT moved THEN
+            n.reason := 'level';
+            n.at := moment;
+        END IF;
+        RETURN CASE WHEN moved OR (o.value, o.key) IS DISTINCT FROM (n.value, n.key) THEN ARRAY[n] END;
+    ELSIF moved OR abs(n.value) >= 1e29 THEN
+        o.value := -o.value;
+        RETURN ARRAY[o, n];
+    END IF;
+    n.value := coalesce(n.value, 0) - coalesce(o.value, 0);
+    RETURN ARRAY[n];
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.difference FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.difference_readings(m weir.followed_meters, key text, at timestamp with time zone, tenant_key text, dimensions jsonb, amount numeric)
+ RETURNS SETOF weir.reading
+ LANGUAGE sql
+ STABLE ROWS 1
+AS $function$
+SELECT jsonb_populate_record(NULL::weir.reading, jsonb_build_object(
+           'meter', m.meter, 'kind', m.mapping -> 'kind', 'key', key, 'at', at, 'tenant_key', tenant_key, 'dimensions', dimensions,
+           'value', CASE m.mapping ->> 'kind' WHEN 'count' THEN sign(amount) ELSE trim_scale(round(amount, 20)) END))
+  FROM generate_series(1, CASE m.mapping ->> 'kind' WHEN 'count' THEN abs(amount) ELSE 1 END)
+ WHERE amount <> 0
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.difference_readings FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, deleted boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    known weir.spans;
+    o     weir.reading;
+    piece weir.reading;
+    kept  weir.reading[];
+    steps weir.reading[]; -- the levels to record
+    cut   timestamptz;    -- the new reading holds from here on
+BEGIN
+    IF n.kind = 'drift' AND NOT weir.measurable(n, false) THEN
+        RETURN;
+    END IF;
+    -- Unlike a SELECT, this takes no predicate lock.
+    INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
+        ON CONFLICT (meter, key) DO UPDATE SET seen = s.seen RETURNING * INTO known;
+    IF moment < now() AND moment < known.seen_at THEN -- the change has waited, and a later one is recorded
+        RETURN;
+    END IF;
+    o := jsonb_populate_record(o, known.seen);
+    IF deleted THEN
+        n := o;
+        n.until := least(o.until, moment);
+    ELSIF n.kind = 'drift' THEN
+        IF o.value = n.value THEN
+            RETURN;
+        END IF;
+        n := jsonb_populate_record(n, CASE WHEN weir.measurable(o, false) THEN known.seen - 'value' ELSE '{}' END);
+        cut := moment;
+    ELSIF n.kind = 'moving' THEN -- a data migration can end or start a row, but changes no quantity
+        IF o.value IS NOT NULL AND o.until > moment THEN
+            n.until := least(n.until, CASE WHEN n.value IS NULL THEN moment END);
+            n.value := o.value;
+            n.at := o.at;
+        ELSIF o.value IS NULL OR n.until > moment THEN
+            n.began := moment;
+            known.pieces := NULL;
+        ELSE
+            RETURN;
+        END IF;
+    END IF;
+    IF n.reason = o.reason AND greatest(o.until, n.until) <= moment AND n.at < o.until THEN -- it ended before its parent moved
+        n.tenant_key := o.tenant_key;
+    END IF;
+    n.kind := 'span';
+    n.began := greatest(n.began, o.began);
+    cut := CASE
+        WHEN cut IS NOT NULL THEN cut
+        WHEN (o.tenant_key, o.value, o.at, o.dimensions) = (n.tenant_key, n.value, n.at, n.dimensions)
+        THEN least(o.until, n.until)
+        WHEN n.at >= o.until THEN n.at -- started again
+        WHEN o.value IS NULL AND n.value IS NULL THEN n.until
+        WHEN o.value IS NULL AND known.pieces IS NULL OR n.value IS NULL OR o.at <> n.at THEN '-infinity'
+        WHEN o.until > moment THEN least(moment, n.until)
+        WHEN o.tenant_key <> n.tenant_key
+        THEN least((SELECT begins FROM weir.period(o.tenant_key, o.meter, moment)), n.until)
+        ELSE '-infinity' END;
+    FOR piece IN SELECT * FROM jsonb_populate_recordset(NULL::weir.reading, known.pieces) LOOP
+        IF piece.until = cut AND cut < n.until AND piece.value = n.value AND piece.at > greatest(cut - interval '1 day', n.at) THEN
+            cut := piece.at; -- an end that moves on every minute makes one piece a day
+        END IF;
+        IF piece.until > cut THEN
+            piece.until := greatest(piece.at, cut);
+            steps := steps || piece;
+            steps[cardinality(steps)].at := NULL; -- its start is recorded
+        END IF;
+        IF piece.at < piece.until AND (n.at >= o.until) IS NOT TRUE THEN -- no later change concerns an earlier run
+            kept := kept || piece;
+        END IF;
+    END LOOP;
+    piece := n;
+    piece.at := greatest(n.at, n.began, cut);
+    piece.key := left(n.key, 60) || '#' || left(md5(gen_random_uuid()::text), 12);
+    IF piece.at < n.until AND n.value <> 0 THEN
+        steps := steps || piece;
+        kept := kept || piece;
+    END IF;
+    INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+    SELECT tenant_key, meter, level, since, dimensions, key
+      FROM unnest(steps), LATERAL (VALUES (value, at), (0, until)) l (level, since)
+     WHERE since < '2200-01-01Z';
+    -- A change that waits needs the pieces, or it would bill the row again.
+    IF deleted AND (o.key IS NULL OR NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C")) THEN
+        DELETE FROM weir.spans WHERE (meter, key) = (known.meter, known.key);
+    ELSE
+        INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
+            ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), pieces = to_jsonb(kept),
+                                                   seen_at = CASE WHEN deleted THEN known.seen_at ELSE moment END;
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_span FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.end_spans(source text, meter_name text, left_keys text[])
+ RETURNS void
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT weir.record_span(jsonb_populate_record(NULL::weir.reading, seen), clock_timestamp(), true)
+  FROM weir.spans
+ WHERE starts_with(key, source || ':') AND meter = coalesce(meter_name, meter)
+   AND NOT EXISTS (SELECT FROM unnest(left_keys) k WHERE k = key)
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.find_tenants(again boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+AS $function$
+DECLARE
+    batch record;
+BEGIN
+    FOR batch IN
+        SELECT source, meter, hold, array_agg(id) AS ids,
+               weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass, array_agg(data)) AS rows
+          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter), concat(usage ->> 'reason') hold
+         WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked') AND weir.is_followed(m)
+         GROUP BY source, meter, m.*, m.mapping, hold, id / 10000
+    LOOP
+        WITH found AS (
+            DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
+             WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL
+         RETURNING jsonb_populate_record(NULL::weir.reading, usage || jsonb_build_object('tenant_key', j -> 'weir_known')) AS r, noted_at)
+        SELECT count(weir.record_changes(batch.source, NULL, ARRAY[r], noted_at, batch.hold)) FROM found INTO batch.hold;
+        UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked'
+           AND NOT batch.rows[1] ? 'weir_locked';
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.is_new_row(name text, r weir.reading, inserted boolean)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    m weir.followed_meters := (SELECT f FROM weir.followed_meters f WHERE (source, meter) = (name, r.meter));
+BEGIN
+    IF m.mapping ? 'since' THEN
+        RETURN false;
+    ELSIF NOT m.mapping ? 'key' AND m.row_key !~ 'epoch FROM' THEN -- unlike a SELECT, this takes no predicate lock
+        INSERT INTO weir.spans AS s (meter, key, seen, seen_at)
+        VALUES (r.meter, r.key, jsonb_build_object('meter', r.meter, 'key', r.key,
+                                   'until', CASE WHEN NOT inserted THEN '-infinity' END), -- weir.review_rows forgets it
+                CASE WHEN inserted THEN now() END)
+            ON CONFLICT (meter, key) DO UPDATE SET seen_at = coalesce(excluded.seen_at, s.seen_at),
+                                                   seen = CASE WHEN inserted THEN excluded.seen ELSE s.seen END
+        RETURNING seen_at IS NOT NULL INTO inserted;
+    END IF;
+    RETURN inserted;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.is_new_row FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.measurable(r weir.reading, lenient boolean)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    r.value := coalesce(r.value, 0);
+    IF lenient THEN
+        r.tenant_key := coalesce(r.tenant_key, '?');
+        r.at := coalesce(r.at, now());
+    END IF;
+    RETURN weir.recordable(r);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.measurable FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.measure_change(m weir.followed_meters, w weir.waiting_usage)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    o         weir.reading := jsonb_populate_record(NULL::weir.reading, w.was -> 0);
+    n         weir.reading := jsonb_populate_record(NULL::weir.reading, w.was -> 1);
+    remapped  boolean := jsonb_array_length(w.was) > 2;
+    base      weir.reading := jsonb_populate_record(NULL::weir.reading, coalesce(w.was -> 2, w.was -> 0));
+    looked_up boolean := weir.has_lookup(m.mapping ->> 'tenant');
+    era       weir.followed_meters := jsonb_populate_record(m, CASE WHEN remapped THEN m.earlier ELSE '{}' END);
+    varies    boolean := weir.varies(era.mapping);
+    expired   boolean := o.at < now() - interval '90 days';
+    before    numeric := coalesce(o.value, 0);
+    after     numeric := coalesce(n.value, 0);
+    noted     record;
+    refund    numeric; -- is still to be taken from the shares
+    staying   numeric; -- is neither refunded nor new, and so may move
+    taken     numeric;
+    moved     numeric;
+    share     weir.reading;
+    arrival   weir.reading;
+    shares    weir.reading[];
+    bill      weir.reading[] := '{}';
+BEGIN
+    SELECT array_agg(ctid) AS places, coalesce(sum(value), 0) AS billed, coalesce(sum(seen), 0) AS seen,
+           (remapped OR o.at < m.remapped_at) AND (bool_or(whole) OR coalesce(base.at, o.at) >= m.shared_from) AS whole,
+           array_agg(ROW(meter, n.kind, NULL, tenant_key, value, at, NULL, dimensions, key, NULL)::weir.reading
+                     ORDER BY noted_at) AS shares
+      INTO noted
+      FROM weir.row_shares
+     WHERE (key, meter) = (o.key, w.meter) AND noted_at <= w.noted_at
+       AND (row_at = o.at OR remapped AND base.at IS DISTINCT FROM o.at);
+    IF noted.whole AND expired IS NOT TRUE AND (m.row_key !~ 'epoch FROM' OR noted.billed = base.value) THEN
+        base.value := 0;
+    ELSIF remapped AND (base.at IS NULL OR expired OR noted.whole OR NOT weir.measurable(base, true)
+                        OR base.at < (m.earlier ->> 'remapped_at')::timestamptz
+                        OR nullif(base.value, 0) / nullif(before, 0) NOT BETWEEN 0.02 AND 50) THEN -- a new unit?
+        IF w.reason <> 'approved' THEN
+            RETURN CASE WHEN w.reason = 'moving' OR o.value = n.value AND (expired OR o.tenant_key IS NULL) THEN bill END;
+        END IF;
+        base := o;
+        remapped := false;
+    ELSIF varies AND NOT expired AND (o.at >= era.mapped_from OR era.mapped_from = era.began) THEN
+        base.value := 0;
+    ELSIF expired OR varies OR looked_up AND NOT remapped THEN
+        base.tenant_key := NULL;
+    END IF;
+    base.value := weir.clamp(coalesce(base.value, 0) - noted.seen, 0, coalesce(base.value, 0));
+    noted.billed := noted.billed + base.value;
+    noted.seen := after + CASE WHEN remapped THEN 0 ELSE noted.seen + base.value - before END;
+    IF w.reason = 'moving' THEN
+        before := 0;
+        after := 0;
+    ELSIF remapped THEN -- a backfill bills nothing again, and a column that isn't filled yet refunds nothing
+        after := CASE WHEN before = n.value OR before = 0 AND n.value = 0 THEN noted.billed
+                      WHEN after BETWEEN 0 AND before -- a fall goes as far as either settings say
+                      THEN least(after, weir.clamp(coalesce((w.was ->> 3)::numeric, after), noted.billed + after - before, noted.billed))
+                      ELSE weir.clamp(noted.billed + after - before, 0, after) END;
+        before := noted.billed;
+    ELSIF varies AND m.row_key !~ 'epoch FROM' THEN -- a fall refunds its part of the cost, and a rise has today's price
+        after := CASE WHEN o.value IS NOT DISTINCT FROM n.value OR before = n.value THEN noted.billed
+                      WHEN before * after <= 0 THEN after
+                      WHEN after / before > 1 THEN noted.billed + after - before
+                      ELSE trunc(noted.billed * after / before, greatest(min_scale(noted.billed), min_scale(after))) END;
+        before := noted.billed;
+    ELSIF after = 0 AND before <> 0 AND noted.seen = 0 AND m.row_key !~ 'epoch FROM' THEN
+        before := noted.billed;
+    END IF;
+    staying := weir.clamp(before, 0, after);
+    refund := before - staying;
+    n.value := after - staying;
+
+    FOR share IN
+        SELECT w.meter, n.kind, NULL, tenant_key, sum(value), at, NULL, dimensions, o.key, NULL
+          FROM unnest(noted.shares || base) WITH ORDINALITY
+         GROUP BY tenant_key, at, dimensions HAVING sum(value) <> 0
+         ORDER BY tenant_key = o.tenant_key DESC NULLS LAST, dimensions = o.dimensions DESC, max(ordinality) DESC
+    LOOP
+        share.tenant_key := coalesce(share.tenant_key, CASE w.reason WHEN 'approved' THEN o.tenant_key END);
+        n.tenant_key := coalesce(n.tenant_key, share.tenant_key);
+        n.at := coalesce(n.at, share.at);
+        taken := weir.clamp(refund, 0, share.value);
+        moved := 0;
+        IF (o.tenant_key, o.at, o.dimensions, o.key) <> (n.tenant_key, n.at, n.dimensions, n.key) THEN
+            SELECT CASE WHEN max(ends) > w.noted_at THEN weir.clamp(staying, 0, share.value - taken) ELSE 0 END INTO moved
+              FROM weir.period(coalesce(share.tenant_key, o.tenant_key, ''), w.meter, share.at); -- what is invoiced stays
+        END IF;
+        IF share.tenant_key IS NULL AND taken + moved <> 0 THEN
+            RETURN NULL;
+        END IF;
+        refund := refund - taken;
+        staying := staying - moved;
+        IF o.tenant_key = n.tenant_key AND share.tenant_key <> n.tenant_key THEN -- only its parent has another tenant
+            arrival := n;
+            arrival.tenant_key := share.tenant_key;
+            arrival.value := moved;
+            bill := bill || arrival;
+        ELSE
+            n.value := n.value + moved;
+        END IF;
+        shares := shares || share;
+        share.value := -taken - moved;
+        bill := bill || share;
+    END LOOP;
+    IF n.value <> 0 AND NOT weir.recordable(n) THEN -- it waits as invalid
+        PERFORM weir.record_changes(w.source, NULL, ARRAY[n], w.noted_at, '');
+        n.value := 0;
+    END IF;
+    bill := bill || n;
+
+    DELETE FROM weir.row_shares WHERE ctid = ANY (noted.places) AND key = o.key;
+    WITH sums AS (
+        SELECT tenant_key, at, dimensions, sum(value) AS value, max(ordinality) AS place,
+               CASE WHEN max(ordinality) = cardinality(shares || bill) THEN noted.seen ELSE 0 END AS seen
+          FROM unnest(shares || bill) WITH ORDINALITY GROUP BY 1, 2, 3
+    )
+    INSERT INTO weir.row_shares
+    SELECT coalesce(n.at, w.noted_at), at, w.noted_at, (remapped OR n.at < m.remapped_at) IS TRUE, w.meter, n.key,
+           tenant_key, dimensions, value, seen
+      FROM sums
+     WHERE (value <> 0 OR place = cardinality(shares || bill))
+       AND (looked_up OR varies OR remapped OR n.at < m.remapped_at OR EXISTS (SELECT FROM sums WHERE value <> seen));
+    RETURN bill;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.measure_change FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    waited record;
+BEGIN
+    FOR waited IN
+        WITH taken AS (DELETE FROM weir.waiting_usage
+                        WHERE (source, meter) = (m.source, m.meter) AND columns IS NOT NULL AND reason = ANY (reasons) RETURNING *)
+        SELECT array_agg(o) FILTER (WHERE was IS NOT NULL) AS olds,
+               array_agg(n) FILTER (WHERE data IS NOT NULL) AS news, noted_at, usage ->> 'reason' AS hold
+          FROM taken, LATERAL ( -- a column that is renamed since also gets its new name
+               SELECT was || coalesce(jsonb_object_agg(attname, was -> key), '{}') AS o,
+                      data || coalesce(jsonb_object_agg(attname, data -> key), '{}') AS n
+                 FROM jsonb_each(columns)
+                 JOIN pg_attribute ON attrelid = m.relation AND to_jsonb(attnum) = value
+                WHERE columns -> '' = to_jsonb(m.relation)) renamed
+         GROUP BY noted_at, usage, was IS NULL, data IS NULL
+         ORDER BY noted_at
+    LOOP
+        PERFORM weir.record_rows(m, (m.mapping ->> 'table')::regclass, waited.olds, waited.news, waited.noted_at,
+                                 waited.hold);
+        IF EXISTS (SELECT FROM weir.waiting_usage
+                    WHERE (reason, source, meter, noted_at) = ('locked', m.source, m.meter, waited.noted_at)) THEN
+            RAISE lock_not_available;
+        END IF;
+    END LOOP;
+EXCEPTION WHEN lock_not_available THEN -- all go on waiting, in their order
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], relation text)
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
+              string_agg(format(
+                  E'ROW(%L, %L %s, %L, weir_tenant, %s, (%s\n)::timestamptz, %s, (%s\n)::jsonb, (%s\n), %s)::weir.reading',
+                  meter, kind, CASE WHEN weir.varies(mapping) THEN
+                                    format($$|| CASE WHEN NOT (%s) THEN '!' ELSE '' END$$, weir.own_filter("where")) END, began,
+                  format(CASE WHEN kind LIKE '%counters' THEN E'(%2$s\n)::numeric'
+                              WHEN kind IN ('sum', 'count') -- a column that isn't filled yet differs from a refund
+                              THEN E'CASE coalesce((true AND (%s\n))::int, 2) WHEN 1 THEN coalesce((%s\n)::numeric, 0) WHEN 2 THEN 0 END'
+                              ELSE E'CASE WHEN (%s\n) THEN (%s\n)::numeric END' END, "where", value),
+                  at, CASE WHEN kind LIKE '%counters' THEN format(E'CASE WHEN (%s\n) IS NOT TRUE THEN now() END', "where") ELSE until END,
+                  dimensions, coalesce(key, row_key),
+                  CASE WHEN weir.has_lookup(tenant) THEN
+                       format(E'CASE WHEN %s THEN weir.named_texts(jsonb_build_object(%s), NULL, %L, 8)::text END',
+                              CASE kind WHEN 'span' THEN 'true' ELSE 'weir_tenant IS NULL' END,
+                              (SELECT string_agg(format('%L, %1$I', col), ', ') FROM jsonb_object_keys(columns) col
+                                WHERE tenant ~* format('\m%s\M', regexp_replace(col, '\W', '.+', 'g'))), tenant)
+                       ELSE 'NULL' END),
+                  ', ' ORDER BY meter),
+              min(tenant), readings_sql.relation, min((parse_ident("table"))[2]))
+  FROM unnest(meters), jsonb_to_record(mapping)
+    AS ("table" text, kind text, tenant text, "where" text, value text, at text, until text, dimensions text, key text)
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.readings_sql FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.rebill_repeats(name text, tenant text, row_key text, up_to timestamp with time zone)
+ RETURNS SETOF weir.repeated_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    m weir.followed_meters;
+    t weir.repeated_usage;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR m IN SELECT * FROM weir.followed_meters WHERE source = name LOOP
+        FOR t IN
+            UPDATE weir.repeated_usage
+               SET rebilled_at = now()
+             WHERE (source, meter) = (m.source, m.meter) AND taken_at <= up_to AND rebilled_at IS NULL
+               AND tenant IN ('', tenant_key) AND row_key IN ('', key)
+         RETURNING *
+        LOOP
+            PERFORM weir.record_changes(name, NULL, array_agg(r), clock_timestamp(), '')
+               FROM weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, t.value) r;
+            INSERT INTO weir.row_notes (meter, key, row_at, note) VALUES (t.meter, t.key, t.at, 'decided');
+            RETURN NEXT t;
+        END LOOP;
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.record_changes(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, hold text)
+ RETURNS integer
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    o       weir.reading;
+    n       weir.reading;
+    changes weir.reading[];
+    entries weir.reading[];
+    total   int := coalesce(cardinality(news), cardinality(olds), 0);
+    was     weir.reading; -- by the earlier settings
+    becomes numeric;
+    remaps  jsonb;        -- for each meter, when its settings last changed
+    stale   boolean;      -- the row is a summed event of earlier settings
+    refill  boolean;      -- and a new column gets what those read
+    orphan  boolean;      -- its parent is gone, so only its shares know the tenant
+    queued  weir.waiting_usage;
+    queue   weir.waiting_usage[];
+    billed  weir.reading[];
+    lookup  jsonb;
+    day_ago timestamptz := moment - interval '24 hours';
+    late    timestamptz := moment - CASE WHEN olds IS NULL THEN interval '72 hours' ELSE '24 hours' END;
+    aged    int := 0;     -- new events from before then
+    shared  jsonb;        -- for each meter of sums, the time before which its events need shares
+    drifts  jsonb;        -- the meters by which an unchanged row may read otherwise than it was billed
+    leaves  boolean;      -- the row leaves the filter, though today it would cost nothing anyway
+BEGIN
+    SELECT jsonb_object_agg(meter, remapped_at) FILTER (WHERE remapped_at IS NOT NULL),
+           jsonb_object_agg(meter, until) FILTER (WHERE until IS NOT NULL AND mapping ->> 'kind' IN ('sum', 'count')),
+           jsonb_agg(meter) FILTER (WHERE until IS NOT NULL AND (remapped_at IS NOT NULL
+                                       OR weir.varies(mapping) AND (unread IS NULL OR mapping ->> 'kind' <> 'span')))
+      INTO remaps, shared, drifts
+      FROM weir.followed_meters f,
+           coalesce(CASE WHEN weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
+                         THEN timestamptz 'infinity' END, remapped_at) until
+     WHERE f.source = record_changes.source;
+    IF olds IS NOT NULL AND total <= 20 AND current_setting('weir.backdated', true) = 'true' THEN
+        late := NULL;
+    END IF;
+    FOR i IN 1..total LOOP
+        n := news[i];
+        IF n.kind LIKE '%!' THEN
+            n.kind := rtrim(n.kind, '!');
+        END IF;
+        IF olds IS NULL THEN
+            IF n.at < n.began AND n.kind <> 'span' AND hold IS NULL THEN
+                n.began := CASE WHEN NOT weir.is_new_row(source, n, true) THEN n.began END;
+            END IF;
+            IF coalesce(n.until, n.at) < late AND hold IS NULL THEN
+                aged := aged + 1;
+            END IF;
+            entries := entries || n;
+        ELSE
+            o := olds[i];
+            was := olds[total + i];
+            becomes := (olds[2 * total + i]).value;
+            IF o.kind LIKE '%!' THEN
+                o.kind := rtrim(o.kind, '!');
+            ELSIF n.value IS NULL AND ((news[i]).kind LIKE '%!' OR o.kind = 'span' AND was.value IS NOT NULL AND becomes IS NULL) THEN
+                o.value := coalesce(o.value, 0); -- it is refunded, even if something else has put it outside the filter before
+            END IF;
+            CONTINUE WHEN o = n AND was.value IS NOT DISTINCT FROM becomes;
+            IF o.kind <> 'span' THEN
+                CONTINUE WHEN news IS NULL OR hold = 'moving' AND (n.kind NOT IN ('sum', 'count') OR o.at < o.began
+                                              OR n.at < moment - interval '91 days' OR NOT weir.measurable(o, false));
+                IF o.at < o.began AND weir.is_new_row(source, o, false) THEN
+                    o.began := NULL;
+                    n.began := NULL;
+                END IF;
+                stale := n.kind IN ('sum', 'count') AND coalesce(o.at, '-infinity') < (remaps ->> n.meter)::timestamptz;
+                refill := stale AND was.meter IS NOT NULL AND coalesce(o.value, 0) = 0 AND was.value IS NOT DISTINCT FROM n.value;
+                CONTINUE WHEN refill AND o.at < moment - interval '90 days';
+                IF stale AND was.value IS DISTINCT FROM becomes
+                   AND (coalesce(o.value, 0) = n.value OR o = n OR was.value IS NULL AND o.value <> 0 AND n.value <= becomes) THEN
+                    -- Only the earlier settings see all of this change. It counts as far as the present ones agree.
+                    o.value := coalesce(was.value, 0);
+                    n.value := weir.clamp(coalesce(CASE n.value WHEN 0 THEN becomes ELSE n.value END, 0), o.value, coalesce(becomes, 0));
+                END IF;
+                IF o = n AND stale IS NOT TRUE THEN
+                    CONTINUE;
+                ELSIF n.tenant_key IS NULL AND o.tenant_key IS NOT NULL THEN -- anonymised
+                    n.tenant_key := o.tenant_key;
+                    n.value := greatest(o.value, n.value);
+                    n.reason := NULL;
+                    CONTINUE WHEN o = n AND was.value IS NOT DISTINCT FROM becomes;
+                ELSIF n.kind LIKE '%counters' AND remaps ? n.meter AND coalesce(o.value, 0) = 0
+                      AND (was.meter IS NULL AND o.value IS NULL OR was.value <> 0 AND (o.value IS NULL OR n.value >= was.value)) THEN
+                    n.reason := 'reset'; -- a new column may be filled with what is billed
+                END IF;
+                CONTINUE WHEN was.at < o.began AND o.at IS NULL;
+                changes := weir.difference(o, n, moment);
+                CONTINUE WHEN changes IS NULL;
+                IF cardinality(changes) = 1 AND changes[1].value = coalesce(n.value, 0) AND o.value <> 0 THEN
+                    o.value := 0; -- it has waited as invalid
+                END IF;
+                -- All but a plain rise is measured by what the row has cost.
+                leaves := o.value = 0 AND n.value IS NULL AND drifts ? n.meter;
+                orphan := o.reason = n.reason AND (o.value <> 0 OR leaves);
+                IF n.kind IN ('sum', 'count') AND (stale OR orphan OR leaves OR hold IS NOT NULL OR o.at < day_ago OR cardinality(changes) > 1
+                       OR weir.clamp(o.value, 0, n.value) <> o.value OR (o.tenant_key, o.at, o.key) <> (n.tenant_key, n.at, n.key))
+                   AND weir.measurable(o, stale OR orphan) AND weir.measurable(n, stale OR orphan) THEN
+                    queued.meter := n.meter;
+                    queued.reason := CASE WHEN hold <> '' THEN hold
+                                          WHEN o.at < late AND refill IS NOT TRUE AND (changes[1].value <> 0 OR changes[2].value <> 0) THEN 'late'
+                                          WHEN stale OR orphan OR n.at < n.began THEN 'pending' ELSE 'posted' END;
+                    IF n.at < n.began THEN
+                        n.value := NULL;
+                    END IF;
+                    queued.was := to_jsonb(ARRAY[o, n]) || CASE WHEN stale THEN jsonb_build_array(coalesce(to_jsonb(was), '{}'), becomes) ELSE '[]' END;
+                    queued.data := to_jsonb(changes);
+                    queued.usage := jsonb_build_object('key', n.key, 'tenant_key', n.tenant_key,
+                                                       'value', coalesce(n.value, 0) - coalesce(o.value, 0));
+                    queue := queue || queued;
+                ELSE
+                    FOREACH n IN ARRAY changes LOOP
+                        entries := entries || n;
+                    END LOOP;
+                END IF;
+            ELSIF news IS NULL THEN
+                PERFORM weir.record_span(o, moment, true);
+                UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('until', moment)
+                 WHERE usage ->> 'key' = o.key COLLATE "C" AND o.until > moment;
+                CONTINUE;
+            ELSE
+                IF o.until > o.began AND o.until < moment - interval '90 days' AND o.value <> 0 AND weir.recordable(o) THEN
+                    DELETE FROM weir.spans WHERE (meter, key) = (o.meter, o.key); -- as weir.review_rows does
+                    CONTINUE WHEN n.tenant_key IS NULL;
+                    n.began := o.until;
+                    INSERT INTO weir.waiting_usage (source, meter, reason, usage, was)
+                    SELECT source, n.meter, 'unknown', jsonb_build_object('tenant_key', o.tenant_key), to_jsonb(o)
+                     WHERE (hold = 'moving' OR n.at >= o.until OR n.until >= o.until
+                            AND (o.tenant_key, o.value, o.at) = (n.tenant_key, n.value, n.at)) IS NOT TRUE;
+                END IF;
+                FOR queued IN DELETE FROM weir.waiting_usage
+                               WHERE usage ->> 'key' = o.key COLLATE "C" AND meter = o.meter RETURNING * LOOP
+                    PERFORM weir.record_span(jsonb_populate_record(o, queued.usage), moment, false)
+                      WHERE queued.reason = 'late' AND n.at >= o.until; -- a new run doesn't replace that one
+                END LOOP;
+                IF NOT FOUND AND drifts ? n.meter AND n.tenant_key IS NOT NULL AND hold IS DISTINCT FROM 'moving' THEN
+                    o.kind := 'drift';
+                    PERFORM weir.record_span(o, moment, false);
+                END IF;
+                UPDATE weir.spans SET key = n.key, seen = seen || jsonb_build_object('key', n.key)
+                 WHERE (meter, key) = (o.meter, o.key) AND o.key <> n.key
+                   AND NOT EXISTS (SELECT FROM weir.spans WHERE (meter, key) = (n.meter, n.key));
+                IF n.tenant_key IS NULL THEN -- anonymised
+                    SELECT max(seen ->> 'tenant_key'), coalesce(max(seen ->> 'value')::numeric, n.value)
+                      INTO n.tenant_key, n.value
+                      FROM weir.spans WHERE (meter, key) = (n.meter, n.key);
+                END IF;
+                entries := entries || n;
+            END IF;
+        END IF;
+    END LOOP;
+    IF aged > 0 THEN -- A connection's first few don't wait, so that a test with a frozen clock sees its bill.
+        aged := aged + concat(0, substring(current_setting('weir.aged', true) FROM '^[0-9]{1,2}'))::int;
+        PERFORM set_config('weir.aged', least(aged, 20)::text, false), set_config('weir.backdated', (aged <= 20)::text, true);
+        late := CASE WHEN aged > 20 THEN late END;
+    END IF;
+    IF queue IS NOT NULL THEN
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at)
+        SELECT record_changes.source, meter, reason, usage, q.was, data, moment FROM unnest(queue) q;
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+        SELECT tenant_key, r.meter, value, at, dimensions, key
+          FROM unnest(queue) q, jsonb_populate_recordset(NULL::weir.reading, data) r WHERE q.reason = 'posted' AND value <> 0;
+    END IF;
+
+    FOREACH n IN ARRAY coalesce(entries, '{}') LOOP
+        IF n.kind LIKE '%counters' AND hold IS DISTINCT FROM '' THEN
+            CONTINUE WHEN n.until IS NOT NULL;
+            n.at := moment;
+        END IF;
+        CONTINUE WHEN (n.kind <> 'span' OR olds IS NULL AND hold IS DISTINCT FROM '') AND (n.value IS NULL
+                   OR n.value = 0 AND n.kind NOT IN ('max', 'unique', 'last', 'time_weighted')
+                   OR n.at >= '2000-01-01Z' AND coalesce(n.until, n.at) < n.began);
+        lookup := CASE WHEN n.reason LIKE '{%' THEN n.reason END;
+        n.reason := CASE
+            WHEN hold IS NOT NULL THEN nullif(hold, '')
+            WHEN coalesce(n.until, n.at) < day_ago AND n.began IS NULL AND olds IS NULL THEN 'old'
+            WHEN lookup IS NULL AND n.reason IS NOT NULL THEN n.reason
+            WHEN coalesce(n.until, n.at) < late AND coalesce(n.until, n.at) >= n.began THEN 'late' END;
+        IF hold = 'moving' AND n.kind <> 'span' THEN -- a row that is copied may have been billed, but not a new one
+            INSERT INTO weir.row_shares
+            SELECT n.at, n.at, moment, (n.at < (remaps ->> n.meter)::timestamptz) IS TRUE, n.meter, n.key, NULL, n.dimensions,
+                   CASE WHEN n.at < now() AND n.began IS NOT NULL THEN n.value ELSE 0 END, n.value
+             WHERE n.kind IN ('sum', 'count') AND weir.recordable(n) AND n.at > moment - interval '91 days';
+        ELSIF n.value IS NOT NULL AND NOT weir.recordable(n) THEN
+            INSERT INTO weir.waiting_usage (source, meter, reason, usage, data, noted_at)
+            VALUES (source, n.meter, 'invalid', to_jsonb(n), CASE WHEN n.tenant_key IS NULL THEN lookup END, moment);
+        ELSIF n.reason <> 'moving' THEN
+            INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
+            VALUES (source, n.meter, n.reason, to_jsonb(n) || jsonb_build_object('reason', lookup::text), moment);
+        ELSIF n.kind = 'span' THEN
+            n.kind := coalesce(n.reason, n.kind);
+            n.reason := lookup;
+            PERFORM weir.record_span(n, moment, false);
+        ELSE
+            billed := billed || n;
+        END IF;
+    END LOOP;
+    IF billed IS NOT NULL THEN
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+        SELECT tenant_key, meter, value, at, dimensions, key FROM unnest(billed);
+        INSERT INTO weir.row_shares
+        SELECT at, at, moment, (at < (remaps ->> meter)::timestamptz) IS TRUE, meter, key, tenant_key, dimensions, value, value
+          FROM unnest(billed)
+         WHERE shared IS NOT NULL AND at < (shared ->> meter)::timestamptz AND at > now() - interval '91 days';
+    END IF;
+    RETURN total;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_changes FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, hold text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    known  weir.followed_meters := m; -- also reads the tenant that a row had when it was set aside
+    half   int := cardinality(coalesce(news, olds)) / 2;
+    query  text;
+    before weir.reading[];
+    after  weir.reading[];
+    single boolean := half = 0; -- the cause may be in the only row
+    waited weir.waiting_usage;
+    cause  text := 'unreadable';
+    theirs text := current_setting('lock_timeout');
+BEGIN
+    known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
+    BEGIN
+        PERFORM weir.begin_lookup(m.source, m.mapping ->> 'kind') WHERE weir.has_lookup(concat(m.mapping - 'table'));
+        SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[known],
+               format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (weir_known text, %s))',
+                      string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
+          INTO query
+          FROM pg_attribute
+         WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname;
+        EXECUTE query INTO before USING olds;
+        EXECUTE query INTO after USING news;
+        PERFORM set_config('lock_timeout', theirs, true);
+    EXCEPTION WHEN OTHERS OR assert_failure THEN
+        query := NULL;
+        cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
+        IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
+            half := 0;
+            single := false;
+        END IF;
+    END;
+    IF query IS NULL AND half = 0 THEN
+        olds := weir.rows_to_keep(m, relation, olds);
+        news := weir.rows_to_keep(m, relation, news);
+    END IF;
+    -- A change of a row that waits may correct it. SERIALIZABLE writers leave that to weir.catch_up: they would conflict.
+    IF query IS NULL AND single AND olds IS NOT NULL AND news IS NOT NULL
+       AND (moment < now() OR current_setting('transaction_isolation') <> 'serializable') THEN
+        DELETE FROM weir.waiting_usage
+         WHERE id = (SELECT id FROM weir.waiting_usage
+                      WHERE (source, meter, reason, data) = (m.source, m.meter, 'unreadable', olds[1])
+                      LIMIT 1 FOR UPDATE SKIP LOCKED)
+        RETURNING * INTO waited;
+    END IF;
+    IF waited.id IS NOT NULL THEN
+        PERFORM weir.record_rows(m, relation, CASE WHEN waited.was IS NOT NULL THEN ARRAY[waited.was] END, news, moment,
+                                 coalesce(waited.usage ->> 'reason', hold));
+    ELSIF query IS NOT NULL THEN
+        PERFORM weir.record_changes(m.source, before, after, moment, hold);
+    ELSIF half > 0 THEN
+        PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, hold),
+                weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, hold);
+    ELSIF (hold = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', hold), o, n, moment,
+               (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
+                  FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
+          FROM unnest(olds, news) r (o, n)
+         WHERE o IS DISTINCT FROM n;
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_rows FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.recordable(r weir.reading)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT (octet_length(r.tenant_key) BETWEEN 1 AND 255 AND abs(r.value) < 1e29 AND octet_length(r.key) <= 255
+        AND r.at >= '2000-01-01Z' AND r.at < '2200-01-01Z'
+        AND jsonb_typeof(r.dimensions) = 'object' AND octet_length(r.dimensions::text) <= 800) IS TRUE
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.recordable FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.review_rows(few integer)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    m    weir.followed_meters;
+    late record;
+    run  weir.reading;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
+    FOR late IN
+        SELECT source, max(rows) AS rows, min(first) AS first, max(last) AS last
+          FROM (SELECT source, count(*) AS rows, min(noted_at) AS first, max(noted_at) AS last
+                  FROM weir.waiting_usage WHERE reason = 'late' GROUP BY source, meter) l
+         GROUP BY source
+    LOOP
+        IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
+                                         WHERE (source, reason) = (late.source, 'old')
+                                           AND noted_at > late.first - interval '5 min') THEN
+            UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
+        ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
+            PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
+        END IF;
+    END LOOP;
+
+    FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.has_lookup(concat(mapping - 'table')) AND weir.is_followed(f) LOOP
+        PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+        PERFORM weir.read_again(m, '{locked}');
+        CONTINUE WHEN m.mapping ->> 'kind' <> 'span'
+                   OR EXISTS (SELECT FROM weir.waiting_usage WHERE source = m.source AND columns IS NOT NULL);
+        FOR run IN -- a running row follows its parent
+            SELECT r.*
+              FROM (SELECT array_agg(seen) AS runs, weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass,
+                                                                      array_agg((seen ->> 'reason')::jsonb)) AS rows
+                      FROM weir.spans
+                     WHERE seen ->> 'until' > to_char(now() - interval '1 day', 'YYYY-MM-DD') COLLATE "C"
+                       AND meter = m.meter AND starts_with(key, m.source || ':') AND seen ->> 'reason' LIKE '{%') a,
+                   unnest(runs, rows) u (was, j), weir.spans s,
+                   jsonb_populate_record(NULL::weir.reading, was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
+             WHERE j ->> 'weir_known' <> was ->> 'tenant_key' AND r.until > clock_timestamp() AND weir.recordable(r)
+               AND (s.meter, s.key, s.seen) = (m.meter, r.key, was)
+               FOR UPDATE OF s SKIP LOCKED
+        LOOP
+            PERFORM weir.record_span(run, clock_timestamp(), false);
+        END LOOP;
+    END LOOP;
+    PERFORM weir.find_tenants(false);
+
+    DELETE FROM weir.spans WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.spans WHERE seen ->> 'until' < to_char(now() - interval '91 days', 'YYYY-MM-DD') COLLATE "C"
+         ORDER BY seen ->> 'until' COLLATE "C" LIMIT 100000 FOR UPDATE SKIP LOCKED));
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.settle_rows(ids bigint[], bill boolean)
+ RETURNS SETOF weir.waiting_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    w weir.waiting_usage;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR w IN
+        WITH settled AS (
+            DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *
+        )
+        SELECT * FROM settled ORDER BY noted_at, id
+    LOOP
+        RETURN NEXT w;
+        PERFORM weir.note_decision(w, bill);
+        IF bill AND w.reason IN ('unreadable', 'invalid', 'unknown', 'locked') THEN
+            RAISE EXCEPTION 'usage that is % can''t be billed as it is: weir doctor says what to do', w.reason;
+        ELSIF w.reason = 'resized' THEN
+            PERFORM weir.resize_span(w) WHERE bill;
+        ELSIF jsonb_typeof(w.was) = 'array' THEN
+            w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
+            INSERT INTO weir.waiting_usage OVERRIDING SYSTEM VALUE SELECT w.*;
+        ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN
+            PERFORM weir.record_changes(w.source, NULL, ARRAY[jsonb_populate_record(NULL::weir.reading, w.usage)],
+                                        w.noted_at, CASE WHEN bill THEN '' ELSE 'moving' END);
+        END IF;
+    END LOOP;
+    PERFORM weir.measure_changes(10000);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT format($part$
+    DECLARE
+        weir_r    weir.reading;
+        weir_to   numeric[];
+        weir_from numeric[];
+        weir_same boolean;
+    BEGIN
+        BEGIN %7$s
+            IF TG_OP = 'INSERT' THEN
+                SELECT %1$s, %2$s, 0 FROM new_rows %3$I
+                  INTO STRICT weir_r.tenant_key, weir_r.at, weir_r.dimensions, weir_to, weir_r.key, weir_r.value;
+            ELSIF (SELECT ROW(%1$s, %2$s) FROM old_rows %3$I %9$s) = (SELECT ROW(%1$s, %2$s) FROM new_rows %3$I) THEN %8$s
+                RETURN NULL;
+            ELSE
+                SELECT n.*, 0, o.v, (o.t, o.a, o.d, o.k) = (n.t, n.a, n.d, n.k) IS TRUE
+                  FROM (SELECT %1$s, %2$s FROM old_rows %3$I) o (t, a, d, v, k),
+                       (SELECT %1$s, %2$s FROM new_rows %3$I) n (t, a, d, v, k)
+                  INTO STRICT weir_r.tenant_key, weir_r.at, weir_r.dimensions, weir_to, weir_r.key, weir_r.value,
+                              weir_from, weir_same;
+            END IF; %8$s
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            weir_same := false;
+        END;
+        IF weir_same IS NOT FALSE AND weir.recordable(weir_r) AND 1e29 > ALL (weir_to || weir_from)
+           AND 0 <= ALL (weir_to || weir_from) AND %4$s AND current_setting('session_replication_role') <> 'replica'
+           AND current_setting('check_function_bodies') = 'on'
+           AND (lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')) IS NOT TRUE THEN
+            %10$s INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+            SELECT weir_r.tenant_key, (%5$L::text[])[i], weir_to[i] - coalesce(weir_from[i], 0), %6$s,
+                   weir_r.dimensions, weir_r.key
+              FROM generate_subscripts(weir_to, 1) i
+             WHERE weir_to[i] <> coalesce(weir_from[i], 0) %11$s;
+            RETURN NULL;
+        END IF;
+    END;$part$,
+       format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
+              min(dimensions),
+              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric %s END, 0)', "where", value,
+                                CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
+                                     WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
+       min(row_key), min((parse_ident("table"))[2]),
+       (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ') FROM generate_subscripts(meters, 1) i) ||
+       CASE WHEN min(kind) LIKE '%counters' THEN
+                 CASE WHEN max(remapped_at) IS NOT NULL THEN ' AND 0 < ALL (coalesce(weir_from, ''{}''))' ELSE '' END
+            ELSE format(' AND weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END,
+       array_agg(meter), CASE WHEN min(kind) LIKE '%counters' THEN 'clock_timestamp()' ELSE 'weir_r.at' END,
+       min($$weir_hold := set_config('lock_timeout', '10ms', true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
+       min($$weir_hold := set_config('lock_timeout', weir_wait, true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
+       'WHERE (' || min(at) || E'\n)::timestamptz >= ' || quote_literal(max(remapped_at)),
+       min('WITH billed AS (') FILTER (WHERE shared),
+       'RETURNING *) INSERT INTO weir.row_shares
+            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
+             WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
+  FROM unnest(meters), jsonb_to_record(mapping)
+    AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
+       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant) OR weir.varies(mapping)) s (shared)
+HAVING bool_and(kind ~ 'sum|count')
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir.comparisons)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    moment timestamptz := clock_timestamp();
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.row_differences WHERE pass = c.pass AND lacking < 0) THEN
+        RETURN;
+    END IF;
+    WITH entries AS (
+        SELECT key, at, u.tenant_key, u.dimensions, u.value, xact, inserted_at, cause, offered,
+               d.value AS row_value, -lacking AS surplus,
+               u.value > 0 AND 2 * u.value = sum(u.value) OVER (PARTITION BY key, at ORDER BY inserted_at, u.ctid) AS repeats
+          FROM weir.usage u
+          JOIN weir.row_differences d USING (key, at)
+         WHERE pass = c.pass AND lacking < 0 AND meter = m.meter AND pg_visible_in_snapshot(xact, c.snapshot)
+    ), paid AS (
+        SELECT key, at, jsonb_agg(jsonb_build_object('tenant_key', tenant_key, 'dimensions', dimensions, 'value', value)) AS payers
+          FROM (SELECT key, at, tenant_key, dimensions, sum(value) AS value FROM entries GROUP BY 1, 2, 3, 4) sums
+         WHERE value > 0
+         GROUP BY key, at
+    ), noted AS (
+        UPDATE weir.row_differences d SET payers = p.payers FROM paid p WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at)
+    ), repeated AS (
+        SELECT key, at, surplus, cause, count(*) OVER (PARTITION BY max(xact)) AS together
+          FROM entries
+         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'repriced')
+           AND (value = surplus OR value = row_value AND surplus % nullif(value, 0) = 0)
+         GROUP BY key, at, surplus, cause
+        HAVING (min(inserted_at) < m.upgraded_at) IS NOT TRUE -- somebody may have refunded that by hand
+    )
+    INSERT INTO weir.repeated_usage (source, meter, key, at, tenant_key, dimensions, value, taken_at)
+    SELECT m.source, m.meter, key, at, payers -> 0 ->> 'tenant_key', payers -> 0 -> 'dimensions', surplus, moment
+      FROM repeated
+      JOIN paid USING (key, at)
+     WHERE jsonb_array_length(payers) = 1 AND (cause = 'differs' OR together >= 5);
+
+    PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, '')
+       FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r
+      WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment)
+      GROUP BY t.tenant_key, date_trunc('hour', t.at);
+    DELETE FROM weir.row_differences d
+     USING weir.repeated_usage t
+     WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment) AND (d.pass, d.key, d.at) = (c.pass, t.key, t.at);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+DO $$
+DECLARE
+    entry record;
+BEGIN
+    UPDATE weir.spans SET seen = seen - 'lookup' || jsonb_build_object('reason', seen ->> 'lookup')
+     WHERE seen ->> 'lookup' IS NOT NULL;
+    FOR entry IN
+        SELECT source, tgrelid, bool_and(weir.is_followed(m)) AS intact
+          FROM weir.followed_meters m JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
+         GROUP BY source, tgrelid
+    LOOP
+        PERFORM weir.create_triggers(entry.source, entry.tgrelid);
+        UPDATE weir.followed_meters SET digest = '' WHERE source = entry.source AND NOT entry.intact; -- a gap stays known
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd

@@ -1,0 +1,50 @@
+-- Is the part of weir.record_changes for inserted rows of any kind, and for usage that has waited.
+CREATE OR REPLACE FUNCTION weir.record_new_rows(source text, news weir.reading[], moment timestamp with time zone, handling text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    new         weir.reading;
+    entries     weir.reading[];
+    late_before timestamptz := moment - interval '72 hours'; -- older rows may be a backfill
+    late_rows   int := 0;
+BEGIN
+    FOREACH new IN ARRAY news LOOP
+        IF new.kind LIKE '%counters' AND handling <> 'approved' THEN
+            CONTINUE WHEN new.paused;
+            new.at := moment;
+        END IF;
+
+        IF handling = 'usual' THEN
+            -- A new event is billed even if it is dated a little before billing began. A person decides on an older one.
+            IF new.at < new.began AND new.kind <> 'span' THEN
+                IF weir.is_new_row(source, new, inserted => true) THEN
+                    new.began := NULL;
+                    IF new.at < moment - interval '24 hours' THEN
+                        new.reason := 'old';
+                    END IF;
+                END IF;
+            END IF;
+            IF coalesce(new.until, new.at) < late_before THEN
+                late_rows := late_rows + 1;
+            END IF;
+        END IF;
+
+        -- An approved span may be a change that has waited. Without a value, it refunds the row.
+        IF NOT weir.bills_nothing(new) OR new.kind = 'span' AND handling = 'approved' THEN
+            entries := entries || new;
+        END IF;
+    END LOOP;
+
+    -- A connection's first 20 late rows don't wait, so that an application's test with a frozen clock sees its bill.
+    IF late_rows > 0 THEN
+        late_rows := late_rows + concat(0, substring(current_setting('weir.aged', true) FROM '^[0-9]{1,2}'))::int;
+        PERFORM set_config('weir.aged', least(late_rows, 20)::text, false);
+        PERFORM set_config('weir.backdated', (late_rows <= 20)::text, true); -- for weir.late_changes_before
+        IF late_rows <= 20 THEN
+            late_before := '-infinity';
+        END IF;
+    END IF;
+    PERFORM weir.record_entries(source, entries, moment, handling, late_before);
+END
+$function$;
