@@ -835,10 +835,12 @@ BEGIN
     FOR batch IN
         SELECT source, meter, handling, array_agg(id) AS ids,
                weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass, array_agg(data)) AS rows
-          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter),
-               coalesce(usage ->> 'reason', 'approved') handling
-         WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked') AND weir.is_followed(m)
-         GROUP BY source, meter, m.*, m.mapping, handling, id / 10000
+          FROM weir.followed_meters m
+          JOIN (SELECT *, coalesce(usage ->> 'reason', 'approved') AS handling, row_number() OVER () / 10000 AS portion
+                  FROM weir.waiting_usage
+                 WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked')) w USING (source, meter)
+         WHERE weir.is_followed(m)
+         GROUP BY source, meter, m.*, m.mapping, handling, portion
     LOOP
         WITH found AS (
             DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
@@ -1001,6 +1003,84 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Measures the changes of summed events in their order, and reports whether it has stopped at the limit. A change waits
+-- with an earlier one of its row. What a trigger has posted in advance is corrected, or taken back while it waits.
+CREATE OR REPLACE FUNCTION weir.measure_changes(most integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    m    weir.followed_meters;
+    w    weir.waiting_usage;
+    bill weir.reading[];
+    hold text;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    -- Once after the settings have changed, the kept usage becomes shares: the earlier columns may be gone.
+    FOR m IN SELECT * FROM weir.followed_meters
+              WHERE remapped_at IS NOT NULL AND shared_from IS NULL AND mapping ->> 'kind' IN ('sum', 'count') LOOP
+        LOCK weir.usage IN ACCESS SHARE MODE;
+        SELECT greatest(max(newest) + interval '1 hour',
+                        coalesce(m.earlier ->> 'shared_from', m.earlier ->> 'mapped_from', 'infinity')::timestamptz)
+          INTO m.shared_from FROM weir.usage_partitions WHERE emptied_at IS NOT NULL;
+        WITH replaced AS (
+            DELETE FROM weir.row_shares
+             WHERE meter = m.meter AND starts_with(key, m.source || ':') AND at >= m.shared_from AND at < m.remapped_at
+               AND tenant_key IS NOT NULL
+        )
+        INSERT INTO weir.row_shares
+        SELECT at, at, '-infinity', true, meter, key, tenant_key, dimensions, sum(value), sum(value)
+          FROM (SELECT meter, key, tenant_key, at, dimensions, value FROM weir.usage
+                 UNION ALL
+                SELECT r.meter, key, tenant_key, at, dimensions, -value
+                  FROM weir.waiting_usage p, jsonb_populate_recordset(NULL::weir.reading, data) r
+                 WHERE p.reason = 'posted' AND value <> 0) u
+         WHERE meter = m.meter AND starts_with(key, m.source || ':') AND at >= m.shared_from AND at < m.remapped_at
+         GROUP BY at, meter, key, tenant_key, dimensions;
+        UPDATE weir.followed_meters SET shared_from = m.shared_from WHERE (source, meter) = (m.source, m.meter);
+    END LOOP;
+
+    FOR w IN
+        SELECT c.*
+          FROM weir.waiting_usage c
+         WHERE reason IN ('posted', 'pending', 'approved', 'moving')
+           AND (source, meter) NOT IN (SELECT source, meter FROM weir.followed_meters WHERE unread IS NOT NULL)
+           AND NOT EXISTS (SELECT FROM weir.waiting_usage -- an unread row may be the same one
+                            WHERE columns IS NOT NULL AND (source, meter) = (c.source, c.meter) AND noted_at < c.noted_at)
+         ORDER BY noted_at, id
+    LOOP
+        SELECT * INTO m FROM weir.followed_meters WHERE (source, meter) = (w.source, w.meter);
+        SELECT reason INTO hold FROM weir.waiting_usage
+         WHERE usage ->> 'key' = w.was -> 0 ->> 'key' COLLATE "C" AND meter = w.meter
+           AND (noted_at < w.noted_at) IS TRUE -- only the key's index helps
+         ORDER BY noted_at, id LIMIT 1;
+        bill := CASE WHEN hold IS NULL THEN weir.measure_change(m, w) END;
+        IF bill IS NULL THEN
+            hold := CASE WHEN hold IS NULL THEN 'untraced' WHEN hold IN ('old', 'loaded', 'untraced') THEN hold ELSE 'pending' END;
+            CONTINUE WHEN w.reason IN (hold, 'moving');
+            UPDATE weir.waiting_usage SET reason = hold WHERE id = w.id;
+        ELSE
+            DELETE FROM weir.waiting_usage WHERE id = w.id;
+        END IF;
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+        SELECT tenant_key, w.meter, sum(value * sign), at, dimensions, key
+          FROM (SELECT *, 1 AS sign FROM unnest(bill)
+                 UNION ALL
+                SELECT *, -1 FROM jsonb_populate_recordset(NULL::weir.reading, w.data) WHERE w.reason = 'posted') u
+         GROUP BY tenant_key, at, dimensions, key HAVING sum(value * sign) <> 0;
+        most := most - 1;
+        EXIT WHEN most = 0;
+    END LOOP;
+    RETURN most = 0;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 -- Returns a reading with the given fields, so that callers needn't list all others.
 CREATE OR REPLACE FUNCTION weir.new_reading(meter text, kind text, key text, tenant_key text DEFAULT NULL::text, at timestamp with time zone DEFAULT NULL::timestamp with time zone, dimensions jsonb DEFAULT NULL::jsonb, value numeric DEFAULT NULL::numeric)
  RETURNS weir.reading
@@ -1022,6 +1102,26 @@ END
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.new_reading FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns an id for a row that a trigger inserts in the application's transaction. A sequence would change lastval(),
+-- from which the application may take the id of its own row. A transaction's ids count up from a random number of 62 bits.
+CREATE OR REPLACE FUNCTION weir.next_id()
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    id bigint := nullif(current_setting('weir.last_id', true), '');
+BEGIN
+    IF id IS NULL THEN -- random() would disturb an application that uses setseed()
+        id := abs(uuid_hash_extended(gen_random_uuid(), 0) / 2);
+    END IF;
+    RETURN set_config('weir.last_id', (id + 1)::text, true);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.next_id FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Notes a summed event that a data migration has inserted, or a person has dismissed, so that its refund takes nothing
@@ -1740,7 +1840,7 @@ BEGIN
             PERFORM weir.resize_span(w) WHERE bill;
         ELSIF jsonb_typeof(w.was) = 'array' THEN
             w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
-            INSERT INTO weir.waiting_usage OVERRIDING SYSTEM VALUE SELECT w.*;
+            INSERT INTO weir.waiting_usage SELECT w.*;
         ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN
             PERFORM weir.record_changes(w.source, NULL, ARRAY[weir.stored_reading(w.usage)],
                                         w.noted_at, CASE WHEN bill THEN 'approved' ELSE 'moving' END);
@@ -1920,6 +2020,11 @@ $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.withdraw_invalid FROM PUBLIC;
 
+ALTER TABLE weir.waiting_usage ALTER id DROP IDENTITY;
+ALTER TABLE weir.waiting_usage ALTER id SET DEFAULT weir.next_id();
+ALTER TABLE weir.tallies ALTER id DROP IDENTITY;
+ALTER TABLE weir.tallies ALTER id SET DEFAULT weir.next_id();
+
 SELECT weir.create_trigger_function(source, tgrelid)
   FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
  GROUP BY source, tgrelid;
@@ -1947,6 +2052,13 @@ END
 $$;
 -- +goose StatementEnd
 
+ALTER TABLE weir.waiting_usage ALTER id DROP DEFAULT;
+ALTER TABLE weir.waiting_usage ALTER id ADD GENERATED ALWAYS AS IDENTITY;
+SELECT setval('weir.waiting_usage_id_seq', max(id)) FROM weir.waiting_usage;
+ALTER TABLE weir.tallies ALTER id DROP DEFAULT;
+ALTER TABLE weir.tallies ALTER id ADD GENERATED ALWAYS AS IDENTITY;
+SELECT setval('weir.tallies_id_seq', max(id)) FROM weir.tallies;
+
 DROP FUNCTION IF EXISTS weir.anonymised;
 DROP FUNCTION IF EXISTS weir.bills_nothing;
 DROP FUNCTION IF EXISTS weir.change_of_sum;
@@ -1960,6 +2072,7 @@ DROP FUNCTION IF EXISTS weir.late_changes_before;
 DROP FUNCTION IF EXISTS weir.measurable;
 DROP FUNCTION IF EXISTS weir.measure_change;
 DROP FUNCTION IF EXISTS weir.new_reading;
+DROP FUNCTION IF EXISTS weir.next_id;
 DROP FUNCTION IF EXISTS weir.note_unbilled_row;
 DROP FUNCTION IF EXISTS weir.reading_sql;
 DROP FUNCTION IF EXISTS weir.readings_sql;
@@ -2734,6 +2847,82 @@ END
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.measure_change FROM PUBLIC;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.measure_changes(most integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    m    weir.followed_meters;
+    w    weir.waiting_usage;
+    bill weir.reading[];
+    hold text;
+BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    -- Once after the settings have changed, the kept usage becomes shares: the earlier columns may be gone.
+    FOR m IN SELECT * FROM weir.followed_meters
+              WHERE remapped_at IS NOT NULL AND shared_from IS NULL AND mapping ->> 'kind' IN ('sum', 'count') LOOP
+        LOCK weir.usage IN ACCESS SHARE MODE;
+        SELECT greatest(max(newest) + interval '1 hour',
+                        coalesce(m.earlier ->> 'shared_from', m.earlier ->> 'mapped_from', 'infinity')::timestamptz)
+          INTO m.shared_from FROM weir.usage_partitions WHERE emptied_at IS NOT NULL;
+        WITH replaced AS (
+            DELETE FROM weir.row_shares
+             WHERE meter = m.meter AND starts_with(key, m.source || ':') AND at >= m.shared_from AND at < m.remapped_at
+               AND tenant_key IS NOT NULL
+        )
+        INSERT INTO weir.row_shares
+        SELECT at, at, '-infinity', true, meter, key, tenant_key, dimensions, sum(value), sum(value)
+          FROM (SELECT meter, key, tenant_key, at, dimensions, value FROM weir.usage
+                 UNION ALL
+                SELECT r.meter, key, tenant_key, at, dimensions, -value
+                  FROM weir.waiting_usage p, jsonb_populate_recordset(NULL::weir.reading, data) r
+                 WHERE p.reason = 'posted' AND value <> 0) u
+         WHERE meter = m.meter AND starts_with(key, m.source || ':') AND at >= m.shared_from AND at < m.remapped_at
+         GROUP BY at, meter, key, tenant_key, dimensions;
+        UPDATE weir.followed_meters SET shared_from = m.shared_from WHERE (source, meter) = (m.source, m.meter);
+    END LOOP;
+
+    FOR w IN
+        SELECT c.*
+          FROM weir.waiting_usage c
+         WHERE reason IN ('posted', 'pending', 'approved', 'moving')
+           AND (source, meter) NOT IN (SELECT source, meter FROM weir.followed_meters WHERE unread IS NOT NULL)
+           AND NOT EXISTS (SELECT FROM weir.waiting_usage -- an unread row may be the same one
+                            WHERE columns IS NOT NULL AND (source, meter) = (c.source, c.meter) AND noted_at < c.noted_at)
+         ORDER BY noted_at, id
+    LOOP
+        SELECT * INTO m FROM weir.followed_meters WHERE (source, meter) = (w.source, w.meter);
+        SELECT reason INTO hold FROM weir.waiting_usage
+         WHERE usage ->> 'key' = w.was -> 0 ->> 'key' COLLATE "C" AND meter = w.meter
+           AND (noted_at < w.noted_at) IS TRUE -- only the key's index helps
+         ORDER BY id + 0 LIMIT 1;
+        bill := CASE WHEN hold IS NULL THEN weir.measure_change(m, w) END;
+        IF bill IS NULL THEN
+            hold := CASE WHEN hold IS NULL THEN 'untraced' WHEN hold IN ('old', 'loaded', 'untraced') THEN hold ELSE 'pending' END;
+            CONTINUE WHEN w.reason IN (hold, 'moving');
+            UPDATE weir.waiting_usage SET reason = hold WHERE id = w.id;
+        ELSE
+            DELETE FROM weir.waiting_usage WHERE id = w.id;
+        END IF;
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+        SELECT tenant_key, w.meter, sum(value * sign), at, dimensions, key
+          FROM (SELECT *, 1 AS sign FROM unnest(bill)
+                 UNION ALL
+                SELECT *, -1 FROM jsonb_populate_recordset(NULL::weir.reading, w.data) WHERE w.reason = 'posted') u
+         GROUP BY tenant_key, at, dimensions, key HAVING sum(value * sign) <> 0;
+        most := most - 1;
+        EXIT WHEN most = 0;
+    END LOOP;
+    RETURN most = 0;
+END
+$function$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])

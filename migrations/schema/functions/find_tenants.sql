@@ -12,10 +12,12 @@ BEGIN
     FOR batch IN
         SELECT source, meter, handling, array_agg(id) AS ids,
                weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass, array_agg(data)) AS rows
-          FROM weir.followed_meters m JOIN weir.waiting_usage USING (source, meter),
-               coalesce(usage ->> 'reason', 'approved') handling
-         WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked') AND weir.is_followed(m)
-         GROUP BY source, meter, m.*, m.mapping, handling, id / 10000
+          FROM weir.followed_meters m
+          JOIN (SELECT *, coalesce(usage ->> 'reason', 'approved') AS handling, row_number() OVER () / 10000 AS portion
+                  FROM weir.waiting_usage
+                 WHERE reason = 'invalid' AND data IS NOT NULL AND (again OR NOT usage ? 'asked')) w USING (source, meter)
+         WHERE weir.is_followed(m)
+         GROUP BY source, meter, m.*, m.mapping, handling, portion
     LOOP
         WITH found AS (
             DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)

@@ -52,7 +52,7 @@ BEGIN
         SELECT reason INTO hold FROM weir.waiting_usage
          WHERE usage ->> 'key' = w.was -> 0 ->> 'key' COLLATE "C" AND meter = w.meter
            AND (noted_at < w.noted_at) IS TRUE -- only the key's index helps
-         ORDER BY id + 0 LIMIT 1;
+         ORDER BY noted_at, id LIMIT 1;
         bill := CASE WHEN hold IS NULL THEN weir.measure_change(m, w) END;
         IF bill IS NULL THEN
             hold := CASE WHEN hold IS NULL THEN 'untraced' WHEN hold IN ('old', 'loaded', 'untraced') THEN hold ELSE 'pending' END;

@@ -23,7 +23,7 @@ BEGIN
             PERFORM weir.resize_span(w) WHERE bill;
         ELSIF jsonb_typeof(w.was) = 'array' THEN
             w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
-            INSERT INTO weir.waiting_usage OVERRIDING SYSTEM VALUE SELECT w.*;
+            INSERT INTO weir.waiting_usage SELECT w.*;
         ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN
             PERFORM weir.record_changes(w.source, NULL, ARRAY[weir.stored_reading(w.usage)],
                                         w.noted_at, CASE WHEN bill THEN 'approved' ELSE 'moving' END);

@@ -3,7 +3,7 @@
 CREATE TABLE weir.tallies (
     view    text COLLATE "C" NOT NULL,
     mark    xid8 NOT NULL,
-    id      bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    id      bigint NOT NULL DEFAULT weir.next_id(),
     rows    bigint NOT NULL,                                                 -- how many more rows have the mark
     removed bigint[],                                                        -- weir.digest of the counted rows that the mark's transaction has deleted
 

@@ -7,7 +7,7 @@
 --   approved  the same, and a person says to believe the readings
 --   moving    the same, and it bills nothing
 CREATE TABLE weir.waiting_usage (
-    id       bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    id       bigint NOT NULL DEFAULT weir.next_id(),
     source   text COLLATE "C" NOT NULL,
     meter    text COLLATE "C" NOT NULL,
     reason   text NOT NULL,                                                  -- docs/following.md lists the others
