@@ -36,10 +36,11 @@ DROP FUNCTION weir.record_span;
 --   lookup    the columns with which to look up the tenant again. Only a span has them, or a row without a tenant
 --   excluded  the row's own columns keep it outside the filter, whatever a lookup says. See weir.varies
 --   paused    the counter is outside the filter
+--   unpriced  the row is inside the filter, but the lookup in its value finds nothing
 CREATE OR REPLACE VIEW weir.reading AS
 SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
   NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason,
-  NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused WHERE false;
+  NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused, NULL::boolean AS unpriced WHERE false;
 
 -- +goose StatementBegin
 -- Returns the new reading of an event or a counter whose tenant was set to NULL. Anonymising a row refunds nothing: it
@@ -527,8 +528,8 @@ BEGIN
                                 OR current_setting('check_function_bodies') = 'off' THEN 'loaded'
                               ELSE 'usual' END;
         IF weir_kept IS NULL THEN
-            weir_read := weir.record_changes(%1$L, weir_old, weir_new, clock_timestamp(), weir_handling,
-                                             weir_earlier_old, weir_earlier_new);
+            weir_read := weir.record_statement(%1$L, weir_old, weir_new, clock_timestamp(), weir_handling,
+                                               weir_earlier_old, weir_earlier_new);
         ELSE
             EXECUTE (SELECT 'SELECT ' || string_agg(CASE TG_OP WHEN lacking THEN 'NULL::jsonb[]' ELSE
                             format('ARRAY(SELECT to_jsonb(r.*) FROM (SELECT %%s FROM %%s t OFFSET $3 LIMIT %7$s) r)',
@@ -1124,6 +1125,43 @@ $function$;
 REVOKE ALL ON FUNCTION weir.next_id FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Notes what the comparison can't see in a row later: that a data migration has written it, or that it lacked its price.
+CREATE OR REPLACE FUNCTION weir.note_rows(olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    old   weir.reading;
+    new   weir.reading;
+    i     int := 0;
+    note  text;
+    notes weir.row_notes[];
+BEGIN
+    FOREACH new IN ARRAY coalesce(news, '{}') LOOP
+        i := i + 1;
+        CONTINUE WHEN (handling = 'moving' OR new.unpriced OR (olds[i]).unpriced) IS NOT TRUE;
+        CONTINUE WHEN new.kind NOT IN ('sum', 'count', 'span') OR coalesce(new.until, new.at) < moment - interval '91 days';
+        old := olds[i];
+        IF handling = 'moving' THEN
+            CONTINUE WHEN old = new;
+            note := 'moving';
+        ELSIF new.unpriced THEN
+            CONTINUE WHEN old.unpriced AND (old.key, old.at) IS NOT DISTINCT FROM (new.key, new.at);
+            note := 'unpriced';
+        ELSE
+            note := 'priced';
+        END IF;
+        notes := notes || ROW(new.meter, new.key, new.at, note, moment, NULL)::weir.row_notes;
+    END LOOP;
+    IF notes IS NOT NULL THEN
+        INSERT INTO weir.row_notes SELECT * FROM unnest(notes);
+    END IF;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.note_rows FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Notes a summed event that a data migration has inserted, or a person has dismissed, so that its refund takes nothing
 -- from its tenant. A row with an earlier time may be the copy of one that was billed: weir then doesn't know to whom.
 CREATE OR REPLACE FUNCTION weir.note_unbilled_row(source text, event weir.reading, moment timestamp with time zone)
@@ -1201,7 +1239,11 @@ DECLARE
     lookup   text := 'NULL';
     excluded text := 'false';
     paused   text := 'false';
+    unpriced text := 'false';
 BEGIN
+    IF kind IN ('sum', 'count', 'span') AND weir.has_lookup(m.mapping ->> 'value') THEN
+        unpriced := format('CASE WHEN %s THEN %s IS NULL ELSE false END', filter, value);
+    END IF;
     IF kind LIKE '%counters' THEN
         paused := filter || ' IS NOT TRUE';
     ELSIF kind IN ('sum', 'count') THEN -- a column that isn't filled yet gives 0, which differs from a refund
@@ -1237,7 +1279,8 @@ BEGIN
         'NULL', -- reason
         lookup,
         excluded,
-        paused], ', '));
+        paused,
+        unpriced], ', '));
 END
 $function$;
 -- +goose StatementEnd
@@ -1369,8 +1412,8 @@ BEGIN
         IF new.excluded AND NOT old.excluded AND new.value IS NULL THEN
             old.value := coalesce(old.value, 0);
         END IF;
-        old.excluded := NULL;
-        new.excluded := NULL;
+        old.excluded := new.excluded; -- neither is a change of the usage
+        old.unpriced := new.unpriced;
         CONTINUE WHEN old = new AND (earlier_olds[i]).value IS NOT DISTINCT FROM (earlier_news[i]).value;
 
         -- A data migration bills nothing. It matters only to the later refund of a recent sum that was billed.
@@ -1378,7 +1421,7 @@ BEGIN
             CONTINUE WHEN new.kind NOT IN ('sum', 'count') OR new.at < moment - interval '91 days';
             CONTINUE WHEN old.at < old.began OR NOT weir.measurable(old, lenient => false);
         END IF;
-        IF old.at < old.began AND weir.is_new_row(source, old, inserted => false) THEN
+        IF (old.at < old.began) IS TRUE AND weir.is_new_row(source, old, inserted => false) THEN
             old.began := NULL;
             new.began := NULL;
         END IF;
@@ -1444,8 +1487,8 @@ BEGIN
         IF (new.excluded OR left_earlier) AND old.excluded IS NOT TRUE AND new.value IS NULL THEN
             old.value := coalesce(old.value, 0);
         END IF;
-        old.excluded := NULL;
-        new.excluded := NULL;
+        old.excluded := new.excluded; -- neither is a change of the usage
+        old.unpriced := new.unpriced;
         CONTINUE WHEN old = new AND (earlier_olds[i]).value IS NOT DISTINCT FROM (earlier_news[i]).value;
         runs_again := new.at >= old.until;
 
@@ -1677,7 +1720,7 @@ $function$;
 REVOKE ALL ON FUNCTION weir.record_new_rows FROM PUBLIC;
 
 -- +goose StatementBegin
--- Is weir.record_changes for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
+-- Is weir.record_statement for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
 -- them by halving.
 CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, handling text)
  RETURNS void
@@ -1693,6 +1736,7 @@ DECLARE
     single boolean := half = 0; -- the cause may be in the only row
     waited weir.waiting_usage;
     cause  text := 'unreadable';
+    error  text;
     theirs text := current_setting('lock_timeout');
 BEGIN
     known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
@@ -1709,6 +1753,7 @@ BEGIN
         PERFORM set_config('lock_timeout', theirs, true);
     EXCEPTION WHEN OTHERS OR assert_failure THEN
         query := NULL;
+        error := CASE WHEN SQLSTATE ~ '^42' THEN SQLERRM ELSE 'SQLSTATE ' || SQLSTATE END; -- others may quote the row
         cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
         IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
             half := 0;
@@ -1732,13 +1777,13 @@ BEGIN
         PERFORM weir.record_rows(m, relation, CASE WHEN waited.was IS NOT NULL THEN ARRAY[waited.was] END, news, moment,
                                  coalesce(waited.usage ->> 'reason', handling));
     ELSIF query IS NOT NULL THEN
-        PERFORM weir.record_changes(m.source, before, after, moment, handling);
+        PERFORM weir.record_statement(m.source, before, after, moment, handling, NULL, NULL);
     ELSIF half > 0 THEN
         PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, handling),
                 weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, handling);
     ELSIF (handling = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
-        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual')), o, n, moment,
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual'), 'error', error), o, n, moment,
                (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
                   FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
           FROM unnest(olds, news) r (o, n)
@@ -1748,6 +1793,21 @@ END
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.record_rows FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Records what a trigger has read of the application's statement. weir.record_changes explains the arguments.
+CREATE OR REPLACE FUNCTION weir.record_statement(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text, earlier_olds weir.reading[], earlier_news weir.reading[])
+ RETURNS integer
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    PERFORM weir.note_rows(olds, news, moment, handling);
+    RETURN weir.record_changes(source, olds, news, moment, handling, earlier_olds, earlier_news);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_statement FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Does what a trigger couldn't know yet: it repeats lookups, tells late events from a backfill, and forgets old rows.
@@ -1854,6 +1914,7 @@ $function$;
 -- +goose StatementBegin
 -- Returns the part of a trigger that records the usual statement at half the cost: one valid and recent row of sums,
 -- which is new or only raises its quantities. It leaves all else to weir.record_changes, whose rules it must follow.
+-- So it reads -1 for a row that is paused or excluded, and -2 for one that lacks its price.
 CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
  RETURNS text
  LANGUAGE sql
@@ -1899,7 +1960,8 @@ SELECT format($part$
     END;$part$,
        format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
               min(dimensions),
-              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric %s END, 0)', "where", value,
+              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN coalesce((%s\n)::numeric, %s) %s END, 0)', "where", value,
+                                CASE WHEN weir.has_lookup(mapping ->> 'value') THEN -2 ELSE 0 END,
                                 CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
                                      WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
        min(row_key), min((parse_ident("table"))[2]),
@@ -2073,6 +2135,7 @@ DROP FUNCTION IF EXISTS weir.measurable;
 DROP FUNCTION IF EXISTS weir.measure_change;
 DROP FUNCTION IF EXISTS weir.new_reading;
 DROP FUNCTION IF EXISTS weir.next_id;
+DROP FUNCTION IF EXISTS weir.note_rows;
 DROP FUNCTION IF EXISTS weir.note_unbilled_row;
 DROP FUNCTION IF EXISTS weir.reading_sql;
 DROP FUNCTION IF EXISTS weir.readings_sql;
@@ -2085,6 +2148,7 @@ DROP FUNCTION IF EXISTS weir.record_entries;
 DROP FUNCTION IF EXISTS weir.record_new_rows;
 DROP FUNCTION IF EXISTS weir.record_rows;
 DROP FUNCTION IF EXISTS weir.record_span;
+DROP FUNCTION IF EXISTS weir.record_statement;
 DROP FUNCTION IF EXISTS weir.recordable;
 DROP FUNCTION IF EXISTS weir.stored_reading;
 DROP FUNCTION IF EXISTS weir.value_difference;

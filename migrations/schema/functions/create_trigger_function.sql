@@ -138,8 +138,8 @@ BEGIN
                                 OR current_setting('check_function_bodies') = 'off' THEN 'loaded'
                               ELSE 'usual' END;
         IF weir_kept IS NULL THEN
-            weir_read := weir.record_changes(%1$L, weir_old, weir_new, clock_timestamp(), weir_handling,
-                                             weir_earlier_old, weir_earlier_new);
+            weir_read := weir.record_statement(%1$L, weir_old, weir_new, clock_timestamp(), weir_handling,
+                                               weir_earlier_old, weir_earlier_new);
         ELSE
             EXECUTE (SELECT 'SELECT ' || string_agg(CASE TG_OP WHEN lacking THEN 'NULL::jsonb[]' ELSE
                             format('ARRAY(SELECT to_jsonb(r.*) FROM (SELECT %%s FROM %%s t OFFSET $3 LIMIT %7$s) r)',

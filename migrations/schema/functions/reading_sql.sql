@@ -16,7 +16,11 @@ DECLARE
     lookup   text := 'NULL';
     excluded text := 'false';
     paused   text := 'false';
+    unpriced text := 'false';
 BEGIN
+    IF kind IN ('sum', 'count', 'span') AND weir.has_lookup(m.mapping ->> 'value') THEN
+        unpriced := format('CASE WHEN %s THEN %s IS NULL ELSE false END', filter, value);
+    END IF;
     IF kind LIKE '%counters' THEN
         paused := filter || ' IS NOT TRUE';
     ELSIF kind IN ('sum', 'count') THEN -- a column that isn't filled yet gives 0, which differs from a refund
@@ -52,6 +56,7 @@ BEGIN
         'NULL', -- reason
         lookup,
         excluded,
-        paused], ', '));
+        paused,
+        unpriced], ', '));
 END
 $function$;

@@ -26,8 +26,8 @@ BEGIN
         IF new.excluded AND NOT old.excluded AND new.value IS NULL THEN
             old.value := coalesce(old.value, 0);
         END IF;
-        old.excluded := NULL;
-        new.excluded := NULL;
+        old.excluded := new.excluded; -- neither is a change of the usage
+        old.unpriced := new.unpriced;
         CONTINUE WHEN old = new AND (earlier_olds[i]).value IS NOT DISTINCT FROM (earlier_news[i]).value;
 
         -- A data migration bills nothing. It matters only to the later refund of a recent sum that was billed.
@@ -35,7 +35,7 @@ BEGIN
             CONTINUE WHEN new.kind NOT IN ('sum', 'count') OR new.at < moment - interval '91 days';
             CONTINUE WHEN old.at < old.began OR NOT weir.measurable(old, lenient => false);
         END IF;
-        IF old.at < old.began AND weir.is_new_row(source, old, inserted => false) THEN
+        IF (old.at < old.began) IS TRUE AND weir.is_new_row(source, old, inserted => false) THEN
             old.began := NULL;
             new.began := NULL;
         END IF;

@@ -23,8 +23,8 @@ BEGIN
         IF (new.excluded OR left_earlier) AND old.excluded IS NOT TRUE AND new.value IS NULL THEN
             old.value := coalesce(old.value, 0);
         END IF;
-        old.excluded := NULL;
-        new.excluded := NULL;
+        old.excluded := new.excluded; -- neither is a change of the usage
+        old.unpriced := new.unpriced;
         CONTINUE WHEN old = new AND (earlier_olds[i]).value IS NOT DISTINCT FROM (earlier_news[i]).value;
         runs_again := new.at >= old.until;
 

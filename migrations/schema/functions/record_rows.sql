@@ -1,4 +1,4 @@
--- Is weir.record_changes for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
+-- Is weir.record_statement for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
 -- them by halving.
 CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, handling text)
  RETURNS void
@@ -14,6 +14,7 @@ DECLARE
     single boolean := half = 0; -- the cause may be in the only row
     waited weir.waiting_usage;
     cause  text := 'unreadable';
+    error  text;
     theirs text := current_setting('lock_timeout');
 BEGIN
     known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
@@ -30,6 +31,7 @@ BEGIN
         PERFORM set_config('lock_timeout', theirs, true);
     EXCEPTION WHEN OTHERS OR assert_failure THEN
         query := NULL;
+        error := CASE WHEN SQLSTATE ~ '^42' THEN SQLERRM ELSE 'SQLSTATE ' || SQLSTATE END; -- others may quote the row
         cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
         IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
             half := 0;
@@ -53,13 +55,13 @@ BEGIN
         PERFORM weir.record_rows(m, relation, CASE WHEN waited.was IS NOT NULL THEN ARRAY[waited.was] END, news, moment,
                                  coalesce(waited.usage ->> 'reason', handling));
     ELSIF query IS NOT NULL THEN
-        PERFORM weir.record_changes(m.source, before, after, moment, handling);
+        PERFORM weir.record_statement(m.source, before, after, moment, handling, NULL, NULL);
     ELSIF half > 0 THEN
         PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, handling),
                 weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, handling);
     ELSIF (handling = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
-        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual')), o, n, moment,
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual'), 'error', error), o, n, moment,
                (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
                   FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
           FROM unnest(olds, news) r (o, n)

@@ -1,5 +1,6 @@
 -- Returns the part of a trigger that records the usual statement at half the cost: one valid and recent row of sums,
 -- which is new or only raises its quantities. It leaves all else to weir.record_changes, whose rules it must follow.
+-- So it reads -1 for a row that is paused or excluded, and -2 for one that lacks its price.
 CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
  RETURNS text
  LANGUAGE sql
@@ -45,7 +46,8 @@ SELECT format($part$
     END;$part$,
        format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
               min(dimensions),
-              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN (%s\n)::numeric %s END, 0)', "where", value,
+              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN coalesce((%s\n)::numeric, %s) %s END, 0)', "where", value,
+                                CASE WHEN weir.has_lookup(mapping ->> 'value') THEN -2 ELSE 0 END,
                                 CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
                                      WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
        min(row_key), min((parse_ident("table"))[2]),
