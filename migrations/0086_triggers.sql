@@ -42,6 +42,34 @@ SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL
   NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason,
   NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused, NULL::boolean AS unpriced WHERE false;
 
+-- Its value is the transaction of the latest weir.announce_change.
+CREATE SEQUENCE weir.announced_change;
+
+-- +goose StatementBegin
+-- Tells triggers that a relay or a person is about to change rows of weir.spans or weir.waiting_usage, which triggers
+-- change too. It uses a sequence, whose value every snapshot sees at once. See weir.record_statement.
+CREATE OR REPLACE FUNCTION weir.announce_change()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET lock_timeout TO '250ms'
+AS $function$
+DECLARE
+    own bigint := pg_current_xact_id()::text;
+BEGIN
+    IF pg_sequence_last_value('weir.announced_change') = own THEN
+        RETURN;
+    END IF;
+    PERFORM setval('weir.announced_change', own);
+    BEGIN -- A trigger that has just looked gets time to finish. It keeps its lock until its transaction ends.
+        PERFORM pg_advisory_xact_lock(hashtextextended('weir.announced_change', 0));
+    EXCEPTION WHEN lock_not_available THEN
+    END;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.announce_change FROM PUBLIC;
+
 -- +goose StatementBegin
 -- Returns the new reading of an event or a counter whose tenant was set to NULL. Anonymising a row refunds nothing: it
 -- stays with its tenant, and its value can only rise.
@@ -59,6 +87,27 @@ END
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.anonymised FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Makes a lookup give way to a lock, with the error lock_not_available. The caller then restores lock_timeout.
+-- The changes of spans depend on their order, so they also give way to those that have met a lock before.
+CREATE OR REPLACE FUNCTION weir.begin_lookup(name text, kind text)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    IF kind = 'span' AND pg_trigger_depth() > 0 THEN
+        IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'locked' AND source = name AND columns IS NOT NULL) THEN
+            RAISE lock_not_available;
+        END IF;
+    END IF;
+    RETURN set_config('lock_timeout', '10ms', true);
+END
+$function$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 -- Reports whether a reading has no usage, or only usage from before billing began. A level or a peak of 0 is usage. So is
@@ -97,6 +146,7 @@ DECLARE
     trimmed timestamptz; -- weir.usage has all that was recorded later
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.record_postponed();
     PERFORM weir.find_tenants(true);
     FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.is_followed(f) LOOP
         PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
@@ -645,6 +695,7 @@ REVOKE ALL ON FUNCTION weir.drifting_meters FROM PUBLIC;
 --   written  it was inserted or updated
 --   deleted  it ends now
 --   reread   it is unchanged. If a lookup or new settings give it another value, that holds from now on
+--   adopted  it is unchanged, but its parent has another tenant
 --   moving   a data migration has written it, which can end or start it, but changes no quantity
 CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, change text)
  RETURNS void
@@ -663,6 +714,9 @@ DECLARE
 BEGIN
     IF change = 'reread' AND NOT weir.measurable(n, false) THEN
         RETURN;
+    END IF;
+    IF pg_trigger_depth() = 0 THEN
+        PERFORM weir.announce_change();
     END IF;
     -- Unlike a SELECT, this takes no predicate lock.
     INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
@@ -739,7 +793,7 @@ BEGIN
     ELSE
         INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
             ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), pieces = to_jsonb(kept),
-                                                   seen_at = CASE WHEN change = 'deleted' THEN known.seen_at ELSE moment END;
+                                                   seen_at = CASE WHEN change IN ('deleted', 'adopted') THEN known.seen_at ELSE moment END;
     END IF;
 END
 $function$;
@@ -843,6 +897,7 @@ BEGIN
          WHERE weir.is_followed(m)
          GROUP BY source, meter, m.*, m.mapping, handling, portion
     LOOP
+        PERFORM weir.announce_change();
         WITH found AS (
             DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
              WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL
@@ -868,6 +923,28 @@ SELECT CASE WHEN changes <= 20 AND current_setting('weir.backdated', true) = 'tr
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.late_changes_before FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Reports whether a trigger may fail on a row that a relay has changed since this transaction's snapshot.
+CREATE OR REPLACE FUNCTION weir.may_meet_relay()
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    announced xid8;
+BEGIN
+    IF current_setting('transaction_isolation') NOT IN ('repeatable read', 'serializable') THEN
+        RETURN false;
+    END IF;
+    IF NOT pg_try_advisory_xact_lock_shared(hashtextextended('weir.announced_change', 0)) THEN
+        RETURN true;
+    END IF;
+    announced := pg_sequence_last_value('weir.announced_change')::text;
+    RETURN announced IS NOT NULL AND NOT pg_visible_in_snapshot(announced, pg_current_snapshot());
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.may_meet_relay FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Returns the usage that the change of a summed event bills, and notes the row's new shares. A refund or a move takes
@@ -1507,10 +1584,12 @@ BEGIN
         -- The new state replaces one that waits. But a new run doesn't replace the end of the run before it.
         has_waited := false;
         FOR waiting IN
-            DELETE FROM weir.waiting_usage WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter RETURNING *
+            DELETE FROM weir.waiting_usage
+             WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter AND (reason <> 'locked' OR noted_at < moment)
+         RETURNING *
         LOOP
             has_waited := true;
-            IF runs_again AND waiting.reason = 'late' THEN
+            IF runs_again AND waiting.reason IN ('late', 'locked') THEN
                 PERFORM weir.record_span(weir.stored_reading(waiting.usage), moment, 'written');
             END IF;
         END LOOP;
@@ -1720,6 +1799,35 @@ $function$;
 REVOKE ALL ON FUNCTION weir.record_new_rows FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Records the changes that weir.record_statement has postponed, in their order and with their own times.
+CREATE OR REPLACE FUNCTION weir.record_postponed()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    w    weir.waiting_usage;
+    news weir.reading[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'locked' AND columns IS NULL) THEN
+        RETURN;
+    END IF;
+    PERFORM weir.announce_change();
+    FOR w IN
+        WITH taken AS (DELETE FROM weir.waiting_usage WHERE reason = 'locked' AND columns IS NULL RETURNING *)
+        SELECT * FROM taken ORDER BY noted_at, id
+    LOOP
+        news := CASE WHEN w.was -> 'deleted' = 'false' THEN ARRAY[weir.stored_reading(w.usage)] END;
+        PERFORM weir.record_changes(w.source, ARRAY[weir.stored_reading(w.was -> 'old')], news, w.noted_at, w.was ->> 'handling',
+                                    ARRAY[weir.stored_reading(w.was -> 'earlier_old')],
+                                    ARRAY[weir.stored_reading(w.was -> 'earlier_new')]);
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.record_postponed FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Is weir.record_statement for rows in JSON, and one meter. It sets aside the rows for which the mapping fails, and finds
 -- them by halving.
 CREATE OR REPLACE FUNCTION weir.record_rows(m weir.followed_meters, relation regclass, olds jsonb[], news jsonb[], moment timestamp with time zone, handling text)
@@ -1796,14 +1904,40 @@ REVOKE ALL ON FUNCTION weir.record_rows FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Records what a trigger has read of the application's statement. weir.record_changes explains the arguments.
+--
+-- Above READ COMMITTED, Postgres refuses to change a row that somebody has changed since the snapshot, as a relay does
+-- when a running row follows its parent. The statement's changes then wait for weir.record_postponed. Catching that
+-- error takes a subtransaction's id, so this function does so only while the error can occur.
 CREATE OR REPLACE FUNCTION weir.record_statement(source text, olds weir.reading[], news weir.reading[], moment timestamp with time zone, handling text, earlier_olds weir.reading[], earlier_news weir.reading[])
  RETURNS integer
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
+DECLARE
+    latest weir.reading;
 BEGIN
     PERFORM weir.note_rows(olds, news, moment, handling);
-    RETURN weir.record_changes(source, olds, news, moment, handling, earlier_olds, earlier_news);
+    IF olds IS NULL OR NOT weir.may_meet_relay() THEN
+        RETURN weir.record_changes(source, olds, news, moment, handling, earlier_olds, earlier_news);
+    END IF;
+
+    BEGIN
+        RETURN weir.record_changes(source, olds, news, moment, handling, earlier_olds, earlier_news);
+    EXCEPTION WHEN serialization_failure THEN
+    END;
+    FOR i IN 1..cardinality(olds) LOOP
+        latest := coalesce(news[i], olds[i]);
+        IF news IS NULL THEN
+            latest.until := least(latest.until, moment);
+        END IF;
+        CONTINUE WHEN olds[i] = news[i] AND earlier_olds[i] IS NOT DISTINCT FROM earlier_news[i];
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, noted_at)
+        VALUES (source, latest.meter, 'locked', to_jsonb(latest),
+                jsonb_build_object('old', olds[i], 'deleted', news IS NULL, 'handling', handling,
+                                   'earlier_old', coalesce(to_jsonb(earlier_olds[i]), '{}'),
+                                   'earlier_new', coalesce(to_jsonb(earlier_news[i]), '{}')), moment);
+    END LOOP;
+    RETURN cardinality(olds);
 END
 $function$;
 -- +goose StatementEnd
@@ -1824,9 +1958,13 @@ AS $function$
 DECLARE
     m    weir.followed_meters;
     late record;
-    run  weir.reading;
+    run  record;
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    IF pg_sequence_last_value('weir.announced_change') > pg_snapshot_xmax(pg_current_snapshot())::text::bigint THEN
+        PERFORM weir.announce_change(); -- a dump has brought another server's transaction id
+    END IF;
+    PERFORM weir.record_postponed();
     DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
     FOR late IN
@@ -1838,6 +1976,7 @@ BEGIN
         IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
                                          WHERE (source, reason) = (late.source, 'old')
                                            AND noted_at > late.first - interval '5 min') THEN
+            PERFORM weir.announce_change();
             UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
         ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
             PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
@@ -1850,19 +1989,21 @@ BEGIN
         CONTINUE WHEN m.mapping ->> 'kind' <> 'span'
                    OR EXISTS (SELECT FROM weir.waiting_usage WHERE source = m.source AND columns IS NOT NULL);
         FOR run IN -- a running row follows its parent
-            SELECT r.*
+            SELECT r AS adopted, was
               FROM (SELECT array_agg(seen) AS runs, weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass,
                                                                       array_agg(stored.lookup)) AS rows
                       FROM weir.spans s, weir.stored_reading(seen) stored
                      WHERE seen ->> 'until' > to_char(now() - interval '1 day', 'YYYY-MM-DD') COLLATE "C"
                        AND s.meter = m.meter AND starts_with(s.key, m.source || ':') AND stored.lookup IS NOT NULL) a,
-                   unnest(runs, rows) u (was, j), weir.spans s,
+                   unnest(runs, rows) u (was, j),
                    weir.stored_reading(was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
              WHERE j ->> 'weir_known' <> was ->> 'tenant_key' AND r.until > clock_timestamp() AND weir.recordable(r)
-               AND (s.meter, s.key, s.seen) = (m.meter, r.key, was)
-               FOR UPDATE OF s SKIP LOCKED
         LOOP
-            PERFORM weir.record_span(run, clock_timestamp(), 'written');
+            PERFORM weir.announce_change();
+            PERFORM FROM weir.spans WHERE (meter, key, seen) = (m.meter, run.was ->> 'key', run.was) FOR UPDATE SKIP LOCKED;
+            IF FOUND THEN
+                PERFORM weir.record_span(run.adopted, clock_timestamp(), 'adopted');
+            END IF;
         END LOOP;
     END LOOP;
     PERFORM weir.find_tenants(false);
@@ -1886,6 +2027,7 @@ DECLARE
     w weir.waiting_usage;
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.announce_change();
     FOR w IN
         WITH settled AS (
             DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *
@@ -2120,7 +2262,9 @@ SELECT setval('weir.waiting_usage_id_seq', max(id)) FROM weir.waiting_usage;
 ALTER TABLE weir.tallies ALTER id DROP DEFAULT;
 ALTER TABLE weir.tallies ALTER id ADD GENERATED ALWAYS AS IDENTITY;
 SELECT setval('weir.tallies_id_seq', max(id)) FROM weir.tallies;
+DROP SEQUENCE weir.announced_change;
 
+DROP FUNCTION IF EXISTS weir.announce_change;
 DROP FUNCTION IF EXISTS weir.anonymised;
 DROP FUNCTION IF EXISTS weir.bills_nothing;
 DROP FUNCTION IF EXISTS weir.change_of_sum;
@@ -2131,6 +2275,7 @@ DROP FUNCTION IF EXISTS weir.drifting_meters;
 DROP FUNCTION IF EXISTS weir.event_difference;
 DROP FUNCTION IF EXISTS weir.is_new_row;
 DROP FUNCTION IF EXISTS weir.late_changes_before;
+DROP FUNCTION IF EXISTS weir.may_meet_relay;
 DROP FUNCTION IF EXISTS weir.measurable;
 DROP FUNCTION IF EXISTS weir.measure_change;
 DROP FUNCTION IF EXISTS weir.new_reading;
@@ -2146,6 +2291,7 @@ DROP FUNCTION IF EXISTS weir.record_changes;
 DROP FUNCTION IF EXISTS weir.record_deleted_spans;
 DROP FUNCTION IF EXISTS weir.record_entries;
 DROP FUNCTION IF EXISTS weir.record_new_rows;
+DROP FUNCTION IF EXISTS weir.record_postponed;
 DROP FUNCTION IF EXISTS weir.record_rows;
 DROP FUNCTION IF EXISTS weir.record_span;
 DROP FUNCTION IF EXISTS weir.record_statement;
@@ -2163,6 +2309,25 @@ DROP VIEW weir.reading;
 CREATE VIEW weir.reading AS
 SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
   NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason WHERE false;
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.begin_lookup(name text, kind text)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    IF kind = 'span' AND pg_trigger_depth() > 0 THEN
+        IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'locked' AND source = name) THEN
+            RAISE lock_not_available;
+        END IF;
+    END IF;
+    RETURN set_config('lock_timeout', '10ms', true);
+END
+$function$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION weir.catch_up()

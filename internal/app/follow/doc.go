@@ -7,7 +7,8 @@
 //
 // # Invariants
 //
-//   - A change is recorded or set aside in its own transaction. A trigger fails no write, and takes no transaction id.
+//   - A change is recorded or set aside in its own transaction. A trigger fails no write, and takes no transaction id
+//     unless a relay may have changed its rows behind its snapshot.
 //   - No object depends on a column of the application's, and only the triggers are in its schemas.
 //   - The key of a sum's usage names its row, so weir.catch_up can compare a table with weir.usage without a lock.
 //   - A refund or a move takes only what was billed for its row, from those who were billed. Where the row can't tell
@@ -17,5 +18,4 @@
 //   - What may have been billed before is never billed without a person.
 //
 // SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
-// Above READ COMMITTED, so may one that changes a running row while Upkeep gives it to its parent's new tenant.
 package follow

@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION weir.begin_lookup(name text, kind text)
 AS $function$
 BEGIN
     IF kind = 'span' AND pg_trigger_depth() > 0 THEN
-        IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'locked' AND source = name) THEN
+        IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'locked' AND source = name AND columns IS NOT NULL) THEN
             RAISE lock_not_available;
         END IF;
     END IF;

@@ -19,6 +19,7 @@ DECLARE
     trimmed timestamptz; -- weir.usage has all that was recorded later
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.record_postponed();
     PERFORM weir.find_tenants(true);
     FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.is_followed(f) LOOP
         PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);

@@ -19,6 +19,7 @@ BEGIN
          WHERE weir.is_followed(m)
          GROUP BY source, meter, m.*, m.mapping, handling, portion
     LOOP
+        PERFORM weir.announce_change();
         WITH found AS (
             DELETE FROM weir.waiting_usage w USING unnest(batch.ids, batch.rows) r (id, j)
              WHERE w.id = r.id AND j ->> 'weir_known' IS NOT NULL

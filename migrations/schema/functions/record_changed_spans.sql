@@ -43,10 +43,12 @@ BEGIN
         -- The new state replaces one that waits. But a new run doesn't replace the end of the run before it.
         has_waited := false;
         FOR waiting IN
-            DELETE FROM weir.waiting_usage WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter RETURNING *
+            DELETE FROM weir.waiting_usage
+             WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter AND (reason <> 'locked' OR noted_at < moment)
+         RETURNING *
         LOOP
             has_waited := true;
-            IF runs_again AND waiting.reason = 'late' THEN
+            IF runs_again AND waiting.reason IN ('late', 'locked') THEN
                 PERFORM weir.record_span(weir.stored_reading(waiting.usage), moment, 'written');
             END IF;
         END LOOP;

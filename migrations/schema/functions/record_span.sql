@@ -4,6 +4,7 @@
 --   written  it was inserted or updated
 --   deleted  it ends now
 --   reread   it is unchanged. If a lookup or new settings give it another value, that holds from now on
+--   adopted  it is unchanged, but its parent has another tenant
 --   moving   a data migration has written it, which can end or start it, but changes no quantity
 CREATE OR REPLACE FUNCTION weir.record_span(n weir.reading, moment timestamp with time zone, change text)
  RETURNS void
@@ -22,6 +23,9 @@ DECLARE
 BEGIN
     IF change = 'reread' AND NOT weir.measurable(n, false) THEN
         RETURN;
+    END IF;
+    IF pg_trigger_depth() = 0 THEN
+        PERFORM weir.announce_change();
     END IF;
     -- Unlike a SELECT, this takes no predicate lock.
     INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
@@ -98,7 +102,7 @@ BEGIN
     ELSE
         INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)
             ON CONFLICT (meter, key) DO UPDATE SET seen = to_jsonb(n), pieces = to_jsonb(kept),
-                                                   seen_at = CASE WHEN change = 'deleted' THEN known.seen_at ELSE moment END;
+                                                   seen_at = CASE WHEN change IN ('deleted', 'adopted') THEN known.seen_at ELSE moment END;
     END IF;
 END
 $function$;

@@ -12,9 +12,13 @@ AS $function$
 DECLARE
     m    weir.followed_meters;
     late record;
-    run  weir.reading;
+    run  record;
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    IF pg_sequence_last_value('weir.announced_change') > pg_snapshot_xmax(pg_current_snapshot())::text::bigint THEN
+        PERFORM weir.announce_change(); -- a dump has brought another server's transaction id
+    END IF;
+    PERFORM weir.record_postponed();
     DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
     FOR late IN
@@ -26,6 +30,7 @@ BEGIN
         IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
                                          WHERE (source, reason) = (late.source, 'old')
                                            AND noted_at > late.first - interval '5 min') THEN
+            PERFORM weir.announce_change();
             UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
         ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
             PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
@@ -38,19 +43,21 @@ BEGIN
         CONTINUE WHEN m.mapping ->> 'kind' <> 'span'
                    OR EXISTS (SELECT FROM weir.waiting_usage WHERE source = m.source AND columns IS NOT NULL);
         FOR run IN -- a running row follows its parent
-            SELECT r.*
+            SELECT r AS adopted, was
               FROM (SELECT array_agg(seen) AS runs, weir.rows_to_keep(m, (m.mapping ->> 'table')::regclass,
                                                                       array_agg(stored.lookup)) AS rows
                       FROM weir.spans s, weir.stored_reading(seen) stored
                      WHERE seen ->> 'until' > to_char(now() - interval '1 day', 'YYYY-MM-DD') COLLATE "C"
                        AND s.meter = m.meter AND starts_with(s.key, m.source || ':') AND stored.lookup IS NOT NULL) a,
-                   unnest(runs, rows) u (was, j), weir.spans s,
+                   unnest(runs, rows) u (was, j),
                    weir.stored_reading(was || jsonb_build_object('tenant_key', j -> 'weir_known')) r
              WHERE j ->> 'weir_known' <> was ->> 'tenant_key' AND r.until > clock_timestamp() AND weir.recordable(r)
-               AND (s.meter, s.key, s.seen) = (m.meter, r.key, was)
-               FOR UPDATE OF s SKIP LOCKED
         LOOP
-            PERFORM weir.record_span(run, clock_timestamp(), 'written');
+            PERFORM weir.announce_change();
+            PERFORM FROM weir.spans WHERE (meter, key, seen) = (m.meter, run.was ->> 'key', run.was) FOR UPDATE SKIP LOCKED;
+            IF FOUND THEN
+                PERFORM weir.record_span(run.adopted, clock_timestamp(), 'adopted');
+            END IF;
         END LOOP;
     END LOOP;
     PERFORM weir.find_tenants(false);

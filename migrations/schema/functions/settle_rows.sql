@@ -9,6 +9,7 @@ DECLARE
     w weir.waiting_usage;
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.announce_change();
     FOR w IN
         WITH settled AS (
             DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *

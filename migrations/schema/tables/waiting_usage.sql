@@ -1,6 +1,6 @@
 -- Usage of followed tables that is set aside, since it can't be billed, or may not be meant. A relay deals with these:
 --
---   locked    a lookup's table was locked
+--   locked    a lookup's table was locked, or weir.record_statement has met a relay's change
 --   late      an old event, which may be the first of a backfill
 --   pending   the change of a summed event. was has its readings for weir.measure_change, and data their difference
 --   posted    the same, but the trigger has recorded that difference in advance
