@@ -1262,6 +1262,45 @@ $function$;
 REVOKE ALL ON FUNCTION weir.note_unbilled_row FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Returns the conditions of a filter that AND joins and that have no lookup. In doubt it leaves one out.
+CREATE OR REPLACE FUNCTION weir.own_filter(sql text)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    token text;
+    depth int := 0;
+    top   text := ''; -- the last part's tokens outside brackets
+    part  text := '';
+    parts text[];
+BEGIN
+    sql := array_to_string(weir.sql_tokens(sql), '');
+    IF NOT weir.has_lookup(sql) THEN
+        RETURN format(E'(%s\n)', sql);
+    END IF;
+    FOREACH token IN ARRAY weir.sql_tokens(sql) LOOP
+        depth := depth + (lower(token) IN ('(', '[', 'case'))::int - (lower(token) IN (')', ']', 'end'))::int;
+        IF depth = 0 AND lower(token) IN ('or', 'select', 'table') THEN
+            RETURN 'true';
+        ELSIF depth = 0 AND lower(token) = 'and' AND top !~* ' between (?!.* and )' THEN
+            parts := parts || part;
+            part := '';
+            top := '';
+        ELSE
+            part := part || token;
+            top := top || CASE depth WHEN 0 THEN ' ' || token || ' ' ELSE '' END;
+        END IF;
+    END LOOP;
+    RETURN CASE WHEN parts IS NOT NULL THEN (SELECT string_agg(weir.own_filter(p), ' AND ') FROM unnest(parts || part) p)
+                WHEN top ~ '^\s*\)\s*$' THEN weir.own_filter(substring(part FROM '\((.*)\)')) ELSE 'true' END;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 -- Records the rows that a meter has set aside unread, in their order.
 CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])
  RETURNS void
@@ -1470,6 +1509,7 @@ DECLARE
     late_before timestamptz := weir.late_changes_before(moment, cardinality(news));
     drifting    text[] := weir.drifting_meters(source);
     remapped_at jsonb; -- for each meter, when its settings last changed
+    redated_at  jsonb; -- a row that gets its first time may have been billed under another, if that time is before this
     predates    boolean;
     old         weir.reading;
     new         weir.reading;
@@ -1479,7 +1519,10 @@ DECLARE
     entries     weir.reading[];
     to_measure  weir.waiting_usage[];
 BEGIN
-    SELECT jsonb_object_agg(m.meter, m.remapped_at) INTO remapped_at
+    SELECT jsonb_object_agg(m.meter, m.remapped_at),
+           jsonb_object_agg(m.meter, CASE WHEN m.mapping -> 'at' <> m.earlier #> '{mapping,at}' THEN 'infinity'
+                                          ELSE m.earlier ->> 'remapped_at' END)
+      INTO remapped_at, redated_at
       FROM weir.followed_meters m WHERE m.source = record_changed_events.source;
 
     FOR i IN 1..cardinality(news) LOOP
@@ -1504,7 +1547,11 @@ BEGIN
         END IF;
 
         IF new.kind IN ('sum', 'count') THEN
-            predates := (coalesce(old.at, '-infinity') < (remapped_at ->> new.meter)::timestamptz) IS TRUE;
+            IF old.at IS NOT NULL THEN
+                predates := (old.at < (remapped_at ->> new.meter)::timestamptz) IS TRUE;
+            ELSE
+                predates := (coalesce(new.at, moment) < (redated_at ->> new.meter)::timestamptz) IS TRUE;
+            END IF;
             change := weir.change_of_sum(old, new, earlier_olds[i], earlier_news[i], predates,
                                          new.meter = ANY (drifting), moment, handling, late_before);
             difference := change.to_bill;
@@ -1691,9 +1738,6 @@ DECLARE
     billed weir.reading[];
 BEGIN
     FOREACH entry IN ARRAY coalesce(entries, '{}') LOOP
-        IF entry.reason IN ('reset', 'level') THEN
-            entry.lookup := NULL;
-        END IF;
         IF handling = 'approved' THEN
             entry.reason := NULL;
         ELSIF handling <> 'usual' THEN
@@ -1707,7 +1751,7 @@ BEGIN
         ELSIF entry.value IS NOT NULL AND NOT weir.recordable(entry) THEN
             -- The entry keeps its reason, which applies once weir.find_tenants has found its tenant.
             INSERT INTO weir.waiting_usage (source, meter, reason, usage, data, noted_at)
-            VALUES (source, entry.meter, 'invalid', to_jsonb(entry) - 'lookup',
+            VALUES (source, entry.meter, 'invalid', to_jsonb(entry),
                     CASE WHEN entry.tenant_key IS NULL THEN entry.lookup END, moment);
         ELSIF handling = 'moving' THEN
             PERFORM weir.record_span(entry, moment, 'moving');
@@ -2127,6 +2171,44 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Splits SQL into quoted texts, quoted names, words and single characters. A comment becomes a space.
+CREATE OR REPLACE FUNCTION weir.sql_tokens(sql text)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    tokens   text[] := '{}';
+    token    text;
+    comments int := 0; -- how many are open, since they nest
+BEGIN
+    WHILE sql <> '' LOOP
+        IF comments > 0 OR starts_with(sql, '/*') THEN
+            token := substring(sql FROM '^(/\*|\*/|.)');
+            comments := comments + (token = '/*')::int - (token = '*/')::int;
+            IF comments = 0 THEN
+                tokens := tokens || text ' ';
+            END IF;
+        ELSIF starts_with(sql, '--') THEN
+            token := substring(sql FROM '^[^\r\n]*');
+        ELSE
+            token := substring(sql FROM $re$^([eE]'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|[$]\w*[$]|[\w.][\w.$]*|.)$re$);
+            IF token ~ '^[$]\w*[$]' THEN -- a text up to the same tag
+                token := token || split_part(sql, token, 2) || token;
+            END IF;
+            tokens := tokens || token;
+        END IF;
+        sql := substr(sql, length(token) + 1);
+    END LOOP;
+    RETURN tokens;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.sql_tokens FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Notes who has paid for the overbilled rows of a pass, and takes back what one tenant was billed a second time.
 --
 -- A row that is deleted and inserted again, as by pg_partman, gets an entry that repeats all of its earlier usage:
@@ -2296,6 +2378,7 @@ DROP FUNCTION IF EXISTS weir.record_rows;
 DROP FUNCTION IF EXISTS weir.record_span;
 DROP FUNCTION IF EXISTS weir.record_statement;
 DROP FUNCTION IF EXISTS weir.recordable;
+DROP FUNCTION IF EXISTS weir.sql_tokens;
 DROP FUNCTION IF EXISTS weir.stored_reading;
 DROP FUNCTION IF EXISTS weir.value_difference;
 DROP FUNCTION IF EXISTS weir.withdraw_invalid;
@@ -3149,6 +3232,43 @@ BEGIN
         EXIT WHEN most = 0;
     END LOOP;
     RETURN most = 0;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.own_filter(sql text)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    token text;
+    depth int := 0;
+    top   text := ''; -- the last part's tokens outside brackets
+    part  text := '';
+    parts text[];
+BEGIN
+    IF NOT weir.has_lookup(sql) THEN
+        RETURN format(E'(%s\n)', sql);
+    END IF;
+    FOR token IN SELECT t[1] FROM regexp_matches(sql, $$'[^']*'|"[^"]*"|--[^\n]*|/\*|[\w.]+|.$$, 'g') t WHERE t[1] !~ '^--' LOOP
+        depth := depth + (lower(token) IN ('(', '[', 'case'))::int - (lower(token) IN (')', ']', 'end'))::int;
+        IF token ~ $$^[$]|^/\*|\\'$$ OR depth = 0 AND lower(token) IN ('or', 'select', 'table') THEN
+            RETURN 'true';
+        ELSIF depth = 0 AND lower(token) = 'and' AND top !~* ' between (?!.* and )' THEN
+            parts := parts || part;
+            part := '';
+            top := '';
+        ELSE
+            part := part || token;
+            top := top || CASE depth WHEN 0 THEN ' ' || token || ' ' ELSE '' END;
+        END IF;
+    END LOOP;
+    RETURN CASE WHEN parts IS NOT NULL THEN (SELECT string_agg(weir.own_filter(p), ' AND ') FROM unnest(parts || part) p)
+                WHEN top ~ '^\s*\)\s*$' THEN weir.own_filter(substring(part FROM '\((.*)\)')) ELSE 'true' END;
 END
 $function$;
 -- +goose StatementEnd

@@ -13,12 +13,13 @@ DECLARE
     part  text := '';
     parts text[];
 BEGIN
+    sql := array_to_string(weir.sql_tokens(sql), '');
     IF NOT weir.has_lookup(sql) THEN
         RETURN format(E'(%s\n)', sql);
     END IF;
-    FOR token IN SELECT t[1] FROM regexp_matches(sql, $$'[^']*'|"[^"]*"|--[^\n]*|/\*|[\w.]+|.$$, 'g') t WHERE t[1] !~ '^--' LOOP
+    FOREACH token IN ARRAY weir.sql_tokens(sql) LOOP
         depth := depth + (lower(token) IN ('(', '[', 'case'))::int - (lower(token) IN (')', ']', 'end'))::int;
-        IF token ~ $$^[$]|^/\*|\\'$$ OR depth = 0 AND lower(token) IN ('or', 'select', 'table') THEN
+        IF depth = 0 AND lower(token) IN ('or', 'select', 'table') THEN
             RETURN 'true';
         ELSIF depth = 0 AND lower(token) = 'and' AND top !~* ' between (?!.* and )' THEN
             parts := parts || part;

@@ -7,6 +7,7 @@ DECLARE
     late_before timestamptz := weir.late_changes_before(moment, cardinality(news));
     drifting    text[] := weir.drifting_meters(source);
     remapped_at jsonb; -- for each meter, when its settings last changed
+    redated_at  jsonb; -- a row that gets its first time may have been billed under another, if that time is before this
     predates    boolean;
     old         weir.reading;
     new         weir.reading;
@@ -16,7 +17,10 @@ DECLARE
     entries     weir.reading[];
     to_measure  weir.waiting_usage[];
 BEGIN
-    SELECT jsonb_object_agg(m.meter, m.remapped_at) INTO remapped_at
+    SELECT jsonb_object_agg(m.meter, m.remapped_at),
+           jsonb_object_agg(m.meter, CASE WHEN m.mapping -> 'at' <> m.earlier #> '{mapping,at}' THEN 'infinity'
+                                          ELSE m.earlier ->> 'remapped_at' END)
+      INTO remapped_at, redated_at
       FROM weir.followed_meters m WHERE m.source = record_changed_events.source;
 
     FOR i IN 1..cardinality(news) LOOP
@@ -41,7 +45,11 @@ BEGIN
         END IF;
 
         IF new.kind IN ('sum', 'count') THEN
-            predates := (coalesce(old.at, '-infinity') < (remapped_at ->> new.meter)::timestamptz) IS TRUE;
+            IF old.at IS NOT NULL THEN
+                predates := (old.at < (remapped_at ->> new.meter)::timestamptz) IS TRUE;
+            ELSE
+                predates := (coalesce(new.at, moment) < (redated_at ->> new.meter)::timestamptz) IS TRUE;
+            END IF;
             change := weir.change_of_sum(old, new, earlier_olds[i], earlier_news[i], predates,
                                          new.meter = ANY (drifting), moment, handling, late_before);
             difference := change.to_bill;

@@ -9,9 +9,6 @@ DECLARE
     billed weir.reading[];
 BEGIN
     FOREACH entry IN ARRAY coalesce(entries, '{}') LOOP
-        IF entry.reason IN ('reset', 'level') THEN
-            entry.lookup := NULL;
-        END IF;
         IF handling = 'approved' THEN
             entry.reason := NULL;
         ELSIF handling <> 'usual' THEN
@@ -25,7 +22,7 @@ BEGIN
         ELSIF entry.value IS NOT NULL AND NOT weir.recordable(entry) THEN
             -- The entry keeps its reason, which applies once weir.find_tenants has found its tenant.
             INSERT INTO weir.waiting_usage (source, meter, reason, usage, data, noted_at)
-            VALUES (source, entry.meter, 'invalid', to_jsonb(entry) - 'lookup',
+            VALUES (source, entry.meter, 'invalid', to_jsonb(entry),
                     CASE WHEN entry.tenant_key IS NULL THEN entry.lookup END, moment);
         ELSIF handling = 'moving' THEN
             PERFORM weir.record_span(entry, moment, 'moving');
