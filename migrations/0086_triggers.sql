@@ -45,6 +45,8 @@ SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL
 -- Its value is the transaction of the latest weir.announce_change.
 CREATE SEQUENCE weir.announced_change;
 
+ALTER TABLE weir.followed_meters ADD resolved jsonb, ADD special jsonb, ADD misread text;
+
 -- +goose StatementBegin
 -- Tells triggers that a relay or a person is about to change rows of weir.spans or weir.waiting_usage, which triggers
 -- change too. It uses a sequence, whose value every snapshot sees at once. See weir.record_statement.
@@ -335,6 +337,140 @@ $function$;
 REVOKE ALL ON FUNCTION weir.change_of_sum FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Returns a query for an array of weir.compared_rows: the rows of a followed table that meet a condition.
+-- Its parameters are the pass and the earliest time. Unlike a trigger's reading, it tells NULL from 0.
+CREATE OR REPLACE FUNCTION weir.comparison_sql(m weir.followed_meters, condition text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    sql       jsonb := weir.mapping_sql(m);
+    json_path text := $$(?:\s*[-#]>>?\s*(?:'[^']*'|\d+))*$$;
+    recent_by text := sql ->> 'at';
+    seen_at   text := 'NULL';
+    inputs    text;
+BEGIN
+    IF m.mapping ->> 'kind' = 'span' THEN
+        recent_by := sql ->> 'until';
+        seen_at := format('(SELECT s.seen_at FROM weir.spans s WHERE s.meter = %L AND s.key = r.key COLLATE "C")', m.meter);
+    END IF;
+    IF weir.has_lookup(m.mapping ->> 'value') THEN -- the inputs are the columns that it names, or their parts in JSON
+        SELECT string_agg(DISTINCT format($$CASE coalesce((%I%s)::text, 'null') WHEN 'null' THEN 'n' WHEN '0' THEN 'z' ELSE 'x' END$$,
+                                          attname, CASE WHEN atttypid IN ('json'::regtype, 'jsonb'::regtype) THEN path[1] END), ' || ')
+          INTO inputs
+          FROM pg_attribute,
+               regexp_matches(sql ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
+         WHERE attrelid = (m.mapping ->> 'table')::regclass AND m.columns ? attname;
+    END IF;
+    -- A line ends after each piece of the settings, which may end in a comment.
+    RETURN format($query$
+        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs)::weir.compared_rows)
+          FROM (SELECT (%2$s
+                       )::timestamptz AS at, (%3$s
+                       )::timestamptz AS until, (%4$s
+                       ) IS TRUE AS inside, (%5$s) IS FALSE AS excluded, %6$s AS key, (%7$s
+                       )::text AS tenant_key, (%8$s
+                       )::jsonb AS dimensions, CASE WHEN (%4$s
+                       ) THEN (%9$s
+                       )::numeric END AS value, %10$s AS inputs
+                  FROM %11$s %12$I
+                 WHERE %13$s AND (%14$s
+                       )::timestamptz >= $2) r$query$,
+        seen_at, sql ->> 'at', sql ->> 'until', sql ->> 'where', weir.own_filter(sql ->> 'where'), m.row_key,
+        sql ->> 'tenant', sql ->> 'dimensions', sql ->> 'value', coalesce(inputs, quote_literal('')),
+        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Makes the database agree with usage.tables and usage.customers_query, and returns the settings that it has applied.
+-- An absent one changes nothing. Call weir.catch_up next, best in a new transaction: this one blocks the tables' writers.
+CREATE OR REPLACE FUNCTION weir.configure(settings jsonb, confirmed boolean)
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET client_min_messages TO 'warning'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    given   text := settings ->> 'customers';
+    setting text := 'usage';
+    entry   record;
+    reduced text[];
+    columns text;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'apply these settings at the isolation level READ COMMITTED';
+    END IF;
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.measure_changes(2000); -- by the settings that they were made under
+    FOR entry IN SELECT * FROM weir.to_confirm(settings) LOOP
+        IF confirmed IS NOT TRUE THEN
+            RAISE EXCEPTION 'pass confirmed => true to do this: %',
+                            (SELECT string_agg(change, ' ') FROM weir.to_confirm(settings));
+        END IF;
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (entry.source, entry.meter);
+        IF FOUND THEN
+            EXECUTE concat((SELECT 'LOCK ' || min(tgrelid)::regclass || ' IN SHARE ROW EXCLUSIVE MODE'
+                              FROM pg_trigger WHERE tgfoid = to_regproc('weir.table_' || entry.source)));
+            PERFORM weir.end_spans(entry.source, entry.meter, NULL);
+            DELETE FROM weir.waiting_usage WHERE (source, meter, reason) = (entry.source, entry.meter, 'unreadable');
+            reduced := reduced || entry.source;
+        END IF;
+    END LOOP;
+    FOR entry IN SELECT oid::regprocedure AS id, key FROM pg_proc, substring(proname FROM '^table_(.*)') key
+                  WHERE pronamespace = 'weir'::regnamespace AND NOT settings -> 'tables' ? key LOOP
+        EXECUTE format('DROP FUNCTION %s CASCADE', entry.id);
+        RETURN NEXT 'the removal of usage.tables.' || entry.key;
+    END LOOP;
+    FOR entry IN SELECT * FROM jsonb_each(settings -> 'tables') LOOP
+        setting := 'usage.tables.' || entry.key;
+        IF weir.follow_table(entry.key, entry.value) THEN
+            RETURN NEXT setting;
+        ELSIF entry.key = ANY (reduced) THEN
+            PERFORM weir.create_triggers(entry.key, min(relation)) FROM weir.followed_meters WHERE source = entry.key;
+            RETURN NEXT setting;
+        END IF;
+    END LOOP;
+
+    IF given IS NULL THEN
+        RETURN;
+    ELSIF given !~ 'weir_customers' THEN
+        DROP VIEW IF EXISTS public.weir_customers;
+    END IF;
+    setting := 'usage.customers_query';
+    EXECUTE format(E'SELECT q.* FROM (SELECT) one LEFT JOIN (%s\n) q ON false', given) INTO entry;
+    SELECT string_agg(CASE WHEN i < 3 OR to_jsonb(entry) ? name THEN name ELSE 'NULL' END || '::' || type, ', ')
+      INTO columns
+      FROM unnest('{tenant_key,customer,paying,meters,exporter,name}'::text[],
+                  '{text,text,boolean,text[],text,text}'::text[]) WITH ORDINALITY c (name, type, i);
+    columns := format(E'SELECT %s FROM (%s\n) q', columns, given);
+    EXECUTE columns || ' LIMIT 0';
+    BEGIN
+        columns := coalesce(weir.resolve_citext(format(
+            'SELECT * FROM (%s) q (tenant_key, customer, paying, meters, exporter, name)', columns)), columns);
+    EXCEPTION WHEN SQLSTATE 'WR001' THEN
+        RAISE EXCEPTION '%', SQLERRM;
+    END;
+    IF columns IS DISTINCT FROM (SELECT completed FROM weir.customers_query) THEN
+        DELETE FROM weir.customers_query;
+        INSERT INTO weir.customers_query VALUES (given, columns);
+        RETURN NEXT setting;
+    END IF;
+EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR invalid_schema_name OR raise_exception THEN
+    RAISE EXCEPTION '%: %', setting, SQLERRM || CASE WHEN SQLSTATE IN ('42P01', '42703', '42883', '42704') THEN
+        ': run your own migrations first, or correct the setting; tables, functions and types need their schema'
+        ELSE '' END;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 -- Ends the attachments by mark of a table that is followed from now on. What they haven't counted becomes raw usage.
 -- The caller has locked the table.
 CREATE OR REPLACE FUNCTION weir.convert_attachment(name text, relation regclass)
@@ -491,7 +627,7 @@ DECLARE
                             cardinality(meters), ordinality), '')
                        FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
                             CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
-                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
+                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') #- '{resolved,tenant}' ELSE m.earlier END) e
                       WHERE e.mapping ->> 'kind' ~ 'sum|count|span');
     looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
     body    text := format($body$
@@ -911,6 +1047,149 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Applies one entry of usage.tables, and reports whether that has changed anything. Only then it locks the table.
+CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    shared   jsonb := jsonb_path_query_first(mappings, '$.*');
+    target   regclass := shared ->> 'table';
+    spans    boolean := shared ->> 'kind' = 'span';
+    attached boolean := EXISTS (SELECT FROM weir.views WHERE mark = 'weir_xact' AND target = ANY (tables));
+    changed  boolean := attached;
+    keys     text;
+    given    record;
+    was      weir.followed_meters;
+    m        weir.followed_meters;
+    since    timestamptz;
+    ahead    timestamptz; -- of the latest event that is recorded, which may lie in the future
+    renamed  text; -- a pattern for quotes, and for the old and new names of columns
+BEGIN
+    PERFORM set_config('TimeZone', shared ->> 'zone', true);
+    -- A text in the primary key may be an address or a secret.
+    SELECT string_agg(format(CASE WHEN attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]) THEN '%I'
+                                  ELSE 'md5(to_json(%I)::text)' END, attname), ', ' ORDER BY array_position(indkey, attnum))
+      INTO keys
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND indisprimary;
+    IF EXISTS (SELECT FROM pg_class
+                WHERE oid = target AND (relispartition OR relkind = 'r' AND oid IN (SELECT inhparent FROM pg_inherits))
+                   OR oid = ANY (target || ARRAY(SELECT relid FROM pg_partition_tree(target)))
+                      AND (relkind NOT IN ('r', 'p') OR oid IN (SELECT srrelid FROM pg_subscription_rel)))
+       OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = target AND tgfoid = to_regproc('citus_truncate_trigger')) THEN
+        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/following.md', target;
+    ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
+        RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
+    END IF;
+
+    IF shared ->> 'kind' NOT LIKE '%counters'
+       AND EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping <> mappings -> meter) THEN
+        SELECT greatest(max(at), (SELECT max(last_at) FROM weir.windows
+                                   WHERE mappings ? meter AND date_bin('1 hour', from_at, '2000-01-01Z') > now() - interval '2 days'))
+               + '1 us' INTO ahead
+          FROM weir.usage
+         WHERE mappings ? meter AND xact >= (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = 'usage');
+    END IF;
+    FOR given IN SELECT * FROM jsonb_each(mappings) LOOP
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (name, given.key) RETURNING * INTO was;
+        m := was;
+        m.source := name;
+        m.meter := given.key;
+        m.mapping := given.value;
+        m.relation := target;
+        m.special := weir.special_columns(m.mapping);
+        IF (m.mapping, m.special) IS DISTINCT FROM (was.mapping, was.special) OR was.misread IS NOT NULL THEN
+            BEGIN
+                m.resolved := weir.resolve_mapping(m.mapping);
+                m.misread := NULL;
+            EXCEPTION WHEN SQLSTATE 'WR001' THEN
+                IF m.mapping IS DISTINCT FROM was.mapping THEN
+                    RAISE EXCEPTION '%', SQLERRM;
+                END IF;
+                m.misread := SQLERRM; -- settings that are in use stay, and weir doctor fails
+            END;
+        END IF;
+        m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
+                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', weir.mapping_sql(m) ->> 'at')));
+        SELECT jsonb_object_agg(attname, attnum) INTO m.columns
+          FROM pg_attribute, weir.mapping_pieces(weir.mapping_sql(m) || jsonb_build_object('id', keys))
+         WHERE attrelid = target AND attnum > 0 AND weir.mentions(sql, attname);
+        EXECUTE weir.readings_sql(ARRAY[m], format('(TABLE %s LIMIT 0)', target));
+        IF (m.mapping, m.resolved, m.row_key) IS DISTINCT FROM (was.mapping, was.resolved, was.row_key)
+           OR NOT weir.is_followed(m) THEN
+            changed := true;
+            since := CASE WHEN NOT attached AND m.mapping -> 'since' IS DISTINCT FROM was.mapping -> 'since'
+                          THEN m.mapping ->> 'since' END;
+            IF since < coalesce(was.began, 'infinity') THEN
+                m.began := since;
+                m.unread := range_merge(tstzrange(since, was.began), coalesce(was.unread, 'empty'));
+                m.trusted_at := CASE WHEN was.unread IS NULL
+                    AND NOT EXISTS (SELECT FROM weir.windows WHERE meter = m.meter AND last_at <@ m.unread)
+                    AND NOT EXISTS (SELECT FROM weir.usage WHERE meter = m.meter AND at <@ m.unread) THEN now() END;
+            END IF;
+            EXECUTE format('LOCK %s IN %s EXCLUSIVE MODE', target,
+                           CASE WHEN attached THEN 'ACCESS' ELSE 'SHARE ROW' END);
+            IF m.began IS NULL THEN -- after the newest row, if that is quick to find
+                EXECUTE format(E'SELECT CASE WHEN count(*) = 50000 THEN $1 ELSE least($1, coalesce(max(coalesce(%s,
+                                 (%s\n)::timestamptz)) + ''1 us'', ''-infinity'')) END FROM (TABLE %s LIMIT $2) %I',
+                               shared ->> 'until', shared ->> 'at', target, (parse_ident(shared ->> 'table'))[2])
+                   INTO m.began
+                  USING clock_timestamp(), CASE WHEN shared ->> 'kind' LIKE '%counters' THEN 0 ELSE 50000 END;
+            END IF;
+            IF spans OR was.digest IS NOT NULL AND NOT weir.is_followed(was) THEN
+                m.unread := tstzrange(least(lower(m.unread), m.mapped_from), NULL);
+                m.trusted_at := CASE WHEN spans AND since IS NOT NULL AND was.began > now() - interval '90 days'
+                                     THEN m.trusted_at
+                                     WHEN was.began IS NULL THEN CASE WHEN since IS NULL THEN now() ELSE m.trusted_at END END;
+            END IF;
+            SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
+              FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
+             WHERE a.key <> b.key;
+            IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since}'::text[])
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g')) THEN
+                m.mapped_from := clock_timestamp();
+                m.remapped_at := greatest(clock_timestamp(), ahead);
+                m.earlier := to_jsonb(was) - 'earlier';
+                m.shared_from := NULL;
+            ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
+                m.mapped_from := m.began;
+            END IF;
+            IF since IS NOT NULL AND greatest(since, was.began) < m.remapped_at AND NOT spans THEN
+                m.admitted := tstzrange(greatest(since, was.began), m.remapped_at);
+            END IF;
+        END IF;
+        INSERT INTO weir.followed_meters SELECT m.*;
+    END LOOP;
+    IF attached THEN
+        PERFORM weir.convert_attachment(name, target);
+    END IF;
+    IF changed THEN
+        PERFORM weir.create_triggers(name, target);
+    END IF;
+    RETURN changed;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Reports whether a type is citext, or a domain or an array of it.
+CREATE OR REPLACE FUNCTION weir.is_citext(type oid)
+ RETURNS boolean
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT EXISTS (SELECT FROM pg_type t JOIN pg_type base ON base.oid IN (t.oid, t.typbasetype, t.typelem)
+                WHERE t.oid = type AND base.typname = 'citext')
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.is_citext FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Returns the time before which a changed row is late. Its change then waits until a relay can tell it from a backfill.
 -- A few changes don't wait in a transaction whose backdated rows weir.record_new_rows has just let pass.
 CREATE OR REPLACE FUNCTION weir.late_changes_before(moment timestamp with time zone, changes integer)
@@ -923,6 +1202,31 @@ SELECT CASE WHEN changes <= 20 AND current_setting('weir.backdated', true) = 'tr
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.late_changes_before FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the entries of a mapping that are SQL expressions.
+CREATE OR REPLACE FUNCTION weir.mapping_pieces(mapping jsonb)
+ RETURNS TABLE(setting text, sql text)
+ LANGUAGE sql
+ IMMUTABLE ROWS 8
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT * FROM jsonb_each_text(mapping - '{table,kind,zone,since}'::text[])
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.mapping_pieces FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns a meter's mapping as weir runs it. See weir.resolve_mapping.
+CREATE OR REPLACE FUNCTION weir.mapping_sql(m weir.followed_meters)
+ RETURNS jsonb
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT m.mapping || coalesce(m.resolved, '{}')
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.mapping_sql FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Reports whether a trigger may fail on a row that a relay has changed since this transaction's snapshot.
@@ -1159,6 +1463,38 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Reports whether SQL has a name as a whole word.
+CREATE OR REPLACE FUNCTION weir.mentions(sql text, name text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT CASE WHEN strpos(lower(replace(sql COLLATE "default", '""', '"')), lower(name COLLATE "default")) = 0 THEN false -- spares a regular expression
+            ELSE sql ~* format('(?<!\w)%s(?!\w)', regexp_replace(name, '\W', '\\\&+', 'g')) END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.mentions FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the tables, functions and types that SQL of the settings names. Those always have their schema.
+CREATE OR REPLACE FUNCTION weir.named_objects(sql text)
+ RETURNS TABLE(namespace oid, object_name name)
+ LANGUAGE sql
+ STABLE ROWS 2
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+SELECT DISTINCT n.oid, parts[2]::name
+  FROM regexp_matches(sql, $re$'[^']*'|--[^\n]*|((?:[[:alpha:]_][\w$]*|(?:"[^"]+")+)\s*\.\s*(?:[[:alpha:]_][\w$]*|(?:"[^"]+")+))$re$, 'g') found,
+       parse_ident(found[1]) parts
+  JOIN pg_namespace n ON nspname = parts[1]::name
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.named_objects FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Returns a reading with the given fields, so that callers needn't list all others.
 CREATE OR REPLACE FUNCTION weir.new_reading(meter text, kind text, key text, tenant_key text DEFAULT NULL::text, at timestamp with time zone DEFAULT NULL::timestamp with time zone, dimensions jsonb DEFAULT NULL::jsonb, value numeric DEFAULT NULL::numeric)
  RETURNS weir.reading
@@ -1301,6 +1637,33 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Lets Postgres parse a query under a search path, without running it. It returns the query with all schemas spelt out,
+-- and the operators and functions that it uses beyond those of pg_catalog.
+CREATE OR REPLACE FUNCTION weir.parse_query(query text, path text, OUT spelt_out text, OUT uses oid[])
+ RETURNS record
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    statement text := format(E'CREATE VIEW weir.parsed_query AS %s\n', query);
+BEGIN
+    PERFORM set_config('search_path', path, true);
+    EXECUTE statement;
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    spelt_out := rtrim(pg_get_viewdef(to_regclass('weir.parsed_query')), ';');
+    uses := ARRAY(SELECT id[1]::oid
+                    FROM pg_rewrite, regexp_matches(ev_action::text, ':(?:opno|funcid|aggfnoid) (\d+)', 'g') id
+                   WHERE ev_class = to_regclass('weir.parsed_query') AND id[1]::oid >= 16384
+                   ORDER BY 1);
+    DROP VIEW weir.parsed_query;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.parse_query FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Records the rows that a meter has set aside unread, in their order.
 CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])
  RETURNS void
@@ -1348,7 +1711,7 @@ CREATE OR REPLACE FUNCTION weir.reading_sql(m weir.followed_meters)
  SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
-    sql      jsonb := m.mapping;
+    sql      jsonb := weir.mapping_sql(m);
     kind     text := m.mapping ->> 'kind';
     value    text := format(E'(%s\n)::numeric', sql ->> 'value');
     filter   text := format(E'(%s\n)', sql ->> 'where');
@@ -1411,7 +1774,7 @@ CREATE OR REPLACE FUNCTION weir.readings_sql(meters weir.followed_meters[], rela
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 SELECT format(E'SELECT unnest(ARRAY[%s]) FROM (SELECT *, (%s\n)::text AS weir_tenant FROM %s %4$I OFFSET 0) %4$I',
-              string_agg(weir.reading_sql(m), ', ' ORDER BY meter), min(mapping ->> 'tenant'),
+              string_agg(weir.reading_sql(m), ', ' ORDER BY meter), min(weir.mapping_sql(m) ->> 'tenant'),
               readings_sql.relation, min((parse_ident(mapping ->> 'table'))[2]))
   FROM unnest(meters) m
 $function$;
@@ -1891,12 +2254,13 @@ DECLARE
     error  text;
     theirs text := current_setting('lock_timeout');
 BEGIN
-    known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
+    known.resolved['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', weir.mapping_sql(m) ->> 'tenant'));
     BEGIN
         PERFORM weir.begin_lookup(m.source, m.mapping ->> 'kind') WHERE weir.has_lookup(concat(m.mapping - 'table'));
         SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[known],
                format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (weir_known text, %s))',
-                      string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
+                      string_agg(format('%I %s %s', attname, format_type(atttypid, atttypmod),
+                                        'COLLATE ' || nullif(attcollation, 0)::regcollation), ', '))))
           INTO query
           FROM pg_attribute
          WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname;
@@ -1988,6 +2352,116 @@ $function$;
 REVOKE ALL ON FUNCTION weir.record_statement FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Returns a query that compares citext as the application's SELECT does, or NULL if the given one does so already.
+--
+-- weir runs SQL with only pg_catalog in its search path, since others may write to other schemas. There, email = 'A'
+-- would compare texts. So it becomes email OPERATOR(public.=) 'A'. Where that is impossible, the error has the code WR001.
+CREATE OR REPLACE FUNCTION weir.resolve_citext(query text)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    own_path  constant text := 'pg_catalog, pg_temp';
+    extension pg_extension;
+    by_weir   record;
+    by_select record;
+    called    regprocedure;
+BEGIN
+    SELECT * INTO extension FROM pg_extension WHERE extname = 'citext';
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    by_weir := weir.parse_query(query, own_path);
+    by_select := weir.parse_query(query, format('pg_catalog, %s, pg_temp', extension.extnamespace::regnamespace));
+
+    SELECT p.oid INTO called
+      FROM pg_proc p JOIN pg_language l ON l.oid = prolang
+     WHERE p.oid = ANY (by_weir.uses) AND lanname IN ('sql', 'plpgsql') AND prosqlbody IS NULL
+       AND concat(proconfig) !~ 'search_path='
+       AND NOT EXISTS (SELECT FROM pg_depend WHERE (objid, refobjid, deptype) = (p.oid, extension.oid, 'e'))
+       AND (EXISTS (SELECT FROM unnest(proargtypes::oid[]) type WHERE weir.is_citext(type))
+            OR weir.special_columns(jsonb_build_object('value', prosrc)) <> '{}');
+    IF FOUND THEN
+        RAISE EXCEPTION 'the function % would compare citext as text: give it a search_path that has %, with ALTER FUNCTION',
+                        called, extension.extnamespace::regnamespace USING ERRCODE = 'WR001';
+    END IF;
+
+    IF by_select.uses = by_weir.uses THEN
+        RETURN NULL;
+    ELSIF NOT by_select.uses <@ (by_weir.uses || ARRAY(SELECT objid FROM pg_depend WHERE (refobjid, deptype) = (extension.oid, 'e'))) THEN
+        RAISE EXCEPTION 'a SELECT would take a function or an operator from %, and weir the one of pg_catalog: write it '
+                        'with its schema', extension.extnamespace::regnamespace USING ERRCODE = 'WR001';
+    ELSIF (weir.parse_query(by_select.spelt_out, own_path)).uses <> by_select.uses THEN
+        RAISE EXCEPTION 'weir can''t compare citext in IS DISTINCT FROM, NULLIF, USING or CASE column WHEN: write the '
+                        'comparison with = or <>' USING ERRCODE = 'WR001';
+    END IF;
+    RETURN by_select.spelt_out;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.resolve_citext FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the pieces of a mapping that a trigger would read otherwise than a SELECT does, rewritten so that both agree.
+-- That concerns citext, and virtual generated columns: a trigger sees NULL there, so total becomes (input + output).
+-- Where they can't agree, the error has the code WR001.
+CREATE OR REPLACE FUNCTION weir.resolve_mapping(mapping jsonb)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    target   regclass := mapping ->> 'table';
+    alias    text := quote_ident((parse_ident(mapping ->> 'table'))[2]);
+    -- With a second relation, Postgres prints each column with its table.
+    template text := E'SELECT (%s\n) AS weir_piece FROM %s %s, (SELECT) weir_other';
+    pattern  text := '^\s*SELECT\s(.*) AS weir_piece\s';
+    piece    record;
+    virtual  record;
+    query    text;
+    changed  text; -- the query, if it has to change
+    resolved jsonb;
+BEGIN
+    FOR piece IN SELECT * FROM weir.mapping_pieces(mapping) LOOP
+        query := format(template, piece.sql, target, alias);
+        changed := weir.resolve_citext(query);
+
+        FOR virtual IN
+            SELECT '(?<![\w".])' || regexp_replace(format('%s.%I', alias, attname), '\W', '\\\&', 'g') || '(?![\w"$])' AS reference,
+                   format('(%s)::%s', pg_get_expr(adbin, adrelid), format_type(atttypid, atttypmod)) AS expression
+              FROM pg_attribute JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+             WHERE attrelid = target AND attgenerated = 'v'
+        LOOP
+            query := coalesce(changed, (weir.parse_query(query, 'pg_catalog, pg_temp')).spelt_out);
+            IF strpos(query, alias || '.*') > 0 THEN
+                RAISE EXCEPTION '% reads the whole row, in which a trigger doesn''t see virtual generated columns: name '
+                                'the columns', piece.setting USING ERRCODE = 'WR001';
+            END IF;
+            CONTINUE WHEN query !~ virtual.reference;
+            SELECT substring(spelt_out FROM pattern) INTO virtual.expression
+              FROM weir.parse_query(format(template, virtual.expression, target, alias), 'pg_catalog, pg_temp');
+            changed := array_to_string(regexp_split_to_array(query, virtual.reference), '(' || virtual.expression || ')');
+        END LOOP;
+
+        IF changed IS NOT NULL THEN
+            resolved[piece.setting] := to_jsonb(substring(changed FROM pattern));
+        END IF;
+    END LOOP;
+
+    IF mapping ->> 'kind' = 'unique' AND mapping ->> 'key' !~* '\m(lower|upper)\M'
+       AND EXISTS (SELECT FROM pg_attribute
+                    WHERE attrelid = target AND weir.is_citext(atttypid) AND weir.mentions(mapping ->> 'key', attname)) THEN
+        RAISE EXCEPTION 'key is of the type citext, and each spelling would count: write it as lower(column)' USING ERRCODE = 'WR001';
+    END IF;
+    RETURN resolved;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.resolve_mapping FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Does what a trigger couldn't know yet: it repeats lookups, tells late events from a backfill, and forgets old rows.
 -- Up to few late events are billed without waiting for more.
 CREATE OR REPLACE FUNCTION weir.review_rows(few integer)
@@ -2055,6 +2529,50 @@ BEGIN
     DELETE FROM weir.spans WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.spans WHERE seen ->> 'until' < to_char(now() - interval '91 days', 'YYYY-MM-DD') COLLATE "C"
          ORDER BY seen ->> 'until' COLLATE "C" LIMIT 100000 FOR UPDATE SKIP LOCKED));
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Prepares rows in JSON to wait. Each gets its tenant as weir_known, since a lookup may find none later, and its
+-- documents lose the texts that the mapping doesn't name. A renamed column counts under the name that the mapping has.
+CREATE OR REPLACE FUNCTION weir.rows_to_keep(m weir.followed_meters, relation regclass, rows jsonb[])
+ RETURNS jsonb[]
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+ SET lock_timeout TO '10ms'
+AS $function$
+DECLARE
+    sql     text := (SELECT string_agg(p.sql, ' ') FROM weir.mapping_pieces(weir.mapping_sql(m)) p);
+    names   jsonb;
+    list    text;
+    tenants text[];
+BEGIN
+    IF rows IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT jsonb_object_agg(attname, key),
+           string_agg(format('(j ->> %L)::%s AS %I', attname, format_type(atttypid, atttypmod), key), ', ')
+      INTO names, list
+      FROM jsonb_each(m.columns), LATERAL (
+           SELECT * FROM pg_attribute
+            WHERE attrelid = relation AND NOT attisdropped
+              AND (attname = key OR attrelid = m.relation AND to_jsonb(attnum) = value)
+            ORDER BY attname <> key LIMIT 1) a;
+    BEGIN
+        EXECUTE format(E'SELECT ARRAY(SELECT (%s\n)::text FROM (SELECT %s FROM unnest($1) j) %I)', weir.mapping_sql(m) ->> 'tenant',
+                       list, (parse_ident(m.mapping ->> 'table'))[2]) INTO tenants USING rows;
+    EXCEPTION WHEN lock_not_available THEN
+        rows[1] := rows[1] || '{"weir_locked": true}';
+    WHEN OTHERS OR assert_failure THEN -- the tenants stay unknown
+    END;
+    RETURN nullif(ARRAY(
+        SELECT CASE WHEN j ? 'weir_known' THEN j
+                    ELSE j || coalesce((SELECT jsonb_object_agg(key, weir.named_texts(value, names ->> key, sql, 8))
+                                          FROM jsonb_each(j) WHERE jsonb_typeof(value) IN ('object', 'array')), '{}')
+               END || jsonb_build_object('weir_known', coalesce(j ->> 'weir_known', tenant))
+          FROM unnest(rows, tenants) r (j, tenant)), '{}');
 END
 $function$;
 -- +goose StatementEnd
@@ -2163,12 +2681,36 @@ SELECT format($part$
        'RETURNING *) INSERT INTO weir.row_shares
             SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
              WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
-  FROM unnest(meters), jsonb_to_record(mapping)
+  FROM unnest(meters) m, jsonb_to_record(weir.mapping_sql(m))
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
-       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant) OR weir.varies(mapping)) s (shared)
+       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(mapping ->> 'tenant') OR weir.varies(mapping)) s (shared)
 HAVING bool_and(kind ~ 'sum|count')
 $function$;
 -- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the columns of a mapping that need weir.resolve_mapping: those of the type citext, and virtual generated ones
+-- with their expressions. If the result changes, the application has altered such a column.
+CREATE OR REPLACE FUNCTION weir.special_columns(mapping jsonb)
+ RETURNS jsonb
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET "DateStyle" TO 'ISO'
+AS $function$
+SELECT coalesce(jsonb_object_agg(format('%s.%I', attrelid::regclass, attname),
+                                 CASE attgenerated WHEN 'v' THEN pg_get_expr(adbin, adrelid) ELSE 'citext' END), '{}')
+  FROM (SELECT string_agg(sql, E'\n') AS sql FROM weir.mapping_pieces(mapping)) pieces,
+       weir.named_objects(concat(mapping ->> 'table', ' ', sql))
+  JOIN pg_class c ON (relnamespace, relname) = (namespace, object_name)
+  JOIN pg_attribute ON attrelid = c.oid AND attnum > 0
+  LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+ WHERE CASE WHEN attgenerated = 'v' AND relname = (parse_ident(mapping ->> 'table'))[2] OR weir.is_citext(atttypid)
+            THEN weir.mentions(sql, attname) END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.special_columns FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Splits SQL into quoted texts, quoted names, words and single characters. A comment becomes a space.
@@ -2345,6 +2887,7 @@ ALTER TABLE weir.tallies ALTER id DROP DEFAULT;
 ALTER TABLE weir.tallies ALTER id ADD GENERATED ALWAYS AS IDENTITY;
 SELECT setval('weir.tallies_id_seq', max(id)) FROM weir.tallies;
 DROP SEQUENCE weir.announced_change;
+ALTER TABLE weir.followed_meters DROP resolved, DROP special, DROP misread;
 
 DROP FUNCTION IF EXISTS weir.announce_change;
 DROP FUNCTION IF EXISTS weir.anonymised;
@@ -2355,15 +2898,21 @@ DROP FUNCTION IF EXISTS weir.create_trigger_function;
 DROP FUNCTION IF EXISTS weir.difference_readings;
 DROP FUNCTION IF EXISTS weir.drifting_meters;
 DROP FUNCTION IF EXISTS weir.event_difference;
+DROP FUNCTION IF EXISTS weir.is_citext;
 DROP FUNCTION IF EXISTS weir.is_new_row;
 DROP FUNCTION IF EXISTS weir.late_changes_before;
+DROP FUNCTION IF EXISTS weir.mapping_pieces;
+DROP FUNCTION IF EXISTS weir.mapping_sql;
 DROP FUNCTION IF EXISTS weir.may_meet_relay;
 DROP FUNCTION IF EXISTS weir.measurable;
 DROP FUNCTION IF EXISTS weir.measure_change;
+DROP FUNCTION IF EXISTS weir.mentions;
+DROP FUNCTION IF EXISTS weir.named_objects;
 DROP FUNCTION IF EXISTS weir.new_reading;
 DROP FUNCTION IF EXISTS weir.next_id;
 DROP FUNCTION IF EXISTS weir.note_rows;
 DROP FUNCTION IF EXISTS weir.note_unbilled_row;
+DROP FUNCTION IF EXISTS weir.parse_query;
 DROP FUNCTION IF EXISTS weir.reading_sql;
 DROP FUNCTION IF EXISTS weir.readings_sql;
 DROP FUNCTION IF EXISTS weir.record_changed_counters;
@@ -2378,6 +2927,9 @@ DROP FUNCTION IF EXISTS weir.record_rows;
 DROP FUNCTION IF EXISTS weir.record_span;
 DROP FUNCTION IF EXISTS weir.record_statement;
 DROP FUNCTION IF EXISTS weir.recordable;
+DROP FUNCTION IF EXISTS weir.resolve_citext;
+DROP FUNCTION IF EXISTS weir.resolve_mapping;
+DROP FUNCTION IF EXISTS weir.special_columns;
 DROP FUNCTION IF EXISTS weir.sql_tokens;
 DROP FUNCTION IF EXISTS weir.stored_reading;
 DROP FUNCTION IF EXISTS weir.value_difference;
@@ -2512,6 +3064,130 @@ BEGIN
     END LOOP;
     PERFORM weir.measure_changes(10000);
     PERFORM weir.find_admitted(f) FROM weir.followed_meters f WHERE admitted IS NOT NULL AND unread IS NULL AND weir.is_followed(f);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.comparison_sql(m weir.followed_meters, condition text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    sql       jsonb := m.mapping;
+    json_path text := $$(?:\s*[-#]>>?\s*(?:'[^']*'|\d+))*$$;
+    recent_by text := sql ->> 'at';
+    seen_at   text := 'NULL';
+    inputs    text;
+BEGIN
+    IF m.mapping ->> 'kind' = 'span' THEN
+        recent_by := sql ->> 'until';
+        seen_at := format('(SELECT s.seen_at FROM weir.spans s WHERE s.meter = %L AND s.key = r.key COLLATE "C")', m.meter);
+    END IF;
+    IF weir.has_lookup(m.mapping ->> 'value') THEN -- the inputs are the columns that it names, or their parts in JSON
+        SELECT string_agg(DISTINCT format($$CASE coalesce((%I%s)::text, 'null') WHEN 'null' THEN 'n' WHEN '0' THEN 'z' ELSE 'x' END$$,
+                                          attname, CASE WHEN atttypid IN ('json'::regtype, 'jsonb'::regtype) THEN path[1] END), ' || ')
+          INTO inputs
+          FROM pg_attribute,
+               regexp_matches(m.mapping ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
+         WHERE attrelid = (m.mapping ->> 'table')::regclass AND m.columns ? attname;
+    END IF;
+    -- A line ends after each piece of the settings, which may end in a comment.
+    RETURN format($query$
+        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs)::weir.compared_rows)
+          FROM (SELECT (%2$s
+                       )::timestamptz AS at, (%3$s
+                       )::timestamptz AS until, (%4$s
+                       ) IS TRUE AS inside, (%5$s) IS FALSE AS excluded, %6$s AS key, (%7$s
+                       )::text AS tenant_key, (%8$s
+                       )::jsonb AS dimensions, CASE WHEN (%4$s
+                       ) THEN (%9$s
+                       )::numeric END AS value, %10$s AS inputs
+                  FROM %11$s %12$I
+                 WHERE %13$s AND (%14$s
+                       )::timestamptz >= $2) r$query$,
+        seen_at, sql ->> 'at', sql ->> 'until', sql ->> 'where', weir.own_filter(sql ->> 'where'), m.row_key,
+        sql ->> 'tenant', sql ->> 'dimensions', sql ->> 'value', coalesce(inputs, quote_literal('')),
+        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.configure(settings jsonb, confirmed boolean)
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET client_min_messages TO 'warning'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    given   text := settings ->> 'customers';
+    setting text := 'usage';
+    entry   record;
+    reduced text[];
+    columns text;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'apply these settings at the isolation level READ COMMITTED';
+    END IF;
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.measure_changes(2000); -- by the settings that they were made under
+    FOR entry IN SELECT * FROM weir.to_confirm(settings) LOOP
+        IF confirmed IS NOT TRUE THEN
+            RAISE EXCEPTION 'pass confirmed => true to do this: %',
+                            (SELECT string_agg(change, ' ') FROM weir.to_confirm(settings));
+        END IF;
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (entry.source, entry.meter);
+        IF FOUND THEN
+            EXECUTE concat((SELECT 'LOCK ' || min(tgrelid)::regclass || ' IN SHARE ROW EXCLUSIVE MODE'
+                              FROM pg_trigger WHERE tgfoid = to_regproc('weir.table_' || entry.source)));
+            PERFORM weir.end_spans(entry.source, entry.meter, NULL);
+            DELETE FROM weir.waiting_usage WHERE (source, meter, reason) = (entry.source, entry.meter, 'unreadable');
+            reduced := reduced || entry.source;
+        END IF;
+    END LOOP;
+    FOR entry IN SELECT oid::regprocedure AS id, key FROM pg_proc, substring(proname FROM '^table_(.*)') key
+                  WHERE pronamespace = 'weir'::regnamespace AND NOT settings -> 'tables' ? key LOOP
+        EXECUTE format('DROP FUNCTION %s CASCADE', entry.id);
+        RETURN NEXT 'the removal of usage.tables.' || entry.key;
+    END LOOP;
+    FOR entry IN SELECT * FROM jsonb_each(settings -> 'tables') LOOP
+        setting := 'usage.tables.' || entry.key;
+        IF weir.follow_table(entry.key, entry.value) THEN
+            RETURN NEXT setting;
+        ELSIF entry.key = ANY (reduced) THEN
+            PERFORM weir.create_triggers(entry.key, min(relation)) FROM weir.followed_meters WHERE source = entry.key;
+            RETURN NEXT setting;
+        END IF;
+    END LOOP;
+
+    IF given IS NULL THEN
+        RETURN;
+    ELSIF given !~ 'weir_customers' THEN
+        DROP VIEW IF EXISTS public.weir_customers;
+    END IF;
+    setting := 'usage.customers_query';
+    EXECUTE format(E'SELECT q.* FROM (SELECT) one LEFT JOIN (%s\n) q ON false', given) INTO entry;
+    SELECT string_agg(CASE WHEN i < 3 OR to_jsonb(entry) ? name THEN name ELSE 'NULL' END || '::' || type, ', ')
+      INTO columns
+      FROM unnest('{tenant_key,customer,paying,meters,exporter,name}'::text[],
+                  '{text,text,boolean,text[],text,text}'::text[]) WITH ORDINALITY c (name, type, i);
+    columns := format(E'SELECT %s FROM (%s\n) q', columns, given);
+    EXECUTE columns || ' LIMIT 0';
+    IF columns IS DISTINCT FROM (SELECT completed FROM weir.customers_query) THEN
+        DELETE FROM weir.customers_query;
+        INSERT INTO weir.customers_query VALUES (given, columns);
+        RETURN NEXT setting;
+    END IF;
+EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR invalid_schema_name OR raise_exception THEN
+    RAISE EXCEPTION '%: %', setting, SQLERRM || CASE WHEN SQLSTATE IN ('42P01', '42703', '42883', '42704') THEN
+        ': run your own migrations first, or correct the setting; tables, functions and types need their schema'
+        ELSE '' END;
 END
 $function$;
 -- +goose StatementEnd
@@ -2981,6 +3657,122 @@ BEGIN
         UPDATE weir.waiting_usage SET usage = usage || '{"asked": true}' WHERE id = ANY (batch.ids) AND NOT usage ? 'asked'
            AND NOT batch.rows[1] ? 'weir_locked';
     END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    shared   jsonb := jsonb_path_query_first(mappings, '$.*');
+    target   regclass := shared ->> 'table';
+    spans    boolean := shared ->> 'kind' = 'span';
+    attached boolean := EXISTS (SELECT FROM weir.views WHERE mark = 'weir_xact' AND target = ANY (tables));
+    changed  boolean := attached;
+    keys     text;
+    given    record;
+    was      weir.followed_meters;
+    m        weir.followed_meters;
+    since    timestamptz;
+    ahead    timestamptz; -- of the latest event that is recorded, which may lie in the future
+    renamed  text; -- a pattern for quotes, and for the old and new names of columns
+BEGIN
+    PERFORM set_config('TimeZone', shared ->> 'zone', true);
+    -- A text in the primary key may be an address or a secret.
+    SELECT string_agg(format(CASE WHEN attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]) THEN '%I'
+                                  ELSE 'md5(to_json(%I)::text)' END, attname), ', ' ORDER BY array_position(indkey, attnum))
+      INTO keys
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND indisprimary;
+    IF EXISTS (SELECT FROM pg_class
+                WHERE oid = target AND (relispartition OR relkind = 'r' AND oid IN (SELECT inhparent FROM pg_inherits))
+                   OR oid = ANY (target || ARRAY(SELECT relid FROM pg_partition_tree(target)))
+                      AND (relkind NOT IN ('r', 'p') OR oid IN (SELECT srrelid FROM pg_subscription_rel)))
+       OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = target AND tgfoid = to_regproc('citus_truncate_trigger')) THEN
+        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/following.md', target;
+    ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
+        RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
+    END IF;
+
+    IF shared ->> 'kind' NOT LIKE '%counters'
+       AND EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping <> mappings -> meter) THEN
+        SELECT greatest(max(at), (SELECT max(last_at) FROM weir.windows
+                                   WHERE mappings ? meter AND date_bin('1 hour', from_at, '2000-01-01Z') > now() - interval '2 days'))
+               + '1 us' INTO ahead
+          FROM weir.usage
+         WHERE mappings ? meter AND xact >= (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = 'usage');
+    END IF;
+    FOR given IN SELECT * FROM jsonb_each(mappings) LOOP
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (name, given.key) RETURNING * INTO was;
+        m := was;
+        m.source := name;
+        m.meter := given.key;
+        m.mapping := given.value;
+        m.relation := target;
+        m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
+                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', shared ->> 'at')));
+        SELECT jsonb_object_agg(attname, attnum) INTO m.columns
+          FROM pg_attribute, jsonb_each_text(m.mapping - '{table,kind,zone}'::text[] || jsonb_build_object('id', keys))
+         WHERE attrelid = target AND attnum > 0
+           AND value ~* format('(?<!\w)%s(?!\w)', regexp_replace(attname, '\W', '\\\&+', 'g'));
+        EXECUTE weir.readings_sql(ARRAY[m], format('(TABLE %s LIMIT 0)', target));
+        IF (m.mapping, m.row_key) IS DISTINCT FROM (was.mapping, was.row_key) OR NOT weir.is_followed(m) THEN
+            changed := true;
+            since := CASE WHEN NOT attached AND m.mapping -> 'since' IS DISTINCT FROM was.mapping -> 'since'
+                          THEN m.mapping ->> 'since' END;
+            IF since < coalesce(was.began, 'infinity') THEN
+                m.began := since;
+                m.unread := range_merge(tstzrange(since, was.began), coalesce(was.unread, 'empty'));
+                m.trusted_at := CASE WHEN was.unread IS NULL
+                    AND NOT EXISTS (SELECT FROM weir.windows WHERE meter = m.meter AND last_at <@ m.unread)
+                    AND NOT EXISTS (SELECT FROM weir.usage WHERE meter = m.meter AND at <@ m.unread) THEN now() END;
+            END IF;
+            EXECUTE format('LOCK %s IN %s EXCLUSIVE MODE', target,
+                           CASE WHEN attached THEN 'ACCESS' ELSE 'SHARE ROW' END);
+            IF m.began IS NULL THEN -- after the newest row, if that is quick to find
+                EXECUTE format(E'SELECT CASE WHEN count(*) = 50000 THEN $1 ELSE least($1, coalesce(max(coalesce(%s,
+                                 (%s\n)::timestamptz)) + ''1 us'', ''-infinity'')) END FROM (TABLE %s LIMIT $2) %I',
+                               shared ->> 'until', shared ->> 'at', target, (parse_ident(shared ->> 'table'))[2])
+                   INTO m.began
+                  USING clock_timestamp(), CASE WHEN shared ->> 'kind' LIKE '%counters' THEN 0 ELSE 50000 END;
+            END IF;
+            IF spans OR was.digest IS NOT NULL AND NOT weir.is_followed(was) THEN
+                m.unread := tstzrange(least(lower(m.unread), m.mapped_from), NULL);
+                m.trusted_at := CASE WHEN spans AND since IS NOT NULL AND was.began > now() - interval '90 days'
+                                     THEN m.trusted_at
+                                     WHEN was.began IS NULL THEN CASE WHEN since IS NULL THEN now() ELSE m.trusted_at END END;
+            END IF;
+            SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
+              FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
+             WHERE a.key <> b.key;
+            IF EXISTS (SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[])
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(m.mapping ->> key, renamed, '', 'g')) THEN
+                m.mapped_from := clock_timestamp();
+                m.remapped_at := greatest(clock_timestamp(), ahead);
+                m.earlier := to_jsonb(was) - 'earlier';
+                m.shared_from := NULL;
+            ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
+                m.mapped_from := m.began;
+            END IF;
+            IF since IS NOT NULL AND greatest(since, was.began) < m.remapped_at AND NOT spans THEN
+                m.admitted := tstzrange(greatest(since, was.began), m.remapped_at);
+            END IF;
+        END IF;
+        INSERT INTO weir.followed_meters SELECT m.*;
+    END LOOP;
+    IF attached THEN
+        PERFORM weir.convert_attachment(name, target);
+    END IF;
+    IF changed THEN
+        PERFORM weir.create_triggers(name, target);
+    END IF;
+    RETURN changed;
 END
 $function$;
 -- +goose StatementEnd
@@ -3731,6 +4523,48 @@ BEGIN
     DELETE FROM weir.spans WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.spans WHERE seen ->> 'until' < to_char(now() - interval '91 days', 'YYYY-MM-DD') COLLATE "C"
          ORDER BY seen ->> 'until' COLLATE "C" LIMIT 100000 FOR UPDATE SKIP LOCKED));
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.rows_to_keep(m weir.followed_meters, relation regclass, rows jsonb[])
+ RETURNS jsonb[]
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+ SET lock_timeout TO '10ms'
+AS $function$
+DECLARE
+    sql     text := (SELECT string_agg(value, ' ') FROM jsonb_each_text(m.mapping - '{table,kind,zone}'::text[]));
+    names   jsonb;
+    list    text;
+    tenants text[];
+BEGIN
+    IF rows IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT jsonb_object_agg(attname, key),
+           string_agg(format('(j ->> %L)::%s AS %I', attname, format_type(atttypid, atttypmod), key), ', ')
+      INTO names, list
+      FROM jsonb_each(m.columns), LATERAL (
+           SELECT * FROM pg_attribute
+            WHERE attrelid = relation AND NOT attisdropped
+              AND (attname = key OR attrelid = m.relation AND to_jsonb(attnum) = value)
+            ORDER BY attname <> key LIMIT 1) a;
+    BEGIN
+        EXECUTE format(E'SELECT ARRAY(SELECT (%s\n)::text FROM (SELECT %s FROM unnest($1) j) %I)', m.mapping ->> 'tenant',
+                       list, (parse_ident(m.mapping ->> 'table'))[2]) INTO tenants USING rows;
+    EXCEPTION WHEN lock_not_available THEN
+        rows[1] := rows[1] || '{"weir_locked": true}';
+    WHEN OTHERS OR assert_failure THEN -- the tenants stay unknown
+    END;
+    RETURN nullif(ARRAY(
+        SELECT CASE WHEN j ? 'weir_known' THEN j
+                    ELSE j || coalesce((SELECT jsonb_object_agg(key, weir.named_texts(value, names ->> key, sql, 8))
+                                          FROM jsonb_each(j) WHERE jsonb_typeof(value) IN ('object', 'array')), '{}')
+               END || jsonb_build_object('weir_known', coalesce(j ->> 'weir_known', tenant))
+          FROM unnest(rows, tenants) r (j, tenant)), '{}');
 END
 $function$;
 -- +goose StatementEnd

@@ -8,7 +8,7 @@ CREATE OR REPLACE FUNCTION weir.comparison_sql(m weir.followed_meters, condition
  SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
-    sql       jsonb := m.mapping;
+    sql       jsonb := weir.mapping_sql(m);
     json_path text := $$(?:\s*[-#]>>?\s*(?:'[^']*'|\d+))*$$;
     recent_by text := sql ->> 'at';
     seen_at   text := 'NULL';
@@ -23,7 +23,7 @@ BEGIN
                                           attname, CASE WHEN atttypid IN ('json'::regtype, 'jsonb'::regtype) THEN path[1] END), ' || ')
           INTO inputs
           FROM pg_attribute,
-               regexp_matches(m.mapping ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
+               regexp_matches(sql ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
          WHERE attrelid = (m.mapping ->> 'table')::regclass AND m.columns ? attname;
     END IF;
     -- A line ends after each piece of the settings, which may end in a comment.

@@ -62,6 +62,12 @@ BEGIN
                   '{text,text,boolean,text[],text,text}'::text[]) WITH ORDINALITY c (name, type, i);
     columns := format(E'SELECT %s FROM (%s\n) q', columns, given);
     EXECUTE columns || ' LIMIT 0';
+    BEGIN
+        columns := coalesce(weir.resolve_citext(format(
+            'SELECT * FROM (%s) q (tenant_key, customer, paying, meters, exporter, name)', columns)), columns);
+    EXCEPTION WHEN SQLSTATE 'WR001' THEN
+        RAISE EXCEPTION '%', SQLERRM;
+    END;
     IF columns IS DISTINCT FROM (SELECT completed FROM weir.customers_query) THEN
         DELETE FROM weir.customers_query;
         INSERT INTO weir.customers_query VALUES (given, columns);

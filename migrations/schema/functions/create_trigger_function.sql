@@ -51,7 +51,7 @@ DECLARE
                             cardinality(meters), ordinality), '')
                        FROM unnest(meters) WITH ORDINALITY m, jsonb_populate_record(NULL::weir.followed_meters,
                             CASE WHEN weir.has_lookup(m.earlier #>> '{mapping,tenant}')
-                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') ELSE m.earlier END) e
+                                 THEN jsonb_set(m.earlier, '{mapping,tenant}', '"NULL"') #- '{resolved,tenant}' ELSE m.earlier END) e
                       WHERE e.mapping ->> 'kind' ~ 'sum|count|span');
     looks   boolean := (SELECT bool_or(weir.has_lookup(concat(mapping - 'table', (m.earlier -> 'mapping') - 'table'))) FROM unnest(meters) m);
     body    text := format($body$

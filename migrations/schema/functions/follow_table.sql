@@ -52,14 +52,26 @@ BEGIN
         m.meter := given.key;
         m.mapping := given.value;
         m.relation := target;
+        m.special := weir.special_columns(m.mapping);
+        IF (m.mapping, m.special) IS DISTINCT FROM (was.mapping, was.special) OR was.misread IS NOT NULL THEN
+            BEGIN
+                m.resolved := weir.resolve_mapping(m.mapping);
+                m.misread := NULL;
+            EXCEPTION WHEN SQLSTATE 'WR001' THEN
+                IF m.mapping IS DISTINCT FROM was.mapping THEN
+                    RAISE EXCEPTION '%', SQLERRM;
+                END IF;
+                m.misread := SQLERRM; -- settings that are in use stay, and weir doctor fails
+            END;
+        END IF;
         m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
-                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', shared ->> 'at')));
+                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', weir.mapping_sql(m) ->> 'at')));
         SELECT jsonb_object_agg(attname, attnum) INTO m.columns
-          FROM pg_attribute, jsonb_each_text(m.mapping - '{table,kind,zone}'::text[] || jsonb_build_object('id', keys))
-         WHERE attrelid = target AND attnum > 0
-           AND value ~* format('(?<!\w)%s(?!\w)', regexp_replace(attname, '\W', '\\\&+', 'g'));
+          FROM pg_attribute, weir.mapping_pieces(weir.mapping_sql(m) || jsonb_build_object('id', keys))
+         WHERE attrelid = target AND attnum > 0 AND weir.mentions(sql, attname);
         EXECUTE weir.readings_sql(ARRAY[m], format('(TABLE %s LIMIT 0)', target));
-        IF (m.mapping, m.row_key) IS DISTINCT FROM (was.mapping, was.row_key) OR NOT weir.is_followed(m) THEN
+        IF (m.mapping, m.resolved, m.row_key) IS DISTINCT FROM (was.mapping, was.resolved, was.row_key)
+           OR NOT weir.is_followed(m) THEN
             changed := true;
             since := CASE WHEN NOT attached AND m.mapping -> 'since' IS DISTINCT FROM was.mapping -> 'since'
                           THEN m.mapping ->> 'since' END;
@@ -88,8 +100,8 @@ BEGIN
             SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
               FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
              WHERE a.key <> b.key;
-            IF EXISTS (SELECT FROM jsonb_each_text(was.mapping - '{table,since}'::text[])
-                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(m.mapping ->> key, renamed, '', 'g')) THEN
+            IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since}'::text[])
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g')) THEN
                 m.mapped_from := clock_timestamp();
                 m.remapped_at := greatest(clock_timestamp(), ahead);
                 m.earlier := to_jsonb(was) - 'earlier';

@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION weir.reading_sql(m weir.followed_meters)
  SET standard_conforming_strings TO 'on'
 AS $function$
 DECLARE
-    sql      jsonb := m.mapping;
+    sql      jsonb := weir.mapping_sql(m);
     kind     text := m.mapping ->> 'kind';
     value    text := format(E'(%s\n)::numeric', sql ->> 'value');
     filter   text := format(E'(%s\n)', sql ->> 'where');

@@ -17,12 +17,13 @@ DECLARE
     error  text;
     theirs text := current_setting('lock_timeout');
 BEGIN
-    known.mapping['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', m.mapping ->> 'tenant'));
+    known.resolved['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', weir.mapping_sql(m) ->> 'tenant'));
     BEGIN
         PERFORM weir.begin_lookup(m.source, m.mapping ->> 'kind') WHERE weir.has_lookup(concat(m.mapping - 'table'));
         SELECT format('SELECT nullif(ARRAY(%s), ''{}'')', weir.readings_sql(ARRAY[known],
                format('(SELECT r.* FROM unnest($1) j, jsonb_to_record(j) r (weir_known text, %s))',
-                      string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', '))))
+                      string_agg(format('%I %s %s', attname, format_type(atttypid, atttypmod),
+                                        'COLLATE ' || nullif(attcollation, 0)::regcollation), ', '))))
           INTO query
           FROM pg_attribute
          WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname;

@@ -8,7 +8,7 @@ CREATE OR REPLACE FUNCTION weir.rows_to_keep(m weir.followed_meters, relation re
  SET lock_timeout TO '10ms'
 AS $function$
 DECLARE
-    sql     text := (SELECT string_agg(value, ' ') FROM jsonb_each_text(m.mapping - '{table,kind,zone}'::text[]));
+    sql     text := (SELECT string_agg(p.sql, ' ') FROM weir.mapping_pieces(weir.mapping_sql(m)) p);
     names   jsonb;
     list    text;
     tenants text[];
@@ -25,7 +25,7 @@ BEGIN
               AND (attname = key OR attrelid = m.relation AND to_jsonb(attnum) = value)
             ORDER BY attname <> key LIMIT 1) a;
     BEGIN
-        EXECUTE format(E'SELECT ARRAY(SELECT (%s\n)::text FROM (SELECT %s FROM unnest($1) j) %I)', m.mapping ->> 'tenant',
+        EXECUTE format(E'SELECT ARRAY(SELECT (%s\n)::text FROM (SELECT %s FROM unnest($1) j) %I)', weir.mapping_sql(m) ->> 'tenant',
                        list, (parse_ident(m.mapping ->> 'table'))[2]) INTO tenants USING rows;
     EXCEPTION WHEN lock_not_available THEN
         rows[1] := rows[1] || '{"weir_locked": true}';

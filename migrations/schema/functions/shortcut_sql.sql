@@ -63,8 +63,8 @@ SELECT format($part$
        'RETURNING *) INSERT INTO weir.row_shares
             SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
              WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
-  FROM unnest(meters), jsonb_to_record(mapping)
+  FROM unnest(meters) m, jsonb_to_record(weir.mapping_sql(m))
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
-       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(tenant) OR weir.varies(mapping)) s (shared)
+       LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(mapping ->> 'tenant') OR weir.varies(mapping)) s (shared)
 HAVING bool_and(kind ~ 'sum|count')
 $function$;

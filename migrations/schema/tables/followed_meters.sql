@@ -16,6 +16,9 @@ CREATE TABLE weir.followed_meters (
     shared_from timestamptz,                                                 -- from here to remapped_at, weir.row_shares has all usage
     admitted    tstzrange,                                                   -- the events that weir.find_admitted has yet to look at
     upgraded_at timestamptz DEFAULT now(),                                   -- until then a release without the comparison billed this meter; NULL: none did
+    resolved    jsonb,                                                       -- the mapping's pieces that weir.resolve_mapping has spelt out
+    special     jsonb,                                                       -- its weir.special_columns at that time
+    misread     text,                                                        -- why triggers can't read what a SELECT does
 
     CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
 );
