@@ -337,6 +337,46 @@ $function$;
 REVOKE ALL ON FUNCTION weir.change_of_sum FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Fails, and says what to grant, unless a role can run the triggers of a followed table.
+CREATE OR REPLACE FUNCTION weir.check_trigger_owner(name text, relation regclass, owner regrole)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    grants text := (SELECT string_agg(statement, ' ') FROM weir.missing_grants(name, owner) statement);
+    m      weir.followed_meters;
+BEGIN
+    IF NOT pg_has_role(owner, 'USAGE') THEN
+        RAISE EXCEPTION 'the triggers run as %, the owner of the schema weir. Nothing was changed. Apply the settings as '
+                        'that role or a member of it, or run: ALTER SCHEMA weir OWNER TO %;', owner, quote_ident(current_user);
+    ELSIF grants IS NOT NULL THEN
+        RAISE EXCEPTION 'the triggers run as %, the owner of the schema weir, who lacks privileges. Nothing was changed. '
+                        'Run this, and try again: %', owner, grants;
+    END IF;
+
+    -- Only a trial shows what the application's functions read. Unlike SET ROLE, they can't undo SECURITY DEFINER.
+    FOR m IN SELECT * FROM weir.followed_meters WHERE source = name AND weir.has_lookup(concat(mapping - 'table')) LOOP
+        BEGIN
+            EXECUTE format('CREATE FUNCTION weir.try_mapping(%s[]) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+                            SET search_path = pg_catalog, pg_temp SET row_security = off AS %L', relation,
+                           format('BEGIN EXECUTE %L USING $1; END', weir.readings_sql(ARRAY[m], 'unnest($1)')));
+            EXECUTE format('ALTER FUNCTION weir.try_mapping OWNER TO %s', owner);
+            EXECUTE format('SELECT weir.try_mapping(array_append(ARRAY(SELECT weir_row FROM %s weir_row LIMIT 3), NULL))', relation);
+            DROP FUNCTION weir.try_mapping;
+        EXCEPTION
+            WHEN insufficient_privilege THEN
+                RAISE EXCEPTION 'the triggers run as %, the owner of the schema weir, who gets: %. Nothing was changed. '
+                                'GRANT that privilege to %, and try again', owner, SQLERRM, owner;
+            WHEN OTHERS OR assert_failure THEN -- the trigger sets such a row aside
+        END;
+    END LOOP;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.check_trigger_owner FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Returns a query for an array of weir.compared_rows: the rows of a followed table that meet a condition.
 -- Its parameters are the pass and the earliest time. Unlike a trigger's reading, it tells NULL from 0.
 CREATE OR REPLACE FUNCTION weir.comparison_sql(m weir.followed_meters, condition text)
@@ -750,7 +790,8 @@ $function$;
 REVOKE ALL ON FUNCTION weir.create_trigger_function FROM PUBLIC;
 
 -- +goose StatementBegin
--- Creates the triggers of a followed table, and their function.
+-- Creates the triggers of a followed table, and their function. That runs as the owner of the schema weir, whoever
+-- applies the settings: an administrator may leave, or have rights that the application's functions must not get.
 --
 -- Postgres lists the old and the new rows of a statement in the same order. A statement that names a partition fires no
 -- statement trigger of the parent, so an inherited row trigger takes over while no statement on the parent runs.
@@ -768,12 +809,18 @@ DECLARE
     spans   boolean := EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ->> 'kind' = 'span');
     tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
     place   text := 'concat(OLD.tableoid, OLD.ctid)';
+    owner   regrole := (SELECT nspowner FROM pg_namespace WHERE nspname = 'weir');
     step    text;
 BEGIN
+    PERFORM weir.check_trigger_owner(name, relation, owner);
+    IF NOT pg_has_role((SELECT proowner FROM pg_proc WHERE oid = to_regprocedure(called)), 'USAGE') THEN
+        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- the schema's owner may drop it, but not replace it
+    END IF;
     IF EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN
         EXECUTE format('DROP FUNCTION %s CASCADE', called); -- another table has taken the place of that one
     END IF;
     PERFORM weir.create_trigger_function(name, relation);
+    EXECUTE format('ALTER FUNCTION %s OWNER TO %s', called, owner);
     FOR step IN
         SELECT format('REVOKE ALL ON FUNCTION %s FROM %s', called, grantee::regrole)
           FROM pg_proc, aclexplode(proacl)
@@ -1167,6 +1214,10 @@ BEGIN
     IF attached THEN
         PERFORM weir.convert_attachment(name, target);
     END IF;
+    IF EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+                WHERE p.oid = to_regproc('weir.table_' || name) AND proowner <> nspowner) THEN
+        changed := true;
+    END IF;
     IF changed THEN
         PERFORM weir.create_triggers(name, target);
     END IF;
@@ -1493,6 +1544,60 @@ SELECT DISTINCT n.oid, parts[2]::name
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.named_objects FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the statements that a role still needs to run the triggers of a followed table: for its lookups, and to write
+-- usage. It reads only the catalog, so it doesn't see what a function of the application's reads.
+CREATE OR REPLACE FUNCTION weir.missing_grants(entry text, role regrole)
+ RETURNS SETOF text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+AS $function$
+WITH named AS (
+    SELECT DISTINCT o.* FROM weir.followed_meters m, weir.mapping_pieces(weir.mapping_sql(m)), weir.named_objects(sql) o WHERE source = entry
+), looked_up AS (
+    SELECT c.* FROM named JOIN pg_class c ON (relnamespace, relname) = (namespace, object_name) WHERE relkind IN ('r', 'p', 'v', 'm', 'f')
+), called AS (
+    SELECT p.* FROM named JOIN pg_proc p ON (pronamespace, proname) = (namespace, object_name)
+), schemas (id) AS (
+    SELECT relnamespace FROM looked_up
+     UNION
+    SELECT pronamespace FROM called
+     UNION
+    SELECT namespace FROM weir.followed_meters, weir.named_objects(mapping ->> 'table') WHERE source = entry
+     UNION
+    SELECT 'weir'::regnamespace
+), written (name, privileges) AS (
+    VALUES ('usage', '{INSERT}'::text[]), ('row_shares', '{INSERT}'), ('row_notes', '{INSERT}'),
+           ('spans', '{SELECT,INSERT,UPDATE,DELETE}'), ('waiting_usage', '{SELECT,INSERT,UPDATE,DELETE}'),
+           ('followed_meters', '{SELECT}'), ('edges', '{SELECT}'), ('announced_change', '{SELECT}')
+)
+SELECT format('GRANT USAGE ON SCHEMA %s TO %s;', id::regnamespace, role)
+  FROM schemas WHERE NOT has_schema_privilege(role, id, 'USAGE')
+ UNION ALL
+SELECT format('GRANT SELECT ON %s TO %s;', oid::regclass, role)
+  FROM looked_up WHERE NOT has_any_column_privilege(role, oid, 'SELECT')
+ UNION ALL
+SELECT DISTINCT format('ALTER ROLE %s BYPASSRLS;', role)
+  FROM looked_up, pg_roles r
+ WHERE r.oid = role AND relrowsecurity AND NOT rolsuper AND NOT rolbypassrls
+   AND (relforcerowsecurity OR NOT pg_has_role(role, relowner, 'USAGE'))
+ UNION ALL
+SELECT format('GRANT EXECUTE ON FUNCTION %s TO %s;', string_agg(oid::regprocedure::text, ', '), role)
+  FROM called GROUP BY pronamespace, proname HAVING NOT bool_or(has_function_privilege(role, oid, 'EXECUTE'))
+ UNION ALL
+SELECT format('GRANT %s ON weir.%s TO %s;', string_agg(privilege, ', '), name, role)
+  FROM written, unnest(privileges) privilege WHERE NOT has_table_privilege(role, 'weir.' || name, privilege) GROUP BY name
+ UNION ALL
+SELECT DISTINCT format('GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA weir TO %s;', role)
+  FROM pg_proc
+ WHERE pronamespace = 'weir'::regnamespace AND proname IN ('record_statement', 'record_rows', 'recordable', 'period')
+   AND NOT has_function_privilege(role, oid, 'EXECUTE')
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.missing_grants FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Returns a reading with the given fields, so that callers needn't list all others.
@@ -2807,6 +2912,52 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+-- Lists what is wrong with the triggers of followed tables, from the catalog alone. The faults and their details are:
+--
+--   privileges   their role lacks these grants
+--   misread      why they can't read what a SELECT reads
+--   altered      these citext or virtual columns have changed since the settings were applied
+--   owner        their role isn't this one, which owns the schema weir
+--   superuser    their role is a superuser, and this owner of the table isn't
+--   today_price  this meter looks up a price, and can't tell what one row has cost
+CREATE OR REPLACE FUNCTION weir.trigger_faults()
+ RETURNS TABLE(source text, role text, fault text, detail text)
+ LANGUAGE sql
+ STABLE SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+AS $function$
+SELECT DISTINCT m.source, proowner::regrole::text, f.fault, f.detail COLLATE "C"
+  FROM weir.followed_meters m
+  JOIN pg_proc p ON p.oid = to_regproc('weir.table_' || m.source)
+  JOIN pg_namespace n ON n.oid = pronamespace
+ CROSS JOIN weir.named_objects(mapping ->> 'table')
+  JOIN pg_class c ON (relnamespace, relname) = (namespace, object_name), LATERAL (
+       SELECT 'privileges', string_agg(statement, ' ') COLLATE "C" FROM weir.missing_grants(m.source, proowner) statement
+        UNION ALL
+       SELECT 'misread', m.misread COLLATE "C"
+        UNION ALL
+       SELECT 'altered', string_agg(key, ', ')
+         FROM jsonb_each(weir.special_columns(mapping)) today FULL JOIN jsonb_each(m.special) applied USING (key)
+        WHERE today.value IS DISTINCT FROM applied.value AND (today.value IS NOT NULL OR applied.value <> '"citext"')
+        UNION ALL
+       SELECT 'owner', nspowner::regrole::text WHERE nspowner <> proowner
+        UNION ALL
+       SELECT 'superuser', relowner::regrole::text
+         FROM pg_roles runs, pg_roles owns
+        WHERE (runs.oid, owns.oid) = (nspowner, relowner) AND nspowner = proowner AND runs.rolsuper AND NOT owns.rolsuper
+        UNION ALL
+       SELECT 'today_price', m.meter
+        WHERE weir.has_lookup(mapping ->> 'value')
+          AND (mapping ->> 'kind' IN ('counters', 'period_counters', 'lifetime_counters')
+               OR mapping ->> 'kind' = 'sum' AND row_key ~ 'epoch FROM')) f (fault, detail)
+ WHERE f.detail IS NOT NULL
+ ORDER BY 1, 3, 4
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.trigger_faults FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Returns the entries that take a row's bill from one value to another: from 100 to 130, that is 30. If the usage moves,
 -- they are -100 where it was, and 130 where it is now. So they are if the new value is one such as NaN, which must wait.
 CREATE OR REPLACE FUNCTION weir.value_difference(old weir.reading, new weir.reading, moves boolean)
@@ -2853,9 +3004,46 @@ ALTER TABLE weir.waiting_usage ALTER id SET DEFAULT weir.next_id();
 ALTER TABLE weir.tallies ALTER id DROP IDENTITY;
 ALTER TABLE weir.tallies ALTER id SET DEFAULT weir.next_id();
 
-SELECT weir.create_trigger_function(source, tgrelid)
-  FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
- GROUP BY source, tgrelid;
+-- +goose StatementBegin
+DO $$
+DECLARE
+    owner regrole := (SELECT relowner FROM pg_class WHERE oid = 'weir.followed_meters'::regclass);
+    own   regrole := (SELECT oid FROM pg_roles WHERE rolname = current_user);
+    step  text;
+    entry record;
+BEGIN
+    -- If an administrator migrates, the new objects go to the owner of the old ones, whose functions must use them.
+    FOR step IN
+        SELECT format('ALTER ROUTINE %s OWNER TO %s', oid::regprocedure, owner)
+          FROM pg_proc
+         WHERE pronamespace = 'weir'::regnamespace AND proowner = own AND own <> owner
+           AND (NOT prosecdef OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = pg_proc.oid))
+         UNION ALL
+        SELECT format('ALTER TABLE %s OWNER TO %s', oid::regclass, owner)
+          FROM pg_class
+         WHERE relnamespace = 'weir'::regnamespace AND relowner = own AND own <> owner
+           AND (relkind = 'r' OR relname = 'announced_change')
+    LOOP
+        EXECUTE step;
+    END LOOP;
+
+    FOR entry IN
+        SELECT source, tgrelid, proowner, bool_and(weir.is_followed(m)) AS intact
+          FROM weir.followed_meters m
+          JOIN pg_proc p ON p.oid = to_regproc('weir.table_' || source)
+          JOIN pg_trigger ON tgfoid = p.oid AND tgparentid = 0
+         GROUP BY source, tgrelid, proowner
+    LOOP
+        IF pg_has_role(entry.proowner, 'USAGE') AND pg_has_role(entry.proowner, owner, 'USAGE') THEN
+            PERFORM weir.create_trigger_function(entry.source, entry.tgrelid);
+        ELSE
+            PERFORM weir.create_triggers(entry.source, entry.tgrelid);
+            UPDATE weir.followed_meters SET digest = '' WHERE source = entry.source AND NOT entry.intact; -- a gap stays known
+        END IF;
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
 
 -- +goose Down
 
@@ -2893,6 +3081,7 @@ DROP FUNCTION IF EXISTS weir.announce_change;
 DROP FUNCTION IF EXISTS weir.anonymised;
 DROP FUNCTION IF EXISTS weir.bills_nothing;
 DROP FUNCTION IF EXISTS weir.change_of_sum;
+DROP FUNCTION IF EXISTS weir.check_trigger_owner;
 DROP FUNCTION IF EXISTS weir.counter_difference;
 DROP FUNCTION IF EXISTS weir.create_trigger_function;
 DROP FUNCTION IF EXISTS weir.difference_readings;
@@ -2907,6 +3096,7 @@ DROP FUNCTION IF EXISTS weir.may_meet_relay;
 DROP FUNCTION IF EXISTS weir.measurable;
 DROP FUNCTION IF EXISTS weir.measure_change;
 DROP FUNCTION IF EXISTS weir.mentions;
+DROP FUNCTION IF EXISTS weir.missing_grants;
 DROP FUNCTION IF EXISTS weir.named_objects;
 DROP FUNCTION IF EXISTS weir.new_reading;
 DROP FUNCTION IF EXISTS weir.next_id;
@@ -2932,6 +3122,7 @@ DROP FUNCTION IF EXISTS weir.resolve_mapping;
 DROP FUNCTION IF EXISTS weir.special_columns;
 DROP FUNCTION IF EXISTS weir.sql_tokens;
 DROP FUNCTION IF EXISTS weir.stored_reading;
+DROP FUNCTION IF EXISTS weir.trigger_faults;
 DROP FUNCTION IF EXISTS weir.value_difference;
 DROP FUNCTION IF EXISTS weir.withdraw_invalid;
 

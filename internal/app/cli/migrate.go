@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -155,6 +156,13 @@ func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act act
 	u.Settings, err = s.Apply(ctx, db.Pool, len(changes) > 0, wait)
 	if err != nil || len(u.Settings) == 0 {
 		return err
+	}
+	faults, err := follow.ReadFaults(ctx, db)
+	if err != nil {
+		return err
+	}
+	for _, warning := range faults.Warnings {
+		u.Notes = append(u.Notes, sanitize.Line("Warning: "+warning.Text), sanitize.Line("→ "+warning.Fix))
 	}
 	problems, err := s.Problems(ctx, db)
 	for _, p := range problems {

@@ -46,6 +46,10 @@ func (d *Doctor) tables(ctx context.Context) {
 	for _, setting := range differences {
 		d.add(check, Fail, follow.MigrateUp, "the database differs from %s", setting)
 	}
+	faults, _ := follow.ReadFaults(ctx, d.db) // the inspection reports an error, and the problems
+	for _, warning := range faults.Warnings {
+		d.add(check, Warn, warning.Fix, "%s", warning.Text)
+	}
 	if unfed, err := s.Unfed(ctx, d.db); !d.failed(check, err) && len(unfed) > 0 {
 		d.add(check, Note, "add each to usage.tables, unless you record it in another way",
 			"these meters have no table, and no usage so far: %s", config.Some(unfed))

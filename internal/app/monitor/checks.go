@@ -24,6 +24,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"The application's tables", checkTables},
 		{"Billing periods", checkPeriods},
 		{"Subscriptions", checkSubscriptions},
+		{"The triggers of followed tables", checkTriggers},
 		{"The comparison of followed tables", checkComparisons},
 		{"Accepted items", checkUnconfirmable},
 		{"Verification", checkVerification},

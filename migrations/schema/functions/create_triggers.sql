@@ -1,4 +1,5 @@
--- Creates the triggers of a followed table, and their function.
+-- Creates the triggers of a followed table, and their function. That runs as the owner of the schema weir, whoever
+-- applies the settings: an administrator may leave, or have rights that the application's functions must not get.
 --
 -- Postgres lists the old and the new rows of a statement in the same order. A statement that names a partition fires no
 -- statement trigger of the parent, so an inherited row trigger takes over while no statement on the parent runs.
@@ -16,12 +17,18 @@ DECLARE
     spans   boolean := EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ->> 'kind' = 'span');
     tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
     place   text := 'concat(OLD.tableoid, OLD.ctid)';
+    owner   regrole := (SELECT nspowner FROM pg_namespace WHERE nspname = 'weir');
     step    text;
 BEGIN
+    PERFORM weir.check_trigger_owner(name, relation, owner);
+    IF NOT pg_has_role((SELECT proowner FROM pg_proc WHERE oid = to_regprocedure(called)), 'USAGE') THEN
+        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- the schema's owner may drop it, but not replace it
+    END IF;
     IF EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN
         EXECUTE format('DROP FUNCTION %s CASCADE', called); -- another table has taken the place of that one
     END IF;
     PERFORM weir.create_trigger_function(name, relation);
+    EXECUTE format('ALTER FUNCTION %s OWNER TO %s', called, owner);
     FOR step IN
         SELECT format('REVOKE ALL ON FUNCTION %s FROM %s', called, grantee::regrole)
           FROM pg_proc, aclexplode(proacl)

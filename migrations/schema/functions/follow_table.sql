@@ -118,6 +118,10 @@ BEGIN
     IF attached THEN
         PERFORM weir.convert_attachment(name, target);
     END IF;
+    IF EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+                WHERE p.oid = to_regproc('weir.table_' || name) AND proowner <> nspowner) THEN
+        changed := true;
+    END IF;
     IF changed THEN
         PERFORM weir.create_triggers(name, target);
     END IF;

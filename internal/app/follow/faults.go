@@ -1,0 +1,75 @@
+package follow
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// Faults is what is wrong with the triggers of followed tables.
+type Faults struct {
+	Problems []health.Problem // a bill is wrong, or a write may fail
+	Warnings []Warning
+}
+
+// Warning is a risk of the set-up. weir migrate up and weir doctor print it, and no alert fires.
+type Warning struct {
+	Text string
+	Fix  string
+}
+
+// fault is a row of weir.trigger_faults.
+type fault struct {
+	Source string
+	Role   string
+	Kind   string
+	Detail string
+}
+
+// ReadFaults checks the triggers' role, and whether they read what a SELECT reads.
+func ReadFaults(ctx context.Context, db fetch.DB) (Faults, error) {
+	follows, err := fetch.Value[bool](ctx, db, "check the triggers", `SELECT EXISTS (SELECT FROM weir.followed_meters)`)
+	if err != nil || !follows {
+		return Faults{}, err
+	}
+	rows, err := fetch.Structs[fault](ctx, db, "check the triggers", `SELECT * FROM weir.trigger_faults()`)
+	var faults Faults
+	for _, f := range rows {
+		faults.add(f)
+	}
+	return faults, err
+}
+
+func (all *Faults) add(f fault) {
+	triggers := "the triggers of the table " + f.Source
+	switch f.Kind {
+	case "privileges":
+		fix := "if that role doesn't own the schema weir, " + MigrateUp + ". Otherwise run: " + f.Detail
+		all.Problems = append(all.Problems, health.New("tables.privileges", health.Bad, fix,
+			"%s run as %s, who lacks privileges, so usage is set aside or writes fail", triggers, f.Role))
+	case "misread":
+		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, "correct that, and "+MigrateUp,
+			"%s don't read what a SELECT reads, so bills may be wrong: %s", triggers, f.Detail))
+	case "altered":
+		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, MigrateUp,
+			"%s don't know today's type or expression of %s, so bills may be wrong", triggers, f.Detail))
+	case "owner":
+		all.Warnings = append(all.Warnings, Warning{
+			Text: triggers + " run as " + f.Role + ", and writes will fail if that role loses its rights",
+			Fix:  MigrateUp + ", which gives them to " + f.Detail,
+		})
+	case "superuser":
+		all.Warnings = append(all.Warnings, Warning{
+			Text: triggers + " run as the superuser " + f.Role + ", and so do any functions or views of " + f.Detail +
+				" that usage.tables uses",
+			Fix: "let a role that is no superuser own the schema weir and its objects: see docs/following.md",
+		})
+	case "today_price":
+		all.Warnings = append(all.Warnings, Warning{
+			Text: "the meter " + f.Detail + " looks up its value, but the rows of " + f.Source + " are counters or lack " +
+				"a primary key. A refund then has today's price: 100 units that were billed at 2 and cost 3 now refund 300",
+			Fix: "store the priced amount in the row and bill that column, or give a table of events a primary key",
+		})
+	}
+}

@@ -1,0 +1,19 @@
+package monitor
+
+import (
+	"context"
+
+	"github.com/weir-relay/weir/internal/app/follow"
+)
+
+// checkTriggers reports triggers that lack privileges, or misread their table.
+func checkTriggers(ctx context.Context, in *Inspection) error {
+	if !in.Counts() {
+		return nil
+	}
+	faults, err := follow.ReadFaults(ctx, in.DB)
+	for _, problem := range faults.Problems {
+		in.found = append(in.found, &problem)
+	}
+	return err
+}
