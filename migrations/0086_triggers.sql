@@ -37,10 +37,14 @@ DROP FUNCTION weir.record_span;
 --   excluded  the row's own columns keep it outside the filter, whatever a lookup says. See weir.varies
 --   paused    the counter is outside the filter
 --   unpriced  the row is inside the filter, but the lookup in its value finds nothing
+--   cause     which of its reason's causes has occurred
+--
+-- period_start and period_end bound the day or period that a counter's row is for.
 CREATE OR REPLACE VIEW weir.reading AS
 SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
   NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason,
-  NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused, NULL::boolean AS unpriced WHERE false;
+  NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused, NULL::boolean AS unpriced,
+  NULL::timestamptz AS period_start, NULL::timestamptz AS period_end, NULL::text AS cause WHERE false;
 
 -- Its value is the transaction of the latest weir.announce_change.
 CREATE SEQUENCE weir.announced_change;
@@ -568,7 +572,7 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
--- Returns the entries that the change of a counter bills. An entry with a reason waits for a person.
+-- Returns the entries that the change of a counter bills. An entry with a cause waits for a person.
 --
 --                          counters                 restarting_counters
 --   100 → 130              30                       30
@@ -576,11 +580,15 @@ $function$;
 --   100 → 1                -99 waits: a reset?      1
 --   100 leaves the filter  -100 waits: a pause?     nothing
 --   100 enters the filter  100 waits                nothing
+--
+-- Counters that name their period, and lifetime_counters, are like counters, but 100 → 1 is a refund.
 CREATE OR REPLACE FUNCTION weir.counter_difference(old weir.reading, new weir.reading)
  RETURNS weir.reading[]
  LANGUAGE plpgsql
  IMMUTABLE
 AS $function$
+DECLARE
+    may_be_reset boolean := new.kind <> 'lifetime_counters' AND new.period_start IS NULL;
 BEGIN
     IF old.paused AND new.paused THEN
         RETURN '{}';
@@ -591,7 +599,7 @@ BEGIN
             IF new.paused THEN
                 RETURN '{}';
             ELSIF new.value > old.value / 2 THEN
-                new.reason := 'reset';
+                new.cause := 'small_fall';
             END IF;
             old.value := 0;
         END IF;
@@ -600,10 +608,12 @@ BEGIN
             new.value := 0;
         ELSIF old.paused AND old.value <> 0 THEN
             old.value := 0;
-            new.reason := 'reset';
+            new.cause := 'entered_filter';
         END IF;
-        IF old.value > 0 AND coalesce(new.value, 0) BETWEEN 0 AND old.value / 100 THEN
-            new.reason := 'reset';
+        IF old.value > 0 AND new.paused THEN
+            new.cause := 'left_filter';
+        ELSIF weir.is_emptied(old, new) AND may_be_reset THEN
+            new.cause := 'fell_to_zero';
         END IF;
     END IF;
     new.paused := false;
@@ -612,6 +622,18 @@ END
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.counter_difference FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the time of a counter's change: when it happened, or the last second of its row's period if that has ended.
+CREATE OR REPLACE FUNCTION weir.counter_time(counter weir.reading, moment timestamp with time zone)
+ RETURNS timestamp with time zone
+ LANGUAGE sql
+ STABLE
+AS $function$
+SELECT CASE WHEN moment >= counter.period_end THEN counter.period_end - interval '1 second' ELSE moment END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.counter_time FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Creates or replaces the function that records a followed table's usage. The mapping stands in it as static SQL, so
@@ -1059,6 +1081,46 @@ $function$;
 REVOKE ALL ON FUNCTION weir.event_difference FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Finds the resets among the falls that weir.queue_counter_change has left to a relay.
+--
+-- A transaction that sets a counter to 0 and then gives its row a new period has restarted it, which refunds nothing.
+-- Falls of many rows wait for a person: 10 to almost 0 or 100 of any size in a transaction, or 100 to almost 0 in a minute.
+CREATE OR REPLACE FUNCTION weir.find_counter_resets()
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    WITH changes AS (
+        SELECT id, source, meter, noted_at, usage -> 'transaction' AS transaction, row_number() OVER same_row = 1 AS first_of_row,
+               CASE WHEN usage ->> 'what' = 'emptied' AND lead(usage ->> 'what') OVER same_row = 'restarted' THEN 'restarted'
+                    ELSE usage ->> 'what' END AS what
+          FROM weir.waiting_usage
+         WHERE reason = 'pending' AND usage ->> 'what' IS NOT NULL
+        WINDOW same_row AS (PARTITION BY meter, usage -> 'key', usage -> 'transaction' ORDER BY noted_at, id)
+    ), restarts AS (
+        DELETE FROM weir.waiting_usage WHERE id = ANY (ARRAY(SELECT id FROM changes WHERE what = 'restarted'))
+    ), judged AS (
+        SELECT id, what <> 'renamed'
+                   AND (count(*) FILTER (WHERE what = 'emptied') OVER together >= 10
+                        OR count(*) FILTER (WHERE what <> 'renamed' AND first_of_row) OVER together >= 100
+                        OR what = 'emptied' AND count(*) FILTER (WHERE what = 'emptied') OVER nearby >= 100) AS many
+          FROM changes
+         WHERE what <> 'restarted'
+        WINDOW together AS (PARTITION BY source, meter, transaction),
+               nearby AS (PARTITION BY source, meter ORDER BY noted_at RANGE BETWEEN '30 s' PRECEDING AND '30 s' FOLLOWING)
+    )
+    UPDATE weir.waiting_usage w
+       SET reason = CASE WHEN many THEN 'reset' ELSE reason END,
+           usage = usage - 'what' || CASE WHEN many THEN jsonb '{"cause": "many_fell"}' ELSE '{}' END
+      FROM judged
+     WHERE w.id = judged.id;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.find_counter_resets FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Bills the rows whose lookup finds a tenant by now, as when a deferred foreign key let the parent come later. It marks
 -- the others as asked, and looks those up only if told to ask again.
 CREATE OR REPLACE FUNCTION weir.find_tenants(again boolean)
@@ -1162,6 +1224,12 @@ BEGIN
         END IF;
         m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
                             coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', weir.mapping_sql(m) ->> 'at')));
+        IF shared ->> 'kind' = 'period_counters' THEN -- each period of a row has its own key, as in quotas:7@2026-03-01T00:00:00
+            m.row_key := format(
+                E'concat(left(concat_ws('':'', %L, %s), 230), ''@'', to_char((%s\n)::timestamptz, ''YYYY-MM-DD"T"HH24:MI:SS''))', name,
+                coalesce(keys, format(E'md5(concat(weir_tenant, (%s\n)::jsonb))', weir.mapping_sql(m) ->> 'dimensions')),
+                weir.mapping_sql(m) ->> 'period_start');
+        END IF;
         SELECT jsonb_object_agg(attname, attnum) INTO m.columns
           FROM pg_attribute, weir.mapping_pieces(weir.mapping_sql(m) || jsonb_build_object('id', keys))
          WHERE attrelid = target AND attnum > 0 AND weir.mentions(sql, attname);
@@ -1239,6 +1307,18 @@ SELECT EXISTS (SELECT FROM pg_type t JOIN pg_type base ON base.oid IN (t.oid, t.
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.is_citext FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Reports whether a counter has fallen to almost 0, as it does in a reset.
+CREATE OR REPLACE FUNCTION weir.is_emptied(old weir.reading, new weir.reading)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT (old.value > 0 AND coalesce(new.value, 0) BETWEEN 0 AND old.value / 100) IS TRUE
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.is_emptied FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Returns the time before which a changed row is late. Its change then waits until a relay can tell it from a backfill.
@@ -1436,7 +1516,7 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
--- Measures the changes of summed events in their order, and reports whether it has stopped at the limit. A change waits
+-- Measures the changes of sums and counters in their order, and reports whether it has stopped at the limit. A change waits
 -- with an earlier one of its row. What a trigger has posted in advance is corrected, or taken back while it waits.
 CREATE OR REPLACE FUNCTION weir.measure_changes(most integer)
  RETURNS boolean
@@ -1477,10 +1557,12 @@ BEGIN
         UPDATE weir.followed_meters SET shared_from = m.shared_from WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
 
+    PERFORM weir.find_counter_resets();
     FOR w IN
         SELECT c.*
           FROM weir.waiting_usage c
          WHERE reason IN ('posted', 'pending', 'approved', 'moving')
+           AND usage ->> 'what' IS NULL -- or it has come after weir.find_counter_resets
            AND (source, meter) NOT IN (SELECT source, meter FROM weir.followed_meters WHERE unread IS NOT NULL)
            AND NOT EXISTS (SELECT FROM weir.waiting_usage -- an unread row may be the same one
                             WHERE columns IS NOT NULL AND (source, meter) = (c.source, c.meter) AND noted_at < c.noted_at)
@@ -1491,7 +1573,13 @@ BEGIN
          WHERE usage ->> 'key' = w.was -> 0 ->> 'key' COLLATE "C" AND meter = w.meter
            AND (noted_at < w.noted_at) IS TRUE -- only the key's index helps
          ORDER BY noted_at, id LIMIT 1;
-        bill := CASE WHEN hold IS NULL THEN weir.measure_change(m, w) END;
+        IF hold IS NOT NULL THEN
+            bill := NULL;
+        ELSIF w.was -> 1 ->> 'kind' LIKE '%counters' THEN
+            bill := weir.measure_counter_change(m, w);
+        ELSE
+            bill := weir.measure_change(m, w);
+        END IF;
         IF bill IS NULL THEN
             hold := CASE WHEN hold IS NULL THEN 'untraced' WHEN hold IN ('old', 'loaded', 'untraced') THEN hold ELSE 'pending' END;
             CONTINUE WHEN w.reason IN (hold, 'moving');
@@ -1512,6 +1600,69 @@ BEGIN
 END
 $function$;
 -- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Returns the refunds for the fall of a counter, and takes them from its shares. It returns NULL, and changes nothing, if
+-- weir can't tell where that usage was billed.
+--
+-- The counter of a period refunds its latest rises first, each at its own time. Say that a day had 100 before a renewal
+-- at noon, and 30 after it. A fall of 50 then refunds 30 in the new billing period, and 20 in the old one. What the row
+-- had before billing began has no share, and isn't refunded.
+CREATE OR REPLACE FUNCTION weir.measure_counter_change(m weir.followed_meters, w weir.waiting_usage)
+ RETURNS weir.reading[]
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    old       weir.reading := weir.stored_reading(w.was -> 0);
+    change    weir.reading := weir.stored_reading(w.was -> 1);
+    to_refund numeric := -change.value;
+    unshared  numeric;     -- the part of the fall that no share covers
+    billed_by timestamptz; -- that part was billed before then, if at all
+    share     record;
+    taken     numeric;
+    refunds   weir.reading[] := '{}';
+BEGIN
+    IF old.key <> change.key AND change.kind = 'period_counters' THEN
+        UPDATE weir.row_shares SET key = change.key WHERE (key, meter) = (old.key, w.meter) AND noted_at <= w.noted_at;
+    END IF;
+    IF w.reason = 'moving' OR to_refund = 0 THEN
+        RETURN refunds;
+    ELSIF change.kind = 'lifetime_counters' THEN
+        RETURN ARRAY[change];
+    END IF;
+
+    -- Earlier settings may have billed the row without shares, and shares are kept for only 90 days.
+    SELECT least(to_refund, old.value) - coalesce(sum(value), 0) INTO unshared
+      FROM weir.row_shares WHERE (key, meter) = (change.key, w.meter) AND noted_at <= w.noted_at AND value > 0;
+    IF change.period_end < now() - interval '90 days' THEN
+        billed_by := change.at;
+    ELSIF coalesce(change.period_start, '-infinity') < m.remapped_at THEN
+        billed_by := least(change.at, m.remapped_at);
+    END IF;
+    IF unshared > 0 AND billed_by IS NOT NULL THEN
+        IF w.reason <> 'approved' AND (SELECT begins FROM weir.period(change.tenant_key, w.meter, billed_by)) > change.period_start THEN
+            RETURN NULL; -- a renewal divides that time
+        END IF;
+        refunds := refunds || weir.new_reading(w.meter, change.kind, change.key, change.tenant_key, billed_by, change.dimensions, -unshared);
+    END IF;
+
+    FOR share IN
+        SELECT ctid AS place, * FROM weir.row_shares
+         WHERE (key, meter) = (change.key, w.meter) AND noted_at <= w.noted_at AND value > 0
+         ORDER BY noted_at DESC
+    LOOP
+        taken := least(to_refund, share.value);
+        refunds := refunds || weir.new_reading(w.meter, change.kind, change.key, share.tenant_key, share.at, share.dimensions, -taken);
+        UPDATE weir.row_shares SET value = value - taken, seen = seen - taken WHERE ctid = share.place;
+        to_refund := to_refund - taken;
+        EXIT WHEN to_refund = 0;
+    END LOOP;
+    RETURN refunds;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.measure_counter_change FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Reports whether SQL has a name as a whole word.
@@ -1769,6 +1920,26 @@ $function$;
 REVOKE ALL ON FUNCTION weir.parse_query FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Leaves the change of a counter to weir.measure_counter_change. change has the fall as its value, or 0. what is fell,
+-- emptied (it fell to almost 0), restarted (its row has moved on to a new period) or renamed (it has a new key).
+CREATE OR REPLACE FUNCTION weir.queue_counter_change(source text, old weir.reading, change weir.reading, what text, moment timestamp with time zone, handling text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, noted_at)
+    VALUES (source, change.meter,
+            CASE WHEN handling = 'loaded' AND change.value <> 0 THEN handling ELSE coalesce(change.reason, 'pending') END,
+            jsonb_build_object('key', old.key, 'tenant_key', change.tenant_key, 'value', change.value, 'cause', change.cause,
+                               'what', CASE WHEN change.reason IS NULL AND handling = 'usual' THEN what END,
+                               'transaction', pg_current_xact_id()),
+            jsonb_build_array(old, change), moment);
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.queue_counter_change FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Records the rows that a meter has set aside unread, in their order.
 CREATE OR REPLACE FUNCTION weir.read_again(m weir.followed_meters, reasons text[])
  RETURNS void
@@ -1864,7 +2035,11 @@ BEGIN
         lookup,
         excluded,
         paused,
-        unpriced], ', '));
+        unpriced,
+        format(E'(%s\n)::timestamptz', coalesce(sql ->> 'period_start', 'NULL')),
+        format(E'(%s\n)::timestamptz', coalesce(sql ->> 'period_end', 'NULL')),
+        'NULL' -- cause
+    ], ', '));
 END
 $function$;
 -- +goose StatementEnd
@@ -1931,6 +2106,7 @@ DECLARE
     earlier  weir.reading;
     entry    weir.reading;
     entries  weir.reading[];
+    marker   weir.reading; -- a change of 0
 BEGIN
     IF handling = 'moving' THEN
         RETURN;
@@ -1948,17 +2124,42 @@ BEGIN
             earlier := earlier_olds[i];
             IF old.value IS NULL AND (earlier.meter IS NULL OR earlier.value <> 0)
                OR earlier.value <> 0 AND new.value >= earlier.value THEN
-                new.reason := 'reset';
+                new.cause := 'first_value';
             END IF;
         END IF;
-        IF weir.withdraw_invalid(old) THEN
+
+        -- A row that moves on to a new period restarts: from 100 in March to 5 in April bills 5. If the two periods
+        -- overlap, only a fall proves that. With the same value, its dates were corrected, and a rise may be either.
+        IF old.period_start <> new.period_start AND (new.period_start >= old.period_end OR old.value IS DISTINCT FROM new.value) THEN
+            IF old.value = 0 THEN
+                PERFORM weir.queue_counter_change(source, old, old, 'restarted', moment, handling);
+            ELSIF new.period_start < old.period_end AND new.value > old.value THEN
+                new.cause := 'period_changed';
+            END IF;
+            CONTINUE WHEN new.paused;
             old := NULL;
+        ELSIF weir.withdraw_invalid(old) THEN
+            old := NULL;
+        ELSIF new.kind = 'period_counters' AND old.key <> new.key THEN
+            marker := new;
+            marker.value := 0;
+            PERFORM weir.queue_counter_change(source, old, marker, 'renamed', moment, handling);
+            old.key := new.key;
         END IF;
 
         FOREACH entry IN ARRAY weir.counter_difference(old, new) LOOP
-            entry.at := moment;
+            entry.at := weir.counter_time(entry, moment);
             CONTINUE WHEN entry.paused OR weir.bills_nothing(entry);
-            entries := entries || entry;
+            IF entry.cause IS NOT NULL THEN
+                entry.reason := 'reset';
+            END IF;
+            IF entry.kind IN ('period_counters', 'lifetime_counters') AND entry.value < 0 AND old.value > 0
+               AND weir.recordable(entry) THEN
+                PERFORM weir.queue_counter_change(source, old, entry,
+                                                  CASE WHEN weir.is_emptied(old, new) THEN 'emptied' ELSE 'fell' END, moment, handling);
+            ELSE
+                entries := entries || entry;
+            END IF;
         END LOOP;
     END LOOP;
     PERFORM weir.record_entries(source, entries, moment, handling, weir.late_changes_before(moment, cardinality(news)));
@@ -2206,6 +2407,9 @@ DECLARE
     billed weir.reading[];
 BEGIN
     FOREACH entry IN ARRAY coalesce(entries, '{}') LOOP
+        IF handling <> 'usual' AND handling IS DISTINCT FROM entry.reason THEN
+            entry.cause := NULL;
+        END IF;
         IF handling = 'approved' THEN
             entry.reason := NULL;
         ELSIF handling <> 'usual' THEN
@@ -2240,15 +2444,18 @@ BEGIN
     SELECT tenant_key, meter, value, at, dimensions, key FROM unnest(billed);
 
     -- A row can't tell later what it has cost if its mapping has a lookup, or if it is older than its mapping.
+    -- Nor can the counter of a period tell when it has risen.
     WITH sharing AS MATERIALIZED (
         SELECT meter, remapped_at,
-               CASE WHEN weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
+               CASE WHEN mapping ->> 'kind' = 'period_counters'
+                      OR weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
                     THEN 'infinity' ELSE remapped_at END AS before
           FROM weir.followed_meters m
-         WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count')
+         WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count', 'period_counters')
     )
     INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
-    SELECT at, at, moment, (at < remapped_at) IS TRUE, meter, key, tenant_key, dimensions, value, value
+    SELECT greatest(at, period_end), at, moment, (at < remapped_at) IS TRUE,
+           meter, key, tenant_key, dimensions, value, value
       FROM unnest(billed) JOIN sharing USING (meter)
      WHERE EXISTS (SELECT FROM sharing WHERE before IS NOT NULL) AND at < before AND at > now() - interval '91 days';
 END
@@ -2271,7 +2478,7 @@ BEGIN
     FOREACH new IN ARRAY news LOOP
         IF new.kind LIKE '%counters' AND handling <> 'approved' THEN
             CONTINUE WHEN new.paused;
-            new.at := moment;
+            new.at := weir.counter_time(new, moment);
         END IF;
 
         IF handling = 'usual' THEN
@@ -2789,7 +2996,7 @@ SELECT format($part$
   FROM unnest(meters) m, jsonb_to_record(weir.mapping_sql(m))
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
        LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(mapping ->> 'tenant') OR weir.varies(mapping)) s (shared)
-HAVING bool_and(kind ~ 'sum|count')
+HAVING bool_and(kind ~ 'sum|count' AND kind <> 'period_counters')
 $function$;
 -- +goose StatementEnd
 
@@ -2907,6 +3114,46 @@ BEGIN
     DELETE FROM weir.row_differences d
      USING weir.repeated_usage t
      WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment) AND (d.pass, d.key, d.at) = (c.pass, t.key, t.at);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Lists what weir.configure would end or replace. A row with a source stands for a meter that it would remove.
+CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
+ RETURNS TABLE(change text, source text, meter text)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_column
+BEGIN
+    -- An entry's name is part of its rows' keys.
+    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
+                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
+      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
+     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
+       AND tgrelid = to_regclass(value -> meter ->> 'table');
+    IF FOUND THEN
+        RAISE EXCEPTION '%', change;
+    END IF;
+    RETURN QUERY
+    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
+      FROM weir.followed_meters
+     WHERE settings ? 'tables'
+       AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
+           IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
+     UNION
+    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
+                  substr(view, 8), t #>> '{}'), NULL, NULL
+      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
+     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
+     UNION
+    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
+           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
+      FROM pg_views
+     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
+     ORDER BY 1;
 END
 $function$;
 -- +goose StatementEnd
@@ -3068,6 +3315,17 @@ END
 $$;
 -- +goose StatementEnd
 
+-- +goose StatementBegin
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM weir.followed_meters WHERE mapping ->> 'kind' IN ('period_counters', 'lifetime_counters')) THEN
+        RAISE EXCEPTION 'the earlier schema knows no day, period or lifetime_counters: apply usage.tables without them first';
+    END IF;
+    PERFORM weir.record_postponed();
+END
+$$;
+-- +goose StatementEnd
+
 ALTER TABLE weir.waiting_usage ALTER id DROP DEFAULT;
 ALTER TABLE weir.waiting_usage ALTER id ADD GENERATED ALWAYS AS IDENTITY;
 SELECT setval('weir.waiting_usage_id_seq', max(id)) FROM weir.waiting_usage;
@@ -3083,11 +3341,14 @@ DROP FUNCTION IF EXISTS weir.bills_nothing;
 DROP FUNCTION IF EXISTS weir.change_of_sum;
 DROP FUNCTION IF EXISTS weir.check_trigger_owner;
 DROP FUNCTION IF EXISTS weir.counter_difference;
+DROP FUNCTION IF EXISTS weir.counter_time;
 DROP FUNCTION IF EXISTS weir.create_trigger_function;
 DROP FUNCTION IF EXISTS weir.difference_readings;
 DROP FUNCTION IF EXISTS weir.drifting_meters;
 DROP FUNCTION IF EXISTS weir.event_difference;
+DROP FUNCTION IF EXISTS weir.find_counter_resets;
 DROP FUNCTION IF EXISTS weir.is_citext;
+DROP FUNCTION IF EXISTS weir.is_emptied;
 DROP FUNCTION IF EXISTS weir.is_new_row;
 DROP FUNCTION IF EXISTS weir.late_changes_before;
 DROP FUNCTION IF EXISTS weir.mapping_pieces;
@@ -3095,6 +3356,7 @@ DROP FUNCTION IF EXISTS weir.mapping_sql;
 DROP FUNCTION IF EXISTS weir.may_meet_relay;
 DROP FUNCTION IF EXISTS weir.measurable;
 DROP FUNCTION IF EXISTS weir.measure_change;
+DROP FUNCTION IF EXISTS weir.measure_counter_change;
 DROP FUNCTION IF EXISTS weir.mentions;
 DROP FUNCTION IF EXISTS weir.missing_grants;
 DROP FUNCTION IF EXISTS weir.named_objects;
@@ -3103,6 +3365,7 @@ DROP FUNCTION IF EXISTS weir.next_id;
 DROP FUNCTION IF EXISTS weir.note_rows;
 DROP FUNCTION IF EXISTS weir.note_unbilled_row;
 DROP FUNCTION IF EXISTS weir.parse_query;
+DROP FUNCTION IF EXISTS weir.queue_counter_change;
 DROP FUNCTION IF EXISTS weir.reading_sql;
 DROP FUNCTION IF EXISTS weir.readings_sql;
 DROP FUNCTION IF EXISTS weir.record_changed_counters;
@@ -4912,6 +5175,45 @@ BEGIN
     DELETE FROM weir.row_differences d
      USING weir.repeated_usage t
      WHERE (t.source, t.meter, t.taken_at) = (m.source, m.meter, moment) AND (d.pass, d.key, d.at) = (c.pass, t.key, t.at);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
+ RETURNS TABLE(change text, source text, meter text)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_column
+BEGIN
+    -- An entry's name is part of its rows' keys.
+    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
+                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
+      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
+     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
+       AND tgrelid = to_regclass(value -> meter ->> 'table');
+    IF FOUND THEN
+        RAISE EXCEPTION '%', change;
+    END IF;
+    RETURN QUERY
+    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
+      FROM weir.followed_meters
+     WHERE settings ? 'tables'
+       AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')
+           IS DISTINCT FROM replace(mapping ->> 'kind', 'restarting_', '')
+     UNION
+    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
+                  substr(view, 8), t #>> '{}'), NULL, NULL
+      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
+     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
+     UNION
+    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
+           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
+      FROM pg_views
+     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
+     ORDER BY 1;
 END
 $function$;
 -- +goose StatementEnd

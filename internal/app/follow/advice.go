@@ -187,10 +187,6 @@ var reasons = map[string]reason{
 				what:   "counters rose while their period changed to one that doesn't follow it",
 				advice: "Billing takes that for a restart. If only the period's dates were corrected, dismiss it.",
 			},
-			"untraced_fall": {
-				what:   "counters fell, and weir can't tell in which billing period that usage was billed",
-				advice: "Billing refunds the fall. If you refund it by hand, or no refund is due, dismiss it.",
-			},
 			"many_fell": {
 				what:   "many counters fell at once",
 				advice: "If a reset or a data migration has lowered them, dismiss it. Bill it if the amounts are right.",

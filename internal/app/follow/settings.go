@@ -29,7 +29,15 @@ type Table struct {
 	Table string `yaml:"table"`
 	// What the rows are. events (the default): a change is billed at the row's time. counters: it is billed when it
 	// happens, and a fall to almost 0 is set aside. restarting_counters: after a fall, they count from 0.
-	Rows string `yaml:"rows" oneof:"events counters restarting_counters"`
+	// lifetime_counters: they are never reset, so every fall is a refund.
+	Rows string `yaml:"rows" oneof:"events counters restarting_counters lifetime_counters"`
+	// SQL of the date that a counter's row is for. While it stays the same, every fall is a refund, and a change after
+	// that day is dated inside it. A row that gets a later day counts from 0.
+	Day string `yaml:"day"`
+	// SQL of the time at which the period of a counter's row begins. With period_end, it works like day.
+	PeriodStart string `yaml:"period_start"`
+	// SQL of the first moment after that period, as in month + interval '1 month'.
+	PeriodEnd string `yaml:"period_end"`
 	// SQL of a row's tenant. In all SQL here, other tables, functions and types need their schema.
 	Tenant string `yaml:"tenant"`
 	// SQL of an event's time, which must not move.
@@ -91,6 +99,9 @@ func (s Settings) Validate() error {
 		wrong.Check(t.Tenant != "", at+".tenant", "is missing: name the column that says whose row it is")
 		wrong.Check((t.At == "") == t.counters(), at+".at", "events need a time, and counters have none")
 		wrong.Check(!s.NeedsCounters(name), at+".at", "moves with each change: name a time that stays, or set rows to counters")
+		wrong.Check(t.Day+t.PeriodStart == "" || t.Rows == "counters", at+".rows", "set it to counters, which day and period_start are for")
+		wrong.Check(t.Day == "" || t.PeriodStart == "", at+".day", "says the same as period_start: keep one of them")
+		wrong.Check((t.PeriodStart == "") == (t.PeriodEnd == ""), at+".period_end", "a period needs both period_start and period_end")
 		wrong.Check(place.MatchString(t.TimeZone), at+".time_zone", "write UTC, or a place such as Europe/Paris")
 		wrong.Check(len(t.Meters) > 0, at+".meters", "is missing: name a meter, or remove the table")
 		for meter, m := range sorted.Map(t.Meters) {
@@ -124,6 +135,9 @@ type mapping struct {
 	Dimensions string    `json:"dimensions"`
 	Key        string    `json:"key,omitempty"` // "": the row's primary key
 	Since      time.Time `json:"since,omitzero"`
+
+	PeriodStart string `json:"period_start,omitempty"`
+	PeriodEnd   string `json:"period_end,omitempty"`
 }
 
 func (s Settings) mapping(name, meter string) mapping {
@@ -145,6 +159,14 @@ func (s Settings) mapping(name, meter string) mapping {
 		m.Value = "coalesce(" + strings.ReplaceAll(m.Value, "+", ", 0) + coalesce(") + ", 0)"
 	}
 	switch {
+	case t.Day != "":
+		m.Kind = "period_counters"
+		m.PeriodStart = "(" + t.Day + "\n)::date"
+		m.PeriodEnd = m.PeriodStart + " + 1"
+	case t.PeriodStart != "":
+		m.Kind = "period_counters"
+		m.PeriodStart = t.PeriodStart
+		m.PeriodEnd = t.PeriodEnd
 	case t.counters():
 		m.Kind = t.Rows
 	case t.Until != "":

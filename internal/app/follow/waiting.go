@@ -90,6 +90,7 @@ const describedSQL = `
                 WHEN reason = 'unknown' AND (source, meter) IN (SELECT source, meter FROM weir.followed_meters
                                                                  WHERE mapping ->> 'kind' LIKE '%counters') THEN 'counter_gap'
                 WHEN reason = 'unknown' THEN 'wider_filter'
+                WHEN reason = 'untraced' AND was -> 0 ->> 'kind' = 'period_counters' THEN 'untraced_fall'
                 WHEN reason = 'untraced' AND (was -> 0 ->> 'at')::timestamptz < noted_at - interval '90 days' THEN 'too_old'
                 WHEN reason = 'untraced' AND was -> 2 IS NOT NULL THEN 'earlier_settings'
                 ELSE '' END AS cause

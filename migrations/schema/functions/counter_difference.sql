@@ -1,4 +1,4 @@
--- Returns the entries that the change of a counter bills. An entry with a reason waits for a person.
+-- Returns the entries that the change of a counter bills. An entry with a cause waits for a person.
 --
 --                          counters                 restarting_counters
 --   100 → 130              30                       30
@@ -6,11 +6,15 @@
 --   100 → 1                -99 waits: a reset?      1
 --   100 leaves the filter  -100 waits: a pause?     nothing
 --   100 enters the filter  100 waits                nothing
+--
+-- Counters that name their period, and lifetime_counters, are like counters, but 100 → 1 is a refund.
 CREATE OR REPLACE FUNCTION weir.counter_difference(old weir.reading, new weir.reading)
  RETURNS weir.reading[]
  LANGUAGE plpgsql
  IMMUTABLE
 AS $function$
+DECLARE
+    may_be_reset boolean := new.kind <> 'lifetime_counters' AND new.period_start IS NULL;
 BEGIN
     IF old.paused AND new.paused THEN
         RETURN '{}';
@@ -21,7 +25,7 @@ BEGIN
             IF new.paused THEN
                 RETURN '{}';
             ELSIF new.value > old.value / 2 THEN
-                new.reason := 'reset';
+                new.cause := 'small_fall';
             END IF;
             old.value := 0;
         END IF;
@@ -30,10 +34,12 @@ BEGIN
             new.value := 0;
         ELSIF old.paused AND old.value <> 0 THEN
             old.value := 0;
-            new.reason := 'reset';
+            new.cause := 'entered_filter';
         END IF;
-        IF old.value > 0 AND coalesce(new.value, 0) BETWEEN 0 AND old.value / 100 THEN
-            new.reason := 'reset';
+        IF old.value > 0 AND new.paused THEN
+            new.cause := 'left_filter';
+        ELSIF weir.is_emptied(old, new) AND may_be_reset THEN
+            new.cause := 'fell_to_zero';
         END IF;
     END IF;
     new.paused := false;

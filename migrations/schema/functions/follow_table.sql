@@ -66,6 +66,12 @@ BEGIN
         END IF;
         m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
                             coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', weir.mapping_sql(m) ->> 'at')));
+        IF shared ->> 'kind' = 'period_counters' THEN -- each period of a row has its own key, as in quotas:7@2026-03-01T00:00:00
+            m.row_key := format(
+                E'concat(left(concat_ws('':'', %L, %s), 230), ''@'', to_char((%s\n)::timestamptz, ''YYYY-MM-DD"T"HH24:MI:SS''))', name,
+                coalesce(keys, format(E'md5(concat(weir_tenant, (%s\n)::jsonb))', weir.mapping_sql(m) ->> 'dimensions')),
+                weir.mapping_sql(m) ->> 'period_start');
+        END IF;
         SELECT jsonb_object_agg(attname, attnum) INTO m.columns
           FROM pg_attribute, weir.mapping_pieces(weir.mapping_sql(m) || jsonb_build_object('id', keys))
          WHERE attrelid = target AND attnum > 0 AND weir.mentions(sql, attname);

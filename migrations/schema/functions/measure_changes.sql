@@ -1,4 +1,4 @@
--- Measures the changes of summed events in their order, and reports whether it has stopped at the limit. A change waits
+-- Measures the changes of sums and counters in their order, and reports whether it has stopped at the limit. A change waits
 -- with an earlier one of its row. What a trigger has posted in advance is corrected, or taken back while it waits.
 CREATE OR REPLACE FUNCTION weir.measure_changes(most integer)
  RETURNS boolean
@@ -39,10 +39,12 @@ BEGIN
         UPDATE weir.followed_meters SET shared_from = m.shared_from WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
 
+    PERFORM weir.find_counter_resets();
     FOR w IN
         SELECT c.*
           FROM weir.waiting_usage c
          WHERE reason IN ('posted', 'pending', 'approved', 'moving')
+           AND usage ->> 'what' IS NULL -- or it has come after weir.find_counter_resets
            AND (source, meter) NOT IN (SELECT source, meter FROM weir.followed_meters WHERE unread IS NOT NULL)
            AND NOT EXISTS (SELECT FROM weir.waiting_usage -- an unread row may be the same one
                             WHERE columns IS NOT NULL AND (source, meter) = (c.source, c.meter) AND noted_at < c.noted_at)
@@ -53,7 +55,13 @@ BEGIN
          WHERE usage ->> 'key' = w.was -> 0 ->> 'key' COLLATE "C" AND meter = w.meter
            AND (noted_at < w.noted_at) IS TRUE -- only the key's index helps
          ORDER BY noted_at, id LIMIT 1;
-        bill := CASE WHEN hold IS NULL THEN weir.measure_change(m, w) END;
+        IF hold IS NOT NULL THEN
+            bill := NULL;
+        ELSIF w.was -> 1 ->> 'kind' LIKE '%counters' THEN
+            bill := weir.measure_counter_change(m, w);
+        ELSE
+            bill := weir.measure_change(m, w);
+        END IF;
         IF bill IS NULL THEN
             hold := CASE WHEN hold IS NULL THEN 'untraced' WHEN hold IN ('old', 'loaded', 'untraced') THEN hold ELSE 'pending' END;
             CONTINUE WHEN w.reason IN (hold, 'moving');

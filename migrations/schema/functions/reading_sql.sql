@@ -57,6 +57,10 @@ BEGIN
         lookup,
         excluded,
         paused,
-        unpriced], ', '));
+        unpriced,
+        format(E'(%s\n)::timestamptz', coalesce(sql ->> 'period_start', 'NULL')),
+        format(E'(%s\n)::timestamptz', coalesce(sql ->> 'period_end', 'NULL')),
+        'NULL' -- cause
+    ], ', '));
 END
 $function$;

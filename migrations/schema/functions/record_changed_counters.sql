@@ -11,6 +11,7 @@ DECLARE
     earlier  weir.reading;
     entry    weir.reading;
     entries  weir.reading[];
+    marker   weir.reading; -- a change of 0
 BEGIN
     IF handling = 'moving' THEN
         RETURN;
@@ -28,17 +29,42 @@ BEGIN
             earlier := earlier_olds[i];
             IF old.value IS NULL AND (earlier.meter IS NULL OR earlier.value <> 0)
                OR earlier.value <> 0 AND new.value >= earlier.value THEN
-                new.reason := 'reset';
+                new.cause := 'first_value';
             END IF;
         END IF;
-        IF weir.withdraw_invalid(old) THEN
+
+        -- A row that moves on to a new period restarts: from 100 in March to 5 in April bills 5. If the two periods
+        -- overlap, only a fall proves that. With the same value, its dates were corrected, and a rise may be either.
+        IF old.period_start <> new.period_start AND (new.period_start >= old.period_end OR old.value IS DISTINCT FROM new.value) THEN
+            IF old.value = 0 THEN
+                PERFORM weir.queue_counter_change(source, old, old, 'restarted', moment, handling);
+            ELSIF new.period_start < old.period_end AND new.value > old.value THEN
+                new.cause := 'period_changed';
+            END IF;
+            CONTINUE WHEN new.paused;
             old := NULL;
+        ELSIF weir.withdraw_invalid(old) THEN
+            old := NULL;
+        ELSIF new.kind = 'period_counters' AND old.key <> new.key THEN
+            marker := new;
+            marker.value := 0;
+            PERFORM weir.queue_counter_change(source, old, marker, 'renamed', moment, handling);
+            old.key := new.key;
         END IF;
 
         FOREACH entry IN ARRAY weir.counter_difference(old, new) LOOP
-            entry.at := moment;
+            entry.at := weir.counter_time(entry, moment);
             CONTINUE WHEN entry.paused OR weir.bills_nothing(entry);
-            entries := entries || entry;
+            IF entry.cause IS NOT NULL THEN
+                entry.reason := 'reset';
+            END IF;
+            IF entry.kind IN ('period_counters', 'lifetime_counters') AND entry.value < 0 AND old.value > 0
+               AND weir.recordable(entry) THEN
+                PERFORM weir.queue_counter_change(source, old, entry,
+                                                  CASE WHEN weir.is_emptied(old, new) THEN 'emptied' ELSE 'fell' END, moment, handling);
+            ELSE
+                entries := entries || entry;
+            END IF;
         END LOOP;
     END LOOP;
     PERFORM weir.record_entries(source, entries, moment, handling, weir.late_changes_before(moment, cardinality(news)));

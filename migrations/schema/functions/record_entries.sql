@@ -9,6 +9,9 @@ DECLARE
     billed weir.reading[];
 BEGIN
     FOREACH entry IN ARRAY coalesce(entries, '{}') LOOP
+        IF handling <> 'usual' AND handling IS DISTINCT FROM entry.reason THEN
+            entry.cause := NULL;
+        END IF;
         IF handling = 'approved' THEN
             entry.reason := NULL;
         ELSIF handling <> 'usual' THEN
@@ -43,15 +46,18 @@ BEGIN
     SELECT tenant_key, meter, value, at, dimensions, key FROM unnest(billed);
 
     -- A row can't tell later what it has cost if its mapping has a lookup, or if it is older than its mapping.
+    -- Nor can the counter of a period tell when it has risen.
     WITH sharing AS MATERIALIZED (
         SELECT meter, remapped_at,
-               CASE WHEN weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
+               CASE WHEN mapping ->> 'kind' = 'period_counters'
+                      OR weir.has_lookup(concat_ws(' ', mapping ->> 'tenant', mapping ->> 'value', mapping ->> 'where'))
                     THEN 'infinity' ELSE remapped_at END AS before
           FROM weir.followed_meters m
-         WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count')
+         WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count', 'period_counters')
     )
     INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
-    SELECT at, at, moment, (at < remapped_at) IS TRUE, meter, key, tenant_key, dimensions, value, value
+    SELECT greatest(at, period_end), at, moment, (at < remapped_at) IS TRUE,
+           meter, key, tenant_key, dimensions, value, value
       FROM unnest(billed) JOIN sharing USING (meter)
      WHERE EXISTS (SELECT FROM sharing WHERE before IS NOT NULL) AND at < before AND at > now() - interval '91 days';
 END

@@ -12,7 +12,7 @@ BEGIN
     FOREACH new IN ARRAY news LOOP
         IF new.kind LIKE '%counters' AND handling <> 'approved' THEN
             CONTINUE WHEN new.paused;
-            new.at := moment;
+            new.at := weir.counter_time(new, moment);
         END IF;
 
         IF handling = 'usual' THEN

@@ -66,5 +66,5 @@ SELECT format($part$
   FROM unnest(meters) m, jsonb_to_record(weir.mapping_sql(m))
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
        LATERAL (SELECT kind IN ('sum', 'count') AND weir.has_lookup(mapping ->> 'tenant') OR weir.varies(mapping)) s (shared)
-HAVING bool_and(kind ~ 'sum|count')
+HAVING bool_and(kind ~ 'sum|count' AND kind <> 'period_counters')
 $function$;

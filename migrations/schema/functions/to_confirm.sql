@@ -20,8 +20,8 @@ BEGIN
     SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
       FROM weir.followed_meters
      WHERE settings ? 'tables'
-       AND replace(settings #>> ARRAY['tables', source, meter, 'kind'], 'restarting_', '')
-           IS DISTINCT FROM replace(mapping ->> 'kind', 'restarting_', '')
+       AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
+           IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
      UNION
     SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
                   substr(view, 8), t #>> '{}'), NULL, NULL

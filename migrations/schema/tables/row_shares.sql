@@ -1,5 +1,6 @@
 -- Who was billed how much for an event of a followed table, where the row itself can't tell: the mapping has a lookup,
 -- the settings have changed, or a change wasn't billed. Triggers only insert here, so they conflict with nobody.
+-- The counter of a period has a share for each rise, whose row_at is the period's end.
 CREATE TABLE weir.row_shares (
     row_at     timestamptz NOT NULL,                                         -- with meter and key, names the row
     at         timestamptz,                                                  -- of the usage
