@@ -149,7 +149,10 @@ func TestInitBillsAPeriodsCounter(t *testing.T) {
 		INSERT INTO teams SELECT n, 'cus_' || n FROM generate_series(1, 3) n;
 		INSERT INTO usage_reports SELECT 1, 5, now() FROM generate_series(1, 90);
 		INSERT INTO team_usage SELECT id, current_date - 9, current_date + 9, 40, now() - interval '9 days' FROM teams`, "")
-	c.run("init", "--old-job=no", "--apply").wants(exitOK, "rows: counters", "Unsure:")
+	c.run("init", "--period-start=cycle_start").wants(exitUsage, "--period-end")
+	c.run("init", "--day=cycle_start", "--rows=events").wants(exitUsage, "--rows counters")
+	c.run("init", "--day=credits_used").wants(exitUsage, "--day")
+	c.run("init", "--old-job=no", "--apply").wants(exitOK, "period_end: cycle_end + 1", "Unsure:")
 	c.run("init", "--old-job=no", "--apply", "--table=team_usage").wants(exitOK)
 	db.Exec(t, `UPDATE team_usage SET credits_used = 200 WHERE team_id = 1`)
 	c.run("test", "billed", "--json").wants(exitOK, `"160"`)

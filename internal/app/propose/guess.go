@@ -184,6 +184,12 @@ func (p *Proposal) findTime(c catalog) error {
 		}
 		p.Final = cmp.Or(p.Final, final)
 	}
+	if p.Day+p.PeriodStart != "" {
+		at = cmp.Or(p.table.column(p.Day+p.PeriodStart), p.table.periodColumn())
+		if at != nil && !strings.HasPrefix(at.Kind, "timestamp") && p.TimeZone == "" {
+			p.Note("Days begin at midnight in UTC. If %s goes by another zone, name it with --time-zone.", at.Name)
+		}
+	}
 	zoneless := at != nil && at.Kind == "timestamp"
 	// Rails and Prisma write timestamps in UTC, whatever the server's zone is.
 	if zoneless && cmp.Or(c.table("ar_internal_metadata"), c.table("_prisma_migrations")) != nil {

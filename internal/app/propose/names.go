@@ -62,8 +62,9 @@ var (
 var (
 	totalsName = regexp.MustCompile(
 		`hourly|daily|weekly|monthly|summar|counter|rollup|aggregat|cumulat|(stats|totals|counts)$`)
-	logTable  = regexp.MustCompile(`(event|log|request|call)s?$`)
-	resetName = regexp.MustCompile(
+	logTable     = regexp.MustCompile(`(event|log|request|call)s?$`)
+	lifetimeName = regexp.MustCompile(`lifetime|all_time|cumulat`)
+	resetName    = regexp.MustCompile(
 		`(^|_)(resets?|renews?)(_|$)|(this|current)_(month|period|cycle)|^monthly_|_today$`)
 	updateName   = regexp.MustCompile(`updated|modified`)
 	eventIDName  = regexp.MustCompile(`^(request|event|message|run|job|execution|trace|call|transaction)_(id|key)$`)
@@ -92,6 +93,12 @@ var (
 	periodName = regexp.MustCompile(`^((usage|billing|stats?|report|metric|time|year|period|bucket|current)_)?` +
 		`(date|day|hour|week|month|period|cycle|bucket)(_(key|utc|year|bucket|date))?$`)
 	yearName = regexp.MustCompile(`^((usage|billing|period)_)?year$`)
+	hourName = regexp.MustCompile(`^hour(_of_day)?$`)
+	dayName  = regexp.MustCompile(`^day(_of_month)?$`)
+	unitName = regexp.MustCompile(`hour|daily|day|week|month`)
+	// lengthName is a column that lets one table have periods of several lengths.
+	lengthName = regexp.MustCompile(
+		`^(granularity|resolution|interval|period|(period|window|bucket)_(type|size|unit))$`)
 )
 
 // Tenants and customers.

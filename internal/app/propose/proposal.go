@@ -19,24 +19,27 @@ import (
 
 // Answers are the flags of weir init. A proposal fills in those that are empty.
 type Answers struct {
-	Table      string  `json:"table"`
-	Source     string  `json:"name,omitempty"`
-	Meters     []Meter `json:"meters"`
-	Aggregate  string  `json:"aggregate,omitempty"`
-	Tenant     string  `json:"tenant"`
-	Customer   string  `json:"customer,omitempty"`
-	View       string  `json:"customers_from,omitempty"`
-	At         string  `json:"at"`
-	Until      string  `json:"until,omitempty"`
-	Rows       string  `json:"rows,omitempty"`
-	TimeZone   string  `json:"time_zone,omitempty"`
-	Where      string  `json:"where,omitempty"`
-	Final      string  `json:"final,omitempty"`
-	Since      string  `json:"since,omitempty"`
-	WriteOff   string  `json:"write_off_up_to,omitempty"`
-	Unprorated string  `json:"unprorated,omitempty"`
-	Uninvoiced string  `json:"uninvoiced,omitempty"`
-	OldJob     string  `json:"old_job"`
+	Table       string  `json:"table"`
+	Source      string  `json:"name,omitempty"`
+	Meters      []Meter `json:"meters"`
+	Aggregate   string  `json:"aggregate,omitempty"`
+	Tenant      string  `json:"tenant"`
+	Customer    string  `json:"customer,omitempty"`
+	View        string  `json:"customers_from,omitempty"`
+	At          string  `json:"at"`
+	Until       string  `json:"until,omitempty"`
+	Rows        string  `json:"rows,omitempty"`
+	Day         string  `json:"day,omitempty"`
+	PeriodStart string  `json:"period_start,omitempty"`
+	PeriodEnd   string  `json:"period_end,omitempty"`
+	TimeZone    string  `json:"time_zone,omitempty"`
+	Where       string  `json:"where,omitempty"`
+	Final       string  `json:"final,omitempty"`
+	Since       string  `json:"since,omitempty"`
+	WriteOff    string  `json:"write_off_up_to,omitempty"`
+	Unprorated  string  `json:"unprorated,omitempty"`
+	Uninvoiced  string  `json:"uninvoiced,omitempty"`
+	OldJob      string  `json:"old_job"`
 
 	Convert bool `json:"-"`
 	ByMark  bool `json:"-"` // the installation attaches its tables, as release 0.4.0 did
@@ -116,7 +119,7 @@ func (a Answers) pairs() (pairs []string) {
 	args := slices.Concat(
 		Flags("--table", a.Table, "--tenant", a.Tenant, "--customer", a.Customer, "--customers-from", a.View),
 		Flags("--at", a.At, "--until", a.Until, "--rows", a.Rows),
-		a.RowFlags(),
+		Flags("--day", a.Day, "--period-start", a.PeriodStart, "--period-end", a.PeriodEnd), a.RowFlags(),
 		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced),
 		Flags("--aggregate", a.Aggregate, "--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
 	for pair := range slices.Chunk(args, 2) {

@@ -105,7 +105,7 @@ func TestTableWithTheUsageWins(t *testing.T) {
 
 func TestKindOfRows(t *testing.T) {
 	app := newApplication(t)
-	const period = "--rows counters"
+	const period = "--rows counters --period-start period_start --period-end period_end"
 	for name, c := range map[string]struct {
 		table, columns, then string // each table also has id, team_id and created_at
 		want                 string
@@ -115,10 +115,10 @@ func TestKindOfRows(t *testing.T) {
 			columns: "period_start timestamptz, period_end timestamptz, calls int, UNIQUE (team_id, period_start)"},
 		"a period without a key": {table: "usage", want: period, unsure: true,
 			columns: "period_start timestamptz, period_end timestamptz, calls int"},
-		"a row that moves on": {table: "quotas", want: period, unsure: true,
+		"a row that moves on": {table: "quotas", want: period,
 			columns: "period_start timestamptz, period_end timestamptz, used int, UNIQUE (team_id)"},
 		"a key with an expression": {table: "usage", columns: "day date, model text, calls int",
-			then: "CREATE UNIQUE INDEX ON usage (team_id, day, coalesce(model, ''))", want: "--rows counters"},
+			then: "CREATE UNIQUE INDEX ON usage (team_id, day, coalesce(model, ''))", want: "--rows counters --day day"},
 		"events that name their period": {table: "usage", columns: "period_start date, calls int", unsure: true,
 			then: "INSERT INTO usage SELECT n, 1, now(), now(), 1 FROM generate_series(1, 9) n", want: "--at created_at"},
 		"events with a key": {table: "usage", want: "--at created_at",
@@ -131,7 +131,7 @@ func TestKindOfRows(t *testing.T) {
 		"a reset": {table: "usage", columns: "calls int, resets_at timestamptz",
 			want: "--rows restarting_counters", unsure: true},
 		"no reset": {table: "usage", columns: "lifetime_calls int, UNIQUE (team_id)",
-			want: "--rows counters", unsure: true},
+			want: "--rows lifetime_counters", unsure: true},
 		"rows that change for days": {table: "usage", columns: "calls int, updated_at timestamptz", unsure: true,
 			then: "INSERT INTO usage VALUES (1, 1, now() - interval '9 days', 160, now())", want: "--rows counters"},
 		"updates in the statistics": {table: "usage", columns: "calls int", want: "--rows counters", unsure: true,
@@ -153,6 +153,46 @@ func TestKindOfRows(t *testing.T) {
 			shape.setShape(p.Answers)
 			if shape.flags() != c.want || p.unsureAbout("rows") != c.unsure {
 				t.Errorf("got %s, and the questions %+v", shape.flags(), p.Unsure)
+			}
+		})
+	}
+}
+
+// However a row writes its period, the proposed SQL gives the first day and the day after the last, or nothing.
+func TestPeriods(t *testing.T) {
+	app := newApplication(t)
+	const day = "2026-03-05 2026-03-06"
+	const month = "2026-03-01 2026-04-01"
+	for columns, want := range map[string]string{
+		`date '2026-03-05' AS "usageDate"`:                                             day,
+		`'2026-03-05' AS date`:                                                         day,
+		`timestamp '2026-03-05' AS day`:                                                day,
+		`timestamptz '2026-03-05 12:00Z' AS day`:                                       day,
+		`date '2026-03-01' AS month`:                                                   month,
+		`'2026-03' AS billing_period`:                                                  month,
+		`202603 AS year_month`:                                                         month,
+		`2026 AS year, 3 AS month`:                                                     month,
+		`date '2026-03-01' AS start_date, date '2026-03-31' AS end_date`:               month,
+		`date '2026-03-01' AS cycle_start, date '2026-04-01' AS cycle_end`:             month,
+		`timestamp '2026-03-01' AS period_start, timestamp '2026-03-31' AS period_end`: month,
+		`date '2026-03-05' AS period_start`:                                            "",
+		`date '2026-03-01' AS date, 'month' AS granularity`:                            "",
+		`'March' AS month`:                                                             "",
+		`'2026-03' AS week`:                                                            "",
+		`2026 AS year, 0 AS month`:                                                     "",
+	} {
+		t.Run(columns, func(t *testing.T) {
+			app.create(t, `CREATE TABLE usage AS SELECT 1 AS team_id, 160 AS calls, `+columns)
+			p := app.propose(t, Answers{}, Site{})
+			switch f := p.Followed; {
+			case f.Rows != "counters":
+				t.Errorf("got %+v", f)
+			case f.Day != "":
+				app.finds(t, "SELECT concat_ws(' ', "+f.Day+", "+f.Day+" + 1) FROM public.usage", want)
+			case f.PeriodStart != "":
+				app.finds(t, "SELECT ("+f.PeriodStart+")::date || ' ' || ("+f.PeriodEnd+")::date FROM public.usage", want)
+			case want != "" || !p.mentions("--period-start"):
+				t.Errorf("got no period, and the notes %q", p.Notes)
 			}
 		})
 	}
@@ -241,7 +281,7 @@ func TestWhatIsSetUpStays(t *testing.T) {
 	app := newApplication(t)
 	app.create(t, renders+dailyUsage)
 	p := app.propose(t, Answers{}, Site{Followed: map[string]follow.Table{"daily_usage": {Rows: "counters"}}})
-	if p.Table != "public.daily_usage" || len(p.Unsure) > 0 {
+	if p.Table != "public.daily_usage" || p.Day != "" || len(p.Unsure) > 0 || !p.mentions("--day day") {
 		t.Errorf("got %+v", p)
 	}
 }

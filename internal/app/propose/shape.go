@@ -11,12 +11,16 @@ import (
 // findShape chooses between events, counters, and rows that run from a start to an end. The flags may say which, and so
 // does an entry that the table has already.
 func (p *Proposal) findShape(ctx context.Context, c catalog) {
+	if p.Day+p.PeriodStart != "" {
+		p.Rows = cmp.Or(p.Rows, "counters")
+	}
 	old, exists := p.site.Followed[p.entryName()]
 	switch {
 	case p.ByMark || p.Rows+p.At+p.Until+p.Since+p.Aggregate != "":
 		p.noteOtherShape(ctx, c)
 	case exists && old.Relation(p.entryName()) == p.TableSQL:
-		p.setShape(Answers{Rows: old.Rows, At: old.At, Until: old.Until})
+		p.setShape(Answers{Rows: old.Rows, At: old.At, Until: old.Until,
+			Day: old.Day, PeriodStart: old.PeriodStart, PeriodEnd: old.PeriodEnd})
 	default:
 		p.guessShape(ctx, c)
 	}
@@ -28,6 +32,9 @@ func (p *Proposal) findShape(ctx context.Context, c catalog) {
 		p.Note("A row is billed in one period. To divide its hours at a renewal, write --until %s --meter hours=1.",
 			end.Name)
 	}
+	if p.Rows == "counters" && p.Day+p.PeriodStart == "" {
+		p.noteNoPeriod(ctx, c)
+	}
 }
 
 func (a Answers) counters() bool { return strings.HasSuffix(a.Rows, "counters") }
@@ -36,13 +43,16 @@ func (p *Proposal) setShape(shape Answers) {
 	p.Rows = shape.Rows
 	p.At = shape.At
 	p.Until = shape.Until
+	p.Day = shape.Day
+	p.PeriodStart = shape.PeriodStart
+	p.PeriodEnd = shape.PeriodEnd
 }
 
 // noteOtherShape warns if the flags take counters for events, since what existing rows gain would never be billed.
 func (p *Proposal) noteOtherShape(ctx context.Context, c catalog) {
 	if p.table.keepsTotals() && !p.counters() && !c.repeatsPeriods(ctx, p.table) {
 		p.Note("%s seems to keep running totals. As events, existing rows bill nothing when they grow: "+
-			"to bill that, write %s, without --at, --since and --aggregate.", p.Table, "--rows counters")
+			"to bill that, write %s, without --at, --since and --aggregate.", p.Table, c.period(ctx, p.table).flags())
 	}
 }
 
@@ -59,16 +69,25 @@ func (p *Proposal) guessShape(ctx context.Context, c catalog) {
 	if shapes[chosen].Rows != "events" { // which is the default
 		p.setShape(shapes[chosen])
 	}
+	if end := p.table.periodEnd(); p.PeriodEnd != "" && end != nil && end.Kind == "date" {
+		p.Note("A period is taken to end at the midnight that begins %s. Otherwise correct --period-end.", p.PeriodEnd)
+	}
 }
 
 func describeShape(shape Answers) string {
 	switch {
 	case shape.Until != "":
 		return "something that runs, and is billed by the hour"
+	case shape.Day != "":
+		return "a day's total, which grows"
+	case shape.PeriodStart != "":
+		return "a period's total, which grows"
 	case shape.Rows == "counters":
 		return "a total that grows; if it falls to 0, weir asks you why"
 	case shape.Rows == "restarting_counters":
 		return "a total that falls only when it starts again from 0"
+	case shape.Rows == "lifetime_counters":
+		return "a total that is never reset, so each fall is a refund"
 	}
 	return "one use"
 }
@@ -116,16 +135,19 @@ func (t *table) isLog() bool {
 
 // counterShapes returns the kinds of counter that a table may have, the likeliest first.
 func (c catalog) counterShapes(ctx context.Context, t *table) []Answers {
-	plain := Answers{Rows: "counters"}
-	if t.inKey(t.periodColumn()) {
+	plain := c.period(ctx, t)
+	if plain.Day+plain.PeriodStart != "" || t.inKey(t.periodColumn()) {
 		return []Answers{plain}
 	}
 	restarting := Answers{Rows: "restarting_counters"}
+	lifetime := Answers{Rows: "lifetime_counters"}
 	switch {
 	case t.find("", resetName) != nil:
-		return []Answers{restarting, plain}
+		return []Answers{restarting, plain, lifetime}
+	case lifetimeName.MatchString(t.noun()) || len(t.numbers(lifetimeName)) > 0:
+		return []Answers{lifetime, plain, restarting}
 	}
-	return []Answers{plain, restarting}
+	return []Answers{plain, restarting, lifetime}
 }
 
 // keepsTotals reports whether a table's names and keys suggest that the application adds to its rows.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -56,12 +57,21 @@ func (p *Proposal) Follow(ctx context.Context, db attach.Queryer) (err error) {
 		return strings.ReplaceAll(given, p.TableSQL+".", alias+".")
 	}
 	p.Followed = follow.Table{Table: p.TableSQL, Rows: p.Rows, Tenant: sql(p.TenantSQL), At: sql(p.At),
+		Day: sql(p.Day), PeriodStart: sql(p.PeriodStart), PeriodEnd: sql(p.PeriodEnd),
 		Until: sql(p.Until), TimeZone: p.TimeZone, Where: sql(where), Meters: map[string]follow.Meter{}}
 	o := attach.Options{Meters: map[string]string{}, Where: where, TimeZone: cmp.Or(p.TimeZone, old.TimeZone),
 		Mapping: map[string]string{"tenant_key": p.TenantSQL, "at": cmp.Or(p.At, "now()"), "dimensions": "'{}'::jsonb"}}
 	for _, m := range p.Meters {
 		p.Followed.Meters[m.Name] = follow.Meter{Value: sql(m.Value), Since: since}
 		o.Meters[m.Name] = m.Value
+	}
+	times := Flags("--day", p.Followed.Day,
+		"--period-start", p.Followed.PeriodStart, "--period-end", p.Followed.PeriodEnd)
+	for pair := range slices.Chunk(times, 2) {
+		const query = "SELECT EXISTS (SELECT (%s\n)::timestamptz FROM %s LIMIT 0)"
+		if err := db.QueryRow(ctx, fmt.Sprintf(query, pair[1], p.TableSQL)).Scan(new(bool)); err != nil {
+			return action.Inputf("%s needs a date or a time: %s", pair[0], err.Error())
+		}
 	}
 	return cmp.Or(attach.Check(ctx, db, p.TableSQL, o), err)
 }
@@ -93,6 +103,7 @@ func (p *Proposal) addTable(usage *yaml.Node) (added bool) {
 	own := entry(entry(usage, "tables", "After a change, weir migrate up makes a database agree."), p.Entry, "")
 	if own.IsZero() {
 		for pair := range slices.Chunk(Flags("table", t.Table, "rows", t.Rows, "tenant", t.Tenant, "at", t.At,
+			"day", t.Day, "period_start", t.PeriodStart, "period_end", t.PeriodEnd,
 			"until", t.Until, "time_zone", t.TimeZone, "where", t.Where), 2) {
 			set(own, pair[0], pair[1], "")
 		}

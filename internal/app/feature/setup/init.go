@@ -57,7 +57,10 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.At, "at", "", "`column` or SQL of a row's time")
 	c.StringVar(&given.Until, "until", "", "`column` or SQL of a row's end, to bill the hours from --at until then")
 	c.StringVar(&given.Rows, "rows", "",
-		"`what` the rows are: events, counters or restarting_counters")
+		"`what` the rows are: events, counters, restarting_counters or lifetime_counters")
+	c.StringVar(&given.Day, "day", "", "`column` or SQL of the date that a counter's row is for")
+	c.StringVar(&given.PeriodStart, "period-start", "", "`column` or SQL of the start of a counter's period")
+	c.StringVar(&given.PeriodEnd, "period-end", "", "`column` or SQL of the first moment after that period")
 	c.BoolVar(&given.Convert, "convert", false, "write the settings that replace an attachment by mark")
 	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a timestamp that has none, such as America/Los_Angeles")
 	c.StringVar(&given.Where, "where", "", "count only the rows that meet this `condition`")
@@ -85,8 +88,14 @@ func check(a propose.Answers) error {
 		return action.Inputf("--old-job: write yes or no")
 	case !slices.Contains([]string{"", "sum", "max", "last"}, a.Aggregate):
 		return action.Inputf("--aggregate: write sum, max or last")
-	case !slices.Contains([]string{"", "events", "counters", "restarting_counters"}, a.Rows):
-		return action.Inputf("--rows: write events, counters or restarting_counters")
+	case !slices.Contains([]string{"", "events", "counters", "restarting_counters", "lifetime_counters"}, a.Rows):
+		return action.Inputf("--rows: write events, counters, restarting_counters or lifetime_counters")
+	case (a.PeriodStart == "") != (a.PeriodEnd == ""):
+		return action.Inputf("a period needs both --period-start and --period-end")
+	case a.Day != "" && a.PeriodStart != "":
+		return action.Inputf("--day and --period-start both say what a row is for: keep one of them")
+	case a.Day+a.PeriodStart != "" && (a.At+a.Until != "" || cmp.Or(a.Rows, "counters") != "counters"):
+		return action.Inputf("--day and --period-start are for --rows counters, which have no --at or --until")
 	case !quantity.MatchString(a.WriteOff):
 		return action.Inputf("--write-off-up-to: write a quantity, such as 1000")
 	case a.View != "" && a.Customer != "":
@@ -171,6 +180,12 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.AggregateOf(m), m.Value))
 	}
 	times := append([]string{cmp.Or(p.At, "that of the change")}, propose.Flags("until", p.Until, "in", p.TimeZone)...)
+	if p.Day != "" {
+		times[0] += ", within the day " + p.Day
+	}
+	if p.PeriodStart != "" {
+		times[0] += ", within the period from " + p.PeriodStart + " to " + p.PeriodEnd
+	}
 	t.Row("Time", strings.Join(times, " "))
 	t.Row("Tenant", p.TenantSQL)
 	t.Row("Customer", cmp.Or(p.Customer, p.View))
