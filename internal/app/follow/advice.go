@@ -164,8 +164,8 @@ var reasons = map[string]reason{
 		causes: map[string]cause{
 			"fell_to_zero": {
 				what: "counters fell to almost 0",
-				advice: "Billing refunds the fall. If the application has reset the counters, dismiss it, and set " +
-					"`rows: restarting_counters`.",
+				advice: "Billing refunds the fall. If the application has reset the counters, dismiss it. So that weir can tell by " +
+					"itself, set `day` or `period_start`, or `rows` to `restarting_counters` or `lifetime_counters`.",
 			},
 			"left_filter": {
 				what:   "counters no longer match `where`",
@@ -200,6 +200,10 @@ var reasons = map[string]reason{
 			advice: "Billing assumes that today's settings and tenants also held then.",
 		},
 		causes: map[string]cause{
+			"untraced_fall": {
+				what:   "counters fell, and weir can't tell in which billing period that usage was billed",
+				advice: "Billing refunds the fall. If you refund it by hand, or no refund is due, dismiss it.",
+			},
 			"too_old":          {what: "events were changed after more than 90 days, when weir had forgotten their cost"},
 			"earlier_settings": {what: "events were changed that earlier settings have billed, at a cost that weir can't tell"},
 		},

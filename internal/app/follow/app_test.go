@@ -56,8 +56,10 @@ func (a *app) must(err error) {
 	}
 }
 
-func (a *app) connect() *pgx.Conn {
-	conn, err := pgx.Connect(a.Context(), a.db.URL())
+func (a *app) connect() *pgx.Conn { return a.connectTo(a.db.URL()) }
+
+func (a *app) connectTo(url string) *pgx.Conn {
+	conn, err := pgx.Connect(a.Context(), url)
 	a.must(err)
 	a.Cleanup(func() { _ = conn.Close(a.Context()) })
 	return conn

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/effort"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -23,7 +24,18 @@ const (
 )
 
 // Each line of a script is SQL, new settings, a relay's upkeep or a person's decision, and after an arrow what is then billed.
-var scripts = map[string]struct{ tables, entry, lines string }{
+type script struct{ tables, entry, lines string }
+
+var scripts = map[string]script{
+	"a late time after a new tenant": {lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		follow tenant: lower(account), at: at, where: at IS NOT NULL, meters: {sum: {value: n}} → a 100
+		INSERT INTO jobs VALUES (2, 400, 'a', NULL); UPDATE jobs SET at = now() WHERE id = 2 → a 500
+		upkeep → a 500`},
+	"a comment in the filter": {tables: plans,
+		entry: `tenant: account, at: at, where: "ok /* isn't /* a */ table */ AND (SELECT paid FROM public.plans)", meters: {sum: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10); UPDATE plans SET paid = false; UPDATE jobs SET ok = id = 2 → a 110
+		upkeep → a 10`},
 	"changes": {lines: `
 		INSERT INTO jobs VALUES (1, 100), (2, NULL) → a 100
 		UPDATE jobs SET n = 1100 → a 2200
@@ -436,37 +448,40 @@ var scripts = map[string]struct{ tables, entry, lines string }{
 }
 
 func TestRules(t *testing.T) {
-	for name, script := range scripts {
-		t.Run(name, func(t *testing.T) {
-			a := newApp(t, cmp.Or(script.tables, plain))
-			entry := cmp.Or(script.entry, events)
-			a.follow(entry)
-			for line := range strings.Lines(strings.TrimSpace(script.lines)) {
-				step, want, _ := strings.Cut(strings.TrimSpace(line), " →")
-				t.Log(step)
-				switch verb, rest, _ := strings.Cut(step, " "); verb {
-				case "follow":
-					entry = cmp.Or(rest, entry)
-					a.follow(entry)
-				case "upkeep":
-					a.must((&Upkeep{DB: a.owner}).Once(t.Context()))
-				case "pause":
-					a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min'`)
-					a.upkeep()
-				case "trim":
-					a.trim()
-				case "bill", "dismiss":
-					_, err := Settle(t.Context(), a.owner, "jobs", rest, time.Now(), verb == "bill")
-					a.must(err)
-				default:
-					a.exec(step)
-				}
-				a.bills(want)
-				a.is(`SELECT w::text FROM weir.waiting_usage w WHERE w::text ~ 'secret'`, "")
-			}
-			a.is(`SELECT key FROM weir.usage WHERE meter = 'time_weighted' GROUP BY key HAVING min(value) > 0`, "")
-		})
+	pgtest.Long(t)
+	for name, s := range scripts {
+		t.Run(name, s.play)
 	}
+}
+
+func (s script) play(t *testing.T) {
+	a := newApp(t, cmp.Or(s.tables, plain))
+	entry := cmp.Or(s.entry, events)
+	a.follow(entry)
+	for line := range strings.Lines(strings.TrimSpace(s.lines)) {
+		step, want, _ := strings.Cut(strings.TrimSpace(line), " →")
+		t.Log(step)
+		switch verb, rest, _ := strings.Cut(step, " "); verb {
+		case "follow":
+			entry = cmp.Or(rest, entry)
+			a.follow(entry)
+		case "upkeep":
+			a.must((&Upkeep{DB: a.owner}).Once(t.Context()))
+		case "pause":
+			a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min'`)
+			a.upkeep()
+		case "trim":
+			a.trim()
+		case "bill", "dismiss":
+			_, err := Settle(t.Context(), a.owner, "jobs", rest, time.Now(), verb == "bill")
+			a.must(err)
+		default:
+			a.exec(step)
+		}
+		a.bills(want)
+		a.is(`SELECT w::text FROM weir.waiting_usage w WHERE w::text ~ 'secret'`, "")
+	}
+	a.is(`SELECT key FROM weir.usage WHERE meter = 'time_weighted' GROUP BY key HAVING min(value) > 0`, "")
 }
 
 func TestSpanIsDividedAtARenewal(t *testing.T) {

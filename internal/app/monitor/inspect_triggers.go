@@ -12,8 +12,5 @@ func checkTriggers(ctx context.Context, in *Inspection) error {
 		return nil
 	}
 	faults, err := follow.ReadFaults(ctx, in.DB)
-	for _, problem := range faults.Problems {
-		in.found = append(in.found, &problem)
-	}
-	return err
+	return in.addAll(faults.Problems, err)
 }

@@ -34,8 +34,8 @@ CREATE INDEX outbox_customer_idx ON weir.outbox (hashtext( CASE
 
 CREATE UNIQUE INDEX outbox_payload_key ON weir.outbox (identity, sha256(decode(replace( CASE
         WHEN (payload::text COLLATE "C") ~ '\.[0-9]*0[],}]' THEN regexp_replace(payload::text COLLATE "C",
-        '("(?:[^"\\]|\\.)*")|\.0+(?![0-9])|(\.[0-9]*[1-9])0+(?![0-9])', '\1\2', 'g') ELSE payload::text END, chr(92), repeat(chr(92), 2)),
-        'escape')));
+        '("(?:[^"\\]|\\.)*")|\.0+(?![0-9])|(\.[0-9]*[1-9])0+(?![0-9])', '\1\2', 'g') ELSE payload::text END, chr(92),
+        repeat(chr(92), 2)), 'escape')));
 
 CREATE INDEX outbox_window_idx ON weir.outbox ("substring"(subject_ref COLLATE "C", '/\d{4}-\d\d-\d\dT\d\d:'))
         WHERE subject_kind = 'window';
