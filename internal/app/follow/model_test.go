@@ -266,6 +266,8 @@ func (a *app) underLoad(steps ...func()) {
 			<-written
 		}
 		step()
+		a.must(a.comparer().All(a.Context()))
+		a.is(findingsSQL, "")
 	}
 	var sum int
 	a.must(a.session.QueryRow(a.Context(), `SELECT sum(n) FROM jobs WHERE id > 0`).Scan(&sum))

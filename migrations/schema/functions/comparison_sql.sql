@@ -28,7 +28,7 @@ BEGIN
     END IF;
     -- A line ends after each piece of the settings, which may end in a comment.
     RETURN format($query$
-        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs)::weir.compared_rows)
+        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs, written_by)::weir.compared_rows)
           FROM (SELECT (%2$s
                        )::timestamptz AS at, (%3$s
                        )::timestamptz AS until, (%4$s
@@ -36,7 +36,7 @@ BEGIN
                        )::text AS tenant_key, (%8$s
                        )::jsonb AS dimensions, CASE WHEN (%4$s
                        ) THEN (%9$s
-                       )::numeric END AS value, %10$s AS inputs
+                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by
                   FROM %11$s %12$I
                  WHERE %13$s AND (%14$s
                        )::timestamptz >= $2) r$query$,

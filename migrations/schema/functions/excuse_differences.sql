@@ -9,6 +9,17 @@ DECLARE
     trimmed timestamptz := (SELECT max(newest) FROM weir.usage_partitions WHERE emptied_at IS NOT NULL);
 BEGIN
     DELETE FROM weir.row_differences WHERE pass = c.pass AND cause = 'repriced' AND (value = 0 OR lacking > 0);
+
+    -- A stream that gets its quantity while its plan is paused looks like a row whose price came late. Few rows do that.
+    IF weir.has_lookup(m.mapping ->> 'where') AND c.result ->> 'unpriced' IS NULL
+       AND (SELECT count(*) FROM weir.row_differences WHERE pass = c.pass AND cause = 'late_price') BETWEEN 1 AND 9 THEN
+        DELETE FROM weir.row_differences d
+         USING weir.compared_rows r
+         WHERE d.pass = c.pass AND cause = 'late_price' AND offered IS NULL AND (r.pass, r.key) = (d.pass, d.key)
+           AND NOT EXISTS (SELECT FROM weir.row_notes n
+                            WHERE (n.meter, n.key, note) = (m.meter, r.key, 'unpriced') AND n.xmin = r.written_by);
+    END IF;
+
     IF NOT EXISTS (SELECT FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished') THEN
         RETURN;
     END IF;

@@ -16,6 +16,7 @@ BEGIN
         SELECT m.meter, key, at, 'unpriced', c.began_at
           FROM weir.compared_rows r
          WHERE pass = c.pass AND inside AND value IS NULL AND seen_at IS NULL
+           AND (at < m.upgraded_at OR m.mapping ? 'since')
            AND NOT EXISTS (SELECT FROM weir.row_differences d WHERE (d.pass, d.key) = (r.pass, r.key))
            AND NOT EXISTS (SELECT FROM weir.row_notes n WHERE (n.meter, n.key) = (m.meter, r.key));
     END IF;
