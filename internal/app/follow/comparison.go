@@ -120,7 +120,7 @@ func (c *Comparer) compare(ctx context.Context, last lastPass) error {
 	}
 	err = c.read(ctx, *pass)
 	if err == nil {
-		err = c.call(ctx, max(c.Config.Budget, time.Minute), nil, `SELECT weir.finish_comparison($1)`, *pass)
+		err = c.call(ctx, max(2*c.Config.Budget, time.Minute), nil, `SELECT weir.finish_comparison($1)`, *pass)
 	}
 	if err == nil {
 		return nil
@@ -130,6 +130,9 @@ func (c *Comparer) compare(ctx context.Context, last lastPass) error {
 	refused, answered := errors.AsType[*pgconn.PgError](err)
 	if answered && ctx.Err() == nil && !pgerr.Is(err, lockNotAvailable, deadlockDetected, serializationFailure, shuttingDown) {
 		failure = refused.Message
+		if refused.Code == queryCanceled {
+			failure = "it takes too long, for lack of an index for a lookup or of usage.comparison.budget"
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
@@ -144,9 +147,9 @@ const (
 	portionTimeout = 2 * time.Second
 )
 
-// read reads the table for at most half of the budget. Comparing the rows takes about as long again.
+// read reads the table for at most a fifth of the budget. Comparing recent rows takes about four times as long.
 func (c *Comparer) read(ctx context.Context, pass string) error {
-	deadline := time.Now().Add(c.Config.Budget / 2)
+	deadline := time.Now().Add(c.Config.Budget / 5)
 	pages := firstPortion
 	for {
 		began := time.Now()

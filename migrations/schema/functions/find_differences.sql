@@ -10,7 +10,14 @@ DECLARE
     varies         boolean := weir.varies(m.mapping) OR by_clock;
     earlier_varies boolean := weir.varies(m.earlier -> 'mapping') OR weir.reads_clock(m.earlier -> 'mapping');
     filter_varies  boolean := weir.has_lookup(m.mapping ->> 'where');
+    first_time     timestamptz := c.read_from;
+    last_time      timestamptz := 'infinity';
 BEGIN
+    IF c.resumed OR c.next_page > 0 THEN -- most usage is of rows that the budget has left out
+        SELECT greatest(min(at) - interval '14 hours', first_time), max(at) + interval '14 hours' -- a time may have changed its zone
+          INTO first_time, last_time
+          FROM weir.compared_rows WHERE pass = c.pass;
+    END IF;
     WITH sides AS (
         SELECT key, at, 1 AS rows, tenant_key, dimensions::text, excluded, value,
                NULL::numeric AS billed, NULL::timestamptz AS billed_at, NULL::numeric AS waiting, NULL AS offered_as, false AS unpriced
@@ -19,7 +26,7 @@ BEGIN
          UNION ALL
         SELECT key, at, 0, NULL, NULL, NULL, NULL, value, inserted_at, NULL, NULL, false
           FROM weir.usage
-         WHERE meter = m.meter AND at >= c.read_from AND starts_with(key, m.source || ':')
+         WHERE meter = m.meter AND at BETWEEN first_time AND last_time AND starts_with(key, m.source || ':')
          UNION ALL
         SELECT usage ->> 'key', (usage ->> 'at')::timestamptz, 0, NULL, NULL, NULL, NULL, NULL, NULL, (usage ->> 'value')::numeric,
                CASE WHEN usage ? 'compared' THEN usage ->> 'cause' END, false
