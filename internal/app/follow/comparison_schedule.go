@@ -24,6 +24,7 @@ type lastPass struct {
 	Watched     bool
 	InvoiceNear bool // a billing period ends within half an hour, or has just ended
 	NewUsage    bool // known only if InvoiceNear
+	OldRows     bool // have been set aside since, and may only have been moved
 }
 
 const lastPassesSQL = `
@@ -33,7 +34,9 @@ SELECT source, meter, began_at, coalesce(now() - began_at, '0'), coalesce(took, 
        (coalesce(result ->> 'unpriced', result ->> 'stopped') IS NOT NULL
         OR mapping ->> 'kind' = 'span' AND result -> 'looked_up' = 'true') IS TRUE,
        invoice_near,
-       invoice_near AND ((SELECT max(xact) FROM weir.usage) >= pg_snapshot_xmin(snapshot)) IS TRUE
+       invoice_near AND ((SELECT max(xact) FROM weir.usage) >= pg_snapshot_xmin(snapshot)) IS TRUE,
+       EXISTS (SELECT FROM weir.waiting_usage w
+                WHERE (w.source, w.meter, reason) = (m.source, m.meter, 'old') AND was IS NULL AND noted_at > began_at)
   FROM weir.followed_meters m
   LEFT JOIN weir.comparisons USING (source, meter),
        coalesce(least(next_edge, (SELECT min(at) FROM weir.edges WHERE learnt IS NOT NULL AND at > now() - interval '15 min'))
@@ -52,7 +55,13 @@ func (p lastPass) due(budget time.Duration) bool {
 		return true
 	}
 	earned := budget.Seconds() * p.Age.Seconds() / day.Seconds()
-	if p.Age < 5*time.Minute || earned < p.Took.Seconds() {
+	if earned < p.Took.Seconds() {
+		return false
+	}
+	if p.OldRows { // before anybody is called
+		return true
+	}
+	if p.Age < 5*time.Minute {
 		return false
 	}
 	if p.Unfinished {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 func (a *app) comparer() *Comparer { return &Comparer{DB: a.owner, Config: DefaultComparison()} }
@@ -83,6 +85,23 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		` + reinsert + `; DROP TABLE moved; ` + reinsert + ` → b count 2, b 70 !taken_back
 		` + reinsert + `; UPDATE jobs SET n = n + 1 → b count 2, b 72 !taken_back
 		UPDATE jobs SET ok = false → !taken_back`},
+	"many old rows are moved": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 1000), 1, 'a', now() - interval '4d' → !old
+		bill old → a 1000
+		` + reinsert + ` → a 1000 !taken_back
+		rebill jobs:1 → a 1001 !taken_back`},
+	"a data migration, and then other settings": {lines: `
+		INSERT INTO jobs VALUES (1, 0); ALTER TABLE jobs ADD total int →
+		SET LOCAL weir.moving = on; UPDATE jobs SET n = 5, total = 5; INSERT INTO jobs (id, total) VALUES (2, 7) →
+		follow ` + byTotal + ` →`},
+	"a data migration changes a running row": {entry: spans, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h') → a 10
+		SET LOCAL weir.moving = on; UPDATE jobs SET n = 1000 → a 10
+		DELETE FROM jobs → a 10`},
+	"a rate comes and the row rises before a relay looks": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs (id, model) VALUES (1, 'new'), (2, 'old') →
+		UPDATE jobs SET n = 10; INSERT INTO rates VALUES ('new', 5); UPDATE jobs SET n = 11; UPDATE rates SET rate = 5 → a 38 !missed
+		bill missed → a 88`},
 	"a moved row has another tenant": {lines: `
 		INSERT INTO jobs VALUES (1, 100) → a 100
 		WITH t AS (DELETE FROM jobs RETURNING *) INSERT INTO jobs SELECT id, n, 'b', at FROM t → a 100, b 100 !missed
@@ -92,6 +111,12 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		` + reinsert + ` → a 150 !taken_back`},
 	"a row doubles and its price halves": {tables: plans, entry: priced, lines: `
 		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = 200; UPDATE plans SET price = 1 → a 400`},
+	"corrections keep their dimensions": {entry: events + `, dimensions: "jsonb_build_object('size', id)"`, lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10) → a 110
+		` + reinsert + ` → a 110 !taken_back
+		unseen UPDATE jobs SET n = 50 → a 110 !missed taken_back
+		bill missed → a 100 !taken_back
+		SELECT 1 / (sum(value) = 50)::int FROM weir.usage GROUP BY dimensions → a 100 !taken_back`},
 	"ids restart": {lines: `
 		INSERT INTO jobs VALUES (1, 100) → a 100
 		TRUNCATE jobs; INSERT INTO jobs VALUES (1, 100) → a 200`},
@@ -217,6 +242,9 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = false → a 10
 		INSERT INTO jobs VALUES (2, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = true → a 10
 		DELETE FROM jobs → a 10`},
+	"an offered row is gone": {entry: spans, lines: `
+		unseen INSERT INTO jobs VALUES (1, 1) → !missed
+		unseen DELETE FROM jobs →`},
 	"a running row ends unseen": {entry: spans, lines: `
 		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h') → a 10
 		unseen UPDATE jobs SET ended = at + '4h' → a 10 !resized
@@ -224,6 +252,7 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 }
 
 func TestComparison(t *testing.T) {
+	pgtest.Long(t)
 	for name, story := range comparisonStories {
 		t.Run(name, func(t *testing.T) {
 			a := newApp(t, cmp.Or(story.tables, plain))

@@ -13,11 +13,17 @@ DECLARE
     by_clock  boolean := weir.reads_clock(m.mapping);
     varies    boolean := weir.varies(m.mapping) OR by_clock;
     looked_up boolean := weir.has_lookup(m.mapping ->> 'value');
+    gone      bigint[];
 BEGIN
     IF c.next_page = 0 AND NOT c.resumed AND c.rows_failed = 0 THEN -- a row that was deleted during its pass must not run on
-        DELETE FROM weir.waiting_usage
+        SELECT array_agg(id) INTO gone
+          FROM weir.waiting_usage
          WHERE (source, meter) = (m.source, m.meter) AND usage ? 'compared' AND usage ->> 'until' = 'infinity'
            AND NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND key = usage ->> 'key');
+    END IF;
+    IF gone IS NOT NULL THEN
+        PERFORM weir.announce_change();
+        DELETE FROM weir.waiting_usage WHERE id = ANY (gone);
     END IF;
 
     WITH notes AS (

@@ -12,6 +12,8 @@ CREATE OR REPLACE FUNCTION weir.finish_comparison(pass_id uuid)
  SET enable_seqscan TO 'on'
  SET plan_cache_mode TO 'force_custom_plan'
  SET max_parallel_workers_per_gather TO '0'
+ SET work_mem TO '32MB'
+ SET lock_timeout TO '10s'
  SET jit TO 'off'
 AS $function$
 DECLARE
@@ -19,6 +21,7 @@ DECLARE
     m       weir.followed_meters;
     partial boolean;
     summary jsonb;
+    kept    bigint;
 BEGIN
     SELECT * INTO c FROM weir.comparisons WHERE pass = pass_id FOR UPDATE;
     IF NOT FOUND THEN -- another relay has taken over
@@ -51,14 +54,10 @@ BEGIN
         PERFORM weir.cover_differences(c.pass);
         PERFORM weir.take_back_repeats(m, c);
         PERFORM weir.offer_differences(m, c.pass, c.began_at);
+        PERFORM weir.withdraw_repeats(m, c);
     END IF;
 
-    SELECT * INTO m FROM weir.followed_meters WHERE (source, meter) = (c.source, c.meter);
-    IF NOT FOUND OR weir.comparison_basis(m) IS DISTINCT FROM c.basis OR weir.comparison_obstacle(m) IS NOT NULL
-       OR c.rows_read <> (SELECT count(*) FROM weir.compared_rows WHERE pass = c.pass)
-       OR EXISTS (SELECT FROM weir.usage_partitions WHERE emptied_at > c.began_at) THEN
-        RAISE serialization_failure USING MESSAGE = 'the table, its settings or the kept usage changed during the comparison';
-    END IF;
+    SELECT count(*) INTO kept FROM weir.compared_rows WHERE pass = c.pass;
     UPDATE weir.comparisons
        SET compared_at = began_at,
            result = summary,
@@ -66,5 +65,14 @@ BEGIN
                              (SELECT min(at) FROM weir.edges WHERE learnt IS NULL AND at > now()))
      WHERE pass = c.pass;
     PERFORM weir.end_comparison(c.pass, NULL);
+
+    -- This comes last, and gives way at once, since listing a table's partitions locks them.
+    SET LOCAL lock_timeout = '100ms';
+    SELECT * INTO m FROM weir.followed_meters WHERE (source, meter) = (c.source, c.meter);
+    IF NOT FOUND OR weir.comparison_basis(m) IS DISTINCT FROM c.basis OR weir.comparison_obstacle(m) IS NOT NULL
+       OR c.rows_read <> kept
+       OR EXISTS (SELECT FROM weir.usage_partitions WHERE emptied_at > c.began_at) THEN
+        RAISE serialization_failure USING MESSAGE = 'the table, its settings or the kept usage changed during the comparison';
+    END IF;
 END
 $function$;
