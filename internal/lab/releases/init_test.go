@@ -36,8 +36,10 @@ func keepsWhatInitSetUp(t *testing.T, old, now build) {
 	sent(3)
 	use(now, 4)
 	sent(7)
-	if n := s.count(`SELECT count(*) FROM public.weir_customers`); n != 2 {
-		t.Errorf("the view has %d of 2 accounts", n)
+	if old.commit == fourth { // later releases create no view: their settings have the query
+		if n := s.count(`SELECT count(*) FROM public.weir_customers`); n != 2 {
+			t.Errorf("the view has %d of 2 accounts", n)
+		}
 	}
 	if r := s.weir("doctor"); r.code != 0 {
 		t.Errorf("doctor: %+v", r)
