@@ -16,8 +16,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/weir-relay/weir/migrations"
 )
 
 // DB is a test's own database.
@@ -55,14 +53,6 @@ func Migrated(t testing.TB) *DB {
 	db := create(t, s, "TEMPLATE "+identifier(template)+" STRATEGY file_copy")
 	db.Exec(t, originalSQL)
 	return db
-}
-
-// Migrate migrates the database at url to weir's schema. Like Migrated, it lets the database accept any payload.
-func Migrate(ctx context.Context, url string) error {
-	if err := migrations.Up(ctx, url); err != nil {
-		return err
-	}
-	return execute(ctx, url, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
 }
 
 // Vet makes the database check payloads for Stripe when they are enqueued, as every other database does.

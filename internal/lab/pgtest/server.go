@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/loopback"
@@ -104,13 +103,6 @@ func (s *server) close() error {
 	return errors.Join(err, s.stop())
 }
 
-func mode() string {
-	if m := os.Getenv("WEIR_TEST_POSTGRES"); m != "" {
-		return m
-	}
-	return "auto"
-}
-
 func provide(ctx context.Context, mode string) (url string, stop func() error, err error) {
 	switch {
 	case mode == "auto":
@@ -157,25 +149,6 @@ func (s *server) createTemplate(ctx context.Context) (string, error) {
 	}
 	s.template = name
 	return name, migrateTemplate(ctx, withDatabase(s.url, name))
-}
-
-// migrateTemplate also removes the old versions of functions and tables that the migrations have replaced. They are a
-// tenth of the database, and each copy would have to step over them.
-func migrateTemplate(ctx context.Context, url string) error {
-	if err := Migrate(ctx, url); err != nil {
-		return err
-	}
-	return execute(ctx, url, `VACUUM FULL pg_proc, pg_attribute, pg_class, pg_depend, pg_rewrite, pg_constraint`)
-}
-
-// execute runs SQL on a connection of its own.
-func execute(ctx context.Context, url, sql string) error {
-	conn, err := pgx.Connect(ctx, url)
-	if err != nil {
-		return err
-	}
-	_, err = conn.Exec(ctx, sql)
-	return errors.Join(err, conn.Close(ctx))
 }
 
 func (s *server) dropTemplate() error {
