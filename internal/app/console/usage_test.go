@@ -83,6 +83,9 @@ func TestUsageAddsUpToTheDigit(t *testing.T) {
 INSERT INTO weir.meters (meter, aggregate, mode, dimensions, needs_customer, grace)
 VALUES ('tokens', 'sum', 'test', '{model}', true, '1 hour'), ('api/calls', 'count', 'test', '{}', false, '1 hour'), ('seats', 'last', 'test', '{}', false, '1 hour');
 INSERT INTO weir.customers (tenant_key, customer) SELECT t, 'cus_' || t FROM unnest('{right,more,less,late,slow}'::text[]) t`)
+	// A window doesn't stay open once its period has ended, as the calendar month may have.
+	p.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at)
+SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-10d,10d}'::interval[]) d`)
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-3 * time.Hour)
 	p.use(hour, `('right', 'tokens', 1000), ('right', 'tokens', 0.25), ('more', 'tokens', 200), ('less', 'tokens', 18), ('late', 'tokens', 4),
 		('slow', 'tokens', 50), ('nobody', 'tokens', 7), ('other', 'api/calls', 9), ('other', 'api/calls', 9), ('other', 'seats', 3), ('other', 'gpu_secnds', 11)`, true)
