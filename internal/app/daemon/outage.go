@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -207,17 +208,17 @@ func (f outageFilter) WithGroup(name string) slog.Handler {
 	return outageFilter{Handler: f.Handler.WithGroup(name), watch: f.watch}
 }
 
-// ping returns why the site's database doesn't answer. The pool alone can't tell: all its connections may be busy, or
+// pingDatabase returns why a database doesn't answer. The pool alone can't tell: all its connections may be busy, or
 // somebody may have ended one of them.
-func (s *site) ping(ctx context.Context) error {
+func pingDatabase(ctx context.Context, d *shards.Database) error {
 	pooled, cancel := context.WithTimeout(ctx, pingWithin)
 	defer cancel()
-	if err := s.Pool.Ping(pooled); err == nil || pgerr.Connecting(err) {
+	if err := d.Pool.Ping(pooled); err == nil || pgerr.Connecting(err) {
 		return err
 	}
 	ctx, cancel = context.WithTimeout(ctx, pingWithin)
 	defer cancel()
-	fresh, err := connect.Open(ctx, s.Settings.Database.URL.Reveal(), 1, nil)
+	fresh, err := connect.Open(ctx, d.Settings.Database.URL.Reveal(), 1, nil)
 	if err != nil {
 		return err
 	}

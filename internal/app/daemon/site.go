@@ -86,7 +86,8 @@ func (p *process) openSites() error {
 			continue
 		}
 		s := &site{Database: d, alone: len(labels) <= 1, with: p, accounts: p.accounts.on(d)}
-		s.outage = newOutageWatch(s.accounts.log, s.ping, s.blocked)
+		ping := func(ctx context.Context) error { return pingDatabase(ctx, d) }
+		s.outage = newOutageWatch(s.accounts.log, ping, s.blocked)
 		s.log = s.outage.logger()
 		s.now.Store(&state{err: errors.New("the relay hasn't reached the database yet")})
 		p.served = append(p.served, s)
