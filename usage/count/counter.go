@@ -63,8 +63,9 @@ type Counter struct {
 	beside       crash.Group   // retention, and sums
 	locker       string        // who had locked windows at the latest cut
 	rival        time.Time     // since when somebody else has been at the usage
-	failingSince time.Time     // the first of the cuts that fail
-	timeouts     int           // how many cuts in a row have waited for a lock in vain
+	extendLock   lockStreak
+	failingSince time.Time // the first of the cuts that fail
+	timeouts     int       // how many cuts in a row have waited for a lock in vain
 }
 
 // Status is what a Counter has done since it was started.

@@ -30,6 +30,17 @@ SELECT CASE WHEN count(*) < 12 THEN weir.extend_usage() IS NULL ELSE false END
   FROM weir.usage_partitions
  WHERE lo > pg_snapshot_xmax(pg_current_snapshot())`
 
+// lockStreak remembers whether a task's latest try met a lock. Upkeep waits for locks only a tenth of a second, so it
+// fails whenever another relay is making partitions, as when two start together. That needs nobody.
+type lockStreak struct{ locked bool }
+
+// first takes the result of a try, and reports whether it met a lock while the try before didn't.
+func (s *lockStreak) first(err error) bool {
+	before := s.locked
+	s.locked = machine.IsLocked(err)
+	return s.locked && !before
+}
+
 // extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock. So
 // would a sum.
 func (c *Counter) extend(ctx context.Context) {
@@ -40,6 +51,10 @@ func (c *Counter) extend(ctx context.Context) {
 	err := writing(ctx, c.DB, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, extendSQL).Scan(&c.asking)
 	})
+	if c.extendLock.first(err) {
+		c.extended = time.Now()
+		return
+	}
 	if err != nil && !c.short && ctx.Err() == nil {
 		c.log().Warn("no partitions of weir.usage were made; rows that have none go into the default one, and are counted all the same",
 			"retry_in", extendEvery, "error", err)
@@ -52,10 +67,18 @@ func (c *Counter) retain(ctx context.Context) { job.Run(ctx, c.log(), c.retentio
 
 // retention trims after a cut, at most every trimEvery.
 func (c *Counter) retention(pause time.Duration) job.Job {
+	var lock lockStreak
+	run := func(ctx context.Context) error {
+		err := c.trim(ctx, pause)
+		if lock.first(err) {
+			return job.ErrNotDue
+		}
+		return err
+	}
 	return job.Job{
 		Name:    "retention/usage",
 		Code:    job.OverdueCode,
-		Run:     func(ctx context.Context) error { return c.trim(ctx, pause) },
+		Run:     run,
 		Failure: "old usage stays; trying again",
 		First:   job.Never,
 		Every:   job.Never,

@@ -178,7 +178,7 @@ func (d *deployment) awaitLogged(message string) {
 }
 
 var (
-	endASession = regexp.MustCompile(`end that|pg_terminate_backend`)
+	endASession = regexp.MustCompile(`end that|ends it|pg_terminate_backend`)
 	complaint   = regexp.MustCompile(`level=(WARN|ERROR).*`)
 )
 
