@@ -51,10 +51,11 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}queue` counts them by reason, with the fix for each.'
 
       - alert: WeirBlocked
-        # The steps stage, place and row have causes of their own. The others fail together, so one pages for all:
+        # The steps stage, place and row mostly have their own causes. The others fail together, so one pages for all:
         # commit, or else the one that this alert has already.
         expr: |
-          weir:failing_steps{step=~"stage|place|row"}
+          weir:failing_steps{step=~"stage|row"}
+          or (weir:failing_steps{step="place"} unless on (database) weir:failing_steps{step=~"look|commit"})
           or topk by (database) (1,
             weir:failing_steps{step="commit"}
             or on (database) (weir:failing_steps and on (database, exporter, step) ALERTS{alertname="WeirBlocked", step!~"stage|place|row"})
@@ -67,7 +68,7 @@ groups:
             {{ with $labels.database }}{{ . }}: {{ end }}items wait because
             {{- if eq $labels.step "commit" }} commits wait for a synchronous standby
             {{- else if eq $labels.step "stage" }} the trigger of weir.outbox is off
-            {{- else if eq $labels.step "place" }} relays disagree about the destination of {{ $labels.exporter }}
+            {{- else if eq $labels.step "place" }} relays can't agree on the destination of {{ $labels.exporter }}
             {{- else if eq $labels.step "row" }} Postgres refuses to update some of them
             {{- else if eq $labels.step "settle" }} Postgres doesn't let weir record their outcomes
             {{- else }} Postgres answers, but doesn't let weir read or claim them{{ end }}

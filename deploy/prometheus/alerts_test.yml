@@ -657,6 +657,7 @@ tests:
   - name: a lock fails several steps
     interval: 1m
     input_series:
+      - {series: 'weir_trouble{exporter="stripe",step="place"}', values: 0x11 1x28 0x30}
       - {series: 'weir_streaming', values: 1x9 0x30 1x30}
       - {series: 'weir_replication_reconnects_total', values: 0x70}
       - {series: 'weir_trouble{step="look"}', values: 0x9 1x30 0x30}
