@@ -49,6 +49,7 @@ type outageWatch struct {
 type heldLine struct {
 	to     slog.Handler
 	record slog.Record
+	fix    string // if Postgres has refused a connection: what to do about that
 }
 
 func newOutageWatch(log *slog.Logger, ping func(context.Context) error, blocked func() bool) *outageWatch {
@@ -97,7 +98,7 @@ func (w *outageWatch) check(ctx context.Context) {
 		w.fix = pgerr.Fix(err)
 		w.log.Error("weir can't reach Postgres; usage and items wait", "error", pgerr.Text(err),
 			"fix", cmp.Or(w.fix, "check that the server runs; if database.url names a pooler, its log says why it can't connect"))
-	case pgerr.State(err) != "" && !pgerr.Disconnected(err) && pgerr.Fix(err) != w.fix:
+	case refusal(err) && pgerr.Fix(err) != w.fix:
 		w.fix = pgerr.Fix(err) // the server is back, and there is a new cause, such as a wrong password
 		w.log.Error("Postgres refuses weir's connections", append(pgerr.Attrs(err), "error", err)...)
 	case err == nil && down:
@@ -113,7 +114,7 @@ func (w *outageWatch) check(ctx context.Context) {
 // release writes the first n held lines. mu must be held.
 func (w *outageWatch) release(n int) {
 	for _, line := range w.held[:n] {
-		_ = line.write(w.down) // as with any line of the log, there is nobody to tell
+		_ = line.write(w.covers(line)) // as with any line of the log, there is nobody to tell
 	}
 	w.held = w.held[n:]
 }
@@ -136,6 +137,9 @@ func (w *outageWatch) take(line heldLine) error {
 		switch {
 		case a.Key == "error" && line.record.Level >= slog.LevelWarn:
 			failure = mayBeOutage(a.Value.Any())
+			if err, ok := a.Value.Any().(error); ok && refusal(err) {
+				line.fix = pgerr.Fix(err)
+			}
 		case a.Key == "after" && a.Value.Kind() == slog.KindDuration:
 			failedSince = line.record.Time.Add(-a.Value.Duration())
 		}
@@ -151,8 +155,17 @@ func (w *outageWatch) take(line heldLine) error {
 		}
 		return nil
 	}
-	return line.write(failure && w.down || w.explains(failedSince))
+	return line.write(failure && w.covers(line) || w.explains(failedSince))
 }
+
+// covers reports whether the log's line about the outage says all that a failure's line would. It doesn't if Postgres
+// has a reason of its own to refuse the stream's role, for example. mu must be held.
+func (w *outageWatch) covers(line heldLine) bool {
+	return w.down && (line.fix == "" || line.fix == w.fix)
+}
+
+// refusal reports whether an error comes from a server that is running.
+func refusal(err error) bool { return pgerr.State(err) != "" && !pgerr.Disconnected(err) }
 
 // explains reports whether a failure began in the latest outage. mu must be held.
 func (w *outageWatch) explains(failedSince time.Time) bool {
