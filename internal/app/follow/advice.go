@@ -164,7 +164,8 @@ var reasons = map[string]reason{
 		causes: map[string]cause{
 			"fell_to_zero": {
 				what: "counters fell to almost 0",
-				advice: "Billing refunds the fall. If the application has reset the counters, dismiss it. So that weir can tell by " +
+				advice: "Billing refunds the fall. If the application has reset the counters, dismiss it: what they had " +
+					"right after the reset then stays unbilled. So that weir can tell by " +
 					"itself, set `day` or `period_start`, or `rows` to `restarting_counters` or `lifetime_counters`.",
 			},
 			"left_filter": {
@@ -200,6 +201,10 @@ var reasons = map[string]reason{
 			advice: "Billing assumes that today's settings and tenants also held then.",
 		},
 		causes: map[string]cause{
+			"returned": {
+				what:   "counters were deleted, and inserted again for the same period with less than half their value",
+				advice: "Both values are billed. Billing refunds the earlier one. If they counted from 0 again, dismiss it.",
+			},
 			"untraced_fall": {
 				what:   "counters fell, and weir can't tell in which billing period that usage was billed",
 				advice: "Billing refunds the fall. If you refund it by hand, or no refund is due, dismiss it.",

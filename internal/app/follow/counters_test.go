@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -41,6 +42,18 @@ var counterScripts = map[string]script{
 		UPDATE jobs SET at = at + '1h'; UPDATE jobs SET id = 2, n = 60, account = 'b' → a 100
 		upkeep → a 60
 		UPDATE jobs SET at = at + '1h', n = 61 → a 60 !reset`},
+	"a job deletes and inserts a day's rows": {entry: strings.Replace(dailyCounters, "day: at", "day: day", 1),
+		tables: plain + `ALTER TABLE jobs ADD day date DEFAULT now(), ADD UNIQUE (account, day)`, lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 100
+		WITH gone AS (DELETE FROM jobs RETURNING day) INSERT INTO jobs (id, n, day) SELECT 2, 120, day FROM gone → a 220
+		WITH gone AS (DELETE FROM jobs RETURNING day) INSERT INTO jobs (id, n, day) SELECT 3, 110, day FROM gone → a 330
+		upkeep → a 110
+		WITH gone AS (DELETE FROM jobs RETURNING day) INSERT INTO jobs (id, n, day) SELECT 4, 5, day FROM gone → a 115
+		upkeep → a 115 !untraced
+		bill untraced → a 5`},
+	"a counter below 0": {entry: dailyCounters, lines: `
+		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = -20; UPDATE jobs SET n = 30 → a 150
+		upkeep → a 30`},
 	"usage from before set-up": {tables: plain + `INSERT INTO jobs VALUES (1, 500)`, entry: dailyCounters, lines: `
 		UPDATE jobs SET n = 530 → a 30
 		UPDATE jobs SET n = 0 → a 30

@@ -12,6 +12,7 @@ DECLARE
     spans    boolean := shared ->> 'kind' = 'span';
     attached boolean := EXISTS (SELECT FROM weir.views WHERE mark = 'weir_xact' AND target = ANY (tables));
     changed  boolean := attached;
+    key_index oid; -- NULL: the primary key
     keys     text;
     given    record;
     was      weir.followed_meters;
@@ -21,12 +22,21 @@ DECLARE
     renamed  text; -- a pattern for quotes, and for the old and new names of columns
 BEGIN
     PERFORM set_config('TimeZone', shared ->> 'zone', true);
-    -- A text in the primary key may be an address or a secret.
+    -- The counter of a period goes by a unique key with that period, which stays if the row returns under a new id.
+    SELECT indexrelid INTO key_index
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL AND indnatts = indnkeyatts
+     GROUP BY indexrelid, indisprimary
+    HAVING bool_or(weir.mentions(shared ->> 'period_start', attname)) AND bool_and(attgenerated <> 'v')
+       AND bool_and(attnotnull OR weir.mentions(concat_ws(' ', shared ->> 'period_start', shared ->> 'tenant'), attname))
+     ORDER BY indisprimary, indexrelid::regclass::text
+     LIMIT 1;
+    -- A text in the key may be an address or a secret.
     SELECT string_agg(format(CASE WHEN attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]) THEN '%I'
                                   ELSE 'md5(to_json(%I)::text)' END, attname), ', ' ORDER BY array_position(indkey, attnum))
       INTO keys
       FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
-     WHERE indrelid = target AND indisprimary;
+     WHERE indrelid = target AND coalesce(indexrelid = key_index, indisprimary);
     IF EXISTS (SELECT FROM pg_class
                 WHERE oid = target AND (relispartition OR relkind = 'r' AND oid IN (SELECT inhparent FROM pg_inherits))
                    OR oid = ANY (target || ARRAY(SELECT relid FROM pg_partition_tree(target)))
@@ -107,7 +117,8 @@ BEGIN
               FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
              WHERE a.key <> b.key;
             IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since}'::text[])
-                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g')) THEN
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g'))
+               OR shared ->> 'kind' = 'period_counters' AND m.row_key <> was.row_key THEN -- its shares may have other keys
                 m.mapped_from := clock_timestamp();
                 m.remapped_at := greatest(clock_timestamp(), ahead);
                 m.earlier := to_jsonb(was) - 'earlier';

@@ -4,6 +4,9 @@
 -- The counter of a period refunds its latest rises first, each at its own time. Say that a day had 100 before a renewal
 -- at noon, and 30 after it. A fall of 50 then refunds 30 in the new billing period, and 20 in the old one. What the row
 -- had before billing began has no share, and isn't refunded.
+--
+-- A job may delete a day's row of 100, and insert it again with 120. Both were billed, so that counts as a fall of 100.
+-- If the row returns with less than half, it may have counted from 0 again, and a person decides.
 CREATE OR REPLACE FUNCTION weir.measure_counter_change(m weir.followed_meters, w weir.waiting_usage)
  RETURNS weir.reading[]
  LANGUAGE plpgsql
@@ -22,14 +25,32 @@ BEGIN
     IF old.key <> change.key AND change.kind = 'period_counters' THEN
         UPDATE weir.row_shares SET key = change.key WHERE (key, meter) = (old.key, w.meter) AND noted_at <= w.noted_at;
     END IF;
+    IF change.inserted THEN
+        SELECT coalesce(sum(value), 0) INTO to_refund
+          FROM weir.row_shares
+         WHERE (key, meter) = (change.key, w.meter) AND noted_at < w.noted_at
+           AND m.row_key !~ 'weir_tenant'; -- in a table without a key, those may be other rows' shares
+        IF change.value < to_refund / 2 AND w.reason = 'pending' THEN
+            UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('value', -to_refund, 'cause', 'returned')
+             WHERE id = w.id;
+            RETURN NULL;
+        END IF;
+        old.value := to_refund + change.value;
+    END IF;
     IF w.reason = 'moving' OR to_refund = 0 THEN
         RETURN refunds;
     ELSIF change.kind = 'lifetime_counters' THEN
         RETURN ARRAY[change];
     END IF;
 
+    IF to_refund > old.value THEN -- the part below 0 is a credit, which a later rise makes up for
+        change.value := old.value - to_refund;
+        refunds := refunds || change;
+        to_refund := old.value;
+    END IF;
+
     -- Earlier settings may have billed the row without shares, and shares are kept for only 90 days.
-    SELECT least(to_refund, old.value) - coalesce(sum(value), 0) INTO unshared
+    SELECT to_refund - coalesce(sum(value), 0) INTO unshared
       FROM weir.row_shares WHERE (key, meter) = (change.key, w.meter) AND noted_at <= w.noted_at AND value > 0;
     IF change.period_end < now() - interval '90 days' THEN
         billed_by := change.at;

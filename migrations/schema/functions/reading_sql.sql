@@ -60,7 +60,8 @@ BEGIN
         unpriced,
         format(E'(%s\n)::timestamptz', coalesce(sql ->> 'period_start', 'NULL')),
         format(E'(%s\n)::timestamptz', coalesce(sql ->> 'period_end', 'NULL')),
-        'NULL' -- cause
+        'NULL', -- cause
+        'NULL'  -- inserted
     ], ', '));
 END
 $function$;

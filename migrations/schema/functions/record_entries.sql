@@ -36,6 +36,9 @@ BEGIN
             PERFORM weir.record_span(entry, moment, 'written');
         ELSE
             billed := billed || entry;
+            IF entry.inserted THEN
+                PERFORM weir.queue_counter_change(source, entry, entry, NULL, moment, handling);
+            END IF;
         END IF;
     END LOOP;
     IF billed IS NULL THEN

@@ -13,6 +13,7 @@ BEGIN
         IF new.kind LIKE '%counters' AND handling <> 'approved' THEN
             CONTINUE WHEN new.paused;
             new.at := weir.counter_time(new, moment);
+            new.inserted := new.kind = 'period_counters' AND new.value > 0 AND handling IN ('usual', 'loaded');
         END IF;
 
         IF handling = 'usual' THEN

@@ -10,10 +10,12 @@
 --   paused    the counter is outside the filter
 --   unpriced  the row is inside the filter, but the lookup in its value finds nothing
 --   cause     which of its reason's causes has occurred
+--   inserted  the usage is the first value of a period's counter, whose row may have been there before
 --
 -- period_start and period_end bound the day or period that a counter's row is for.
 CREATE VIEW weir.reading AS
 SELECT NULL::text AS meter, NULL::text AS kind, NULL::timestamptz AS began, NULL::text AS tenant_key, NULL::numeric AS value,
   NULL::timestamptz AS at, NULL::timestamptz AS until, NULL::jsonb AS dimensions, NULL::text AS key, NULL::text AS reason,
   NULL::jsonb AS lookup, NULL::boolean AS excluded, NULL::boolean AS paused, NULL::boolean AS unpriced,
-  NULL::timestamptz AS period_start, NULL::timestamptz AS period_end, NULL::text AS cause WHERE false;
+  NULL::timestamptz AS period_start, NULL::timestamptz AS period_end, NULL::text AS cause,
+  NULL::boolean AS inserted WHERE false;
