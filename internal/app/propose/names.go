@@ -40,6 +40,7 @@ var (
 			`granted|purchased|allowed|allowance|cap|before|after|ttl|window|delay|batch|interval|retention|last|` +
 			`previous)(_|$)`)
 	usedName        = regexp.MustCompile(`(^|_)(used|usage|consumed|spent|spend|this_(month|period|cycle))(_|$)`)
+	capName         = regexp.MustCompile(`(^|_)(limit|quota|allowance|included)(_|$)`)
 	chargeName      = regexp.MustCompile(`(^|_)(cost|spend|credits|billable|billed|charged)(_|$)`)
 	unnamedQuantity = regexp.MustCompile(
 		`^((total|current|usage|used)_)?(quantity|qty|amount|value|count|units|usage|used|total|delta)$`)

@@ -46,7 +46,8 @@ func (t *table) periodColumn() *column {
 // period's end is known from the start.
 func (t *table) isOfPeriods(start *column) bool {
 	end := t.timeOrDate(toName)
-	if end != nil && end.Nullable && start.Kind != "date" || eventTable.MatchString(t.noun()) && !t.inKey(start) {
+	endsLater := end != nil && end.Nullable && start.Kind != "date" && !strings.HasPrefix(end.words, "valid_")
+	if endsLater || eventTable.MatchString(t.noun()) && !t.inKey(start) {
 		return false
 	}
 	return usageTable.MatchString(t.noun()) || totalsName.MatchString(t.noun()) || len(t.numbers(usedName)) > 0

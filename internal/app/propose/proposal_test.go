@@ -111,6 +111,9 @@ func TestKindOfRows(t *testing.T) {
 		want                 string
 		unsure               bool
 	}{
+		"an allowance with nullable bounds": {table: "allowances", unsure: true,
+			columns: "valid_from timestamptz, valid_to timestamptz, credits_used int, credits_limit int",
+			want:    "--rows counters --period-start valid_from --period-end valid_to"},
 		"a period in a key": {table: "usage", want: period,
 			columns: "period_start timestamptz, period_end timestamptz, calls int, UNIQUE (team_id, period_start)"},
 		"a period without a key": {table: "usage", want: period, unsure: true,

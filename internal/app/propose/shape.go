@@ -125,6 +125,10 @@ func (c catalog) shapes(ctx context.Context, t *table, meters []Meter) []Answers
 		}
 		return []Answers{totals, events}
 	}
+	// credits_used beside credits_limit is a running total, whatever else the table has.
+	if len(t.numbers(usedName)) > 0 && t.find("number", capName) != nil && !t.hasEventID() && !t.isLog() {
+		return append(c.counterShapes(ctx, t), events)
+	}
 	return []Answers{events}
 }
 
