@@ -85,6 +85,8 @@ type Line struct {
 	// but may bill the usage of a removed price.
 	Bare bool `json:"-"`
 	// Void means that the invoice was meant to be paid, and was voided without a replacement. Set Skip too.
+	// A line of 400 then becomes a debt of 400, if its meter has a standing policy. If paused
+	// collection has voided the invoice, set only Skip: the 400 are then no debt.
 	Void bool `json:"-"`
 }
 

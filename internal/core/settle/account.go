@@ -30,7 +30,8 @@ const (
 type Policy struct {
 	Carry bool // the setting carry_forward
 	// Limit is the setting write_off_up_to: the most units that are written off for a billing period. Without one,
-	// only Debt.Late is settled.
+	// only Debt.Late is settled. It doesn't limit what is carried or free: with a limit
+	// of 250, 400 late units are all carried if they fit the open line.
 	Limit   decimal.NullDecimal
 	Choices map[Cause]Choice // only for Unprorated and Uninvoiced
 }

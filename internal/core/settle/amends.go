@@ -8,8 +8,10 @@ import "github.com/shopspring/decimal"
 // 3,000, so they are carried. Then April's own usage is corrected to 300, and its invoice bills the 500 at 3 cents. The
 // customer has overpaid 1,000 cents. The amends are a credit of that worth: 1,000 units at March's 1 cent.
 
-// reliable returns as much of an open line as a carry may rely on. Amends are usage on top of the debt, and beyond a
-// cap that is worth nothing. So a debt whose price has one relies on no tier.
+// reliable returns the open line on which a carry is priced. If the debt's own price has a
+// cap (a last tier at 0 cents), an open line with 3,000 units is priced as if it had none.
+// Amends are valued at the debt's own price, so beyond the cap they couldn't repay a carry
+// that ends up in a dearer tier.
 func (d *Debt) reliable(open Line) Line {
 	if tiers := d.Own.Tiers; tiers[len(tiers)-1].Unit.IsZero() {
 		open.Quantity = decimal.Min(open.Quantity, decimal.Zero)

@@ -17,6 +17,10 @@ type Split struct {
 //   - at 1 cent then and 2 now, none fit, and not half of them;
 //   - if the own line had 20 included units left, 20 are free and 50 fit;
 //   - if the own line was 20 units below a cap, 20 fit and 50 are free.
+//
+// A debt is also free if it would have moved the cost the other way. At a volume price of
+// 5 cents up to 1,000 and 3 above, correcting 1,100 to 900 would raise the cost from 3,300
+// cents to 4,500. The -200 are free: the customer is neither credited nor charged.
 func Bound(debt decimal.Decimal, own Line, open *Line) Split {
 	cost := own.Adds(debt)
 	if cost.Sign() != debt.Sign() {

@@ -116,6 +116,10 @@ var rules = map[Cause]Rule{
 	Pause: {Gap: "pause", Why: "it is from a pause, and free on purpose"},
 
 	// A void invoice, or a draft that has stalled. The policy never carries the 900 that it had.
+	// It writes them off within the limit, or else asks a person.
+	//
+	// An invoice that paused collection voids doesn't get this cause. Its 900 count as
+	// Billed, with all that was carried to it, so there is no debt and no write-off.
 	Voided: {
 		Gap: "void", Owed: true, Priced: true, Effect: NoCarry,
 		Why: "its invoice is void, by hand or since an update wasn't paid",

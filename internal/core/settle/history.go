@@ -54,8 +54,8 @@ type Invoiced struct {
 	Quantity            decimal.Decimal
 	Lacks               decimal.Decimal // its own debt
 	Swallowed           decimal.Decimal // by how much its usage is below 0
-	Void                bool
-	Interim             bool // its period went on
+	Void                bool            // false if paused collection has voided it: see Voided in rules
+	Interim             bool            // its period went on
 }
 
 // Draft is an invoice that isn't finalized.

@@ -101,10 +101,14 @@ type Line struct {
 }
 
 // Adds returns what a debt would have added to the cost of its own line.
+//
+// At a volume price, more usage is measured from the highest cost that the line has passed
+// between Quantity and Quantity + Decided. Units cost 2 cents up to 100, and all 1 cent
+// above. With 90 billed and 20 decided, that is 200 cents, so 120 more add 230 - 200 = 30.
 func (l Line) Adds(debt decimal.Decimal) decimal.Decimal {
 	base := l.Quantity.Add(l.Decided)
 	paid := l.net(base)
-	for _, t := range l.Tiers { // a total that has fallen at a volume tier wasn't refunded
+	for _, t := range l.Tiers {
 		if debt.IsPositive() && t.UpTo.GreaterThanOrEqual(l.Quantity) && t.UpTo.LessThan(base) {
 			paid = decimal.Max(paid, l.net(t.UpTo))
 		}

@@ -8,8 +8,14 @@ import (
 // Stripe advises to report usage again that a change of price has dropped, and an application may do so without weir.
 // 9,000 are dropped, the application reports them again, and 500 more are used. A carry would make that 18,500.
 //
-// So nothing is carried while the provider has more than weir has sent, and a carry that isn't invoiced is taken back.
-// weir can't tell what the surplus is for. Once it is invoiced, a person is asked: see Account.Unbalanced.
+// So no usage is carried while the provider has more than weir has sent. weir can't tell
+// what the surplus is for, and its size doesn't matter. With a surplus of 1, 300 late units
+// are written off within the limit, or else a person is asked.
+//
+// A carry that isn't invoiced is taken back if a surplus is found. But relays keep checking
+// for one only after a carry of dropped usage. If 300 late units are carried, and the
+// application then reports them too, the invoice may bill 600. Once a surplus is invoiced,
+// a person is asked: see Account.Unbalanced.
 
 // EndedWithItsPrice reports whether the debt is usage that a change of price has dropped.
 func (d *Debt) EndedWithItsPrice() bool { return d.Cause == Dropped || d.Cause == Unprorated }
