@@ -205,7 +205,7 @@ func (s *settlement) settleOwed(obstacle Obstacle) (State, Obstacle) {
 	if obstacle.Effect.halts() {
 		return obstacle.Effect.state(), obstacle
 	}
-	if d.Lined && s.owed.IsPositive() && d.ownLine(s.owed, s.balance).lowers(s.owed) {
+	if s.missesVolumeDiscount() {
 		return Asking, volumeDiscountMissed
 	}
 	if obstacle.Effect == NoEffect {
@@ -224,6 +224,27 @@ func (s *settlement) settleOwed(obstacle Obstacle) (State, Obstacle) {
 		return s.askForRefund(obstacle)
 	}
 	return s.conclude(state, obstacle)
+}
+
+// missesVolumeDiscount reports whether the debt's own line, with all that is owed, would
+// have cost less than the customer is charged for it. Units cost 5 cents up to 1,000, and
+// all 3 cents above. 900 were billed and 100 carried, for 5,000 cents together. With 550
+// more, the line would have cost 4,650.
+func (s *settlement) missesVolumeDiscount() bool {
+	d := s.debt
+	own := d.Own.Line
+	if !own.Volume || !s.owed.IsPositive() {
+		return false
+	}
+	own.Decided = d.settled(s.balance)
+	if s.byPerson && own.Adds(s.owed).IsNegative() { // what a person has charged isn't on record
+		return true
+	}
+	charged := s.cost.Add(s.overpaid) // by the policy's carries
+	if !d.Lined && !charged.IsPositive() {
+		return false
+	}
+	return own.worth(own.Decided.Add(s.owed)).LessThan(charged)
 }
 
 // carriable returns the most that the policy may carry, whatever it costs.

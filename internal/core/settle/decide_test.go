@@ -230,3 +230,46 @@ func TestSurplusOfOneGapCoversAnother(t *testing.T) {
 		t.Errorf("the dropped prices owe %s and %s", first.Owed(), second.Owed())
 	}
 }
+
+// Units cost 5 cents up to 1,000, and all 3 cents above. More usage arrives after a decision.
+// A person is asked if the customer is by then charged more than the whole would have cost.
+func TestVolumeDiscountCountsEarlierCarries(t *testing.T) {
+	n := decimal.NewFromInt
+	price := Price{Volume: true, Tiers: []Tier{{UpTo: n(1000), Unit: n(5)}, {Unit: n(3)}}}
+	carry := func(units, cents int64) Decision {
+		return Decision{Carried: n(units), Cost: decimal.NewNullDecimal(n(cents)), Intent: Waived}
+	}
+	for name, tt := range map[string]struct {
+		billed, more int64
+		earlier      Decision
+		asks         bool
+	}{
+		"nothing decided":     {billed: 900, more: 200, asks: true},
+		"carried":             {billed: 900, earlier: carry(100, 500), more: 550, asks: true},
+		"2 cents too much":    {billed: 900, earlier: carry(100, 500), more: 666, asks: true},
+		"1 cent too little":   {billed: 900, earlier: carry(100, 500), more: 667},
+		"carried for less":    {billed: 900, earlier: carry(100, 150), more: 550},
+		"within the tier":     {billed: 900, earlier: carry(50, 250), more: 50},
+		"credited":            {billed: 900, earlier: carry(-100, -500), more: 50},
+		"waived":              {billed: 900, earlier: Decision{WrittenOff: n(100), Intent: Waived}, more: 550},
+		"carried by a person": {billed: 900, earlier: Decision{Carried: n(100), Manual: true}, more: 550, asks: true},
+		"dropped":             {more: 1100},
+		"dropped and carried": {earlier: carry(900, 4500), more: 200, asks: true},
+	} {
+		amount := n(tt.more).Add(tt.earlier.Carried).Add(tt.earlier.WrittenOff)
+		debt := Debt{Lined: tt.billed > 0, Amount: amount, Rebillable: amount, Decisions: []Decision{tt.earlier}}
+		debt.Own = &Quote{Line: Line{Price: price, Quantity: n(tt.billed)}}
+		debt.Cause = Dropped
+		if debt.Lined {
+			debt.Cause = Late
+		}
+		account := Account{Debts: []Debt{debt}, Open: &Opening{Obstacle: noSubscription}}
+		policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(n(10_000))}
+		verdicts, made := Decide(account, policy, time.Now())
+		got := verdicts[0]
+		asks := got.State == Asking && got.Obstacle == volumeDiscountMissed && made[0].Empty()
+		if asks != tt.asks || !asks && got.State != Settled {
+			t.Errorf("%s: got %+v and %+v", name, got, made[0])
+		}
+	}
+}

@@ -161,12 +161,6 @@ func (l Line) floor(debt decimal.Decimal) decimal.Decimal {
 // hasOtherBalance reports whether a balance might have paid for more usage on this line, and won't on the open one.
 func (l Line) hasOtherBalance(open Line) bool { return l.Balance != "" && l.Balance != open.Balance }
 
-// lowers reports whether a line would have cost less with some more usage. At a volume price of 2 cents up to 100 units
-// and 1 cent above, 90 units cost 180 cents, and 110 only 110.
-func (l Line) lowers(units decimal.Decimal) bool {
-	return l.Volume && l.net(l.Quantity.Add(l.Decided).Add(units)).LessThan(l.net(l.Quantity))
-}
-
 // Quote is what the provider has said about a line's price.
 type Quote struct {
 	Line
