@@ -90,6 +90,7 @@ type lineFacts struct {
 	Interim      bool            `json:"Interim,omitempty"`
 	Bare         bool            `json:"Bare,omitempty"`
 	Void         bool            `json:"Void,omitempty"`
+	Forgiven     bool            `json:"Forgiven,omitempty"`
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.

@@ -85,9 +85,11 @@ type Line struct {
 	// but may bill the usage of a removed price.
 	Bare bool `json:"-"`
 	// Void means that the invoice was meant to be paid, and was voided without a replacement. Set Skip too.
-	// A line of 400 then becomes a debt of 400, if its meter has a standing policy. If paused
-	// collection has voided the invoice, set only Skip: the 400 are then no debt.
+	// A line of 400 then becomes a debt of 400, if its meter has a standing policy.
 	Void bool `json:"-"`
+	// Forgiven means that the invoice was voided on purpose, as by paused collection. Set Skip
+	// too, but not Void. The line's own usage is no debt, but what was carried to it is.
+	Forgiven bool `json:"-"`
 }
 
 // names returns all names by which items may mean the line's customer.

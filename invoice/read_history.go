@@ -112,7 +112,7 @@ func (r *Result) invoiced() settle.Invoiced {
 	l := settle.Invoiced{
 		Subscription: r.Subscription, Price: r.Price, Span: settle.Span{Start: r.Start, End: r.End},
 		Period: r.facts.Line.period(), Fixed: r.Fixed, Quantity: r.Quantity, Swallowed: r.facts.Swallowed,
-		Lacks: r.lacks(), Void: r.Void, Interim: r.Interim,
+		Lacks: r.lacks(), Void: r.Void, Forgiven: r.Forgiven, Interim: r.Interim,
 	}
 	if r.End.After(r.Fixed.Add(time.Minute)) {
 		l.End = l.Start

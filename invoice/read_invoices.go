@@ -138,7 +138,7 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 		r.noteProblem(all.unread)
 		for i := range lines {
 			l := &lines[i]
-			if isNew[l.key()] && (l.before > 0 || l.Void || l.lacksTimely() || hasGap[l.Customer]) {
+			if isNew[l.key()] && (l.before > 0 || l.billsNothing() || l.lacksTimely() || hasGap[l.Customer]) {
 				r.followEvents(ctx)
 				r.Watched = append(r.Watched, l.Customer)
 			}
@@ -202,7 +202,7 @@ func (r *round) reread(ctx context.Context) error {
 			r.Revised = append(r.Revised, q.Invoice)
 			continue
 		}
-		if slices.ContainsFunc(lines, func(l Result) bool { return l.Void }) {
+		if slices.ContainsFunc(lines, func(l Result) bool { return l.billsNothing() }) {
 			r.Watched = append(r.Watched, q.Customer)
 		}
 		if err := r.checkpoint(ctx, false); err != nil {

@@ -100,6 +100,9 @@ func (r *Result) hasCause(code Code) bool {
 // revoked reports whether the line's invoice no longer bills anything.
 func (l *Line) revoked() bool { return l.Void || l.ReplacedBy != "" }
 
+// billsNothing reports whether the line's invoice is void without a replacement, for any reason.
+func (l *Line) billsNothing() bool { return l.Void || l.Forgiven }
+
 // lacksTimely reports whether the line lacks usage that the provider had accepted in time.
 func (r *Result) lacksTimely() bool { return r.hasCause(LessAtProvider) }
 

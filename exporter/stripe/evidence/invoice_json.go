@@ -167,6 +167,7 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 		l.Skip = "the invoice is void, so it bills nothing"
 		// A subscription whose collection is paused voids its invoices at once, and on purpose.
 		l.Void = in.Transitions.Voided > in.Transitions.Finalized+60 || in.Transitions.Voided == 0
+		l.Forgiven = !l.Void
 	case raw.Parent.Item.Proration && !removed:
 		l.Skip = "it is a proration"
 	case !l.Start.Before(l.End):

@@ -24,7 +24,7 @@ func (d *Debt) reliable(open Line) Line {
 func (a *Account) overpaid(d *Debt) (units, cost decimal.Decimal) {
 	for i := range a.Debts {
 		target := &a.Debts[i]
-		if target.CarriedIn.IsZero() || target.Void {
+		if !target.pricesCarries() {
 			continue
 		}
 		carry := d.policyCarriesIn(target.Used)

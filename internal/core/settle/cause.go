@@ -25,6 +25,7 @@ const (
 	Credit         Cause = "credit"
 	Drafted        Cause = "draft"
 	Voided         Cause = "void"
+	VoidedCarry    Cause = "voided_carry"
 	Mixed          Cause = "mixed"
 	Interim        Cause = "interim"
 	Itemized       Cause = "itemized"
@@ -117,9 +118,6 @@ var rules = map[Cause]Rule{
 
 	// A void invoice, or a draft that has stalled. The policy never carries the 900 that it had.
 	// It writes them off within the limit, or else asks a person.
-	//
-	// An invoice that paused collection voids doesn't get this cause. Its 900 count as
-	// Billed, with all that was carried to it, so there is no debt and no write-off.
 	Voided: {
 		Gap: "void", Owed: true, Priced: true, Effect: NoCarry,
 		Why: "its invoice is void, by hand or since an update wasn't paid",
@@ -127,6 +125,13 @@ var rules = map[Cause]Rule{
 	Drafted: {
 		Gap: "draft", Owed: true, Effect: NoCarry, Refuses: true,
 		Why: "its invoice remains a draft, and may yet be finalized",
+	},
+
+	// An invoice that paused collection voids. Its own 900 are given away, and count as Billed.
+	// 300 that were carried to it are a debt again. A carried -300 become a Credit.
+	VoidedCarry: {
+		Gap: "void", Owed: true, Effect: NoCarry,
+		Why: "it was carried to an invoice that was voided at once, as while collection is paused",
 	},
 
 	// No line, and no event that says why. The usage may have had no price, so nobody can carry it.

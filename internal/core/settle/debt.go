@@ -217,6 +217,11 @@ func (d *Debt) carryLine(amount decimal.Decimal, b balance) (Line, bool) {
 	return paid, stays.Mul(rate).LessThanOrEqual(d.Own.worth(d.settled(b).Add(amount)))
 }
 
+// pricesCarries reports whether usage was carried to the debt's line or gap, and has a cost there.
+func (d *Debt) pricesCarries() bool {
+	return !d.CarriedIn.IsZero() && !d.Void && d.Cause != VoidedCarry
+}
+
 // policyCarriesIn adds up the decisions by which the policy has carried the debt to the line of some time.
 func (d *Debt) policyCarriesIn(line Span) Decision {
 	var bounded []Decision

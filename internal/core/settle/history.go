@@ -54,7 +54,8 @@ type Invoiced struct {
 	Quantity            decimal.Decimal
 	Lacks               decimal.Decimal // its own debt
 	Swallowed           decimal.Decimal // by how much its usage is below 0
-	Void                bool            // false if paused collection has voided it: see Voided in rules
+	Void                bool            // though it was meant to be paid
+	Forgiven            bool            // paused collection has voided it; Void is then false
 	Interim             bool            // its period went on
 }
 
@@ -127,11 +128,15 @@ func (h *History) Place(u Usage, now time.Time) Place {
 		}
 		term := Term{Subscription: l.Subscription, Meter: h.Meter, Price: l.Price, Start: l.Start, End: l.End}
 		p := Place{Term: term, Cause: Billed, Period: l.Period, Closes: l.End, flexible: true}
-		if !l.Void {
+		switch {
+		case l.Void:
+			p.Cause = Voided
+		case l.Forgiven && !l.Interim && u.From != "":
+			p.Cause = VoidedCarry
+		default:
 			return p
 		}
 		void = p
-		void.Cause = Voided
 	}
 	found := Place{Cause: Unsubscribed}
 	for i := range h.Subscriptions {

@@ -21,7 +21,7 @@ type Proceeds struct {
 func CarryProceeds(debts []Debt) (all []Proceeds) {
 	for i := range debts {
 		target := &debts[i]
-		if target.CarriedIn.IsZero() || target.Void {
+		if !target.pricesCarries() {
 			continue
 		}
 		quantity := target.Invoiced.Add(target.Amount)
