@@ -17,8 +17,10 @@ DECLARE
 BEGIN
     IF c.next_page = 0 AND NOT c.resumed AND c.rows_failed = 0 THEN -- a row that was deleted during its pass must not run on
         SELECT array_agg(id) INTO gone
-          FROM weir.waiting_usage
-         WHERE (source, meter) = (m.source, m.meter) AND usage ? 'compared' AND usage ->> 'until' = 'infinity'
+          FROM (SELECT *, first_value(usage ->> 'until') OVER (PARTITION BY usage ->> 'key' ORDER BY noted_at DESC) AS last_end
+                  FROM weir.waiting_usage
+                 WHERE (source, meter) = (m.source, m.meter) AND usage ? 'compared') offers
+         WHERE last_end = 'infinity'
            AND NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND key = usage ->> 'key');
     END IF;
     IF gone IS NOT NULL THEN

@@ -13,6 +13,7 @@ DECLARE
     only_runs_on   boolean;
     waiting        weir.waiting_usage;
     has_waited     boolean;
+    is_offered     boolean;
     entries        weir.reading[];
 BEGIN
     FOR i IN 1..cardinality(news) LOOP
@@ -40,11 +41,18 @@ BEGIN
             END IF;
         END IF;
 
+        -- Only a person may bill a row's past at a price that came later.
+        is_offered := false;
+        IF new.meter = ANY (drifting) AND handling <> 'moving' THEN
+            is_offered := weir.amend_offer(old, new, moment);
+        END IF;
+
         -- The new state replaces one that waits. But a new run doesn't replace the end of the run before it.
         has_waited := false;
         FOR waiting IN
             DELETE FROM weir.waiting_usage
              WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter AND (reason <> 'locked' OR noted_at < moment)
+               AND NOT (is_offered AND usage ? 'compared')
          RETURNING *
         LOOP
             has_waited := true;
@@ -52,6 +60,7 @@ BEGIN
                 PERFORM weir.record_span(weir.stored_reading(waiting.usage), moment, 'written');
             END IF;
         END LOOP;
+        CONTINUE WHEN is_offered;
 
         -- A new price or plan isn't part of this change: it holds only from now on.
         IF new.meter = ANY (drifting) AND NOT has_waited AND new.tenant_key IS NOT NULL AND handling <> 'moving' THEN

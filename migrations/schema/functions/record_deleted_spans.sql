@@ -10,7 +10,8 @@ BEGIN
         PERFORM weir.record_span(old, moment, 'deleted');
         IF old.until > moment THEN
             UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('until', moment)
-             WHERE usage ->> 'key' = old.key COLLATE "C";
+             WHERE usage ->> 'key' = old.key COLLATE "C"
+               AND NOT (usage ? 'compared' AND (usage ->> 'until')::timestamptz < moment); -- an earlier run has its end
         END IF;
     END LOOP;
 END
