@@ -156,6 +156,42 @@ func TestComparisonNamesAMissingPrivilege(t *testing.T) {
 	a.reports("")
 }
 
+func TestComparisonNamesRowSecurity(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(events)
+	a.exec(strings.ReplaceAll(`GRANT ALL ON SCHEMA weir TO $role; GRANT ALL ON ALL TABLES IN SCHEMA weir TO $role;
+		GRANT ALL ON ALL FUNCTIONS IN SCHEMA weir TO $role; ALTER FUNCTION weir.continue_comparison OWNER TO $role;
+		ALTER TABLE jobs OWNER TO $role, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`, "$role", a.newRole("owner")))
+	a.must(a.comparer().All(t.Context()))
+	a.reports("uncompared")
+	_, statement, _ := strings.Cut(a.comparison().Failure, ": ")
+	a.exec(statement)
+	a.compare()
+	a.reports("")
+	if omitted := a.comparison().Omitted(); !strings.Contains(omitted, "weir.moving") {
+		t.Errorf("%q doesn't name weir.moving", omitted)
+	}
+}
+
+func TestSettlingNamesTheSizes(t *testing.T) {
+	a := newApp(t, rateTables)
+	a.follow(bySize)
+	a.exec(`INSERT INTO jobs VALUES (1); UPDATE rates SET rate = 2`)
+	a.compare()
+	settled, err := Settle(t.Context(), a.owner, "jobs", "resized", time.Now(), true)
+	if err != nil || len(settled) != 1 || settled[0].Detail != "size 3 to 2" {
+		t.Fatalf("got %+v, %v", settled, err)
+	}
+}
+
+func TestWarningOfAHiddenMissingPrice(t *testing.T) {
+	a := newApp(t, rateTables)
+	a.follow(sumOf("n * coalesce(" + rateLookup + ", 0)"))
+	a.hasFaults("zero_price")
+	a.follow(sumOf("coalesce(n, 0) * (100 - coalesce(" + rateLookup + ", 0))")) // a discount
+	a.hasFaults()
+}
+
 func TestComparisonSaysWhatItCantCompare(t *testing.T) {
 	a := newApp(t, plain+`ALTER TABLE jobs DROP CONSTRAINT jobs_pkey`)
 	for entry, want := range map[string]string{

@@ -151,6 +151,7 @@ func (c Comparison) Omitted() string {
 	if r.SettingsFrom != nil && !c.HasUntil {
 		all = append(all, "amounts billed by the settings before "+minute(*r.SettingsFrom))
 	}
+	all = append(all, "any rows that were deleted, dismissed or written under weir.moving")
 	return strings.Join(all, "; ")
 }
 
@@ -235,6 +236,11 @@ func (c Comparison) shortfalls() []health.Problem {
 	switch {
 	case c.Obstacle != "":
 		return nil
+	case strings.HasSuffix(c.Failure, "BYPASSRLS"):
+		why = c.Failure
+		fix = "have a superuser run that ALTER ROLE, which exempts the role from all policies, and check with " +
+			"`weir usage audit --compare`. If the application uses that role too, let another own the schema weir, " +
+			"or set usage.comparison.enabled to false: the triggers bill either way"
 	case c.Failure != "" && c.Failure != interrupted:
 		why = c.Failure
 		fix = "remove that cause, and check with `weir usage audit --compare`"

@@ -65,6 +65,12 @@ func (all *Faults) add(f fault) {
 				" that usage.tables uses",
 			Fix: "let a role that is no superuser own the schema weir and its objects: see docs/following.md",
 		})
+	case "zero_price":
+		all.Warnings = append(all.Warnings, Warning{
+			Text: "the meter " + f.Detail + " takes a missing price for 0, so rows of " + f.Source +
+				" that are written before their price stay free, and weir can't report them",
+			Fix: "remove the coalesce around the lookup, and give what is free a price of 0",
+		})
 	case "today_price":
 		all.Warnings = append(all.Warnings, Warning{
 			Text: "the meter " + f.Detail + " looks up its value, but the rows of " + f.Source + " are counters or lack " +

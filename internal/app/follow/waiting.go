@@ -23,7 +23,7 @@ type Waiting struct {
 	Rows   int64  `json:"rows"`
 
 	Since     *time.Time `json:"-"`
-	Detail    string     `json:"-"` // of the cause, such as the name of a column
+	Detail    string     `json:"-"` // of the cause, such as the name of a column, or the sizes of settled rows
 	Example   string     `json:"-"` // the key of a row; only one Waiting of each cause has it
 	ExampleAt *time.Time `json:"-"` // when that row was set aside
 }
@@ -66,6 +66,10 @@ const describedSQL = `
            coalesce(left(coalesce(usage ->> 'tenant_key', data ->> 'weir_known', was ->> 'weir_known'), 255), '') AS tenant,
            CASE WHEN usage ->> 'kind' IN ('max', 'unique', 'last', 'time_weighted', 'span') OR reason = 'resized' THEN NULL
                 WHEN abs((usage ->> 'value')::numeric) < 1e29 THEN nullif((usage ->> 'value')::numeric, 0) END AS amount,
+           CASE WHEN reason = 'resized'
+                THEN format('size %s to %s', trim_scale((usage ->> 'level')::numeric - (usage ->> 'value')::numeric),
+                            trim_scale((usage ->> 'level')::numeric))
+                ELSE '' END AS sizes,
            CASE WHEN reason = 'invalid' THEN
                 CASE WHEN coalesce(usage ->> 'tenant_key', '') = '' AND data IS NOT NULL THEN 'no_parent'
                      WHEN coalesce(usage ->> 'tenant_key', '') = '' THEN 'no_tenant'
@@ -190,10 +194,10 @@ func (b Backlog) Usage() unbilled.Usage { return unbilled.Add(b.Parts()) }
 // settledSQL adds up the chosen rows.
 const settledSQL = describedSQL + `
 SELECT source, reason, cause, meter, tenant, coalesce(trim_scale(sum(amount))::text, ''), count(*),
-       min(noted_at), '', '', NULL::timestamptz
+       min(noted_at), sizes, '', NULL::timestamptz
   FROM described
- GROUP BY 1, 2, 3, 4, 5, sign(amount)
- ORDER BY 3, abs(sum(amount)) DESC, 5, 4, 6`
+ GROUP BY 1, 2, 3, 4, 5, sign(amount), sizes
+ ORDER BY 3, abs(sum(amount)) DESC, 5, 4, 6, min(noted_at), sizes`
 
 const settleSQL = `WITH chosen AS MATERIALIZED (SELECT * FROM weir.settle_waiting($1, $2, $3, $4))` + settledSQL
 

@@ -37,6 +37,9 @@ BEGIN
     IF NOT has_table_privilege(target, 'SELECT') THEN
         RAISE EXCEPTION 'the owner of the schema weir may not read the table: GRANT SELECT ON % TO %', target, quote_ident(current_user);
     END IF;
+    IF row_security_active(target) THEN
+        RAISE EXCEPTION 'row-level security hides rows from the owner of the schema weir: ALTER ROLE % BYPASSRLS', quote_ident(current_user);
+    END IF;
     time_column := weir.indexed_time(m);
 
     IF c.basis IS NULL THEN -- the first portion

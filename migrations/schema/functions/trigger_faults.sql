@@ -6,6 +6,7 @@
 --   owner        their role isn't this one, which owns the schema weir
 --   superuser    their role is a superuser, and this owner of the table isn't
 --   today_price  this meter looks up a price, and can't tell what one row has cost
+--   zero_price   this meter multiplies by coalesce(a lookup, 0), so a missing price looks like a free one
 CREATE OR REPLACE FUNCTION weir.trigger_faults()
  RETURNS TABLE(source text, role text, fault text, detail text)
  LANGUAGE sql
@@ -32,6 +33,11 @@ SELECT DISTINCT m.source, proowner::regrole::text, f.fault, f.detail COLLATE "C"
        SELECT 'superuser', relowner::regrole::text
          FROM pg_roles runs, pg_roles owns
         WHERE (runs.oid, owns.oid) = (nspowner, relowner) AND nspowner = proowner AND runs.rolsuper AND NOT owns.rolsuper
+        UNION ALL
+       SELECT 'zero_price', m.meter
+         FROM regexp_replace(mapping ->> 'value', '[[:space:]]', '', 'g') squeezed
+        WHERE mapping ->> 'kind' IN ('sum', 'span')
+          AND squeezed ~* '[*]coalesce[(][(]select.*[)],[0.]+[)]|coalesce[(][(]select.*[)],[0.]+[)][*]'
         UNION ALL
        SELECT 'today_price', m.meter
         WHERE weir.has_lookup(mapping ->> 'value')

@@ -51,7 +51,7 @@ stays as it is. Neither choice can be undone.`,
 		w.Say("Usage to %s:", verb)
 		t := w.Table("TENANT", "METER", "QUANTITY", "CHANGES")
 		for _, s := range done.Changes {
-			t.Row(cmp.Or(s.Tenant, "unknown"), s.Meter, cmp.Or(s.Amount, "unknown"), s.Rows)
+			t.Row(cmp.Or(s.Tenant, "unknown"), s.Meter, cmp.Or(s.Amount, s.Detail, "unknown"), s.Rows)
 		}
 		t.Print()
 		printConsequence(w, follow.Backlog{Source: *table, Reason: *why, Waiting: done.Changes}, *dismiss, done.Done)
