@@ -119,6 +119,14 @@ var reasons = map[string]reason{
 		causes: map[string]cause{
 			"late_price":       {what: "rows were written before the price or other value that they look up"},
 			"earlier_settings": {what: "earlier settings have billed nothing for rows that today's settings bill"},
+			"moved_column": {
+				what:   "a quantity seems to have moved to another column before the settings followed",
+				advice: "Billing adds what today's settings read beyond the earlier bill. If that is a new price, dismiss it.",
+			},
+			"reinserted": {
+				what:   "rows were deleted, inserted again with another value or tenant, and billed both times",
+				advice: "Billing refunds the amount of the first charge. If both are real usage, dismiss it.",
+			},
 			"copied_row": {
 				what:   "rows seem to have been billed again under a new id",
 				advice: "Billing refunds the second charge. If both rows are real usage, dismiss it.",

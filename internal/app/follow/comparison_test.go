@@ -71,6 +71,10 @@ const (
 	seenYesterday = `UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('at', now() - interval '24h')`
 )
 
+func sumOf(value string) string {
+	return `tenant: account, at: at, where: ok, meters: {sum: {value: "` + value + `"}}`
+}
+
 // A relay compares the table after each line. The bill and the problems follow the arrow, as in TestRules.
 var comparisonStories = map[string]struct{ tables, entry, lines string }{
 	"rows leave the default partition": {tables: partitioned + `CREATE TABLE rest PARTITION OF jobs DEFAULT`, lines: `
@@ -109,6 +113,28 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 	"rows with a price are moved": {tables: rateTables, entry: byRate, lines: `
 		INSERT INTO jobs SELECT generate_series(1, 5), 10 → a 150
 		` + reinsert + ` → a 150 !taken_back`},
+	"rows with a price are moved one by one": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 300
+		` + reinsert + ` → a 300 !taken_back
+		` + reinsert + `; UPDATE rates SET rate = 4 → a 300 !taken_back
+		UPDATE rates SET rate = 1 → a 300 !taken_back
+		UPDATE jobs SET n = 50; UPDATE rates SET rate = 3 → a 150 !taken_back
+		` + reinsert + `; DROP TABLE moved; ` + reinsert + ` → a 150 !taken_back
+		UPDATE jobs SET ok = false → !taken_back`},
+	"a row with a plan is moved": {tables: plans, entry: ifPaid + `meters: {count: {}, sum: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 100) → a count 1, a 100
+		` + reinsert + ` → a count 1, a 100 !taken_back
+		rebill → a count 2, a 200`},
+	"a row with a price returns with another quantity": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 300
+		WITH t AS (DELETE FROM jobs RETURNING *) INSERT INTO jobs SELECT id, 120, account, at FROM t → a 660 !missed
+		SELECT → a 660 !missed
+		bill missed → a 360
+		UPDATE rates SET rate = 1 → a 360`},
+	"the application's trigger doubles a new row": {entry: byRate, tables: rateTables + `
+		CREATE FUNCTION twice() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE jobs SET n = n * 2; RETURN NULL; END';
+		CREATE TRIGGER a AFTER INSERT ON jobs FOR EACH ROW EXECUTE FUNCTION twice()`, lines: `
+		INSERT INTO jobs VALUES (1, 100); UPDATE rates SET rate = 1 → a 600`},
 	"a row doubles and its price halves": {tables: plans, entry: priced, lines: `
 		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = 200; UPDATE plans SET price = 1 → a 400`},
 	"corrections keep their dimensions": {entry: events + `, dimensions: "jsonb_build_object('size', id)"`, lines: `
@@ -182,7 +208,33 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		UPDATE jobs SET ok = id <> 3 → a 410`},
 	"most writers leave the column at 0": {lines: `
 		INSERT INTO jobs SELECT generate_series(1, 30), 1, 'a', now() - interval '2d' → a 30
-		INSERT INTO jobs SELECT i, (i % 10 = 0)::int FROM generate_series(31, 60) i → a 33 !stopped`},
+		INSERT INTO jobs SELECT i, (i % 10 = 0)::int, 'a', now() - i * interval '10 min' FROM generate_series(31, 60) i → a 33 !stopped`},
+	"the quantity moves to a backfilled column": {lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 10); ALTER TABLE jobs ADD total int; UPDATE jobs SET total = n → a 110
+		INSERT INTO jobs (id, n, total) SELECT generate_series(3, 6), 0, 100 → a 110 !stopped`},
+	"refunds, cache hits and queued jobs": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 30), 1, 'a', now() - interval '2d' → a 30
+		INSERT INTO jobs SELECT i, 1, 'a', now() - i * interval '10 min' FROM generate_series(31, 70) i → a 70
+		UPDATE jobs SET n = 0 WHERE id > 30 → a 30
+		INSERT INTO jobs SELECT generate_series(101, 150), 0, 'a', now() - interval '4h' → a 30
+		DELETE FROM jobs WHERE id > 100; INSERT INTO jobs SELECT generate_series(201, 250) → a 30
+		UPDATE jobs SET at = at - interval '4h' WHERE id > 200 → a 30 !stopped`},
+	"a part of the quantity moves": {tables: rateTables, entry: sumOf("n + cached"), lines: `
+		INSERT INTO jobs (id, n, cached) VALUES (1, 399, 1); ALTER TABLE jobs ADD total int DEFAULT 0 → a 400
+		INSERT INTO jobs (id, n, cached, total) SELECT generate_series(2, 41), 0, 1, 100 → a 440
+		follow ` + sumOf("total + cached") + ` → a 440 !missed
+		SELECT → a 440 !missed
+		bill missed → a 4440
+		UPDATE jobs SET ok = id <> 2 → a 4339`},
+	"a quantity with a price moves": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs (id, n, cached) VALUES (1, 10, NULL), (2, 0, 100) → a 30
+		follow ` + sumOf("cached * "+rateLookup) + ` → a 30 !missed
+		bill missed → a 330`},
+	"the settings get new prices": {tables: rateTables + `ALTER TABLE jobs ADD total int`, entry: sumOf("n + cached"), lines: `
+		INSERT INTO jobs (id, n, cached, total) VALUES (1, 100, 0, 100), (2, 10, 1, 10) → a 111
+		follow ` + sumOf("2 * n + cached") + ` → a 111
+		follow ` + sumOf("3 * total + cached") + ` → a 111
+		follow ` + sumOf("3 * total + cached + n") + ` → a 111`},
 	"a new time": {lines: `
 		INSERT INTO jobs VALUES (1, 100, 'a', now(), now() + '1 ms') → a 100
 		follow tenant: account, at: ended, meters: {sum: {value: n}} → a 100`},
@@ -238,6 +290,14 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO rates VALUES ('new', 5) → !missed
 		bill missed → a 50
 		DELETE FROM jobs → a 50`},
+	"running rows change while they are offered": {tables: rateTables, entry: bySize, lines: `
+		INSERT INTO jobs (id, account, at, model) SELECT i, chr(96 + i), now() - interval '10h', 'new' FROM generate_series(1, 3) i → !unpriced
+		INSERT INTO rates VALUES ('new', 5) → !missed
+		UPDATE rates SET rate = 9; UPDATE jobs SET ended = at + '4h' WHERE id = 1 → !missed
+		UPDATE jobs SET at = now() - interval '1h', ended = NULL WHERE id = 1 → !missed
+		UPDATE rates SET rate = 7 WHERE name = 'old'; UPDATE jobs SET model = 'old', id = 4 WHERE id = 2 → !missed
+		UPDATE jobs SET ended = now(), ok = id = 4 WHERE id > 1; DELETE FROM jobs → !missed
+		bill missed → a 25, b 50`},
 	"a running row's plan changes": {tables: plans, entry: ifPaid + `until: ended, meters: {time_weighted: {value: n}}`, lines: `
 		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = false → a 10
 		INSERT INTO jobs VALUES (2, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = true → a 10

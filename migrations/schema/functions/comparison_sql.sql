@@ -13,6 +13,8 @@ DECLARE
     recent_by text := sql ->> 'at';
     seen_at   text := 'NULL';
     inputs    text;
+    numbers   text;
+    filled    text;
 BEGIN
     IF m.mapping ->> 'kind' = 'span' THEN
         recent_by := sql ->> 'until';
@@ -26,9 +28,19 @@ BEGIN
                regexp_matches(sql ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
          WHERE attrelid = (m.mapping ->> 'table')::regclass AND m.columns ? attname;
     END IF;
+    -- An unread column that only copies one of the value's, as after a backfill, counts as empty.
+    SELECT string_agg(', ' || quote_ident(name), '') INTO numbers FROM weir.quantity_columns(m) WHERE is_number AND is_read;
+    SELECT string_agg(format('CASE WHEN %s THEN %s ELSE 0 END',
+                             CASE WHEN NOT is_number THEN format('%I IS NOT NULL', name)
+                                  WHEN is_read OR was_read THEN format('%I <> 0', name)
+                                  ELSE format('(coalesce(%I, 0) IN (0%s)) IS NOT TRUE', name, numbers) END, flag), ' | ')
+      INTO filled
+      FROM weir.quantity_columns(m)
+     WHERE m.mapping ->> 'kind' = 'sum';
     -- A line ends after each piece of the settings, which may end in a comment.
     RETURN format($query$
-        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs, written_by)::weir.compared_rows)
+        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs,
+                             written_by, filled)::weir.compared_rows)
           FROM (SELECT (%2$s
                        )::timestamptz AS at, (%3$s
                        )::timestamptz AS until, (%4$s
@@ -36,12 +48,12 @@ BEGIN
                        )::text AS tenant_key, (%8$s
                        )::jsonb AS dimensions, CASE WHEN (%4$s
                        ) THEN (%9$s
-                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by
+                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by, (%15$s)::bigint AS filled
                   FROM %11$s %12$I
                  WHERE %13$s AND (%14$s
                        )::timestamptz >= $2) r$query$,
         seen_at, sql ->> 'at', sql ->> 'until', sql ->> 'where', weir.own_filter(sql ->> 'where'), m.row_key,
         sql ->> 'tenant', sql ->> 'dimensions', sql ->> 'value', coalesce(inputs, quote_literal('')),
-        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by);
+        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by, coalesce(filled, '0'));
 END
 $function$;

@@ -16,7 +16,7 @@ BEGIN
         SELECT * -- A row that has usage, and alone differs at its time, has kept its key.
           FROM (SELECT key, at, value, lacking, lacking <> value AND count(*) OVER (PARTITION BY at) = 1 AS kept_key
                   FROM weir.row_differences
-                 WHERE pass = pass_id AND cause IN ('differs', 'earlier_settings')) differing
+                 WHERE pass = pass_id AND cause IN ('differs', 'earlier_settings', 'moved_column')) differing
          WHERE lacking > 0 OR value < 0
     ), vanished AS (
         SELECT key, at, -lacking AS billed FROM weir.row_differences WHERE pass = pass_id AND cause = 'vanished'

@@ -50,7 +50,7 @@ BEGIN
         HAVING bool_or(s.tenant_key IS NULL OR s.noted_at > c.began_at)
             OR bool_or(s.at <> d.at AND s.value <> 0) -- its time has moved, but what was invoiced stays
             OR sum(s.value) <> 0 AND d.at < c.rows_from -- its usage may be trimmed
-            OR sum(s.value) <> sum(s.seen) AND d.cause NOT IN ('late_price', 'repriced') -- a change wasn't billed
+            OR sum(s.value) <> sum(s.seen) AND d.cause NOT IN ('late_price', 'repriced', 'reinserted') -- a change wasn't billed
     )
     DELETE FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished' AND key IN (TABLE excused);
 END

@@ -1,8 +1,11 @@
 -- Describes the newest rows of a pass if they have stopped getting a quantity, as when the application writes it into
 -- another column. Otherwise it returns NULL.
 --
--- A row is empty if it is inside the filter, its own columns give it NULL or 0, and it was billed nothing. Failed streams
+-- A row is empty if it is inside the filter, its own columns give it NULL or 0, and it was never billed. Failed streams
 -- leave some rows so, and most rows are empty for a meter that is rarely used. So only a change counts.
+--
+-- Queued jobs and a burst of cache hits are such a change too. So it must last for hours, unless the empty rows fill
+-- a column that the others don't.
 CREATE OR REPLACE FUNCTION weir.find_stopped(m weir.followed_meters, c weir.comparisons)
  RETURNS jsonb
  LANGUAGE plpgsql
@@ -14,6 +17,7 @@ DECLARE
     n         record;
     usual     float8;   -- the share of empty rows before the run
     stopped   boolean;
+    lasts     boolean;
 BEGIN
     IF NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND inside AND coalesce(value, 0) = 0) THEN
         RETURN NULL;
@@ -22,10 +26,12 @@ BEGIN
       FROM (SELECT * FROM weir.usage WHERE meter = m.meter AND inserted_at - at BETWEEN '0' AND '1 hour' LIMIT 1000) sample;
 
     WITH rows AS (
-        SELECT r.key, r.at, coalesce(r.value, 0) = 0 AND d.key IS NULL AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN (
+        SELECT r.key, r.at, r.value, filled,
+               coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN (
                    SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0)) AS empty
           FROM weir.compared_rows r
           LEFT JOIN weir.row_differences d USING (pass, key, at)
+          LEFT JOIN (SELECT DISTINCT key, at FROM weir.usage WHERE meter = m.meter AND value < 0) refunded USING (key, at)
          WHERE pass = c.pass AND inside AND r.at BETWEEN c.rows_from AND c.began_at
            AND NOT EXISTS (SELECT FROM weir.row_notes WHERE (meter, key, note) = (m.meter, r.key, 'moving'))
     ), counted AS (
@@ -39,7 +45,10 @@ BEGIN
            count(*) FILTER (WHERE in_run) AS run, min(at) FILTER (WHERE in_run) AS run_from, max(at) AS newest,
            min(key) FILTER (WHERE in_run) AS run_key,
            count(*) FILTER (WHERE in_last_day) AS day, count(*) FILTER (WHERE in_last_day AND empty) AS day_empty,
-           min(at) FILTER (WHERE in_last_day AND empty) AS day_from, min(key) FILTER (WHERE in_last_day AND empty) AS day_key
+           min(at) FILTER (WHERE in_last_day AND empty) AS day_from, min(key) FILTER (WHERE in_last_day AND empty) AS day_key,
+           count(*) FILTER (WHERE in_run AND value IS NULL AND at < c.began_at - interval '3 hours') AS overdue,
+           percentile_disc('{0.25,0.75}'::float8[]) WITHIN GROUP (ORDER BY at) FILTER (WHERE in_last_day AND empty) AS day_quartiles,
+           bit_or(filled) FILTER (WHERE in_last_day AND empty) & ~bit_or(filled) FILTER (WHERE NOT empty) <> 0 AS other_column
       INTO n
       FROM placed;
 
@@ -49,7 +58,8 @@ BEGIN
                 OR n.run >= 20 AND n.run_from < c.began_at - interval '1 hour'
                    AND (SELECT count(*) FROM weir.followed_meters WHERE source = m.source) = 1;
     ELSE -- If one stream in five fails, four in a row do so in under 1 of 200 cases. A short outage doesn't count either.
-        stopped := n.run >= 3 AND usual < 0.5 AND n.run * ln(usual) < ln(0.005)
+        lasts := n.overdue >= 3 OR n.newest - n.run_from > interval '3 hours';
+        stopped := (lasts OR n.other_column) AND n.run >= 3 AND usual < 0.5 AND n.run * ln(usual) < ln(0.005)
                AND (2 * n.run >= n.day OR n.run >= 20 AND n.newest - n.run_from > interval '3 hours');
     END IF;
     IF stopped THEN
@@ -57,7 +67,9 @@ BEGIN
     END IF;
 
     -- Some writers still fill the column: half of the last day is empty, after under a fifth before.
-    IF n.day_empty >= 20 AND 2 * n.day_empty >= n.day AND n.rows - n.day >= 20 AND 5 * (n.empty - n.day_empty) < n.rows - n.day THEN
+    lasts := n.day_quartiles[2] - n.day_quartiles[1] > interval '90 min';
+    IF (lasts OR n.other_column) AND n.day_empty >= 20 AND 2 * n.day_empty >= n.day
+       AND n.rows - n.day >= 20 AND 5 * (n.empty - n.day_empty) < n.rows - n.day THEN
         RETURN jsonb_build_object('rows', n.day_empty, 'since', n.day_from, 'key', n.day_key);
     END IF;
     RETURN NULL;

@@ -36,7 +36,7 @@ BEGIN
             PERFORM weir.record_span(entry, moment, 'written');
         ELSE
             billed := billed || entry;
-            IF entry.inserted THEN
+            IF entry.inserted AND entry.kind = 'period_counters' THEN
                 PERFORM weir.queue_counter_change(source, entry, entry, NULL, moment, handling);
             END IF;
         END IF;
@@ -58,9 +58,9 @@ BEGIN
           FROM weir.followed_meters m
          WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count', 'period_counters')
     )
-    INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
+    INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen, inserted)
     SELECT greatest(at, period_end), at, moment, (at < remapped_at) IS TRUE,
-           meter, key, tenant_key, dimensions, value, value
+           meter, key, tenant_key, dimensions, value, value, inserted
       FROM unnest(billed) JOIN sharing USING (meter)
      WHERE EXISTS (SELECT FROM sharing WHERE before IS NOT NULL) AND at < before AND at > now() - interval '91 days';
 END

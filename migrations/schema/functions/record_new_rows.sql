@@ -17,6 +17,9 @@ BEGIN
         END IF;
 
         IF handling = 'usual' THEN
+            IF new.kind IN ('sum', 'count') THEN
+                new.inserted := true;
+            END IF;
             -- A new event is billed even if it is dated a little before billing began. A person decides on an older one.
             IF new.at < new.began AND new.kind <> 'span' THEN
                 IF weir.is_new_row(source, new, inserted => true) THEN

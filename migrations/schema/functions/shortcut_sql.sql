@@ -61,7 +61,8 @@ SELECT format($part$
        'WHERE (' || min(at) || E'\n)::timestamptz >= ' || quote_literal(max(remapped_at)),
        min('WITH billed AS (') FILTER (WHERE shared),
        'RETURNING *) INSERT INTO weir.row_shares
-            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
+            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value, TG_OP = ''INSERT''
+              FROM billed
              WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
   FROM unnest(meters) m, jsonb_to_record(weir.mapping_sql(m))
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),

@@ -2,7 +2,8 @@
 --
 -- A row that is deleted and inserted again, as by pg_partman, gets an entry that repeats all of its earlier usage:
 -- 60, 40, and then 100. A row that doubles has such an entry too, but no surplus. If its price then halves, it seems to
--- have one. So repriced rows count only if one transaction has repeated at least five.
+-- have one. So unless their shares show the second INSERT, repriced rows count only if one transaction has repeated at
+-- least five.
 CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir.comparisons)
  RETURNS void
  LANGUAGE plpgsql
@@ -31,7 +32,7 @@ BEGIN
     ), repeated AS (
         SELECT key, at, surplus, cause, count(*) OVER (PARTITION BY max(xact)) AS together
           FROM entries
-         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'repriced')
+         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'reinserted', 'repriced')
            AND (value = surplus OR value = row_value AND surplus % nullif(value, 0) = 0)
          GROUP BY key, at, surplus, cause
         HAVING (min(inserted_at) < m.upgraded_at) IS NOT TRUE -- somebody may have refunded that by hand
@@ -40,7 +41,7 @@ BEGIN
     SELECT m.source, m.meter, key, at, payers -> 0 ->> 'tenant_key', payers -> 0 -> 'dimensions', surplus, moment
       FROM repeated
       JOIN paid USING (key, at)
-     WHERE jsonb_array_length(payers) = 1 AND (cause = 'differs' OR together >= 5);
+     WHERE jsonb_array_length(payers) = 1 AND (cause <> 'repriced' OR together >= 5);
 
     PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, 'approved')
        FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r

@@ -11,5 +11,6 @@ CREATE UNLOGGED TABLE weir.compared_rows (
     dimensions jsonb,
     value      numeric,                                                      -- NULL outside the filter
     inputs     text COLLATE "C",                                             -- of a looked-up value, a letter for each of the row's own: n is NULL, z is 0, x is other
-    written_by xid                                                           -- the transaction that last wrote the row
+    written_by xid,                                                          -- the transaction that last wrote the row
+    filled     bigint                                                        -- the flags of the weir.quantity_columns that are neither NULL nor 0
 );

@@ -4,6 +4,8 @@
 --   repriced          a lookup or new settings may explain the difference
 --   late_price        the looked-up value was NULL when the row was written
 --   earlier_settings  those billed nothing for the row
+--   moved_column      a part of its quantity was in a column that those didn't read
+--   reinserted        a repriced row was deleted and inserted again. Its value is what it has cost since
 --   copied_row        the row has vanished, and was billed again under another key
 --   differs           nothing explains it
 CREATE UNLOGGED TABLE weir.row_differences (

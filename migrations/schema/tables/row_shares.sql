@@ -11,7 +11,8 @@ CREATE TABLE weir.row_shares (
     tenant_key text COLLATE "C",                                             -- NULL: weir doesn't know who was billed, if anybody
     dimensions jsonb,
     value      numeric NOT NULL,
-    seen       numeric NOT NULL                                              -- how much of the row's value this accounts for
+    seen       numeric NOT NULL,                                             -- how much of the row's value this accounts for
+    inserted   boolean                                                       -- an INSERT of the row has billed this
 );
 
 ALTER TABLE weir.row_shares REPLICA IDENTITY FULL;
