@@ -53,6 +53,58 @@ CREATE SEQUENCE weir.announced_change;
 
 ALTER TABLE weir.followed_meters ADD resolved jsonb, ADD special jsonb, ADD misread text;
 ALTER TABLE weir.compared_rows ADD written_by xid;
+ALTER TABLE weir.compared_rows ADD filled bigint;
+ALTER TABLE weir.row_shares ADD inserted boolean;
+
+-- +goose StatementBegin
+-- If the comparison has offered a row with a start and an end, this lets the row's change wait with that offer, and
+-- returns true. Approving bills the states in their order: a size of 2 until the change, say, and 8 after it.
+CREATE OR REPLACE FUNCTION weir.amend_offer(old weir.reading, new weir.reading, moment timestamp with time zone)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    offer   weir.waiting_usage;
+    offered weir.reading;
+    state   jsonb;
+BEGIN
+    IF old.value IS NOT NULL AND new.value IS NULL THEN -- a refund leaves nothing to offer
+        RETURN false;
+    END IF;
+    SELECT * INTO offer
+      FROM weir.waiting_usage
+     WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter AND usage ? 'compared'
+     ORDER BY noted_at DESC
+     LIMIT 1
+       FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    offered := weir.stored_reading(offer.usage);
+    new.tenant_key := coalesce(new.tenant_key, offered.tenant_key);
+    IF old.value IS NOT DISTINCT FROM new.value THEN -- a new price isn't part of this change
+        new.value := offered.value;
+    END IF;
+    IF NOT weir.recordable(new) THEN
+        RETURN false;
+    END IF;
+
+    state := to_jsonb(new) || jsonb_build_object('compared', true, 'cause', offer.usage -> 'cause');
+    IF (offered.tenant_key, offered.value, offered.at, offered.dimensions) = (new.tenant_key, new.value, new.at, new.dimensions) THEN
+        UPDATE weir.waiting_usage SET usage = state WHERE id = offer.id;
+    ELSE
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
+        VALUES (offer.source, offer.meter, offer.reason, state, greatest(moment, offer.noted_at + interval '1 us'));
+    END IF;
+    IF old.key <> new.key THEN
+        UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('key', new.key)
+         WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter AND usage ? 'compared';
+    END IF;
+    RETURN true;
+END
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.amend_offer FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Tells triggers that a relay or a person is about to change rows of weir.spans or weir.waiting_usage, which triggers
@@ -403,8 +455,10 @@ DECLARE
 BEGIN
     IF c.next_page = 0 AND NOT c.resumed AND c.rows_failed = 0 THEN -- a row that was deleted during its pass must not run on
         SELECT array_agg(id) INTO gone
-          FROM weir.waiting_usage
-         WHERE (source, meter) = (m.source, m.meter) AND usage ? 'compared' AND usage ->> 'until' = 'infinity'
+          FROM (SELECT *, first_value(usage ->> 'until') OVER (PARTITION BY usage ->> 'key' ORDER BY noted_at DESC) AS last_end
+                  FROM weir.waiting_usage
+                 WHERE (source, meter) = (m.source, m.meter) AND usage ? 'compared') offers
+         WHERE last_end = 'infinity'
            AND NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND key = usage ->> 'key');
     END IF;
     IF gone IS NOT NULL THEN
@@ -481,6 +535,8 @@ DECLARE
     recent_by text := sql ->> 'at';
     seen_at   text := 'NULL';
     inputs    text;
+    numbers   text;
+    filled    text;
 BEGIN
     IF m.mapping ->> 'kind' = 'span' THEN
         recent_by := sql ->> 'until';
@@ -494,9 +550,19 @@ BEGIN
                regexp_matches(sql ->> 'value', format('\m%s\M"?(%s)', regexp_replace(attname, '\W', '.', 'g'), json_path), 'gi') path
          WHERE attrelid = (m.mapping ->> 'table')::regclass AND m.columns ? attname;
     END IF;
+    -- An unread column that only copies one of the value's, as after a backfill, counts as empty.
+    SELECT string_agg(', ' || quote_ident(name), '') INTO numbers FROM weir.quantity_columns(m) WHERE is_number AND is_read;
+    SELECT string_agg(format('CASE WHEN %s THEN %s ELSE 0 END',
+                             CASE WHEN NOT is_number THEN format('%I IS NOT NULL', name)
+                                  WHEN is_read OR was_read THEN format('%I <> 0', name)
+                                  ELSE format('(coalesce(%I, 0) IN (0%s)) IS NOT TRUE', name, numbers) END, flag), ' | ')
+      INTO filled
+      FROM weir.quantity_columns(m)
+     WHERE m.mapping ->> 'kind' = 'sum';
     -- A line ends after each piece of the settings, which may end in a comment.
     RETURN format($query$
-        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs, written_by)::weir.compared_rows)
+        SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs,
+                             written_by, filled)::weir.compared_rows)
           FROM (SELECT (%2$s
                        )::timestamptz AS at, (%3$s
                        )::timestamptz AS until, (%4$s
@@ -504,13 +570,13 @@ BEGIN
                        )::text AS tenant_key, (%8$s
                        )::jsonb AS dimensions, CASE WHEN (%4$s
                        ) THEN (%9$s
-                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by
+                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by, (%15$s)::bigint AS filled
                   FROM %11$s %12$I
                  WHERE %13$s AND (%14$s
                        )::timestamptz >= $2) r$query$,
         seen_at, sql ->> 'at', sql ->> 'until', sql ->> 'where', weir.own_filter(sql ->> 'where'), m.row_key,
         sql ->> 'tenant', sql ->> 'dimensions', sql ->> 'value', coalesce(inputs, quote_literal('')),
-        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by);
+        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by, coalesce(filled, '0'));
 END
 $function$;
 -- +goose StatementEnd
@@ -595,6 +661,102 @@ EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR invali
     RAISE EXCEPTION '%: %', setting, SQLERRM || CASE WHEN SQLSTATE IN ('42P01', '42703', '42883', '42704') THEN
         ': run your own migrations first, or correct the setting; tables, functions and types need their schema'
         ELSE '' END;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Reads about size more pages of a followed table, the newest first, and reports whether any are left.
+--
+-- EACH CALL NEEDS A SHORT TRANSACTION OF ITS OWN: once an ALTER TABLE waits for a reader, all writers wait too.
+CREATE OR REPLACE FUNCTION weir.continue_comparison(pass_id uuid, size integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+ SET enable_seqscan TO 'off'
+ SET max_parallel_workers_per_gather TO '0'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    rows_in_page constant int := 50;
+    most_rows    constant int := 50000;
+    c            weir.comparisons;
+    m            weir.followed_meters;
+    target       regclass;
+    time_column  text;
+    first_time   timestamptz;
+    first_page   bigint;
+    crowded      boolean;
+    condition    text;
+    portion      record;
+BEGIN
+    SELECT * INTO c FROM weir.comparisons WHERE pass = pass_id FOR UPDATE;
+    SELECT * INTO m FROM weir.followed_meters f WHERE (source, meter) = (c.source, c.meter) AND weir.settings_digest(f) = c.settings;
+    IF NOT FOUND THEN
+        RETURN false; -- weir.finish_comparison voids the pass
+    END IF;
+    PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+    target := m.mapping ->> 'table';
+    IF NOT has_table_privilege(target, 'SELECT') THEN
+        RAISE EXCEPTION 'the owner of the schema weir may not read the table: GRANT SELECT ON % TO %', target, quote_ident(current_user);
+    END IF;
+    IF row_security_active(target) THEN
+        RAISE EXCEPTION 'row-level security hides rows from the owner of the schema weir: ALTER ROLE % BYPASSRLS', quote_ident(current_user);
+    END IF;
+    time_column := weir.indexed_time(m);
+
+    IF c.basis IS NULL THEN -- the first portion
+        c.basis := weir.comparison_basis(m);
+        c.resumed := (c.next_time IS NULL AND c.next_page > 0 AND c.failure IS NULL AND c.result -> 'over_budget' = 'true') IS TRUE;
+        SELECT sum(n), least(max(n), CASE WHEN c.resumed THEN c.next_page END) INTO c.pages, c.next_page FROM weir.page_counts(target) n;
+        c.pages := c.pages + (SELECT sum(n) FROM weir.page_counts('weir.usage') n);
+        c.next_time := CASE WHEN NOT c.resumed THEN timestamptz 'infinity' END;
+    END IF;
+
+    IF c.next_time IS NOT NULL AND time_column IS NOT NULL THEN
+        EXECUTE format('SELECT %1$s FROM %2$s WHERE %1$s >= $1 AND %1$s < $2 ORDER BY 1 DESC OFFSET $3 LIMIT 1', time_column, target)
+           INTO first_time USING c.read_from, c.next_time, size * rows_in_page;
+        EXECUTE format('SELECT true FROM %2$s WHERE %1$s = $1 OFFSET $2 LIMIT 1', time_column, target)
+           INTO crowded USING first_time, most_rows;
+    END IF;
+    IF c.next_time IS NOT NULL AND (time_column IS NULL OR crowded) THEN -- times can't divide the table, so pages do
+        DELETE FROM weir.compared_rows WHERE pass = c.pass AND c.rows_read > 0;
+        c.rows_read := 0;
+        c.rows_failed := 0;
+        c.next_time := NULL;
+    END IF;
+
+    IF c.next_time IS NOT NULL THEN
+        first_time := coalesce(first_time, c.read_from);
+        condition := format('%1$s >= %2$L::timestamptz AND %1$s < %3$L::timestamptz', time_column, first_time, c.next_time);
+        c.next_time := first_time;
+        IF first_time = c.read_from THEN
+            c.next_page := 0;
+        END IF;
+    ELSE -- A portion has the same pages of each partition that is long enough.
+        SELECT greatest(0, c.next_page - greatest(1, size / greatest(1, count(*)))) INTO first_page
+          FROM weir.page_counts(target) n WHERE n > greatest(0, c.next_page - size);
+        condition := format($$ctid >= '(%s,0)' AND ctid < '(%s,0)'$$, first_page, c.next_page);
+        c.next_page := first_page;
+    END IF;
+    portion := weir.read_compared_rows(m, c, condition, NULL);
+
+    UPDATE weir.comparisons
+       SET busy_until = clock_timestamp() + interval '2 min',
+           basis = c.basis,
+           resumed = c.resumed,
+           pages = c.pages,
+           next_page = c.next_page,
+           next_time = c.next_time,
+           rows_read = c.rows_read + portion.copied,
+           rows_failed = c.rows_failed + portion.failed
+     WHERE pass = pass_id;
+    RETURN c.next_page > 0;
 END
 $function$;
 -- +goose StatementEnd
@@ -719,6 +881,53 @@ SELECT CASE WHEN moment >= counter.period_end THEN counter.period_end - interval
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.counter_time FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Lets the usage of vanished rows cover unbilled rows, which may only have got a new key or a new time. If row 1 was
+-- billed 100 and is gone, and row 501 has its time and says 120, then only 20 are lacking.
+CREATE OR REPLACE FUNCTION weir.cover_differences(pass_id uuid)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    -- The rows of a time add up, even if they have taken each other's keys.
+    UPDATE weir.row_differences
+       SET lacking = 0
+     WHERE pass = pass_id AND cause <> 'late_price'
+       AND at IN (SELECT at FROM weir.row_differences WHERE pass = pass_id AND cause <> 'late_price' GROUP BY at HAVING sum(lacking) = 0);
+
+    WITH unbilled AS (
+        SELECT * -- A row that has usage, and alone differs at its time, has kept its key.
+          FROM (SELECT key, at, value, lacking, lacking <> value AND count(*) OVER (PARTITION BY at) = 1 AS kept_key
+                  FROM weir.row_differences
+                 WHERE pass = pass_id AND cause IN ('differs', 'earlier_settings', 'moved_column')) differing
+         WHERE lacking > 0 OR value < 0
+    ), vanished AS (
+        SELECT key, at, -lacking AS billed FROM weir.row_differences WHERE pass = pass_id AND cause = 'vanished'
+    ), by_time AS ( -- A row that lacks exactly what a vanished one was billed comes first.
+        SELECT u.key, u.at, weir.clamp(spare.billed - (sum(lacking) OVER earlier - lacking), 0, lacking) AS covered
+          FROM unbilled u
+          JOIN (SELECT at, sum(billed) AS billed FROM vanished GROUP BY at, sign(billed)) spare
+            ON (spare.at, sign(spare.billed)) = (u.at, sign(lacking))
+          LEFT JOIN (SELECT DISTINCT at, billed FROM vanished) twin ON (twin.at, twin.billed) = (u.at, lacking)
+         WHERE twin.at IS NOT NULL OR NOT kept_key
+        WINDOW earlier AS (PARTITION BY u.at, sign(lacking) ORDER BY twin.at IS NULL, length(u.key), u.key)
+    ), by_key AS ( -- With another time and another value, a row is a new one.
+        SELECT key, u.at, lacking AS covered
+          FROM unbilled u
+          JOIN vanished v USING (key)
+         WHERE billed = lacking AND NOT EXISTS (SELECT FROM by_time t WHERE t.at = v.at)
+    )
+    UPDATE weir.row_differences d
+       SET lacking = lacking - weir.clamp(covered, 0, lacking)
+      FROM (SELECT key, at, sum(covered) AS covered FROM (TABLE by_time UNION ALL TABLE by_key) both_ways GROUP BY key, at) r
+     WHERE (d.pass, d.key, d.at) = (pass_id, r.key, r.at);
+
+    DELETE FROM weir.row_differences WHERE pass = pass_id AND (cause = 'vanished' OR lacking = 0 AND offered IS NULL);
+END
+$function$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 -- Creates or replaces the function that records a followed table's usage. The mapping stands in it as static SQL, so
@@ -1218,7 +1427,7 @@ BEGIN
         HAVING bool_or(s.tenant_key IS NULL OR s.noted_at > c.began_at)
             OR bool_or(s.at <> d.at AND s.value <> 0) -- its time has moved, but what was invoiced stays
             OR sum(s.value) <> 0 AND d.at < c.rows_from -- its usage may be trimmed
-            OR sum(s.value) <> sum(s.seen) AND d.cause NOT IN ('late_price', 'repriced') -- a change wasn't billed
+            OR sum(s.value) <> sum(s.seen) AND d.cause NOT IN ('late_price', 'repriced', 'reinserted') -- a change wasn't billed
     )
     DELETE FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished' AND key IN (TABLE excused);
 END
@@ -1280,7 +1489,14 @@ DECLARE
     filter_varies  boolean := weir.has_lookup(m.mapping ->> 'where');
     first_time     timestamptz := c.read_from;
     last_time      timestamptz := 'infinity';
+    old_columns    bigint; -- the flags of those that the earlier settings' value has read
+    new_columns    bigint; -- and of those that only today's reads
 BEGIN
+    IF (c.compared_at > m.remapped_at + interval '1 hour') IS NOT TRUE THEN -- later passes see too few of the earlier rows
+        SELECT bit_or(flag) FILTER (WHERE was_read), bit_or(flag) FILTER (WHERE is_read AND NOT was_read)
+          INTO old_columns, new_columns
+          FROM weir.quantity_columns(m);
+    END IF;
     IF c.resumed OR c.next_page > 0 THEN -- most usage is of rows that the budget has left out
         SELECT greatest(min(at) - interval '14 hours', first_time), max(at) + interval '14 hours' -- a time may have changed its zone
           INTO first_time, last_time
@@ -1288,25 +1504,26 @@ BEGIN
     END IF;
     WITH sides AS (
         SELECT key, at, 1 AS rows, tenant_key, dimensions::text, excluded, value,
-               NULL::numeric AS billed, NULL::timestamptz AS billed_at, NULL::numeric AS waiting, NULL AS offered_as, false AS unpriced
+               NULL::numeric AS billed, NULL::timestamptz AS billed_at, NULL::numeric AS waiting, NULL AS offered_as, false AS unpriced,
+               filled
           FROM weir.compared_rows
          WHERE pass = c.pass
          UNION ALL
-        SELECT key, at, 0, NULL, NULL, NULL, NULL, value, inserted_at, NULL, NULL, false
+        SELECT key, at, 0, NULL, NULL, NULL, NULL, value, inserted_at, NULL, NULL, false, NULL
           FROM weir.usage
          WHERE meter = m.meter AND at BETWEEN first_time AND last_time AND starts_with(key, m.source || ':')
          UNION ALL
         SELECT usage ->> 'key', (usage ->> 'at')::timestamptz, 0, NULL, NULL, NULL, NULL, NULL, NULL, (usage ->> 'value')::numeric,
-               CASE WHEN usage ? 'compared' THEN usage ->> 'cause' END, false
+               CASE WHEN usage ? 'compared' THEN usage ->> 'cause' END, false, NULL
           FROM weir.waiting_usage
          WHERE (source, meter) = (m.source, m.meter) AND was IS NULL AND reason <> 'invalid' AND usage ->> 'at' IS NOT NULL
          UNION ALL
-        SELECT key, at, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, true FROM weir.unpriced_rows(m.meter)
+        SELECT key, at, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, true, NULL FROM weir.unpriced_rows(m.meter)
     ), sums AS (
         SELECT key, at, sum(rows) AS rows, min(tenant_key) AS tenant_key, min(dimensions) AS dimensions,
                bool_or(excluded) AS excluded, min(value) AS value, bool_or(unpriced) AS unpriced,
                coalesce(sum(billed), 0) AS billed, min(billed) AS smallest, max(billed) AS largest, min(billed_at) AS billed_at,
-               sum(waiting) AS waiting, min(offered_as) AS offered_as
+               sum(waiting) AS waiting, min(offered_as) AS offered_as, bit_or(filled) AS filled
           FROM sides
          GROUP BY key, at
         HAVING coalesce(min(value), 0) <> coalesce(sum(billed), 0) OR count(waiting) > 0 OR bool_or(unpriced)
@@ -1318,23 +1535,38 @@ BEGIN
        (SELECT m.meter, key, at, 'ahead', billed_at FROM sums WHERE billed_at < at - interval '24 hours'
         EXCEPT
         SELECT meter, key, row_at, note, noted_at FROM weir.row_notes WHERE note = 'ahead')
+    ), reinserted AS (
+        SELECT key, at, surplus
+          FROM sums
+          JOIN weir.reinserted_rows(m, first_time) USING (key, at)
+         WHERE (varies OR at < m.remapped_at) AND NOT excluded AND billed > greatest(value, surplus)
+    ), moved AS (
+        -- The value was a + b, and is c + b now. If a is empty in all rows to which c adds something, a has moved to c.
+        -- Otherwise the settings have a new price, which doesn't hold for earlier rows.
+        SELECT key, at, old_columns & ~bit_or(filled) OVER () <> 0 AS column_moved
+          FROM sums
+         WHERE at < m.remapped_at AND filled & new_columns <> 0 AND value > billed AND (billed > 0 OR NOT filter_varies)
     ), explained AS (
-        SELECT *, coalesce(value, 0) - billed - CASE rows WHEN 0 THEN coalesce(waiting, 0) ELSE 0 END AS lacking,
+        SELECT *, coalesce(billed - surplus, value, 0) - billed - CASE rows WHEN 0 THEN coalesce(waiting, 0) ELSE 0 END AS lacking,
                CASE WHEN rows = 0 THEN 'vanished'
                     WHEN rows > 1 OR tenant_key IS NULL OR abs(value) >= 1e29 THEN NULL -- a row that changes can be met twice
                     WHEN offered_as IS NOT NULL THEN CASE WHEN value IS NOT NULL AND at >= c.rows_from THEN offered_as END
                     WHEN unpriced AND billed = 0 THEN 'late_price'
                     WHEN at < c.rows_from OR at > c.began_at AND billed_at IS NULL THEN NULL
                     WHEN at < m.remapped_at AND billed = 0 AND NOT varies AND NOT earlier_varies THEN 'earlier_settings'
+                    WHEN surplus > 0 THEN 'reinserted'
+                    WHEN column_moved THEN 'moved_column'
                     WHEN at < m.remapped_at THEN 'repriced'
                     -- The price came, and then the row rose. Only that rise was billed.
                     WHEN unpriced AND smallest > 0 AND value > billed AND NOT filter_varies THEN 'late_price'
                     WHEN by_clock OR varies AND NOT excluded THEN 'repriced'
                     ELSE 'differs' END AS cause
           FROM sums
+          LEFT JOIN reinserted USING (key, at)
+          LEFT JOIN moved USING (key, at)
     )
     INSERT INTO weir.row_differences (pass, key, at, tenant_key, dimensions, value, lacking, offered, cause)
-    SELECT c.pass, key, at, tenant_key, dimensions::jsonb, coalesce(value, 0), lacking,
+    SELECT c.pass, key, at, tenant_key, dimensions::jsonb, coalesce(billed - surplus, value, 0), lacking,
            CASE WHEN offered_as IS NOT NULL THEN waiting END, cause
       FROM explained
      WHERE cause IS NOT NULL
@@ -1342,6 +1574,86 @@ BEGIN
        AND (abs(lacking) > weir.clamp(abs(billed) * 1e-5, 1e-15, 1e-3) OR offered_as IS NOT NULL)
        -- A repriced row matters only if it may have been billed twice, or would seem to lack its quantity.
        AND (cause <> 'repriced' OR value = largest OR coalesce(value, 0) = 0);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+-- Describes the newest rows of a pass if they have stopped getting a quantity, as when the application writes it into
+-- another column. Otherwise it returns NULL.
+--
+-- A row is empty if it is inside the filter, its own columns give it NULL or 0, and it was never billed. Failed streams
+-- leave some rows so, and most rows are empty for a meter that is rarely used. So only a change counts.
+--
+-- Queued jobs and a burst of cache hits are such a change too. So it must last for hours, unless the empty rows fill
+-- a column that the others don't.
+CREATE OR REPLACE FUNCTION weir.find_stopped(m weir.followed_meters, c weir.comparisons)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    looked_up boolean := weir.has_lookup(m.mapping ->> 'value');
+    delay     interval; -- how long a row may take to get its quantity
+    n         record;
+    usual     float8;   -- the share of empty rows before the run
+    stopped   boolean;
+    lasts     boolean;
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND inside AND coalesce(value, 0) = 0) THEN
+        RETURN NULL;
+    END IF;
+    SELECT coalesce(avg(inserted_at - at), '0') INTO delay
+      FROM (SELECT * FROM weir.usage WHERE meter = m.meter AND inserted_at - at BETWEEN '0' AND '1 hour' LIMIT 1000) sample;
+
+    WITH rows AS (
+        SELECT r.key, r.at, r.value, filled,
+               coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN (
+                   SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0)) AS empty
+          FROM weir.compared_rows r
+          LEFT JOIN weir.row_differences d USING (pass, key, at)
+          LEFT JOIN (SELECT DISTINCT key, at FROM weir.usage WHERE meter = m.meter AND value < 0) refunded USING (key, at)
+         WHERE pass = c.pass AND inside AND r.at BETWEEN c.rows_from AND c.began_at
+           AND NOT EXISTS (SELECT FROM weir.row_notes WHERE (meter, key, note) = (m.meter, r.key, 'moving'))
+    ), counted AS (
+        SELECT * FROM rows WHERE NOT empty OR at <= c.began_at - 2 * delay AND (at < m.remapped_at) IS NOT TRUE
+    ), placed AS ( -- the run is the empty rows after the last filled one
+        SELECT *, at > (SELECT coalesce(max(at), '-infinity') FROM counted WHERE NOT empty) AS in_run,
+               at > (SELECT max(at) - interval '24 hours' FROM counted) AS in_last_day
+          FROM counted
+    )
+    SELECT count(*) AS rows, count(*) FILTER (WHERE empty) AS empty,
+           count(*) FILTER (WHERE in_run) AS run, min(at) FILTER (WHERE in_run) AS run_from, max(at) AS newest,
+           min(key) FILTER (WHERE in_run) AS run_key,
+           count(*) FILTER (WHERE in_last_day) AS day, count(*) FILTER (WHERE in_last_day AND empty) AS day_empty,
+           min(at) FILTER (WHERE in_last_day AND empty) AS day_from, min(key) FILTER (WHERE in_last_day AND empty) AS day_key,
+           count(*) FILTER (WHERE in_run AND value IS NULL AND at < c.began_at - interval '3 hours') AS overdue,
+           percentile_disc('{0.25,0.75}'::float8[]) WITHIN GROUP (ORDER BY at) FILTER (WHERE in_last_day AND empty) AS day_quartiles,
+           bit_or(filled) FILTER (WHERE in_last_day AND empty) & ~bit_or(filled) FILTER (WHERE NOT empty) <> 0 AS other_column
+      INTO n
+      FROM placed;
+
+    usual := (n.empty - n.run + 0.5) / (n.rows - n.run + 1);
+    IF n.run = n.rows THEN -- there is no filled row to go by
+        stopped := n.run > 0 AND c.result ->> 'stopped' IS NOT NULL
+                OR n.run >= 20 AND n.run_from < c.began_at - interval '1 hour'
+                   AND (SELECT count(*) FROM weir.followed_meters WHERE source = m.source) = 1;
+    ELSE -- If one stream in five fails, four in a row do so in under 1 of 200 cases. A short outage doesn't count either.
+        lasts := n.overdue >= 3 OR n.newest - n.run_from > interval '3 hours';
+        stopped := (lasts OR n.other_column) AND n.run >= 3 AND usual < 0.5 AND n.run * ln(usual) < ln(0.005)
+               AND (2 * n.run >= n.day OR n.run >= 20 AND n.newest - n.run_from > interval '3 hours');
+    END IF;
+    IF stopped THEN
+        RETURN jsonb_build_object('rows', n.run, 'since', n.run_from, 'key', n.run_key);
+    END IF;
+
+    -- Some writers still fill the column: half of the last day is empty, after under a fifth before.
+    lasts := n.day_quartiles[2] - n.day_quartiles[1] > interval '90 min';
+    IF (lasts OR n.other_column) AND n.day_empty >= 20 AND 2 * n.day_empty >= n.day
+       AND n.rows - n.day >= 20 AND 5 * (n.empty - n.day_empty) < n.rows - n.day THEN
+        RETURN jsonb_build_object('rows', n.day_empty, 'since', n.day_from, 'key', n.day_key);
+    END IF;
+    RETURN NULL;
 END
 $function$;
 -- +goose StatementEnd
@@ -2296,6 +2608,27 @@ $function$;
 REVOKE ALL ON FUNCTION weir.parse_query FROM PUBLIC;
 
 -- +goose StatementBegin
+-- Lists the columns of a followed table that may hold a quantity, and says whether the meter's value reads them, today
+-- and by the earlier settings. flag is the column's bit in weir.compared_rows.filled.
+CREATE OR REPLACE FUNCTION weir.quantity_columns(m weir.followed_meters)
+ RETURNS TABLE(name text, flag bigint, is_number boolean, is_read boolean, was_read boolean)
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+SELECT attname::text, 1::bigint << (attnum % 63), atttypid <> ALL ('{json,jsonb}'::regtype[]),
+       weir.mentions(m.mapping ->> 'value', attname::text COLLATE "default"),
+       EXISTS (SELECT FROM jsonb_each(nullif(m.earlier -> 'columns', 'null'))
+                WHERE (key = attname OR value = to_jsonb(attnum)) AND weir.mentions(m.earlier #>> '{mapping,value}', key))
+  FROM pg_attribute
+ WHERE attrelid = to_regclass(m.mapping ->> 'table') AND attnum > 0
+   AND attgenerated <> 'v' -- reading a virtual column can fail
+   AND atttypid = ANY ('{int2,int4,int8,numeric,float4,float8,json,jsonb}'::regtype[])
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.quantity_columns FROM PUBLIC;
+
+-- +goose StatementBegin
 -- Leaves the change of a counter to weir.measure_counter_change. change has the fall as its value, or 0. what is fell,
 -- emptied (it fell to almost 0), restarted (its row has moved on to a new period) or renamed (it has a new key).
 -- It is NULL for an inserted row, which is billed already.
@@ -2649,6 +2982,7 @@ DECLARE
     only_runs_on   boolean;
     waiting        weir.waiting_usage;
     has_waited     boolean;
+    is_offered     boolean;
     entries        weir.reading[];
 BEGIN
     FOR i IN 1..cardinality(news) LOOP
@@ -2676,11 +3010,18 @@ BEGIN
             END IF;
         END IF;
 
+        -- Only a person may bill a row's past at a price that came later.
+        is_offered := false;
+        IF new.meter = ANY (drifting) AND handling <> 'moving' THEN
+            is_offered := weir.amend_offer(old, new, moment);
+        END IF;
+
         -- The new state replaces one that waits. But a new run doesn't replace the end of the run before it.
         has_waited := false;
         FOR waiting IN
             DELETE FROM weir.waiting_usage
              WHERE usage ->> 'key' = old.key COLLATE "C" AND meter = old.meter AND (reason <> 'locked' OR noted_at < moment)
+               AND NOT (is_offered AND usage ? 'compared')
          RETURNING *
         LOOP
             has_waited := true;
@@ -2688,6 +3029,7 @@ BEGIN
                 PERFORM weir.record_span(weir.stored_reading(waiting.usage), moment, 'written');
             END IF;
         END LOOP;
+        CONTINUE WHEN is_offered;
 
         -- A new price or plan isn't part of this change: it holds only from now on.
         IF new.meter = ANY (drifting) AND NOT has_waited AND new.tenant_key IS NOT NULL AND handling <> 'moving' THEN
@@ -2766,7 +3108,8 @@ BEGIN
         PERFORM weir.record_span(old, moment, 'deleted');
         IF old.until > moment THEN
             UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('until', moment)
-             WHERE usage ->> 'key' = old.key COLLATE "C";
+             WHERE usage ->> 'key' = old.key COLLATE "C"
+               AND NOT (usage ? 'compared' AND (usage ->> 'until')::timestamptz < moment); -- an earlier run has its end
         END IF;
     END LOOP;
 END
@@ -2813,7 +3156,7 @@ BEGIN
             PERFORM weir.record_span(entry, moment, 'written');
         ELSE
             billed := billed || entry;
-            IF entry.inserted THEN
+            IF entry.inserted AND entry.kind = 'period_counters' THEN
                 PERFORM weir.queue_counter_change(source, entry, entry, NULL, moment, handling);
             END IF;
         END IF;
@@ -2835,9 +3178,9 @@ BEGIN
           FROM weir.followed_meters m
          WHERE m.source = record_entries.source AND mapping ->> 'kind' IN ('sum', 'count', 'period_counters')
     )
-    INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
+    INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen, inserted)
     SELECT greatest(at, period_end), at, moment, (at < remapped_at) IS TRUE,
-           meter, key, tenant_key, dimensions, value, value
+           meter, key, tenant_key, dimensions, value, value, inserted
       FROM unnest(billed) JOIN sharing USING (meter)
      WHERE EXISTS (SELECT FROM sharing WHERE before IS NOT NULL) AND at < before AND at > now() - interval '91 days';
 END
@@ -2865,6 +3208,9 @@ BEGIN
         END IF;
 
         IF handling = 'usual' THEN
+            IF new.kind IN ('sum', 'count') THEN
+                new.inserted := true;
+            END IF;
             -- A new event is billed even if it is dated a little before billing began. A person decides on an older one.
             IF new.at < new.began AND new.kind <> 'span' THEN
                 IF weir.is_new_row(source, new, inserted => true) THEN
@@ -3045,6 +3391,34 @@ END
 $function$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.record_statement FROM PUBLIC;
+
+-- +goose StatementBegin
+-- Returns the events that had been billed already when they were last inserted, and how much of that earlier bill still
+-- stands. It needs no price: a row that was inserted for 200, deleted, and inserted for 200 has a surplus of 200.
+CREATE OR REPLACE FUNCTION weir.reinserted_rows(m weir.followed_meters, since timestamp with time zone)
+ RETURNS TABLE(key text, at timestamp with time zone, surplus numeric)
+ LANGUAGE sql
+ STABLE
+AS $function$
+WITH shares AS NOT MATERIALIZED (
+    SELECT *, xmin AS written_by FROM weir.row_shares WHERE meter = m.meter AND row_at >= since AND starts_with(key, m.source || ':')
+), last_inserts AS (
+    SELECT DISTINCT ON (key, row_at) key, row_at, noted_at, written_by
+      FROM shares
+     WHERE inserted AND value > 0
+     ORDER BY key, row_at, noted_at DESC
+)
+SELECT key, row_at, sum(s.value)
+  FROM shares s
+  JOIN last_inserts i USING (key, row_at)
+ -- If a trigger of the application's updates a new row, weir sees that before the INSERT.
+ WHERE s.noted_at < i.noted_at AND (s.inserted OR s.written_by <> i.written_by)
+    OR s.value < 0 -- what has been taken back
+ GROUP BY key, row_at
+HAVING sum(s.value) > 0
+$function$;
+-- +goose StatementEnd
+REVOKE ALL ON FUNCTION weir.reinserted_rows FROM PUBLIC;
 
 -- +goose StatementBegin
 -- Returns a query that compares citext as the application's SELECT does, or NULL if the given one does so already.
@@ -3374,7 +3748,8 @@ SELECT format($part$
        'WHERE (' || min(at) || E'\n)::timestamptz >= ' || quote_literal(max(remapped_at)),
        min('WITH billed AS (') FILTER (WHERE shared),
        'RETURNING *) INSERT INTO weir.row_shares
-            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value FROM billed
+            SELECT at, at, clock_timestamp(), false, meter, key, tenant_key, dimensions, value, value, TG_OP = ''INSERT''
+              FROM billed
              WHERE meter IN (' || string_agg(quote_literal(meter), ', ') FILTER (WHERE shared) || ')')
   FROM unnest(meters) m, jsonb_to_record(weir.mapping_sql(m))
     AS ("table" text, kind text, tenant text, "where" text, value text, at text, dimensions text),
@@ -3450,7 +3825,8 @@ REVOKE ALL ON FUNCTION weir.sql_tokens FROM PUBLIC;
 --
 -- A row that is deleted and inserted again, as by pg_partman, gets an entry that repeats all of its earlier usage:
 -- 60, 40, and then 100. A row that doubles has such an entry too, but no surplus. If its price then halves, it seems to
--- have one. So repriced rows count only if one transaction has repeated at least five.
+-- have one. So unless their shares show the second INSERT, repriced rows count only if one transaction has repeated at
+-- least five.
 CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir.comparisons)
  RETURNS void
  LANGUAGE plpgsql
@@ -3479,7 +3855,7 @@ BEGIN
     ), repeated AS (
         SELECT key, at, surplus, cause, count(*) OVER (PARTITION BY max(xact)) AS together
           FROM entries
-         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'repriced')
+         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'reinserted', 'repriced')
            AND (value = surplus OR value = row_value AND surplus % nullif(value, 0) = 0)
          GROUP BY key, at, surplus, cause
         HAVING (min(inserted_at) < m.upgraded_at) IS NOT TRUE -- somebody may have refunded that by hand
@@ -3488,7 +3864,7 @@ BEGIN
     SELECT m.source, m.meter, key, at, payers -> 0 ->> 'tenant_key', payers -> 0 -> 'dimensions', surplus, moment
       FROM repeated
       JOIN paid USING (key, at)
-     WHERE jsonb_array_length(payers) = 1 AND (cause = 'differs' OR together >= 5);
+     WHERE jsonb_array_length(payers) = 1 AND (cause <> 'repriced' OR together >= 5);
 
     PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, 'approved')
        FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r
@@ -3550,6 +3926,7 @@ $function$;
 --   owner        their role isn't this one, which owns the schema weir
 --   superuser    their role is a superuser, and this owner of the table isn't
 --   today_price  this meter looks up a price, and can't tell what one row has cost
+--   zero_price   this meter multiplies by coalesce(a lookup, 0), so a missing price looks like a free one
 CREATE OR REPLACE FUNCTION weir.trigger_faults()
  RETURNS TABLE(source text, role text, fault text, detail text)
  LANGUAGE sql
@@ -3576,6 +3953,11 @@ SELECT DISTINCT m.source, proowner::regrole::text, f.fault, f.detail COLLATE "C"
        SELECT 'superuser', relowner::regrole::text
          FROM pg_roles runs, pg_roles owns
         WHERE (runs.oid, owns.oid) = (nspowner, relowner) AND nspowner = proowner AND runs.rolsuper AND NOT owns.rolsuper
+        UNION ALL
+       SELECT 'zero_price', m.meter
+         FROM regexp_replace(mapping ->> 'value', '[[:space:]]', '', 'g') squeezed
+        WHERE mapping ->> 'kind' IN ('sum', 'span')
+          AND squeezed ~* '[*]coalesce[(][(]select.*[)],[0.]+[)]|coalesce[(][(]select.*[)],[0.]+[)][*]'
         UNION ALL
        SELECT 'today_price', m.meter
         WHERE weir.has_lookup(mapping ->> 'value')
@@ -3759,7 +4141,10 @@ SELECT setval('weir.tallies_id_seq', max(id)) FROM weir.tallies;
 DROP SEQUENCE weir.announced_change;
 ALTER TABLE weir.followed_meters DROP resolved, DROP special, DROP misread;
 ALTER TABLE weir.compared_rows DROP written_by;
+ALTER TABLE weir.compared_rows DROP filled;
+ALTER TABLE weir.row_shares DROP inserted;
 
+DROP FUNCTION IF EXISTS weir.amend_offer;
 DROP FUNCTION IF EXISTS weir.announce_change;
 DROP FUNCTION IF EXISTS weir.anonymised;
 DROP FUNCTION IF EXISTS weir.bills_nothing;
@@ -3790,6 +4175,7 @@ DROP FUNCTION IF EXISTS weir.next_id;
 DROP FUNCTION IF EXISTS weir.note_rows;
 DROP FUNCTION IF EXISTS weir.note_unbilled_row;
 DROP FUNCTION IF EXISTS weir.parse_query;
+DROP FUNCTION IF EXISTS weir.quantity_columns;
 DROP FUNCTION IF EXISTS weir.queue_counter_change;
 DROP FUNCTION IF EXISTS weir.reading_sql;
 DROP FUNCTION IF EXISTS weir.readings_sql;
@@ -3805,6 +4191,7 @@ DROP FUNCTION IF EXISTS weir.record_rows;
 DROP FUNCTION IF EXISTS weir.record_span;
 DROP FUNCTION IF EXISTS weir.record_statement;
 DROP FUNCTION IF EXISTS weir.recordable;
+DROP FUNCTION IF EXISTS weir.reinserted_rows;
 DROP FUNCTION IF EXISTS weir.resolve_citext;
 DROP FUNCTION IF EXISTS weir.resolve_mapping;
 DROP FUNCTION IF EXISTS weir.special_columns;
@@ -4143,6 +4530,96 @@ $function$;
 -- +goose StatementEnd
 
 -- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.continue_comparison(pass_id uuid, size integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET "TimeZone" TO 'UTC'
+ SET "DateStyle" TO 'ISO'
+ SET standard_conforming_strings TO 'on'
+ SET enable_seqscan TO 'off'
+ SET max_parallel_workers_per_gather TO '0'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    rows_in_page constant int := 50;
+    most_rows    constant int := 50000;
+    c            weir.comparisons;
+    m            weir.followed_meters;
+    target       regclass;
+    time_column  text;
+    first_time   timestamptz;
+    first_page   bigint;
+    crowded      boolean;
+    condition    text;
+    portion      record;
+BEGIN
+    SELECT * INTO c FROM weir.comparisons WHERE pass = pass_id FOR UPDATE;
+    SELECT * INTO m FROM weir.followed_meters f WHERE (source, meter) = (c.source, c.meter) AND weir.settings_digest(f) = c.settings;
+    IF NOT FOUND THEN
+        RETURN false; -- weir.finish_comparison voids the pass
+    END IF;
+    PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
+    target := m.mapping ->> 'table';
+    IF NOT has_table_privilege(target, 'SELECT') THEN
+        RAISE EXCEPTION 'the owner of the schema weir may not read the table: GRANT SELECT ON % TO %', target, quote_ident(current_user);
+    END IF;
+    time_column := weir.indexed_time(m);
+
+    IF c.basis IS NULL THEN -- the first portion
+        c.basis := weir.comparison_basis(m);
+        c.resumed := (c.next_time IS NULL AND c.next_page > 0 AND c.failure IS NULL AND c.result -> 'over_budget' = 'true') IS TRUE;
+        SELECT sum(n), least(max(n), CASE WHEN c.resumed THEN c.next_page END) INTO c.pages, c.next_page FROM weir.page_counts(target) n;
+        c.pages := c.pages + (SELECT sum(n) FROM weir.page_counts('weir.usage') n);
+        c.next_time := CASE WHEN NOT c.resumed THEN timestamptz 'infinity' END;
+    END IF;
+
+    IF c.next_time IS NOT NULL AND time_column IS NOT NULL THEN
+        EXECUTE format('SELECT %1$s FROM %2$s WHERE %1$s >= $1 AND %1$s < $2 ORDER BY 1 DESC OFFSET $3 LIMIT 1', time_column, target)
+           INTO first_time USING c.read_from, c.next_time, size * rows_in_page;
+        EXECUTE format('SELECT true FROM %2$s WHERE %1$s = $1 OFFSET $2 LIMIT 1', time_column, target)
+           INTO crowded USING first_time, most_rows;
+    END IF;
+    IF c.next_time IS NOT NULL AND (time_column IS NULL OR crowded) THEN -- times can't divide the table, so pages do
+        DELETE FROM weir.compared_rows WHERE pass = c.pass AND c.rows_read > 0;
+        c.rows_read := 0;
+        c.rows_failed := 0;
+        c.next_time := NULL;
+    END IF;
+
+    IF c.next_time IS NOT NULL THEN
+        first_time := coalesce(first_time, c.read_from);
+        condition := format('%1$s >= %2$L::timestamptz AND %1$s < %3$L::timestamptz', time_column, first_time, c.next_time);
+        c.next_time := first_time;
+        IF first_time = c.read_from THEN
+            c.next_page := 0;
+        END IF;
+    ELSE -- A portion has the same pages of each partition that is long enough.
+        SELECT greatest(0, c.next_page - greatest(1, size / greatest(1, count(*)))) INTO first_page
+          FROM weir.page_counts(target) n WHERE n > greatest(0, c.next_page - size);
+        condition := format($$ctid >= '(%s,0)' AND ctid < '(%s,0)'$$, first_page, c.next_page);
+        c.next_page := first_page;
+    END IF;
+    portion := weir.read_compared_rows(m, c, condition, NULL);
+
+    UPDATE weir.comparisons
+       SET busy_until = clock_timestamp() + interval '2 min',
+           basis = c.basis,
+           resumed = c.resumed,
+           pages = c.pages,
+           next_page = c.next_page,
+           next_time = c.next_time,
+           rows_read = c.rows_read + portion.copied,
+           rows_failed = c.rows_failed + portion.failed
+     WHERE pass = pass_id;
+    RETURN c.next_page > 0;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 CREATE OR REPLACE FUNCTION weir.convert_attachment(name text, relation regclass)
  RETURNS void
  LANGUAGE plpgsql
@@ -4193,6 +4670,51 @@ BEGIN
                    weir.readings_sql(ARRAY(SELECT m FROM weir.followed_meters m WHERE source = name),
                                      format('(SELECT * FROM %s WHERE weir_xact = ''1'')', relation))) USING name;
     EXECUTE format('ALTER TABLE %s DROP COLUMN weir_xact', relation);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.cover_differences(pass_id uuid)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    -- The rows of a time add up, even if they have taken each other's keys.
+    UPDATE weir.row_differences
+       SET lacking = 0
+     WHERE pass = pass_id AND cause <> 'late_price'
+       AND at IN (SELECT at FROM weir.row_differences WHERE pass = pass_id AND cause <> 'late_price' GROUP BY at HAVING sum(lacking) = 0);
+
+    WITH unbilled AS (
+        SELECT * -- A row that has usage, and alone differs at its time, has kept its key.
+          FROM (SELECT key, at, value, lacking, lacking <> value AND count(*) OVER (PARTITION BY at) = 1 AS kept_key
+                  FROM weir.row_differences
+                 WHERE pass = pass_id AND cause IN ('differs', 'earlier_settings')) differing
+         WHERE lacking > 0 OR value < 0
+    ), vanished AS (
+        SELECT key, at, -lacking AS billed FROM weir.row_differences WHERE pass = pass_id AND cause = 'vanished'
+    ), by_time AS ( -- A row that lacks exactly what a vanished one was billed comes first.
+        SELECT u.key, u.at, weir.clamp(spare.billed - (sum(lacking) OVER earlier - lacking), 0, lacking) AS covered
+          FROM unbilled u
+          JOIN (SELECT at, sum(billed) AS billed FROM vanished GROUP BY at, sign(billed)) spare
+            ON (spare.at, sign(spare.billed)) = (u.at, sign(lacking))
+          LEFT JOIN (SELECT DISTINCT at, billed FROM vanished) twin ON (twin.at, twin.billed) = (u.at, lacking)
+         WHERE twin.at IS NOT NULL OR NOT kept_key
+        WINDOW earlier AS (PARTITION BY u.at, sign(lacking) ORDER BY twin.at IS NULL, length(u.key), u.key)
+    ), by_key AS ( -- With another time and another value, a row is a new one.
+        SELECT key, u.at, lacking AS covered
+          FROM unbilled u
+          JOIN vanished v USING (key)
+         WHERE billed = lacking AND NOT EXISTS (SELECT FROM by_time t WHERE t.at = v.at)
+    )
+    UPDATE weir.row_differences d
+       SET lacking = lacking - weir.clamp(covered, 0, lacking)
+      FROM (SELECT key, at, sum(covered) AS covered FROM (TABLE by_time UNION ALL TABLE by_key) both_ways GROUP BY key, at) r
+     WHERE (d.pass, d.key, d.at) = (pass_id, r.key, r.at);
+
+    DELETE FROM weir.row_differences WHERE pass = pass_id AND (cause = 'vanished' OR lacking = 0 AND offered IS NULL);
 END
 $function$;
 -- +goose StatementEnd
@@ -4697,6 +5219,69 @@ BEGIN
        AND (abs(lacking) > weir.clamp(abs(billed) * 1e-5, 1e-15, 1e-3) OR offered_as IS NOT NULL)
        -- A repriced row matters only if it may have been billed twice, or would seem to lack its quantity.
        AND (cause <> 'repriced' OR value = largest OR coalesce(value, 0) = 0);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.find_stopped(m weir.followed_meters, c weir.comparisons)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    looked_up boolean := weir.has_lookup(m.mapping ->> 'value');
+    delay     interval; -- how long a row may take to get its quantity
+    n         record;
+    usual     float8;   -- the share of empty rows before the run
+    stopped   boolean;
+BEGIN
+    IF NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND inside AND coalesce(value, 0) = 0) THEN
+        RETURN NULL;
+    END IF;
+    SELECT coalesce(avg(inserted_at - at), '0') INTO delay
+      FROM (SELECT * FROM weir.usage WHERE meter = m.meter AND inserted_at - at BETWEEN '0' AND '1 hour' LIMIT 1000) sample;
+
+    WITH rows AS (
+        SELECT r.key, r.at, coalesce(r.value, 0) = 0 AND d.key IS NULL AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN (
+                   SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0)) AS empty
+          FROM weir.compared_rows r
+          LEFT JOIN weir.row_differences d USING (pass, key, at)
+         WHERE pass = c.pass AND inside AND r.at BETWEEN c.rows_from AND c.began_at
+           AND NOT EXISTS (SELECT FROM weir.row_notes WHERE (meter, key, note) = (m.meter, r.key, 'moving'))
+    ), counted AS (
+        SELECT * FROM rows WHERE NOT empty OR at <= c.began_at - 2 * delay AND (at < m.remapped_at) IS NOT TRUE
+    ), placed AS ( -- the run is the empty rows after the last filled one
+        SELECT *, at > (SELECT coalesce(max(at), '-infinity') FROM counted WHERE NOT empty) AS in_run,
+               at > (SELECT max(at) - interval '24 hours' FROM counted) AS in_last_day
+          FROM counted
+    )
+    SELECT count(*) AS rows, count(*) FILTER (WHERE empty) AS empty,
+           count(*) FILTER (WHERE in_run) AS run, min(at) FILTER (WHERE in_run) AS run_from, max(at) AS newest,
+           min(key) FILTER (WHERE in_run) AS run_key,
+           count(*) FILTER (WHERE in_last_day) AS day, count(*) FILTER (WHERE in_last_day AND empty) AS day_empty,
+           min(at) FILTER (WHERE in_last_day AND empty) AS day_from, min(key) FILTER (WHERE in_last_day AND empty) AS day_key
+      INTO n
+      FROM placed;
+
+    usual := (n.empty - n.run + 0.5) / (n.rows - n.run + 1);
+    IF n.run = n.rows THEN -- there is no filled row to go by
+        stopped := n.run > 0 AND c.result ->> 'stopped' IS NOT NULL
+                OR n.run >= 20 AND n.run_from < c.began_at - interval '1 hour'
+                   AND (SELECT count(*) FROM weir.followed_meters WHERE source = m.source) = 1;
+    ELSE -- If one stream in five fails, four in a row do so in under 1 of 200 cases. A short outage doesn't count either.
+        stopped := n.run >= 3 AND usual < 0.5 AND n.run * ln(usual) < ln(0.005)
+               AND (2 * n.run >= n.day OR n.run >= 20 AND n.newest - n.run_from > interval '3 hours');
+    END IF;
+    IF stopped THEN
+        RETURN jsonb_build_object('rows', n.run, 'since', n.run_from, 'key', n.run_key);
+    END IF;
+
+    -- Some writers still fill the column: half of the last day is empty, after under a fifth before.
+    IF n.day_empty >= 20 AND 2 * n.day_empty >= n.day AND n.rows - n.day >= 20 AND 5 * (n.empty - n.day_empty) < n.rows - n.day THEN
+        RETURN jsonb_build_object('rows', n.day_empty, 'since', n.day_from, 'key', n.day_key);
+    END IF;
+    RETURN NULL;
 END
 $function$;
 -- +goose StatementEnd
