@@ -503,22 +503,6 @@ groups:
 
   - name: weir-usage
     rules:
-      - alert: WeirMeterBroken
-        # A deploy has three minutes between its own migrations and weir migrate up. The value is 2 if triggers are off.
-        expr: |
-          2 * group by (database) (weir_problems{code="tables.unrecorded"} > 0)
-          or group by (database) (weir_problems{code="tables.unreadable"} > 0)
-        for: 3m
-        labels: {severity: page}
-        annotations:
-          summary: >-
-            {{ with $labels.database }}{{ . }}: {{ end }}the usage of a followed table isn't billed:
-            {{ if eq $value 2.0 }}weir's triggers are off or not set up{{ else }}a meter's SQL fails{{ end }}
-            {{- range printf "count by (meter) (weir_unbilled_unknown{database=%q, reason=~'tables.(unreadable|unrecorded)'})" $labels.database | query }}
-            [meter {{ .Labels.meter }}]{{ end }}
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirmeterbroken
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the table and the meter.'
-
       - alert: WeirUsageFails
         expr: |
           max by (database) (
@@ -651,6 +635,7 @@ groups:
     rules:
       - record: weir:problems
         # Every problem that fails weir doctor, whatever its code, and the warnings that end when they are fixed.
+        # They hold while relays restart, until one has checked again.
         expr: |
           max by (database, code) (
             (
@@ -661,6 +646,26 @@ groups:
             )
             unless on (database, job, instance) (weir_database_reachable == 0 and on (database) weir_database_reachable == 1)
           ) > 0
+          or (
+            weir:problems and on (database) last_over_time(weir_problems_checked[10m])
+            unless on (database) weir_problems_checked == 1
+          )
+
+      - alert: WeirMeterBroken
+        # A deploy has three minutes between its own migrations and weir migrate up. The value is 2 if triggers are off.
+        expr: |
+          2 * group by (database) (weir:problems{code="tables.unrecorded"})
+          or group by (database) (weir:problems{code="tables.unreadable"})
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ with $labels.database }}{{ . }}: {{ end }}the usage of a followed table isn't billed:
+            {{ if eq $value 2.0 }}weir's triggers are off or not set up{{ else }}a meter's SQL fails{{ end }}
+            {{- range printf "count by (meter) (weir_unbilled_unknown{database=%q, reason=~'tables.(unreadable|unrecorded)'})" $labels.database | query }}
+            [meter {{ .Labels.meter }}]{{ end }}
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirmeterbroken
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the table and the meter.'
 
       - record: weir:alerts
         # Those that are about to fire, or fire. A relay may need minutes to see that a problem has ended with its alert.

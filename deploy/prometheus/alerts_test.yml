@@ -707,6 +707,18 @@ tests:
       - {expr: 'count(ALERTS{alertname="WeirMeterBroken",alertstate="firing"})', eval_time: 3m, exp_samples: [{value: 1}]}
       - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 60m, exp_samples: [{value: 1}]}
 
+  - name: a restart ends no problem, and the next check does
+    interval: 1m
+    input_series:
+      - {series: 'weir_problems{instance="old",code="tables.unreadable",level="fail"}', values: 1x4 stale}
+      - {series: 'weir_problems_checked{instance="old"}', values: 1x4 stale}
+      - {series: 'weir_problems_checked{instance="new"}', values: _x7 0 0 1}
+    alert_rule_test:
+      - {alertname: WeirMeterBroken, eval_time: 9m}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirMeterBroken",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirMeterBroken",alertstate="firing"})', eval_time: 8m, exp_samples: [{value: 1}]}
+
   - name: a relay is gone, until its target is removed
     interval: 1m
     input_series:

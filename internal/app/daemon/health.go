@@ -30,6 +30,7 @@ type healthWatch struct {
 	inspected []health.Problem // those of the latest inspection that a look has found
 	logged    map[problemKey]bool
 	open      atomic.Pointer[[]health.Problem] // nil before the first look
+	checked   atomic.Bool                      // a look has worked; set after open
 }
 
 // problemKey tells a problem from others. Its text may change, as with an age or a count.
@@ -81,6 +82,7 @@ func (w *healthWatch) look(ctx context.Context) error {
 	}
 	w.known = open
 	w.open.Store(&open)
+	w.checked.Store(true)
 	w.logNews(ctx, open)
 	return nil
 }
@@ -125,6 +127,8 @@ func (w *healthWatch) logNews(ctx context.Context, open []health.Problem) {
 }
 
 func (w *healthWatch) scrape(s metric.Scrape) {
+	s.Value("problems_checked", metric.Flag(w.checked.Load()),
+		"0 from a relay's start until it has first read the open problems, then 1.")
 	problems := s.Series("problems", "Open problems, as weir status and weir doctor list them, by code and level: "+
 		"fail, warn, note. Take the maximum over relays.", "code", "level")
 	counts := map[problemKey]float64{}

@@ -39,3 +39,15 @@ func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestProblemsAreUncheckedUntilALookWorks(t *testing.T) {
+	w := &healthWatch{log: slog.New(slog.DiscardHandler)}
+	for _, failure := range []error{io.EOF, nil} {
+		w.read = func(context.Context) (*admin.Overview, error) {
+			return &admin.Overview{Flow: &admin.Flow{}}, failure
+		}
+		if err := w.look(t.Context()); w.checked.Load() != (failure == nil) {
+			t.Errorf("checked is %t after %v", w.checked.Load(), err)
+		}
+	}
+}
