@@ -684,7 +684,7 @@ groups:
           unless (weir:problems{code=~"halted.lane"} and on (database) weir:alerts{alertname=~"WeirLineHalted"})
           unless (weir:problems{code=~"unserved.lane"} and on (database) weir:alerts{alertname=~"WeirUnserved"})
           unless (weir:problems{code=~"paused.lane|delayed[.].*|progress.stalled"} and on (database) weir:alerts{alertname=~"WeirBehind|WeirLanePaused|WeirIsolated"})
-          unless (weir:problems{code=~"(paused|delayed|job|unverified)[.].*|trouble.lane|periods.failing|cutover.(failing|overdue)"} and on (database) weir:alerts{alertname=~"WeirProviderDown|WeirLaneUnauthorized|WeirWrongMode"})
+          unless (weir:problems{code=~"(paused|delayed|job|unverified)[.].*|trouble.lane|account.secret_file|periods.failing|cutover.(failing|overdue)"} and on (database) weir:alerts{alertname=~"WeirProviderDown|WeirLaneUnauthorized|WeirWrongMode"})
           unless (weir:problems{code=~"drift.hours"} and on (database) weir:alerts{alertname=~"WeirDrift"})
           unless (weir:problems{code=~"drift.dropped"} and on (database) weir:alerts{alertname=~"WeirReportedFailures"})
           unless (weir:problems{code=~"cutover.(two_reporters|databases_differ)"} and on (database) weir:alerts{alertname=~"WeirTwoReporters"})

@@ -104,6 +104,23 @@ func (c *Config) Open(lane string, changed func(name string, found Secret, err e
 	return nil
 }
 
+// CheckSecretFiles rereads the files that Open has read, and returns an error if one of them can't be used any more.
+// It may ask the lane's provider about a new secret.
+func (c *Config) CheckSecretFiles(lane string) error {
+	for _, h := range c.heldBy(lane) {
+		h.mu.Lock()
+		now := h.now
+		h.mu.Unlock()
+		if now == nil {
+			continue
+		}
+		if err := now.check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // allHeld returns all secrets in effect that may be given as a text or in a file.
 func (c *Config) allHeld() []*held {
 	all := []*held{

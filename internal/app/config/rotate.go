@@ -18,6 +18,7 @@ type Rotating struct {
 	mu      sync.Mutex
 	current Secret
 	looked  time.Time
+	refusal error  // of the latest read
 	trouble string // the last error passed to Changed
 }
 
@@ -33,6 +34,7 @@ func (r *Rotating) Current() Secret {
 	}
 	r.looked = time.Now()
 	found, err := r.read()
+	r.refusal = err
 	switch {
 	case err != nil && err.Error() != r.trouble:
 		r.trouble = err.Error()
@@ -42,6 +44,14 @@ func (r *Rotating) Current() Secret {
 		r.tell(found, nil)
 	}
 	return r.current
+}
+
+// check returns why the secret that is in the file now can't be used, or nil.
+func (r *Rotating) check() error {
+	r.Current()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.refusal
 }
 
 func (r *Rotating) tell(found Secret, err error) {

@@ -27,6 +27,7 @@ type billingLanes struct {
 	log    *slog.Logger
 
 	lanes      []*billingLane
+	secrets    *secretWatch           // also of the lanes that don't bill
 	mismatches *prometheus.CounterVec // exporter
 	findings   *prometheus.GaugeVec   // exporter, severity
 }
@@ -41,7 +42,7 @@ type billingLane struct {
 
 func newBillingLanes(c *config.Config, log *slog.Logger, registry prometheus.Registerer) *billingLanes {
 	var metrics metric.Set
-	s := &billingLanes{config: c, log: log}
+	s := &billingLanes{config: c, log: log, secrets: &secretWatch{config: c}}
 	s.mismatches = metrics.Counter("stripe_mode_mismatches_total",
 		"Responses whose mode, live or test, isn't the key's, by exporter. The first one stops its lane.", "exporter")
 	s.findings = metrics.Gauge("stripe_account_issues",
@@ -136,7 +137,7 @@ func (s *billingLanes) jobs() (jobs []job.Job) {
 		}
 		jobs = append(jobs, j)
 	}
-	return jobs
+	return append(jobs, s.secrets.job())
 }
 
 // report sets the metrics from a check, and logs what is new.
@@ -160,7 +161,7 @@ func (s *billingLanes) problems() (all []health.Problem) {
 	for _, l := range s.lanes {
 		all = append(all, l.problems()...)
 	}
-	return all
+	return append(all, s.secrets.problems()...)
 }
 
 // sparing returns how many times rarer a process checks a provider's account. The relays of the first database do it at the

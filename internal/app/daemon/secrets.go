@@ -1,0 +1,48 @@
+package daemon
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/job"
+)
+
+// secretWatch reports the lanes whose secret was replaced by one that can't be used. Such a lane works until its old
+// secret expires or its relay restarts, so nothing else would tell in time.
+type secretWatch struct {
+	config *config.Config
+
+	mu    sync.Mutex
+	found []health.Problem
+}
+
+const checkSecretsEvery = 30 * time.Second
+
+func (w *secretWatch) job() job.Job {
+	return job.Job{First: checkSecretsEvery, Every: checkSecretsEvery, Run: job.Infallible(w.check)}
+}
+
+func (w *secretWatch) check(context.Context) {
+	var found []health.Problem
+	for lane := range sorted.Map(w.config.Lanes) {
+		if err := w.config.CheckSecretFiles(lane); err != nil {
+			p := health.New("account.secret_file", health.Bad,
+				"Correct the file before the old secret expires or the relay restarts.",
+				"A relay still uses the old secret of lane `%s`, since it can't use the new one: %v", lane, err)
+			found = append(found, p.In(lane))
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.found = found
+}
+
+func (w *secretWatch) problems() []health.Problem {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.found
+}
