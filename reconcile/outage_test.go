@@ -1,11 +1,14 @@
 package reconcile_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // A round that an outage has failed is repeated when the provider answers, long before its interval is over.
@@ -20,6 +23,27 @@ func TestFailedRoundEndsWithTheOutage(t *testing.T) {
 		if err := step(t.Context()); (c.Failure() != nil) != down || (err != nil) != down {
 			t.Fatalf("down is %t: got %v, with the failure %v", down, err, c.Failure())
 		}
+	}
+	r.states(machine.Confirmed, ids...)
+}
+
+// A round that was denied is repeated as soon as the key has the permission.
+func TestDeniedRoundEndsWithTheGrant(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.config.Interval = time.Hour
+	ids := r.send(usage{customer: "cus_1", meter: "tokens", value: "5"})
+	c := r.reconciler()
+	step := c.Steps()
+	rule := fault.Rule{Match: fault.Match{PathPrefix: "/v1/billing/meters"}, Action: fault.Action{Kind: fault.Status, Status: 403}}
+	if _, err := r.sandbox.AddFault(rule); err != nil {
+		t.Fatal(err)
+	}
+	if err := step(t.Context()); !errors.Is(c.Failure(), reconcile.ErrDenied) {
+		t.Fatalf("without the permission: got %v, with the failure %v", err, c.Failure())
+	}
+	r.sandbox.ClearFaults()
+	if err := step(t.Context()); err != nil || c.Failure() != nil {
+		t.Fatalf("with it: got %v, with the failure %v", err, c.Failure())
 	}
 	r.states(machine.Confirmed, ids...)
 }

@@ -24,6 +24,9 @@ type roundLoop struct {
 	due     time.Time
 	backoff int  // the pause after the next failure, in intervals
 	hurried bool // a round was repeated early, and none has worked since
+
+	deniedSince time.Time // when permitted first asked; zero after a round that has worked
+	asked       time.Time // when it last did
 }
 
 // recheckEvery is how often Run looks between two rounds whether something that raises an alert is over.
@@ -57,13 +60,14 @@ func (l *roundLoop) step(ctx context.Context) error {
 	if l.succeeded.Load() == before { // a failure is logged, and has its own pace
 		return job.ErrNotDue
 	}
+	l.deniedSince = time.Time{}
 	return nil
 }
 
 // hurry makes a failed round due again if the provider and the database answer, and reports whether they do. Otherwise
 // an outage would be reported for up to maxPause intervals after its end.
 func (l *roundLoop) hurry(ctx context.Context) bool {
-	if !l.first() || errors.Is(l.Failure(), ErrDenied) {
+	if !l.first() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -71,11 +75,34 @@ func (l *roundLoop) hurry(ctx context.Context) bool {
 	if l.updateGauges(ctx) != nil {
 		return false
 	}
-	if p, ok := l.config.Records.(Pinger); ok && p.Ping(ctx) != nil {
+	if errors.Is(l.Failure(), ErrDenied) {
+		if !l.permitted(ctx) {
+			return false
+		}
+	} else if p, ok := l.config.Records.(Pinger); ok && p.Ping(ctx) != nil {
 		return false
 	}
 	failed := l.failedTurn.Load()
 	return failed == nil || failed.End(ctx, 0, "") == nil
+}
+
+// A missing permission is tried every four minutes, but only for a week, since providers limit reads.
+const (
+	tryDeniedEvery = 2 * recheckEvery
+	tryDeniedFor   = 7 * 24 * time.Hour
+)
+
+// permitted reports whether a key that was denied the sums may read them by now.
+func (l *roundLoop) permitted(ctx context.Context) bool {
+	if l.deniedSince.IsZero() {
+		l.deniedSince = time.Now()
+	}
+	records, ok := l.config.Records.(interface{ TrySummaries(context.Context) error })
+	if !ok || time.Since(l.asked) < tryDeniedEvery || time.Since(l.deniedSince) > tryDeniedFor {
+		return false
+	}
+	l.asked = time.Now()
+	return records.TrySummaries(ctx) == nil
 }
 
 func (l *roundLoop) runRound(ctx context.Context) {

@@ -66,10 +66,10 @@ func (a *Account) noteTry(err error, status int) {
 const (
 	inspectEvery = time.Hour   // Stripe limits reads
 	inspectAgain = time.Minute // after a failure
-	// While the account has errors, somebody is probably fixing them, and waits for the alert to end. After a day,
-	// the reads matter more.
+	// While the account has errors, somebody is probably fixing them, and waits for the alert to end. A week of
+	// that takes 2,520 inspections. After it the reads matter more: Stripe may allow only 10,000 a month.
 	inspectWrong = 4 * time.Minute
-	fixedWithin  = 24 * time.Hour
+	fixedWithin  = 7 * 24 * time.Hour
 )
 
 // noteErrors records whether an inspection has found errors.

@@ -54,8 +54,9 @@ func (a *Auditor) scans() []*machine.Scan {
 	}
 	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: idleRest}
 	meters.Run = func(ctx context.Context) (any, error) {
+		began := time.Now()
 		found := in.MeterProblems(ctx)
-		paceAudit(meters, slices.ContainsFunc(found, health.Problem.Fails))
+		paceAudit(meters, slices.ContainsFunc(found, raisesAlert), time.Since(began))
 		return found, ctx.Err()
 	}
 	events := map[string]string{}
@@ -63,22 +64,33 @@ func (a *Auditor) scans() []*machine.Scan {
 		events[name] = a.Settings.Event(name)
 	}
 	usage := &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: idleRest}
-	usage.Run = func(ctx context.Context) (result any, err error) {
-		err = pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
+	usage.Run = func(ctx context.Context) (any, error) {
+		began := time.Now()
+		var result UsageAudit
+		err := pgx.BeginTxFunc(ctx, a.DB, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) (err error) {
 			result, err = auditUsage(ctx, tx, events)
 			return err
 		})
+		paceAudit(usage, result.Rows > result.Placed, time.Since(began))
 		return result, err
 	}
 	return []*machine.Scan{problems, meters, usage}
 }
 
-// paceAudit repeats a rare audit soon while it finds a failure, so that the alert ends within minutes of the fix.
-func paceAudit(s *machine.Scan, failing bool) {
+// paceAudit repeats a rare audit soon while its result raises an alert, so that the alert ends within minutes of the
+// fix. Even then it rests ten times as long as it took, to spare the database.
+func paceAudit(s *machine.Scan, alerting bool, took time.Duration) {
 	s.Idle = idleRest
-	if failing {
+	s.Most = longestRest
+	if alerting {
 		s.Idle = LookIdle
+		s.Most = max(alertsRest, 10*took)
 	}
+}
+
+// raisesAlert reports whether a result of MeterProblems does. Its other warnings may stay for good.
+func raisesAlert(p health.Problem) bool {
+	return p.Fails() || p.Code == "thresholds.overdue" || p.Code == "usage.silent"
 }
 
 // Jobs returns the audits, and the removal of old rollups. They all hold lock.

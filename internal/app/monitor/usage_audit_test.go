@@ -105,3 +105,20 @@ func TestWindowsChangeWhileTheLedgerIsLocked(t *testing.T) {
 	}
 	a.db.Exec(t, `UPDATE weir.windows SET total = 2 WHERE from_at = '2020-01-02Z'`)
 }
+
+func TestAuditHurriesWhileItRaisesAnAlert(t *testing.T) {
+	a := newAudited(t)
+	usage := a.auditor.scans()[2]
+	for _, step := range []struct {
+		rows    int
+		hurries bool
+	}{{rows: 2501, hurries: true}, {rows: 2500}} {
+		a.db.Exec(t, `UPDATE weir.cursors SET rows = $1`, step.rows)
+		if err := usage.Make(t.Context(), a.db.Pool()); err != nil {
+			t.Fatal(err)
+		}
+		if (usage.Idle < idleRest) != step.hurries || (usage.Most < longestRest) != step.hurries {
+			t.Errorf("%d rows: rests for at most %v, and %v if idle", step.rows, usage.Most, usage.Idle)
+		}
+	}
+}
