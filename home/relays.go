@@ -41,6 +41,9 @@ type Lane struct {
 	Waits string `json:"waits,omitempty"`
 	// Elsewhere is how many items the provider had received before any relay of this database sent them.
 	Elsewhere int64 `json:"sent_elsewhere,omitempty"`
+	// ElsewhereItem is the id of the latest of them, and ElsewhereKind its subject_kind.
+	ElsewhereItem int64  `json:"sent_elsewhere_item,omitempty"`
+	ElsewhereKind string `json:"sent_elsewhere_kind,omitempty"`
 	machine.Scope
 }
 

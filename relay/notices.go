@@ -24,6 +24,9 @@ type notices struct {
 	paused    bool                 // the current pause was logged
 	elsewhere int64                // items that the provider had before any relay of this database sent them
 	doubled   time.Time            // when that was last logged
+
+	elsewhereItem int64  // the latest of those items
+	elsewhereKind string // its subject_kind
 }
 
 func (n *notices) on(e event) {
@@ -136,6 +139,8 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 			continue
 		}
 		n.elsewhere++
+		n.elsewhereItem = items[i].ID
+		n.elsewhereKind = items[i].SubjectKind
 		if n.doubled.IsZero() || now.Sub(n.doubled) >= sayAgain {
 			n.doubled = now
 			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
@@ -150,4 +155,11 @@ func (n *notices) sentElsewhere() int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.elsewhere
+}
+
+// latestSentElsewhere returns the id and the subject_kind of the latest such item.
+func (n *notices) latestSentElsewhere() (int64, string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.elsewhereItem, n.elsewhereKind
 }

@@ -76,6 +76,7 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 	for _, l := range lanes {
 		lane := me.Lanes[l.name]
 		lane.Elsewhere, lane.Waits = l.observers.notices.sentElsewhere(), l.waits()
+		lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()
 		if placed, ok := l.export.(exporter.Placed); ok {
 			lane.Place = placed.Place()
 		}

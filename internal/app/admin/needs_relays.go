@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/usage/count"
 )
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
@@ -32,12 +33,28 @@ func announced(f *Flow) (all []health.Problem) {
 			if l.Elsewhere > 0 {
 				all = append(all, health.Problem{Code: "copy.identities", Level: health.Bad,
 					Text: fmt.Sprintf("Another database sends items with the same identities: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
-					Fix: "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
-						"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."}.In(name))
+					Item: l.ElsewhereItem,
+					Fix:  sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind)}.In(name))
 			}
 		}
 	}
 	return all
+}
+
+// sentElsewhereFix is the advice on an item that the provider already had. The provider doesn't say from whom, so the
+// cause is only known if weir has made the item's identity. A relay of an earlier release names no item.
+func sentElsewhereFix(item int64, kind string) string {
+	const ending = " This notice stays until the relay that reports it is restarted."
+	if kind == count.Kind {
+		return fmt.Sprintf("weir has made item %d from raw usage, so the other database counts the same tenant, as a copy does. "+
+			"Let only one of them bill it, and give each configuration its own `home`.", item) + ending
+	}
+	fix := "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
+		"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."
+	if item != 0 {
+		fix = fmt.Sprintf("`weir show %d` shows one of them: look for its `subject_ref` in your other databases. ", item) + fix
+	}
+	return fix + ending
 }
 
 // reported returns the problems in the relays' reports, each once.
@@ -80,15 +97,27 @@ func slotAtRisk(f *Flow) []health.Problem {
 	n := health.Problem{Code: "slot.at_risk", Level: health.Warn}
 	switch s := deref(f.Slot); {
 	case s.Lost:
-		n.Text, n.Fix = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name), "A running relay creates a new slot. Raise `max_slot_wal_keep_size` if that was the cause."
+		n.Text = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name)
+		n.Fix = "A running relay creates a new slot. "
+		switch s.Invalidation {
+		case "": // before Postgres 17
+			n.Fix += "Raise `max_slot_wal_keep_size` if that was the cause."
+		case "wal_removed":
+			n.Fix += "The old one needed more WAL than `max_slot_wal_keep_size` allows."
+		default:
+			n.Fix += "The server's reason is `" + s.Invalidation + "`."
+		}
 	case s.WALStatus == "unreserved":
 		n.Text = fmt.Sprintf("The server is about to invalidate slot `%s`. That would delay items, and lose none.", s.Name)
-		n.Fix = "Check that a relay reads the slot, or raise `max_slot_wal_keep_size`."
+		n.Fix = "Its reader is behind. Raise `max_slot_wal_keep_size`, if the disk has room."
 	case s.RetainedBytes > mostRetained:
 		n.Text = fmt.Sprintf("The server keeps %s of WAL for slot `%s`, which may fill its disk.", units.Bytes(s.RetainedBytes), s.Name)
-		n.Fix = "Check that a relay reads the slot, and end transactions that have been open for long. `weir slot status` shows the slot."
+		n.Fix = "The slot has a reader. Look for transactions that have been open for long. `weir slot status` shows the slot."
 	default:
 		return nil
+	}
+	if !f.Slot.Lost && !f.Slot.Active {
+		n.Fix = "Nobody reads the slot. Start a relay; if one runs, `weir doctor` says why it doesn't read."
 	}
 	return []health.Problem{n}
 }

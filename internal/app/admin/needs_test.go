@@ -84,3 +84,19 @@ func TestDriftIsOneProblem(t *testing.T) {
 		t.Errorf("beside the inspection's problem: got %v", got)
 	}
 }
+
+func TestAdviceLeavesOutOtherCauses(t *testing.T) {
+	slot := func(s Slot) string { return slotAtRisk(&Flow{Slot: &s})[0].Fix }
+	for _, c := range []struct{ fix, has, lacks string }{
+		{fix: sentElsewhereFix(7, count.Kind), has: "item 7", lacks: "subject_ref"},
+		{fix: sentElsewhereFix(7, "order"), has: "weir show 7", lacks: "raw usage"},
+		{fix: sentElsewhereFix(0, ""), has: "subject_ref", lacks: "weir show"},
+		{fix: slot(Slot{WALStatus: "unreserved"}), has: "weir doctor", lacks: "max_slot_wal_keep_size"},
+		{fix: slot(Slot{WALStatus: "unreserved", Active: true}), has: "max_slot_wal_keep_size", lacks: "weir doctor"},
+		{fix: slot(Slot{Lost: true, Invalidation: "idle_timeout"}), has: "idle_timeout", lacks: "max_slot_wal_keep_size"},
+	} {
+		if !strings.Contains(c.fix, c.has) || strings.Contains(c.fix, c.lacks) {
+			t.Errorf("want %q without %q, got %q", c.has, c.lacks, c.fix)
+		}
+	}
+}

@@ -2,9 +2,13 @@ package monitor
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -38,11 +42,44 @@ func checkThresholds(ctx context.Context, in *Inspection) error {
 				"the database refuses the items for thresholds of %q, as for the tenant %q, %d in all: %s",
 				u.Meter, u.Tenant, u.Tenants, u.Problem)
 		} else {
-			found = in.Add("thresholds.overdue", health.Warn, "start a relay of this release, or end the transaction that has locked weir.gauges",
+			fix, err := overdueThresholdsFix(ctx, in.DB)
+			if err != nil {
+				return err
+			}
+			found = in.Add("thresholds.overdue", health.Warn, fix,
 				"the usage of %q hasn't been compared with its thresholds for half an hour, as for the tenant %q, %d in all",
 				u.Meter, u.Tenant, u.Tenants)
 		}
 		found.Subject = health.Subject{Meter: u.Meter, Tenant: u.Tenant}
 	}
 	return err
+}
+
+// gaugeLockersSQL leaves out weir's own sessions, which lock gauges in order to compare them.
+const gaugeLockersSQL = `
+SELECT l.virtualtransaction
+  FROM pg_locks l
+  LEFT JOIN pg_stat_activity a USING (pid)
+ WHERE l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+   AND l.relation = 'weir.gauges'::regclass
+   AND l.granted
+   AND l.mode NOT IN ('AccessShareLock', 'ShareUpdateExclusiveLock')
+   AND starts_with(a.application_name, 'weir') IS NOT TRUE`
+
+// overdueThresholdsFix names the transaction that keeps relays from comparing thresholds, if there is one.
+func overdueThresholdsFix(ctx context.Context, db machine.DB) (string, error) {
+	lockers, err := fetch.Values[string](ctx, db, "find who has locked weir.gauges", gaugeLockersSQL)
+	if err != nil {
+		return "", err
+	}
+	open, err := machine.Transactions(ctx, db)
+	if err != nil {
+		return "", err
+	}
+	for _, t := range open {
+		if slices.Contains(lockers, t.ID) {
+			return fmt.Sprintf("%s holds locks in weir.gauges: let it finish, or discard its changes with %s", t.Who, t.End), nil
+		}
+	}
+	return "keep a relay of this release running until it has caught up; weir usage status shows whether one counts usage", nil
 }

@@ -51,10 +51,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		if before.Stream != nil {
 			was = before.Stream.Recreations[reason]
 		}
-		level, fix := health.Warn, "That is expected after a failover or a restore. Otherwise the relay's log says what happened to the old slot."
-		if reason == replication.ReasonTimeline || reason == replication.ReasonSystem {
-			level, fix = health.Info, "The database has moved to another server."
-		}
+		level, fix := newSlotAdvice(reason)
 		if s.Stream.Recreations[reason] > was {
 			add(0, time.Hour, "slot.recreated", level, fix+" This notice disappears after an hour.", "has created a new slot (%s). No item is lost.", reason)
 		}
@@ -67,6 +64,27 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		add(10*time.Second, 0, "slot.unsaved", health.Warn, "The relay's log says why.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
 	}
 	return all
+}
+
+// newSlotAdvice says what has happened to the old slot.
+func newSlotAdvice(reason string) (health.Level, string) {
+	switch reason {
+	case replication.ReasonTimeline, replication.ReasonSystem:
+		return health.Info, "The database has moved to another server."
+	case replication.ReasonLost:
+		return health.Warn, "The server had invalidated the old slot. Its log says why."
+	case replication.ReasonRetainedWAL:
+		return health.Warn, "The old slot kept more WAL than `replication.max_retained_wal`, so the relay gave it up to protect the disk."
+	case replication.ReasonAhead:
+		return health.Warn, "Something else had advanced the old slot. Let only relays read it."
+	case replication.ReasonRewound:
+		return health.Warn, "The server runs from an older copy of its data. Check that this is intended."
+	case replication.ReasonPublication:
+		return health.Warn, "The publication was created after the old slot. Find out who had dropped it."
+	case replication.ReasonUnreadable:
+		return health.Warn, "The server couldn't read the old slot's WAL. Look in its log for missing or damaged files."
+	}
+	return health.Warn, "That is expected after a failover or a restore. Otherwise the relay's log says what happened to the old slot."
 }
 
 // episode is a time in which a relay has a symptom.
