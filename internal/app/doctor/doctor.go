@@ -54,7 +54,9 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 	}
 	if unreachable != nil {
 		d.add("database", Fail, Explain(unreachable), "%s", pgerr.Text(unreachable))
-		if d.Config.Replication.Enabled && d.Config.Database.ReplicationURL != d.Config.Database.URL {
+		if d.Config.Database.ReplicationURL == d.Config.Database.URL {
+			d.dropStreamURLWarnings() // only the database can tell whether the role is a person's
+		} else if d.Config.Replication.Enabled {
 			d.probe(ctx)
 		}
 	} else {

@@ -24,6 +24,7 @@ type roles struct {
 // has lost privileges isn't taken for a person's.
 //
 // The relays' role is the one that has most of weir's connections, or else one that was granted those tables.
+// If all have lost them, it is weir_relay.
 const rolesSQL = `
 WITH tables AS (
     SELECT oid, relacl, relowner
@@ -52,6 +53,9 @@ SELECT current_user::text,
                 (SELECT min(w.rolname::text)
                    FROM tables t, aclexplode(t.relacl) g, writers w
                   WHERE w.oid = g.grantee AND g.grantee <> t.relowner),
+                (SELECT rolname::text
+                   FROM pg_roles
+                  WHERE rolname = 'weir_relay' AND has_schema_privilege(oid, 'weir', 'USAGE')),
                 '')`
 
 // identify finds out the roles. It comes before all checks of privileges.
@@ -65,13 +69,18 @@ func (d *Doctor) identify(ctx context.Context) {
 		r.relay = r.own
 		return
 	}
-	if d.lacksStreamURL() { // the warnings about that URL would be about the person's own
-		d.findings = slices.DeleteFunc(d.findings, func(f Finding) bool {
-			return f.Check == "config" && strings.HasPrefix(f.What, "database.replication_url:")
-		})
+	if d.lacksStreamURL() {
+		d.dropStreamURLWarnings()
 	}
 	d.add(check, Note, "to try a relay's work too, run weir doctor with the relays' database.url",
 		"%s is an operator's or a reader's role, with which weir run can't work", r.own)
+}
+
+// dropStreamURLWarnings is for an unset database.replication_url, whose warnings may be about a person's own URL.
+func (d *Doctor) dropStreamURLWarnings() {
+	d.findings = slices.DeleteFunc(d.findings, func(f Finding) bool {
+		return f.Check == "config" && strings.HasPrefix(f.What, "database.replication_url:")
+	})
 }
 
 // lacksStreamURL reports whether a person runs weir doctor without the relays' database.replication_url.

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"io"
 	"os"
 	"testing"
 
@@ -34,5 +35,21 @@ GRANT SELECT ON ALL TABLES IN SCHEMA weir TO stripped;`
 		if d.identify(t.Context()); d.roles != want {
 			t.Errorf("got %+v, want %+v: %v", d.roles, want, d.findings)
 		}
+	}
+
+	if _, err := pgtest.Open(t, url, session).Exec(t.Context(), `REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM weir_relay`); err != nil {
+		t.Fatal(err)
+	}
+	d := &Doctor{Config: &config.Config{}, db: pgtest.Open(t, url, map[string]string{"application_name": "test", "role": "weir_operator"})}
+	if d.identify(t.Context()); d.roles.relay != "weir_relay" {
+		t.Errorf("after the relays have lost all tables: got %+v: %v", d.roles, d.findings)
+	}
+}
+
+func TestOutageBringsNoWarningOnAnUnsetStreamURL(t *testing.T) {
+	warning := Finding{Check: "config", What: "database.replication_url: uses the role ada"}
+	d := &Doctor{Config: &config.Config{}, Among: true, findings: []Finding{warning}}
+	if got := d.Examine(t.Context(), io.EOF); len(got) != 1 || got[0].Check != "database" {
+		t.Errorf("got %+v", got)
 	}
 }
