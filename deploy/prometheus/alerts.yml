@@ -321,9 +321,9 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ if $value }}weir can''t reach Postgres{{ else }}no relay works in this database{{ end }}, so usage waits'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ if $value }}weir can''t connect to Postgres{{ else }}no relay works in this database{{ end }}, so usage waits'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why. Relays continue by themselves after the fix.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why, or else the relays'' log. They continue by themselves after the fix.'
 
       - alert: WeirDatabaseUnserved
         # If a whole group of relays is gone, so are the metrics of its databases.

@@ -109,6 +109,9 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 	}
 	beyond := map[string][]string{}
 	for _, p := range excess {
+		if d.roles.person && p.Role == d.roles.relay && !p.Relay {
+			continue // it has lost a privilege, which is reported, so all its others look like too many
+		}
 		if may := strings.Join(p.May, ", "); may != "INSERT" || p.Object != "table outbox" && p.Object != "table usage" { // these were named
 			beyond[p.Role] = append(beyond[p.Role], p.Object+": "+may)
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
@@ -90,6 +92,7 @@ func (d *Doctor) lacksStreamURL() bool {
 
 // obstacles stands in for the rehearsal if a person runs weir doctor. It reads from the catalogs what would stop a relay.
 func (d *Doctor) obstacles(ctx context.Context) {
+	d.relayLogin(ctx)
 	if err := machine.NewStore(d.db, d.Config.Policy).Staging(ctx); err != nil {
 		d.add(rehearsalCheck, Fail, Explain(err), "a relay can't stage an item: %s", pgerr.Text(err))
 	}
@@ -103,5 +106,31 @@ func (d *Doctor) obstacles(ctx context.Context) {
 	for _, t := range holders {
 		d.add(rehearsalCheck, Warn, "if it stays, have its user or an administrator run "+t.End+
 			", which undoes that transaction's work", "%v", t)
+	}
+}
+
+// loginSQL also looks at the roles that inherit from $1, since relays may log in as one of those.
+const loginSQL = `
+SELECT bool_or(rolcanlogin), bool_or(rolcanlogin AND coalesce(rolvaliduntil > now(), true))
+  FROM pg_roles
+ WHERE rolname = $1::name OR NOT rolsuper AND pg_has_role(oid, $1::name, 'USAGE')`
+
+// relayLogin reads from the catalogs whether Postgres refuses the relays' login. They don't show a wrong password.
+func (d *Doctor) relayLogin(ctx context.Context) {
+	const check = "login"
+	role := d.roles.relay
+	if role == "" {
+		return
+	}
+	var allowed, valid bool
+	if d.failed(check, d.db.QueryRow(ctx, loginSQL, role).Scan(&allowed, &valid)) {
+		return
+	}
+	if !allowed {
+		d.add(check, Warn, "have an administrator run ALTER ROLE "+pgx.Identifier{role}.Sanitize()+" LOGIN",
+			"the relays' role %s may not log in", role)
+	} else if !valid {
+		d.add(check, Warn, "have an administrator renew it, with ALTER ROLE and VALID UNTIL",
+			"the password for the relays' role %s has expired", role)
 	}
 }

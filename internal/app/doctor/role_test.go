@@ -3,6 +3,7 @@ package doctor
 import (
 	"io"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
@@ -43,6 +44,32 @@ GRANT SELECT ON ALL TABLES IN SCHEMA weir TO stripped;`
 	d := &Doctor{Config: &config.Config{}, db: pgtest.Open(t, url, map[string]string{"application_name": "test", "role": "weir_operator"})}
 	if d.identify(t.Context()); d.roles.relay != "weir_relay" {
 		t.Errorf("after the relays have lost all tables: got %+v: %v", d.roles, d.findings)
+	}
+	d.producers(t.Context())
+	for _, f := range d.findings {
+		if strings.Contains(f.Fix, "FROM weir_relay") {
+			t.Errorf("advises to revoke even more: %+v", f)
+		}
+	}
+
+	admin := pgtest.Open(t, url, session)
+	for _, step := range []struct{ sql, fix string }{
+		{sql: `ALTER ROLE weir_relay NOLOGIN`, fix: "LOGIN"},
+		{sql: `ALTER ROLE weir_relay LOGIN VALID UNTIL '2020-01-01'`, fix: "VALID UNTIL"},
+		{sql: `CREATE ROLE member LOGIN IN ROLE weir_relay`},
+	} {
+		if _, err := admin.Exec(t.Context(), step.sql); err != nil {
+			t.Fatal(err)
+		}
+		d.findings = nil
+		d.relayLogin(t.Context())
+		var fix string
+		for _, f := range d.findings {
+			fix += f.Fix
+		}
+		if (len(d.findings) == 0) != (step.fix == "") || !strings.Contains(fix, step.fix) {
+			t.Errorf("after %s: got %+v", step.sql, d.findings)
+		}
 	}
 }
 
