@@ -48,7 +48,8 @@ func unanswered(err error) string {
 		return "check that the server runs and that {setting} names it: weir config show says where the value comes from; " +
 			"if the server has stopped, its log says why, such as a full disk"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "the connection was accepted, but nothing responds: a pooler that is paused or has no server connection left " +
+		return "the connection was accepted, but nothing responds: first check that Postgres runs, since a pooler waits for it; " +
+			"otherwise it is a pooler that is paused or has no server connection left " +
 			"(SHOW POOLS in its console; RESUME, or raise its pool size), or a server that hangs"
 	}
 	return ""
