@@ -107,6 +107,9 @@ var uses = map[string]use{
 	"weir adopt --lane NAME":                      {given: func(*scene) map[string]string { return map[string]string{"NAME": "stripe"} }, says: "nothing to adopt"},
 	"weir requeue --reason-code REASON":           {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
 
+	"weir usage settle --table TABLE --why missed": {given: missedRow, says: "Nothing was changed", then: "acme"},
+	"weir usage settle --table TABLE --why REASON": {given: missedRow, says: "Nothing was changed", then: "acme"},
+
 	"curl -X POST http://127.0.0.1:9464/audit": {given: relayed, says: "{"},
 	"weir explain":                       {given: explained, says: "tokens"},
 	"weir migrate sql":                   {says: "CREATE TABLE weir.outbox"},
@@ -130,6 +133,13 @@ func rejectedForAReason(s *scene) map[string]string {
 func explained(s *scene) map[string]string {
 	unsent(s)
 	return map[string]string{"explain": "explain cus_1"}
+}
+
+// missedRow sets a row of a followed table aside.
+func missedRow(s *scene) map[string]string {
+	s.db.Exec(s.t, `INSERT INTO weir.waiting_usage (source, meter, reason, usage)
+		VALUES ('requests', 'tokens', 'missed', to_jsonb(weir.new_reading('tokens', 'sum', 'requests:1', 'acme', now(), '{}', 70)))`)
+	return map[string]string{"TABLE": "requests", "REASON": "missed"}
 }
 
 func cloned(s *scene) map[string]string {
