@@ -113,7 +113,7 @@ var reasons = map[string]reason{
 	"missed": {
 		title: "The table differs from what was recorded",
 		general: cause{
-			what:   "a comparison has found rows that differ from what the triggers have recorded",
+			what:   "rows differ from what the triggers have recorded",
 			advice: "Bill the difference, unless it was billed in another way.",
 		},
 		causes: map[string]cause{
