@@ -15,44 +15,6 @@ import (
 	"github.com/weir-relay/weir/reconcile"
 )
 
-// comparison is the lines that are compared together.
-type comparison struct {
-	*Config
-	report *Report
-	items  ledger.Selection
-	budget *Budget
-
-	tallies   []*tally
-	tenants   map[string]map[string]bool // by customer, those whose raw usage went there
-	forgotten time.Time                  // up to then, items may have been removed
-	unread    error                      // why the provider couldn't tell the terms of some line
-}
-
-func (c *Config) comparison(lines []Result, b *Budget) *comparison {
-	return &comparison{
-		Config: c, report: &Report{Lines: lines}, items: ledger.OfCustomers(namesOf(lines)), budget: b,
-		tenants: map[string]map[string]bool{},
-	}
-}
-
-// without returns the tallies that don't meet a condition.
-func (c *comparison) without(meets func(*tally) bool) []*tally {
-	return slices.DeleteFunc(slices.Clone(c.tallies), meets)
-}
-
-// terms asks the provider about a line, unless it has answered before.
-func (c *comparison) terms(ctx context.Context, t *tally) (Terms, error) {
-	if t.facts.Terms != nil {
-		return *t.facts.Terms, nil
-	}
-	terms, err := c.Provider.Terms(ctx, &t.Line, c.budget)
-	c.unread = cmp.Or(c.unread, err)
-	if err == nil {
-		t.facts.Terms = &terms
-	}
-	return terms, err
-}
-
 // Compare compares the metered lines of the invoices that q selects with the lane's items.
 func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 	budget := &Budget{Max: q.MaxRequests}
@@ -226,12 +188,6 @@ func (c *comparison) markUnreadable(it *ledger.Entry, named map[string][]*tally)
 			t.unreadable = it.Name()
 		}
 	}
-}
-
-// Ago returns the time that lies so far back by the database's clock, for Query.Since.
-func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time, err error) {
-	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
-	return now.Add(-age), machine.Wrap("read the database's clock", err)
 }
 
 // The line of a new price may show the whole period, and bill only the usage since the change. The standing policy must

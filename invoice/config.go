@@ -2,10 +2,12 @@ package invoice
 
 import (
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -48,3 +50,19 @@ func (c *Config) hasPolicy(meter string) bool {
 
 // policyActor makes the decisions that need no person.
 const policyActor = "weir"
+
+// inOrder runs steps until one fails.
+func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Ago returns the time that lies so far back by the database's clock, for Query.Since.
+func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time, err error) {
+	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
+	return now.Add(-age), machine.Wrap("read the database's clock", err)
+}

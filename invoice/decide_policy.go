@@ -3,23 +3,12 @@ package invoice
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/settle"
 )
-
-// policy returns the settings of a meter.
-func (k *Keeper) policy(meter string) settle.Policy {
-	p := settle.Policy{Carry: slices.Contains(k.CarryForward, meter), Choices: map[settle.Cause]settle.Choice{
-		settle.Unprorated: settle.Choice(k.Unprorated),
-		settle.Uninvoiced: settle.Choice(k.Uninvoiced),
-	}}
-	p.Limit.Decimal, p.Limit.Valid = k.WriteOffUpTo[meter]
-	return p
-}
 
 // dueAccountsSQL returns the accounts with an undecided debt, or with a decision whose grounds may have changed: one
 // of the customer's lines since $3, or a subscription of one of the customers $4.
@@ -133,10 +122,4 @@ func (r *round) staleLines(b *books, verdicts []settle.Verdict, policy settle.Po
 		}
 	}
 	return stale
-}
-
-// state changes whenever a line's verdict may, apart from prices and time.
-func (s *Stored) state(p settle.Policy) string {
-	g := &s.facts.Gap
-	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.hasFault(), s.unbalanced, p)
 }

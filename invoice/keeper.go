@@ -1,17 +1,14 @@
 package invoice
 
 import (
-	"cmp"
-	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/turn"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -51,11 +48,6 @@ const (
 	roundsIfDenied = 6
 )
 
-// outcomeSQL is written at the end of a turn.
-const outcomeSQL = `,
-       invoices_problem = nullif($4, ''),
-       invoices_at = CASE WHEN $4 = '' THEN now() ELSE invoices_at END`
-
 // Outcome is what a round has done.
 type Outcome struct {
 	Ran     bool
@@ -67,118 +59,6 @@ type Outcome struct {
 	WrittenOff []Decision
 	// Free is what it has recorded as free.
 	Free []Decision
-}
-
-// RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
-// the outcome's Problem.
-func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
-	r := &round{Keeper: k, budget: &Budget{}}
-	task := turn.Task{DB: k.DB, Column: turn.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
-	if len(k.WriteOffUpTo) > 0 {
-		_, _ = k.DB.Exec(ctx, hurrySQL, k.Lane, lease, k.Records.Mode()) // taking the turn says if the database fails
-	}
-	taken, err := task.Take(ctx, &r.progress)
-	if err != nil || !taken.Mine {
-		return Outcome{}, machine.Wrap("compare invoices", err)
-	}
-	r.budget.Max, err = k.Reads.Left(ctx)
-	if err != nil {
-		_ = taken.End(ctx, 0, "") // if this fails too, the turn expires
-		return Outcome{}, err
-	}
-	working, cancel := context.WithTimeout(ctx, lease)
-	defer cancel()
-	r.prepare(working, taken)
-
-	err = r.run(working)
-	if err == nil {
-		err = ctx.Err()
-	}
-	var confirmErr error
-	if err == nil {
-		confirmErr = r.confirmItems(working)
-	}
-
-	// WHATEVER HAS FAILED, THE REQUESTS ARE DEDUCTED AND THE TURN ENDS. The first error is returned.
-	spendErr := r.spend(ctx)
-	if ctx.Err() != nil { // the next relay continues at once
-		endErr := taken.End(ctx, 0, "")
-		return Outcome{}, cmp.Or(err, endErr)
-	}
-	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
-	if errors.Is(err, errPaused) {
-		endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
-		return out, cmp.Or(spendErr, endErr)
-	}
-	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
-	out.Failure = r.failure()
-	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, r.untilNext(), outcomeSQL, out.Problem))
-	r.config.tell(ctx, out.Problem)
-	return out, cmp.Or(err, spendErr, confirmErr, endErr)
-}
-
-// prepare readies a round that has taken the turn, and has the progress of the one before it.
-func (r *round) prepare(ctx context.Context, taken turn.Turn) {
-	r.now = taken.Now
-	r.feed = r.Feed()
-	r.config = Config{
-		DB: r.DB, Databases: r.Databases, Lane: r.Lane, Records: r.Records, Provider: r.feed, WriteOffUpTo: r.WriteOffUpTo,
-	}
-	if mode := r.Records.Mode(); r.Mode != mode {
-		from := r.now.Add(-lookBack)
-		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
-	}
-	if r.SettledAt.IsZero() && r.Stage == starting {
-		r.Upgraded = r.ReadAt
-	}
-	r.whoPays = r.config.payersOnce(ctx)
-	r.saving = saving{turn: taken, deadline: time.Now().Add(cmp.Or(r.worksFor, lease/2)), saved: time.Now()}
-}
-
-// confirmItems confirms the items that the lines prove, for the rest of the round's time.
-func (r *round) confirmItems(ctx context.Context) (err error) {
-	if r.Reconciler == nil {
-		return nil
-	}
-	r.moreToConfirm, err = r.config.confirm(ctx, r.Reconciler, r.saving.deadline)
-	if pgerr.Missing(err) { // the role need not allow reconciling, and the reconciler says so
-		return nil
-	}
-	return machine.Wrap("confirm invoiced items", err)
-}
-
-// denied reports whether the round has failed to list the new invoices for lack of a permission.
-func (r *round) denied() bool {
-	return !r.hasAllInvoices() && (errors.Is(r.problem, ErrPermission) || errors.Is(r.problem, reconcile.ErrDenied))
-}
-
-// failure returns Outcome.Failure.
-func (r *round) failure() error {
-	if r.hasAllInvoices() || r.denied() || errors.Is(r.problem, ErrBudget) || errors.Is(r.problem, errMore) {
-		return nil
-	}
-	return r.problem
-}
-
-// untilNext returns how long after this round the next one is due.
-func (r *round) untilNext() time.Duration {
-	pause := r.Interval
-	if r.denied() {
-		pause = roundsIfDenied * r.Interval
-	}
-	if r.failure() != nil { // soon after an outage, but ever less often, so that a lasting failure spares the requests
-		overdue := r.now.Sub(r.ReadAt) - r.Interval
-		pause = min(r.Interval, max(3*time.Minute, overdue/10))
-	}
-	if r.moreToConfirm || r.databaseMissing || errors.Is(r.problem, errMore) {
-		pause = min(r.Interval, time.Minute)
-	}
-	for _, at := range r.appointments {
-		if !at.Before(r.now) {
-			pause = min(pause, at.Sub(r.now))
-		}
-	}
-	return pause
 }
 
 // words returns an error as Outcome.Problem has it.
@@ -202,3 +82,13 @@ UPDATE weir.reconcilers
    AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o USING (id)
          WHERE d.exporter = $1 AND o.mode = $3 AND ` + ledger.ExpiredSQL + `)
        <> coalesce(invoices_progress #>> '{expired,0}', '0')::numeric`
+
+// policy returns the settings of a meter.
+func (k *Keeper) policy(meter string) settle.Policy {
+	p := settle.Policy{Carry: slices.Contains(k.CarryForward, meter), Choices: map[settle.Cause]settle.Choice{
+		settle.Unprorated: settle.Choice(k.Unprorated),
+		settle.Uninvoiced: settle.Choice(k.Uninvoiced),
+	}}
+	p.Limit.Decimal, p.Limit.Valid = k.WriteOffUpTo[meter]
+	return p
+}

@@ -2,7 +2,7 @@ package invoice
 
 import (
 	"cmp"
-	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -128,65 +128,8 @@ func (s *Stored) findings() settle.Findings {
 	}
 }
 
-// debtsSQL also selects the write-offs that may count towards a period's limit, and the lines that got a carry.
-const debtsSQL = `
- WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4)
-   AND (` + openSQL + ` OR review_until > now()
-        OR (written_off <> 0 OR facts -> 'Gap' ? 'carried_in') AND period_end > now() - interval '15 months')
- ORDER BY period_start, id`
-
-// books is an account as package settle needs it, together with the stored lines that it was read from.
-type books struct {
-	settle.Account
-	lines []Stored // for each of Account.Debts
-}
-
-// readBooks reads an account from the database, without a request to the provider.
-func (r *round) readBooks(ctx context.Context, of account) (*books, error) {
-	lines, err := list(ctx, r.DB, debtsSQL, r.Lane, r.Mode, of.Customer, of.Meter)
-	if err != nil {
-		return nil, err
-	}
-	b := &books{lines: lines}
-	b.EventsRead = r.Events.known().End
-	// Usage that no invoice bills is a debt. So an account only fails to balance if invoices bill more than its usage.
-	b.Unbalanced = slices.ContainsFunc(lines, func(s Stored) bool { return s.Unsettled && s.hasCause(MoreAtProvider) })
-	for i := range lines {
-		s := &lines[i]
-		s.unbalanced = b.Unbalanced
-		b.CountsEvents = s.facts.Formula == reconcile.Count
-
-		d := s.debt()
-		d.LastDay = r.Waits[s.ID].LastDay
-		d.Findings.Final = !s.Unsettled && !s.provisional
-		d.Findings.EventsComing = r.Events.coming(s.End, r.now)
-		d.Findings.EventsKnown = r.Events.known().Has(s.Start)
-		d.Findings.Unsent = s.hasCause(Unsent) && r.config.hasPolicy(s.Meter)
-		if !d.Lined || s.facts.Line.Void {
-			d.Findings.BeforeUpgrade = r.predates(cmp.Or(d.Closes, r.now))
-		}
-		b.Debts = append(b.Debts, d)
-	}
-	return b, nil
-}
-
-// readBooksAnew is readBooks after the provider was asked about some lines. Their debts get their prices, and the
-// account gets its open line.
-func (r *round) readBooksAnew(ctx context.Context, p *planner, of account, some []*Stored) (*books, error) {
-	r.followEvents(ctx)
-	if r.eventsErr != nil {
-		return nil, r.eventsErr
-	}
-	compared, err := p.refresh(ctx, some)
-	if err != nil {
-		return nil, err
-	}
-	b, err := r.readBooks(ctx, of)
-	if err != nil {
-		return nil, err
-	}
-	if err := p.examineBooks(ctx, b, some, compared); err != nil {
-		return nil, err
-	}
-	return b, nil
+// state changes whenever a line's verdict may, apart from prices and time.
+func (s *Stored) state(p settle.Policy) string {
+	g := &s.facts.Gap
+	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.hasFault(), s.unbalanced, p)
 }

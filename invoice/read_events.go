@@ -26,32 +26,6 @@ type updateFeed interface {
 	Pending(ctx context.Context, customer string, t settle.Term, b *Budget) (settle.ItemState, error)
 }
 
-// events is how far an updateFeed has been read.
-type events struct {
-	Known  settle.Span `json:"known"`          // no update of this time is missing
-	Since  time.Time   `json:"since"`          // where the next listing begins
-	Newest time.Time   `json:"newest"`         // of all updates
-	Began  time.Time   `json:"began"`          // when the latest listing did
-	Page   string      `json:"page,omitempty"` // where it continues, unless it is finished
-}
-
-// known returns the time whose terms follow from weir.terms and the present subscriptions.
-func (e *events) known() settle.Span {
-	if e.Page != "" {
-		return settle.Span{}
-	}
-	return e.Known
-}
-
-// coming reports whether the events up to a time aren't all read, but soon will be. After two days without a complete
-// listing, they no longer count as coming.
-func (e *events) coming(upTo, now time.Time) bool {
-	if e.Page != "" {
-		return true
-	}
-	return now.Sub(e.Known.End) < 2*day && e.Known.End.Before(upTo.Add(settle.EventLag))
-}
-
 const keepTermsSQL = `
 INSERT INTO weir.terms (exporter, subscription, event, meter, price, customer, kind, ends, period_start, period_end,
                         next_price, discounts)

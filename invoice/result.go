@@ -10,6 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 // Report is the result of a comparison.
@@ -279,4 +280,17 @@ type group struct {
 	code  Code
 	sure  bool // the items can't be on the line
 	draft bool // JustBefore refers to the draft
+}
+
+// Cost is money before tax, in the currency's smallest unit.
+type Cost struct {
+	Amount   decimal.Decimal `json:"amount"`
+	Currency string          `json:"currency"` // with its unit, as in "cents (USD)"; "" if the cost is unknown
+}
+
+func (c Cost) String() string {
+	if c.Currency == "" {
+		return "unknown"
+	}
+	return settle.Money(c).String()
 }

@@ -1,34 +1,18 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/turn"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
 )
-
-// round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
-type round struct {
-	*Keeper
-	progress
-	saving saving
-
-	config  Config
-	feed    Feed
-	budget  *Budget
-	whoPays func() (payers, error)
-	now     time.Time // the database's
-	problem error     // the first thing that the provider didn't tell
-
-	carried, writtenOff, free []Decision
-
-	moreToConfirm   bool  // the time has run out while items were confirmed
-	recount         bool  // lines may have been deleted since they were counted
-	databaseMissing bool  // a database was missing from the start
-	eventsAsked     bool  // it has asked for events
-	eventsErr       error // why it hasn't got them all
-}
 
 // run does a round's work. It first reads, until weir.invoice_lines has every debt. Only then does it decide and
 // write, one account at a time: see settleAccount.
@@ -56,16 +40,6 @@ func (r *round) run(ctx context.Context) error {
 		r.save,
 	)
 }
-
-// noteProblem keeps the first error after which the round goes on. err may be nil.
-func (r *round) noteProblem(err error) {
-	if r.problem == nil {
-		r.problem = err
-	}
-}
-
-// hasAllInvoices reports whether this round has read all new invoices.
-func (r *round) hasAllInvoices() bool { return r.ReadAt.Equal(r.now) }
 
 func (r *round) check(ctx context.Context) error {
 	err := r.config.Check(ctx)
@@ -110,12 +84,119 @@ func (r *round) findDebts(ctx context.Context) error {
 	return inOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchWatched, r.dropGaps)
 }
 
-// inOrder runs steps until one fails.
-func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return err
+// outcomeSQL is written at the end of a turn.
+const outcomeSQL = `,
+       invoices_problem = nullif($4, ''),
+       invoices_at = CASE WHEN $4 = '' THEN now() ELSE invoices_at END`
+
+// RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
+// the outcome's Problem.
+func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
+	r := &round{Keeper: k, budget: &Budget{}}
+	task := turn.Task{DB: k.DB, Column: turn.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
+	if len(k.WriteOffUpTo) > 0 {
+		_, _ = k.DB.Exec(ctx, hurrySQL, k.Lane, lease, k.Records.Mode()) // taking the turn says if the database fails
+	}
+	taken, err := task.Take(ctx, &r.progress)
+	if err != nil || !taken.Mine {
+		return Outcome{}, machine.Wrap("compare invoices", err)
+	}
+	r.budget.Max, err = k.Reads.Left(ctx)
+	if err != nil {
+		_ = taken.End(ctx, 0, "") // if this fails too, the turn expires
+		return Outcome{}, err
+	}
+	working, cancel := context.WithTimeout(ctx, lease)
+	defer cancel()
+	r.prepare(working, taken)
+
+	err = r.run(working)
+	if err == nil {
+		err = ctx.Err()
+	}
+	var confirmErr error
+	if err == nil {
+		confirmErr = r.confirmItems(working)
+	}
+
+	// WHATEVER HAS FAILED, THE REQUESTS ARE DEDUCTED AND THE TURN ENDS. The first error is returned.
+	spendErr := r.spend(ctx)
+	if ctx.Err() != nil { // the next relay continues at once
+		endErr := taken.End(ctx, 0, "")
+		return Outcome{}, cmp.Or(err, endErr)
+	}
+	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
+	if errors.Is(err, errPaused) {
+		endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
+		return out, cmp.Or(spendErr, endErr)
+	}
+	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
+	out.Failure = r.failure()
+	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, r.untilNext(), outcomeSQL, out.Problem))
+	r.config.tell(ctx, out.Problem)
+	return out, cmp.Or(err, spendErr, confirmErr, endErr)
+}
+
+// prepare readies a round that has taken the turn, and has the progress of the one before it.
+func (r *round) prepare(ctx context.Context, taken turn.Turn) {
+	r.now = taken.Now
+	r.feed = r.Feed()
+	r.config = Config{
+		DB: r.DB, Databases: r.Databases, Lane: r.Lane, Records: r.Records, Provider: r.feed, WriteOffUpTo: r.WriteOffUpTo,
+	}
+	if mode := r.Records.Mode(); r.Mode != mode {
+		from := r.now.Add(-lookBack)
+		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
+	}
+	if r.SettledAt.IsZero() && r.Stage == starting {
+		r.Upgraded = r.ReadAt
+	}
+	r.whoPays = r.config.payersOnce(ctx)
+	r.saving = saving{turn: taken, deadline: time.Now().Add(cmp.Or(r.worksFor, lease/2)), saved: time.Now()}
+}
+
+// confirmItems confirms the items that the lines prove, for the rest of the round's time.
+func (r *round) confirmItems(ctx context.Context) (err error) {
+	if r.Reconciler == nil {
+		return nil
+	}
+	r.moreToConfirm, err = r.config.confirm(ctx, r.Reconciler, r.saving.deadline)
+	if pgerr.Missing(err) { // the role need not allow reconciling, and the reconciler says so
+		return nil
+	}
+	return machine.Wrap("confirm invoiced items", err)
+}
+
+// denied reports whether the round has failed to list the new invoices for lack of a permission.
+func (r *round) denied() bool {
+	return !r.hasAllInvoices() && (errors.Is(r.problem, ErrPermission) || errors.Is(r.problem, reconcile.ErrDenied))
+}
+
+// failure returns Outcome.Failure.
+func (r *round) failure() error {
+	if r.hasAllInvoices() || r.denied() || errors.Is(r.problem, ErrBudget) || errors.Is(r.problem, errMore) {
+		return nil
+	}
+	return r.problem
+}
+
+// untilNext returns how long after this round the next one is due.
+func (r *round) untilNext() time.Duration {
+	pause := r.Interval
+	if r.denied() {
+		pause = roundsIfDenied * r.Interval
+	}
+	if r.failure() != nil { // soon after an outage, but ever less often, so that a lasting failure spares the requests
+		overdue := r.now.Sub(r.ReadAt) - r.Interval
+		pause = min(r.Interval, max(3*time.Minute, overdue/10))
+	}
+	if r.moreToConfirm || r.databaseMissing || errors.Is(r.problem, errMore) {
+		pause = min(r.Interval, time.Minute)
+	}
+	for _, at := range r.appointments {
+		if !at.Before(r.now) {
+			pause = min(pause, at.Sub(r.now))
 		}
 	}
-	return nil
+	return pause
 }

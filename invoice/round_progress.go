@@ -1,13 +1,12 @@
 package invoice
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
+	"maps"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/turn"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 // progress is weir.reconcilers.invoices_progress. A relay of an earlier release drops the fields that it doesn't know.
@@ -111,63 +110,50 @@ func nextPortion(size int, began time.Time) int {
 	return max(1, min(fit, 2*size, customersAtOnce))
 }
 
-// drain empties a list of the progress, a portion at a time.
-func (r *round) drain(ctx context.Context, queue *[]string, do func(some []string) error) error {
-	size := firstPortion
-	for len(*queue) > 0 {
-		n := min(size, len(*queue))
-		began := time.Now()
-		if err := do((*queue)[:n:n]); err != nil {
-			return err
-		}
-		size = nextPortion(size, began)
-		*queue = (*queue)[n:]
-		if err := r.checkpoint(ctx, len(*queue) > 0); err != nil {
-			return err
-		}
-	}
-	return nil
+// events is how far an updateFeed has been read.
+type events struct {
+	Known  settle.Span `json:"known"`          // no update of this time is missing
+	Since  time.Time   `json:"since"`          // where the next listing begins
+	Newest time.Time   `json:"newest"`         // of all updates
+	Began  time.Time   `json:"began"`          // when the latest listing did
+	Page   string      `json:"page,omitempty"` // where it continues, unless it is finished
 }
 
-const checkpointSQL = `, invoices_progress = $4::text::jsonb, allotment = $5`
-
-// checkpoint saves the progress if more portions follow, or if the last save is a while ago. It returns errPaused if
-// the time is up. ALL THAT THE PROGRESS HAS PASSED MUST BE STORED, OR BE IN ONE OF ITS LISTS.
-func (r *round) checkpoint(ctx context.Context, more bool) error {
-	p := &r.saving
-	paused := time.Now().After(p.deadline)
-	if since := time.Since(p.saved); !paused && (since < p.cost || !more && since < portionTakes) {
-		return ctx.Err()
+// known returns the time whose terms follow from weir.terms and the present subscriptions.
+func (e *events) known() settle.Span {
+	if e.Page != "" {
+		return settle.Span{}
 	}
-	if err := r.save(ctx); err != nil || !paused {
-		return err
-	}
-	return errPaused
+	return e.Known
 }
 
-func (r *round) save(ctx context.Context) error {
-	p := &r.saving
-	if err := errors.Join(ctx.Err(), r.spend(ctx)); err != nil {
-		return err
+// coming reports whether the events up to a time aren't all read, but soon will be. After two days without a complete
+// listing, they no longer count as coming.
+func (e *events) coming(upTo, now time.Time) bool {
+	if e.Page != "" {
+		return true
 	}
-	allotment := r.Position.allotment(r.feed, r.now)
-	text, err := json.Marshal(&r.progress)
-	if err == nil {
-		err = p.turn.Save(ctx, checkpointSQL, string(text), allotment)
-	}
-	p.saved = time.Now()
-	p.cost = time.Duration(len(text)/savedPerSecond) * time.Second
-	return machine.Wrap("save how far invoices are compared", err)
+	return now.Sub(e.Known.End) < 2*day && e.Known.End.Before(upTo.Add(settle.EventLag))
 }
 
-// errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.
-var errPaused = errors.New("the round goes on in the next turn")
+const (
+	// paidFor is how long a paid invoice counts. It bridges a month of 31 days.
+	paidFor = 32 * 24 * time.Hour
+	// leastVisited is the least number of customers for whom a provider without an allotment is given one.
+	leastVisited = 500
+)
 
-// saving is what a round knows about its turn and its saves.
-type saving struct {
-	turn     turn.Turn
-	deadline time.Time
-	saved    time.Time
-	cost     time.Duration // of that save, by savedPerSecond
-	spent    int           // the requests that are deducted
+// allotment returns how many reads the provider allows the account in 30 days, as far as its invoices show. It forgets
+// those that no longer count. A provider that is asked customer by customer has no such rule, so each customer counts.
+func (p *Position) allotment(feed Feed, now time.Time) int {
+	if _, visits := feed.(*visitor); visits {
+		return allowance.PerPayment * max(leastVisited, len(p.Visits))
+	}
+	payments := 0
+	oldest := now.Add(-paidFor).UTC().Format(time.DateOnly)
+	maps.DeleteFunc(p.Paid, func(day string, _ int) bool { return day <= oldest })
+	for _, n := range p.Paid {
+		payments += n
+	}
+	return allowance.PerPayment * payments
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/machine"
 )
 
 // ErrBusy is returned by Cut if another relay is cutting or has just done so, or if somebody has locked the usage.
@@ -45,4 +46,15 @@ func busy(err error) error {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
 	return err
+}
+
+// lockStreak remembers whether a task's latest try met a lock. Upkeep waits for locks only a tenth of a second, so it
+// fails whenever another relay is making partitions, as when two start together. That needs nobody.
+type lockStreak struct{ locked bool }
+
+// first takes the result of a try, and reports whether it met a lock while the try before didn't.
+func (s *lockStreak) first(err error) bool {
+	before := s.locked
+	s.locked = machine.IsLocked(err)
+	return s.locked && !before
 }

@@ -30,17 +30,6 @@ SELECT CASE WHEN count(*) < 12 THEN weir.extend_usage() IS NULL ELSE false END
   FROM weir.usage_partitions
  WHERE lo > pg_snapshot_xmax(pg_current_snapshot())`
 
-// lockStreak remembers whether a task's latest try met a lock. Upkeep waits for locks only a tenth of a second, so it
-// fails whenever another relay is making partitions, as when two start together. That needs nobody.
-type lockStreak struct{ locked bool }
-
-// first takes the result of a try, and reports whether it met a lock while the try before didn't.
-func (s *lockStreak) first(err error) bool {
-	before := s.locked
-	s.locked = machine.IsLocked(err)
-	return s.locked && !before
-}
-
 // extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock. So
 // would a sum.
 func (c *Counter) extend(ctx context.Context) {

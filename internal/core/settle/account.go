@@ -66,3 +66,15 @@ func (v Verdict) Why() string { return v.Obstacle.shown() }
 func (v Verdict) StoppedBy(o Obstacle) Verdict {
 	return Verdict{State: o.Effect.state(), Obstacle: o, LastDay: v.LastDay}
 }
+
+// state returns the state of a debt that the effect halts.
+func (e Effect) state() State {
+	switch e {
+	case AwaitsProvider:
+		return Waiting
+	case SkipsRound:
+		return Delayed
+	default:
+		return Asking
+	}
+}

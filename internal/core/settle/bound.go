@@ -2,8 +2,6 @@ package settle
 
 import "github.com/shopspring/decimal"
 
-var one = decimal.NewFromInt(1)
-
 // Split has the parts of a debt that need nobody. Both have its sign, and must be recorded together.
 type Split struct {
 	Free decimal.Decimal // would have cost nothing on its own line
@@ -86,25 +84,4 @@ func stepOf(quantity decimal.Decimal) decimal.Decimal {
 		return one
 	}
 	return decimal.New(1, -6)
-}
-
-// largest returns the greatest part of a total for which a condition holds. If it holds for several ranges, that is the
-// end of one of them, or 0.
-func largest(total decimal.Decimal, holds func(decimal.Decimal) bool) decimal.Decimal {
-	if holds(total) {
-		return total
-	}
-	low := decimal.Zero
-	high := total
-	for {
-		middle := low.Add(high).Mul(decimal.New(5, -1)).Truncate(-stepOf(total).Exponent())
-		switch {
-		case middle.Equal(low):
-			return low
-		case holds(middle):
-			low = middle
-		default:
-			high = middle
-		}
-	}
 }

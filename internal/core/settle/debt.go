@@ -250,3 +250,9 @@ func sumIn(decisions []Decision, line Span) (sum Decision) {
 	}
 	return sum
 }
+
+// Refund is what a customer is to be paid back. Both amounts are positive.
+type Refund struct {
+	Units decimal.Decimal `json:"units"`
+	Worth Money           `json:"worth,omitzero"` // after discounts; zero if the price is unknown
+}

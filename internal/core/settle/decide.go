@@ -39,32 +39,6 @@ func (a Account) clone() Account {
 	return a
 }
 
-// settlement is the work on one debt.
-type settlement struct {
-	account   *Account
-	debt      *Debt
-	policy    Policy
-	now       time.Time
-	obstacles []Obstacle // of the debt's findings
-
-	balance // of the debt, with what is decided so far
-	made    Decision
-	verdict Verdict
-}
-
-func newSettlement(a *Account, d *Debt, p Policy, now time.Time) *settlement {
-	return &settlement{
-		account:   a,
-		debt:      d,
-		policy:    p,
-		now:       now,
-		obstacles: d.obstacles(),
-		balance:   d.balance(),
-		made:      Decision{At: now, Intent: Waived},
-		verdict:   Verdict{LastDay: d.LastDay},
-	}
-}
-
 // decide fills in the decision, and returns what becomes of the rest of the debt.
 func (s *settlement) decide() (State, Obstacle) {
 	d := s.debt
@@ -414,31 +388,4 @@ func (s *settlement) withinLimit() bool {
 		total = total.Add(decimal.Max(afterCorrections, decimal.Zero))
 	}
 	return total.LessThanOrEqual(s.policy.Limit.Decimal)
-}
-
-// waive adds a write-off to the decision.
-func (s *settlement) waive(amount decimal.Decimal) {
-	s.made.WrittenOff = s.made.WrittenOff.Add(amount)
-	s.waived = s.waived.Add(amount)
-	s.owed = s.owed.Sub(amount)
-}
-
-// record adds free and carried usage to the decision, and the carried usage to the open line.
-func (s *settlement) record(split Split) {
-	s.made.Carried = s.made.Carried.Add(split.Fits)
-	s.made.Free = s.made.Free.Add(split.Free)
-	s.made.WrittenOff = s.made.WrittenOff.Add(split.Free)
-
-	s.carried = s.carried.Add(split.Fits)
-	s.free = s.free.Add(split.Free)
-	s.owed = s.owed.Sub(split.Fits).Sub(split.Free)
-
-	open := &s.account.Open.Quote
-	open.Quantity = open.Quantity.Add(split.Fits)
-}
-
-// addCost adds to the most that the decision's carry costs on its new line.
-func (s *settlement) addCost(cost decimal.Decimal) {
-	s.made.Cost = decimal.NewNullDecimal(s.made.Cost.Decimal.Add(cost))
-	s.cost = s.cost.Add(cost)
 }

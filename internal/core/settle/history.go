@@ -8,15 +8,6 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// How long a provider may take.
-const (
-	EventLag  = time.Hour     // to list an event
-	DraftLag  = 2 * time.Hour // to create a draft after its period
-	LongDraft = 4 * day       // to finalize a draft by itself
-)
-
-const day = 24 * time.Hour
-
 // History is what the provider has shown of one customer's meter.
 type History struct {
 	Meter         string // the provider's id

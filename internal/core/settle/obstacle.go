@@ -22,18 +22,6 @@ const (
 // halts reports whether the effect also keeps the policy from writing off, and from calling usage free.
 func (e Effect) halts() bool { return e >= NeedsPerson }
 
-// state returns the state of a debt that the effect halts.
-func (e Effect) state() State {
-	switch e {
-	case AwaitsProvider:
-		return Waiting
-	case SkipsRound:
-		return Delayed
-	default:
-		return Asking
-	}
-}
-
 // Obstacle is a reason not to carry usage. The zero value is none; every other has a Name and a Why.
 type Obstacle struct {
 	Name   string

@@ -182,3 +182,26 @@ func (p Price) money(amount decimal.Decimal) Money {
 
 // ErrUnclear is returned, wrapped, by a reader that can't make a Line of what the provider shows.
 var ErrUnclear = errors.New("weir can't tell what the usage costs")
+
+var one = decimal.NewFromInt(1)
+
+// largest returns the greatest part of a total for which a condition holds. If it holds for several ranges, that is the
+// end of one of them, or 0.
+func largest(total decimal.Decimal, holds func(decimal.Decimal) bool) decimal.Decimal {
+	if holds(total) {
+		return total
+	}
+	low := decimal.Zero
+	high := total
+	for {
+		middle := low.Add(high).Mul(decimal.New(5, -1)).Truncate(-stepOf(total).Exponent())
+		switch {
+		case middle.Equal(low):
+			return low
+		case holds(middle):
+			low = middle
+		default:
+			high = middle
+		}
+	}
+}

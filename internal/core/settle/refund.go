@@ -1,22 +1,12 @@
 package settle
 
-import (
-	"slices"
-
-	"github.com/shopspring/decimal"
-)
+import "slices"
 
 // A credit that no line can take is a person's to refund. That person may pay today, and tell weir next week. So once
 // the policy has asked, it gives no credit for that debt until a person has decided on it.
 //
 // With 1,000 included, March has billed 1,500, and 300 are corrected. April has only 900 on its last day, so a refund
 // of 300 is due. May reaches 2,000 and could take the credit, but doesn't get it.
-
-// Refund is what a customer is to be paid back. Both amounts are positive.
-type Refund struct {
-	Units decimal.Decimal `json:"units"`
-	Worth Money           `json:"worth,omitzero"` // after discounts; zero if the price is unknown
-}
 
 // RequestedRefund returns the refund that the policy has last asked for, or nil if a person has decided since.
 func (d *Debt) RequestedRefund() *Refund {

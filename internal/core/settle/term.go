@@ -53,3 +53,12 @@ type Update struct {
 	Ended    []Term    `json:"Ended"`
 	Invoice  string    `json:"Invoice"` // that was voided or got a credit note, or ""
 }
+
+// How long a provider may take.
+const (
+	EventLag  = time.Hour     // to list an event
+	DraftLag  = 2 * time.Hour // to create a draft after its period
+	LongDraft = 4 * day       // to finalize a draft by itself
+)
+
+const day = 24 * time.Hour

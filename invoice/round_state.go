@@ -1,0 +1,116 @@
+package invoice
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/turn"
+	"github.com/weir-relay/weir/machine"
+)
+
+// round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
+type round struct {
+	*Keeper
+	progress
+	saving saving
+
+	config  Config
+	feed    Feed
+	budget  *Budget
+	whoPays func() (payers, error)
+	now     time.Time // the database's
+	problem error     // the first thing that the provider didn't tell
+
+	carried, writtenOff, free []Decision
+
+	moreToConfirm   bool  // the time has run out while items were confirmed
+	recount         bool  // lines may have been deleted since they were counted
+	databaseMissing bool  // a database was missing from the start
+	eventsAsked     bool  // it has asked for events
+	eventsErr       error // why it hasn't got them all
+}
+
+// noteProblem keeps the first error after which the round goes on. err may be nil.
+func (r *round) noteProblem(err error) {
+	if r.problem == nil {
+		r.problem = err
+	}
+}
+
+// hasAllInvoices reports whether this round has read all new invoices.
+func (r *round) hasAllInvoices() bool { return r.ReadAt.Equal(r.now) }
+
+// drain empties a list of the progress, a portion at a time.
+func (r *round) drain(ctx context.Context, queue *[]string, do func(some []string) error) error {
+	size := firstPortion
+	for len(*queue) > 0 {
+		n := min(size, len(*queue))
+		began := time.Now()
+		if err := do((*queue)[:n:n]); err != nil {
+			return err
+		}
+		size = nextPortion(size, began)
+		*queue = (*queue)[n:]
+		if err := r.checkpoint(ctx, len(*queue) > 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+const checkpointSQL = `, invoices_progress = $4::text::jsonb, allotment = $5`
+
+// checkpoint saves the progress if more portions follow, or if the last save is a while ago. It returns errPaused if
+// the time is up. ALL THAT THE PROGRESS HAS PASSED MUST BE STORED, OR BE IN ONE OF ITS LISTS.
+func (r *round) checkpoint(ctx context.Context, more bool) error {
+	p := &r.saving
+	paused := time.Now().After(p.deadline)
+	if since := time.Since(p.saved); !paused && (since < p.cost || !more && since < portionTakes) {
+		return ctx.Err()
+	}
+	if err := r.save(ctx); err != nil || !paused {
+		return err
+	}
+	return errPaused
+}
+
+func (r *round) save(ctx context.Context) error {
+	p := &r.saving
+	if err := errors.Join(ctx.Err(), r.spend(ctx)); err != nil {
+		return err
+	}
+	allotment := r.Position.allotment(r.feed, r.now)
+	text, err := json.Marshal(&r.progress)
+	if err == nil {
+		err = p.turn.Save(ctx, checkpointSQL, string(text), allotment)
+	}
+	p.saved = time.Now()
+	p.cost = time.Duration(len(text)/savedPerSecond) * time.Second
+	return machine.Wrap("save how far invoices are compared", err)
+}
+
+// errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.
+var errPaused = errors.New("the round goes on in the next turn")
+
+// saving is what a round knows about its turn and its saves.
+type saving struct {
+	turn     turn.Turn
+	deadline time.Time
+	saved    time.Time
+	cost     time.Duration // of that save, by savedPerSecond
+	spent    int           // the requests that are deducted
+}
+
+// share returns the requests for one listing. What is left must last for a month of sweeps.
+func (r *round) share() *Budget {
+	return &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
+}
+
+// spend deducts the requests that the round has made since it last did.
+func (r *round) spend(ctx context.Context) error {
+	requests := r.budget.Used - r.saving.spent
+	r.saving.spent = r.budget.Used
+	return r.Reads.Spend(ctx, requests)
+}
