@@ -15,11 +15,18 @@ func Down(ctx context.Context, url string) error {
 		if ever, err := migrated(ctx, s); !ever {
 			return err
 		}
+		var known string
+		if err := s.QueryRow(ctx, objectsSQL).Scan(&known); err != nil {
+			return err
+		}
 		_, err := s.goose.Down(ctx)
 		if errors.Is(err, goose.ErrNoNextVersion) {
 			return nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return undefault(ctx, s, known) // reverting may create objects again
 	})
 }
 
