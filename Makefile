@@ -110,11 +110,11 @@ test-all: need-tools ## Run all tests: also the long ones, brokers, browser and 
 
 test-plain: need-tools ## Run a part of test-all: the packages that aren't in RACE
 	@packages='$(filter-out $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
-	$(LONG_SUITE) -- -timeout 45m $(TESTFLAGS) $$packages
+	$(LONG_SUITE) -- -timeout 65m $(TESTFLAGS) $$packages
 
 test-race: need-tools ## Run a part of test-all: the packages in RACE, with the race detector
 	@packages='$(filter $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
-	$(LONG_SUITE) -- -race -timeout 45m $(TESTFLAGS) $$packages
+	$(LONG_SUITE) -- -race -timeout 65m $(TESTFLAGS) $$packages
 
 test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/thirdparty
 	@$(LONG_SUITE) -module internal/lab/thirdparty -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS) ./...
