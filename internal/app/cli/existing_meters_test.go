@@ -172,7 +172,7 @@ func TestHeldUsageNamesTheLaneOfTheTenantsRow(t *testing.T) {
 	m.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at) VALUES ('other', 'calls', $1)`, m.hour)
 	pgtest.Eventually(t, time.Minute, func() error {
 		out := m.run("status").stdout
-		if strings.Count(out, "names the lane eu") != 1 || strings.Count(out, "The tenant has no customer") != 1 {
+		if strings.Count(out, "names the lane eu") != 1 || strings.Count(out, "held on meter `calls`: The tenant has no customer") != 1 {
 			return fmt.Errorf("status says\n%s", out)
 		}
 		return nil

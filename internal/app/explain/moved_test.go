@@ -17,6 +17,6 @@ func TestWritesThatMovedFirstStayInTheirPeriod(t *testing.T) {
 	us.count()
 	move(eu, us)
 	us.send()
-	r := read(t, configOf(Database{"eu", eu.pool}, Database{"us", us.pool}), Query{Name: "acme", At: begins})
+	r := read(t, configOf(Database{Label: "eu", Pool: eu.pool}, Database{Label: "us", Pool: us.pool}), Query{Name: "acme", At: begins})
 	bills(t, r, "seats 5 = 5", "users 1 = 1")
 }
