@@ -40,7 +40,7 @@ func TestBench(t *testing.T) {
 			"behind bulk bursts cases goal met producer_late_ms rate rounds slow_calls"},
 		{"enqueue --items 20 --bulk 100 --rounds 1",
 			"bulk items rounds ways"},
-		{"tables --items 5 --bulk 50 --rounds 1", "met writes"},
+		{"tables --items 5 --bulk 50 --rounds 1", "comparisons met writes"},
 		{"idle --duration 1s",
 			"checkpoint_per_minute expense goal met other_per_minute others seconds status_per_minute"},
 		{"databases --databases 2 --items 100 --rate 100 --rounds 1 --slice 200ms --idle 400ms",

@@ -237,7 +237,7 @@ func TestSeveralDatabasesAndLanesAddUp(t *testing.T) {
 		VALUES ('own', 'a', 'ledger', 'test', '1', jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', '2.5', 'timestamp', $1::bigint))`, begins.Unix())
 	eu.count()
 	us.count()
-	c := configOf(Database{"eu", eu.pool}, Database{"us", us.pool})
+	c := configOf(Database{Label: "eu", Pool: eu.pool}, Database{Label: "us", Pool: us.pool})
 	r := read(t, c, Query{Name: "acme", Hour: begins.Add(time.Hour), Lane: "stripe", Rows: true})
 	bills(t, r, "tokens 30 unsent-30 = 0")
 	b := r.Bills[0]
@@ -338,7 +338,7 @@ func TestAMovedTenantCountsOnce(t *testing.T) {
 	}
 	eu.send()
 	us.send()
-	r := read(t, configOf(Database{"eu", eu.pool}, Database{"us", us.pool}), Query{Name: "acme", At: begins})
+	r := read(t, configOf(Database{Label: "eu", Pool: eu.pool}, Database{Label: "us", Pool: us.pool}), Query{Name: "acme", At: begins})
 	bills(t, r, "seats 9 = 9", "stored 9 = 9", "tokens 14 = 14", "users 2 = 2")
 }
 
@@ -362,7 +362,7 @@ func TestTimeWeightedUsageAddsUp(t *testing.T) {
 	us.use("acme", "disk", start+2*time.Hour, 0, "b")
 	eu.send()
 	us.send()
-	bills(t, read(t, configOf(Database{"eu", eu.pool}, Database{"us", us.pool}), q), "disk 30 = 30")
+	bills(t, read(t, configOf(Database{Label: "eu", Pool: eu.pool}, Database{Label: "us", Pool: us.pool}), q), "disk 30 = 30")
 }
 
 // A price changes within a minute and an hour, so the invoice has two lines for each meter.
