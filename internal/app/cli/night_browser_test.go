@@ -83,7 +83,7 @@ func TestNightInABrowser(t *testing.T) {
 	p.follows("WeirUncertain")
 	p.Click(p.named("Queue"))
 	p.poses("queue", 1440, "light")
-	p.ClickBeside("t_lost", "1") // its item, which is the first of the night
+	p.ClickBeside("lost/1", "")
 	p.Wait("is uncertain")
 	p.poses("item-phone", 390, "dark")
 	p.Click("Queue")
