@@ -218,6 +218,9 @@ func (d *deployment) awaitBill() {
 	d.await(endsWithin, func() error {
 		got := map[string]int{}
 		for _, e := range d.stripe.Ledger() {
+			if e.Billed == 0 { // such as a paused lane's probe, which has no value
+				continue
+			}
 			value, err := strconv.Atoi(e.Value)
 			d.must(err)
 			got[e.Customer] += value * int(e.Billed)
