@@ -116,7 +116,7 @@ func TestSeveralDatabasesInABrowser(t *testing.T) {
 	tab.Wait("2 databases need you.")
 	us.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload)
 		SELECT 'later', n::text, mode, '1', quarantine_reason, payload FROM weir.outbox, generate_series(1, 3) n WHERE id = 1`)
-	tab.Until(`document.querySelector("#db-us [data-l='Not billed']")?.textContent === "5"`)
+	tab.Until(`document.querySelector("#db-us [data-l='Not billed']")?.textContent === "5 items"`)
 	s.check(tab, "/?")
 	s.check(tab, "/items?q=both")
 	s.check(tab, "/db/us/queue")
