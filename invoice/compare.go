@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -37,8 +36,15 @@ func Compare(ctx context.Context, c Config, q Query) (*Report, error) {
 		return nil, fmt.Errorf("compare invoices: %w", err)
 	}
 	report.Requests = budget.Used
-	if why := cmp.Or(err, incomplete, noMeters, all.unread); why != nil {
-		report.Incomplete = why.Error()
+	switch {
+	case err != nil:
+		report.Incomplete = err.Error()
+	case incomplete != nil:
+		report.Incomplete = incomplete.Error()
+	case noMeters != nil:
+		report.Incomplete = noMeters.Error()
+	case all.unread != nil:
+		report.Incomplete = all.unread.Error()
 	}
 	return report, ctx.Err()
 }

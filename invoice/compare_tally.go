@@ -230,7 +230,9 @@ func (c *comparison) terms(ctx context.Context, t *tally) (Terms, error) {
 		return *t.facts.Terms, nil
 	}
 	terms, err := c.Provider.Terms(ctx, &t.Line, c.budget)
-	c.unread = cmp.Or(c.unread, err)
+	if c.unread == nil {
+		c.unread = err
+	}
 	if err == nil {
 		t.facts.Terms = &terms
 	}

@@ -101,7 +101,13 @@ func (p *planner) noteUnpriced(ctx context.Context, subscriptions []Subscription
 	// Each search finds what it can, even if a database or the other search fails.
 	unpricedErr := parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error { return d.NoteUnpriced(ctx, paid) })
 	unclaimedErr := parts.NoteUnclaimed(ctx, p.wouldCost(ctx, maps.Clone(p.subscriptions), p.now))
-	return cmp.Or(payersErr, unpricedErr, unclaimedErr)
+	if payersErr != nil {
+		return payersErr
+	}
+	if unpricedErr != nil {
+		return unpricedErr
+	}
+	return unclaimedErr
 }
 
 // wouldCost returns a test of whether usage is known to cost money if it were sent. listed has subscriptions by

@@ -119,7 +119,9 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 			continue
 		}
 		was.Due = now // the others come first next time
-		err = cmp.Or(err, failed)
+		if err == nil {
+			err = failed
+		}
 		if errors.Is(failed, ErrBudget) || errors.Is(failed, ErrPermission) {
 			return failed
 		}
@@ -131,8 +133,8 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 	switch {
 	case read && failures == failuresAtOnce: // as under a rate limit
 		err = fmt.Errorf("%w: %w", errMore, err)
-	case len(due) > visitsAtOnce:
-		err = cmp.Or(err, errMore)
+	case len(due) > visitsAtOnce && err == nil:
+		err = errMore
 	}
 	return err
 }

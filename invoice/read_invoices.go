@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/bits"
@@ -73,10 +72,10 @@ func (r *round) compareNews(ctx context.Context) error {
 	if failed != nil {
 		return failed
 	}
-	r.problem = cmp.Or(unread, r.problem)
 	if unread == nil {
 		r.ReadAt = r.now
 	} else {
+		r.problem = unread
 		withEvents = false
 	}
 	return flush(ctx)

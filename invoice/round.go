@@ -123,18 +123,33 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	spendErr := r.spend(ctx)
 	if ctx.Err() != nil { // the next relay continues at once
 		endErr := taken.End(ctx, 0, "")
-		return Outcome{}, cmp.Or(err, endErr)
+		if err != nil {
+			return Outcome{}, err
+		}
+		return Outcome{}, endErr
 	}
 	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
 	if errors.Is(err, errPaused) {
 		endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
-		return out, cmp.Or(spendErr, endErr)
+		if spendErr != nil {
+			return out, spendErr
+		}
+		return out, endErr
 	}
 	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
 	out.Failure = r.failure()
 	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, r.untilNext(), outcomeSQL, out.Problem))
 	r.config.tell(ctx, out.Problem)
-	return out, cmp.Or(err, spendErr, confirmErr, endErr)
+	if err != nil {
+		return out, err
+	}
+	if spendErr != nil {
+		return out, spendErr
+	}
+	if confirmErr != nil {
+		return out, confirmErr
+	}
+	return out, endErr
 }
 
 // prepare readies a round that has taken the turn, and has the progress of the one before it.

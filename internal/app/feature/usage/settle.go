@@ -44,8 +44,11 @@ stays as it is. Neither choice can be undone.`,
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.Waiting, error) {
 			return chosen.Settle(ctx, tx, !*dismiss)
 		})
-		if len(done.Changes) == 0 || err != nil {
-			return cmp.Or(err, action.Inputf("no such usage waits: weir queue names --table and --why if any does"))
+		if err != nil {
+			return err
+		}
+		if len(done.Changes) == 0 {
+			return action.Inputf("no such usage waits: weir queue names --table and --why if any does")
 		}
 		w := a.Result(done)
 		w.Say("Usage to %s:", verb)
