@@ -182,7 +182,8 @@
 //   - A price is read once. An invoice with more than ten lines takes one more request for every 100.
 //   - A line that differs takes two, once. Carrying it takes six to nine, for the preview and again for the
 //     confirmation.
-//   - A carry of dropped usage takes about one a day until it is invoiced, to see whether it was reported again.
+//   - A carry takes about 14 in the month until it is invoiced, to see whether its usage was reported again. One of
+//     dropped usage takes one more a day.
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
 //     events. With a standing policy, events are read in each round, and a change of price takes two more. With few
 //     requests left, the subscriptions are listed less often. A sweep that is interrupted lists them again.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -90,42 +92,49 @@ func (p *planner) accountsForAll(ctx context.Context, s *Stored, in Span) (bool,
 	return in.Start.After(c.forgotten) && t.unreadable == "" && t.reported == nil, nil
 }
 
-// carriedGapsSQL selects the gaps whose carry by the policy may not be invoiced yet, the most urgent first.
-const carriedGapsSQL = `
+// openCarriesSQL selects the lines and gaps whose carry by the policy may not be invoiced yet, the most urgent first.
+const openCarriesSQL = `
  WHERE id = ANY (ARRAY(SELECT id FROM weir.invoice_lines WHERE review_until > now() AND carried > 0))
-   AND exporter || '' = $1 AND mode = $2 AND invoice || '' = '' AND decisions @? '$[*].cost'
+   AND exporter || '' = $1 AND mode = $2 AND decisions @? '$[*].cost'
  ORDER BY review_until, id`
 
 // lastRecall is how long before a line's end a round looks at its carries for the last time.
 const lastRecall = 10 * time.Minute
 
-// watchCarries makes the accounts due in which a surplus has appeared since dropped usage was carried. No event tells
-// of that, so each look costs a request.
+// watchCarries makes the accounts due in which a surplus has appeared since usage was carried. No event tells of that,
+// so each look costs a request.
 func (r *round) watchCarries(ctx context.Context) error {
-	gaps, err := list(ctx, r.DB, carriedGapsSQL, r.Lane, r.Mode)
+	if _, tells := r.feed.(totalReader); !tells {
+		return nil
+	}
+	carried, err := list(ctx, r.DB, openCarriesSQL, r.Lane, r.Mode)
 	if err != nil {
 		return err
 	}
 	p := r.planner()
 	p.budget = r.share()
 	defer func() { r.budget.Used += p.budget.Used }()
-	for i := range gaps {
-		s := &gaps[i]
+	for i := range carried {
+		s := &carried[i]
 		d := s.debt()
 		carriedAt, closes := s.latestCarry()
 		canRecall := s.facts.Formula == reconcile.Sum && r.now.Before(closes)
-		if !d.EndedWithItsPrice() || !canRecall {
+		if !canRecall {
 			continue
 		}
 		r.appointments = append(r.appointments, closes.Add(-lastRecall))
 		endsSoon := closes.Sub(r.now) <= 2*r.Interval+lastRecall
-		if !endsSoon && r.looksWithin(r.now.Sub(carriedAt)) == r.looksWithin(r.SettledAt.Sub(carriedAt)) {
+		if !endsSoon && r.looksWithin(&d, r.now.Sub(carriedAt)) == r.looksWithin(&d, r.SettledAt.Sub(carriedAt)) {
 			continue
 		}
 		if p.budget.Used >= p.budget.Max || time.Now().After(r.saving.deadline) {
 			continue // there are later looks, and the invoice shows a surplus in any case
 		}
-		surplus, err := p.hasSurplus(ctx, s, d.End)
+		since, err := r.surplusSince(ctx, s, &d, carriedAt)
+		if err != nil {
+			return err
+		}
+		surplus, err := p.hasSurplus(ctx, s, since)
 		r.noteProblem(err)
 		if surplus {
 			r.Updated = append(r.Updated, s.Customer)
@@ -134,16 +143,33 @@ func (r *round) watchCarries(ctx context.Context) error {
 	return nil
 }
 
+// invoicedUntilSQL returns the end of an account's latest line before $5, or else $6. A threshold invoice ends no line.
+const invoicedUntilSQL = `
+SELECT coalesce(max(period_end) FILTER (WHERE invoice <> '' AND period_end <= $5 AND NOT facts -> 'Line' ? 'Interim'), $6)
+  FROM weir.invoice_lines
+ WHERE (exporter, mode, customer, meter) = ($1, $2, $3, $4)`
+
+// surplusSince is Debt.SurplusSince for the line that has got a carry, without asking the provider when that began.
+func (r *round) surplusSince(ctx context.Context, s *Stored, d *settle.Debt, carriedAt time.Time) (time.Time, error) {
+	var open settle.Opening
+	err := fetch.Rows(ctx, r.DB, "read invoice lines", invoicedUntilSQL, r.Lane, r.Mode, s.Customer, s.Meter, carriedAt, s.Start).
+		One(&open.Start)
+	return d.SurplusSince(&open), err
+}
+
 // looksWithin returns how many looks at a carry are due in some time after it. With hourly rounds, that is one after
-// 1, 2, 4, 8 hours and so on, and one on each of the first 40 days.
-func (r *round) looksWithin(age time.Duration) int {
+// 1, 2, 4, 8 hours and so on. Dropped usage, which Stripe advises to report again, also gets one on each of the first
+// 40 days. Late usage is too common for that.
+func (r *round) looksWithin(d *settle.Debt, age time.Duration) int {
 	if age <= 0 {
 		return 0
 	}
 	interval := max(r.Interval, time.Microsecond)
-	doublings := bits.Len64(uint64(age / interval))
-	sweeps := int(min(age, lookBack) / (roundsPerSweep * interval))
-	return 1 + doublings + sweeps
+	looks := 1 + bits.Len64(uint64(age/interval))
+	if d.EndedWithItsPrice() {
+		looks += int(min(age, lookBack) / (roundsPerSweep * interval))
+	}
+	return looks
 }
 
 // latestCarry returns when some of the line's usage was last carried, and when the line ends that has got it. See

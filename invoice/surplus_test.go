@@ -89,3 +89,33 @@ func TestLateUsageIsNotCarriedOntoASurplus(t *testing.T) {
 	r.late("700")
 	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 1")
 }
+
+// 1,000 are invoiced, and 300 come late and are carried. Whatever else the application does, they are paid once.
+func TestLateUsageThatIsReportedAgain(t *testing.T) {
+	for name, tt := range map[string]struct {
+		reportsAgain bool
+		carried      string
+	}{
+		"after the carry": {reportsAgain: true, carried: "300 -300"},
+		"never":           {carried: "300"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newKept(t)
+			r.subscribe("tokens", oneCent, "")
+			r.use("1000", hour)
+			r.late("300")
+			k := r.withPolicy()
+			k.Interval = hour
+			r.round(k)
+			r.sendCarries()
+			if tt.reportsAgain {
+				r.reportDirectly("300", present-5*time.Minute)
+			}
+			r.due()
+			r.round(k) // no sweep
+			r.carried(tt.carried)
+			r.sendCarries()
+			r.pays(1300)
+		})
+	}
+}

@@ -12,10 +12,9 @@ import (
 // what the surplus is for, and its size doesn't matter. With a surplus of 1, 300 late units
 // are written off within the limit, or else a person is asked.
 //
-// A carry that isn't invoiced is taken back if a surplus is found. But relays keep checking
-// for one only after a carry of dropped usage. If 300 late units are carried, and the
-// application then reports them too, the invoice may bill 600. Once a surplus is invoiced,
-// a person is asked: see Account.Unbalanced.
+// Relays keep looking for a surplus until a carry's line ends. If 300 late units are carried,
+// and the application then reports them too, the carry is taken back. A surplus that comes
+// after the last look is invoiced, and a person is asked: see Account.Unbalanced.
 
 // EndedWithItsPrice reports whether the debt is usage that a change of price has dropped.
 func (d *Debt) EndedWithItsPrice() bool { return d.Cause == Dropped || d.Cause == Unprorated }
