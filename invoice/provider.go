@@ -87,8 +87,9 @@ type Line struct {
 	// Void means that the invoice was meant to be paid, and was voided without a replacement. Set Skip too.
 	// A line of 400 then becomes a debt of 400, if its meter has a standing policy.
 	Void bool `json:"-"`
-	// Forgiven means that the invoice was voided on purpose, as by paused collection. Set Skip
-	// too, but not Void. The line's own usage is no debt, but what was carried to it is.
+	// Forgiven means that the invoice was never meant to be paid, as when paused collection voids
+	// it or marks it uncollectible. If it is void, set Skip too, but not Void. The line's own usage
+	// is no debt, but what was carried to it is.
 	Forgiven bool `json:"-"`
 }
 

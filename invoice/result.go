@@ -101,7 +101,7 @@ func (r *Result) hasCause(code Code) bool {
 // revoked reports whether the line's invoice no longer bills anything.
 func (l *Line) revoked() bool { return l.Void || l.ReplacedBy != "" }
 
-// billsNothing reports whether the line's invoice is void without a replacement, for any reason.
+// billsNothing reports whether the line's invoice is void without a replacement, or was never meant to be paid.
 func (l *Line) billsNothing() bool { return l.Void || l.Forgiven }
 
 // lacksTimely reports whether the line lacks usage that the provider had accepted in time.
@@ -214,7 +214,7 @@ var meanings = map[Code]string{
 	correctedMax:   "of a maximum that was lowered, but stays billed at the price before a change: correct the invoice by hand",
 	customerGone:   "refused, since the customer was deleted",
 	onDraft:        "on an invoice that remains a draft",
-	onVoid:         "of an invoice that is void",
+	onVoid:         "of an invoice that is void, or that paused collection has given up",
 	lostCredit:     "a credit that was carried to a line which no invoice bills",
 	tooOld:         "too old for the provider to take it with its own time",
 	noPrice:        "on no line: the application says that the customer pays, but the subscription had no price for it",

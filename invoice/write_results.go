@@ -109,4 +109,5 @@ const coveredGapsSQL = emptySQL + `
    AND EXISTS (SELECT FROM weir.invoice_lines l
                 WHERE (l.exporter, l.mode, l.customer, l.meter) = (g.exporter, g.mode, g.customer, g.meter)
                   AND l.invoice <> '' AND l.status <> 'not_compared' AND NOT l.result ? 'replaced_by'
+                  AND NOT l.facts -> 'Line' ? 'Forgiven'
                   AND l.period_start <= g.period_start AND l.period_end >= g.period_end)`

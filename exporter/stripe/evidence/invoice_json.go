@@ -35,8 +35,9 @@ type invoiceJSON struct {
 	Advances    bool   `json:"auto_advance"`
 	Paid        int64  `json:"amount_paid"`
 	Transitions struct {
-		Finalized int64 `json:"finalized_at"`
-		Voided    int64 `json:"voided_at"`
+		Finalized     int64 `json:"finalized_at"`
+		Voided        int64 `json:"voided_at"`
+		Uncollectible int64 `json:"marked_uncollectible_at"`
 	} `json:"status_transitions"`
 	From           *struct{}          `json:"from_invoice"`
 	CreditedBefore int64              `json:"pre_payment_credit_notes_amount"`
@@ -176,6 +177,8 @@ func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
 		l.Skip = "the invoice was created before the line's period ended"
 	case in.Status == string(sdk.InvoiceStatusUncollectible):
 		l.Notes = append(l.Notes, "the invoice is marked uncollectible")
+		// Paused collection does that at once. A later mark is a bad debt, which was billed like any other.
+		l.Forgiven = in.Transitions.Uncollectible != 0 && in.Transitions.Uncollectible <= in.Transitions.Finalized+60
 	}
 	l.Interim = in.Reason == thresholdInvoice && !removed // until endsPeriod says otherwise
 	return l

@@ -127,11 +127,12 @@ var rules = map[Cause]Rule{
 		Why: "its invoice remains a draft, and may yet be finalized",
 	},
 
-	// An invoice that paused collection voids. Its own 900 are given away, and count as Billed.
-	// 300 that were carried to it are a debt again. A carried -300 become a Credit.
+	// An invoice that paused collection voids or marks uncollectible. Its own 900 are given away,
+	// and count as Billed. 300 that were carried to it are a debt again. A carried -300 become a Credit.
+	// If it is kept as a draft, the 900 count as Pause, and the 300 as Drafted.
 	VoidedCarry: {
 		Gap: "void", Owed: true, Effect: NoCarry,
-		Why: "it was carried to an invoice that was voided at once, as while collection is paused",
+		Why: "it was carried to an invoice that was voided or marked uncollectible at once, as while collection is paused",
 	},
 
 	// No line, and no event that says why. The usage may have had no price, so nobody can carry it.

@@ -46,7 +46,7 @@ type Invoiced struct {
 	Lacks               decimal.Decimal // its own debt
 	Swallowed           decimal.Decimal // by how much its usage is below 0
 	Void                bool            // though it was meant to be paid
-	Forgiven            bool            // paused collection has voided it; Void is then false
+	Forgiven            bool            // paused collection has given it up; Void is then false
 	Interim             bool            // its period went on
 }
 
@@ -235,7 +235,8 @@ func (h *History) placeIn(s *Subscription, u Usage, now time.Time) Place {
 	if !draft.Stalled || p.Cause == Dropped {
 		return p
 	}
-	if s.CollectionPaused && s.Ended.IsZero() { // its invoices stay drafts on purpose
+	// While collection is paused, invoices stay drafts on purpose. That gives away nothing that was carried to them.
+	if s.CollectionPaused && s.Ended.IsZero() && u.From == "" {
 		return Place{Cause: Pause}
 	}
 	return Place{Term: p.Term, Cause: Drafted, Period: draft.Start, Closes: draft.End, flexible: s.Flexible}
