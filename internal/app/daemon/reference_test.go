@@ -106,7 +106,7 @@ func metricsPage(t *testing.T, registry *prometheus.Registry) string {
 	descs := make(chan *prometheus.Desc, 1000)
 	registry.Describe(descs)
 	close(descs)
-	var rows []string
+	rows := map[string][]string{} // by topic
 	for d := range descs {
 		m := described.FindStringSubmatch(d.String())
 		if m == nil {
@@ -130,12 +130,47 @@ func metricsPage(t *testing.T, registry *prometheus.Registry) string {
 		} else if types[name] != "" && types[name] != kind {
 			t.Errorf("%s is a %s: exactly the names of counters end in _total", name, types[name])
 		}
+		topic := topicOf(name)
+		if topic == "" {
+			t.Errorf("%s has no topic: add it to metricTopics", name)
+		}
 		if len(labels) > 0 {
 			name += "{" + strings.Join(labels, ",") + "}"
 		}
 		help = strings.NewReplacer(", by exporter.", ".", ", by exporter;", ";", " By exporter.", "", "by exporter and by ", "by ", "by exporter and ", "by ").Replace(help)
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", name, kind, help))
+		rows[topic] = append(rows[topic], fmt.Sprintf("| `%s` | %s | %s |\n", name, kind, help))
 	}
-	slices.Sort(rows)
-	return "\n| metric | type | meaning |\n| --- | --- | --- |\n" + strings.Join(slices.Compact(rows), "")
+	var page strings.Builder
+	for _, topic := range metricTopics {
+		slices.Sort(rows[topic.title])
+		fmt.Fprintf(&page, "\n## %s\n\n| metric | type | meaning |\n| --- | --- | --- |\n", topic.title)
+		page.WriteString(strings.Join(slices.Compact(rows[topic.title]), ""))
+	}
+	return page.String()
+}
+
+// metricTopics are the sections of the page. A metric belongs to the first that has a prefix of its name, after weir_.
+var metricTopics = []struct{ title, prefixes string }{
+	{title: "Lag and states", prefixes: "items oldest_open replication_lag usage_lag commit_to_send"},
+	{title: "What needs a person", prefixes: "attention problems unbilled incomplete unserved"},
+	{title: "Sending", prefixes: "deliver outcome settled lane isolated rate_limit sent_elsewhere stripe"},
+	{title: "Finding and claiming items", prefixes: "wakes sweeps claim takeovers stale"},
+	{title: "Raw usage and billing periods", prefixes: "usage"},
+	{title: "Usage over HTTP", prefixes: "ingest"},
+	{title: "Table subscriptions", prefixes: "subscription"},
+	{title: "Invoices and the provider's sums", prefixes: "invoice reconcile"},
+	{title: "The slot and the stream", prefixes: "slot forgotten_slot replication streaming checkpoint state_count"},
+	{title: "The relay and its database", prefixes: "build database job trouble sending_disabled"},
+	{title: "Retention", prefixes: "retention"},
+}
+
+func topicOf(metric string) string {
+	for _, topic := range metricTopics {
+		for prefix := range strings.FieldsSeq(topic.prefixes) {
+			if strings.HasPrefix(metric, "weir_"+prefix) {
+				return topic.title
+			}
+		}
+	}
+	return ""
 }
