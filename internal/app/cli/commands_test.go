@@ -121,6 +121,7 @@ var uses = map[string]use{
 	"weir man FOLDER":                    {says: "Wrote the manual pages"},
 	"weir operations":                    {given: acknowledged, says: "the importer"},
 	"weir queue":                         {given: an(machine.Quarantined), says: "unknown_meter: 1 quarantined", then: "Would requeue 1 item"},
+	"weir healthcheck":                   {given: relayed, says: "ok"},
 	"weir usage adopt --copied-at TIME":  {given: uncounted, says: "Nothing was changed", then: "2 were written here"},
 }
 

@@ -200,7 +200,7 @@ func TestREADMEInsertIsOneItemInEverySession(t *testing.T) {
 func TestREADMERecordsUsage(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Exec(t, blocks(t, repository+"/README.md", "## Two ways in")[0].text)
+	db.Exec(t, blocks(t, repository+"/README.md", "## Other ways in")[0].text)
 	var total string
 	err := db.Pool().QueryRow(t.Context(), `SELECT sum(value)::text FROM weir.usage WHERE meter = 'tokens'`).Scan(&total)
 	if err != nil || total != "1734" {

@@ -83,6 +83,29 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 	c.run("usage", "attach", "public.messages").wants(exitFailed, "--map key=")
 }
 
+// The steps of docs/changing.md bill nothing again, and lose no row that arrives between a migration and its settings.
+func TestChangingPage(t *testing.T) {
+	pgtest.Long(t)
+	c, db, edit := withTables(t, tutorial(t)[0].text, textOf(repository+"/examples/saas/weir.yaml"))
+	c.run("migrate", "up").wants(exitOK)
+	db.Exec(t, `INSERT INTO requests (account_id, input_tokens, output_tokens) VALUES (1, 1634, 0)`)
+	meter := "input_tokens:\n          value: input_tokens\n"
+	for _, step := range blocks(t, repository+"/docs/changing.md", "") {
+		if step.language == "yaml" {
+			edit(meter, step.text)
+			meter = step.text
+			c.run("migrate", "up").wants(exitOK, "Applied")
+			continue
+		}
+		db.Exec(t, step.text)
+		if strings.Contains(step.text, "RENAME") {
+			db.Exec(t, `INSERT INTO requests (account_id, prompt_tokens, output_tokens) VALUES (1, 100, 0)`)
+		}
+	}
+	db.Exec(t, `INSERT INTO requests (account_id, tokens_in, output_tokens) VALUES (1, 6, 0)`)
+	c.run("test", "billed", "--json").wants(exitOK, `"1740"`)
+}
+
 // A conversion keeps the edits of the view, and bills a row that was completed after weir had read it.
 func TestInitConverts(t *testing.T) {
 	c, db, _ := withTables(t, tutorial(t)[0].text, quotedCommand)

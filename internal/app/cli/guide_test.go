@@ -107,21 +107,21 @@ func TestTutorial(t *testing.T) {
 	}
 }
 
-// The guide's examples work in their order.
+// The guide's examples for development work in their order. TestGuideInProduction has the other pages.
 func TestGuide(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	pages, err := filepath.Glob(repository + "/docs/guide/*.md")
+	pages, err := filepath.Glob(repository + "/docs/guide/[1-5]-*.md")
 	must(err)
 	var steps []block
 	for _, page := range pages {
 		steps = append(steps, blocks(t, page, "")...)
 	}
-	// Send the last page's correction. The relay is the latest job, and has saved its outcomes when it ends.
+	// Send what is left. The relay is the latest job, and has saved its outcomes when it ends.
 	steps = append(steps, block{language: "sh", text: "kill $!\nwait $!\nweir run --once --flush\n"})
 	r := newReader(t)
 	t.Log(r.follow(steps...))
-	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1734")
+	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1984")
 }
 
 // With the guide's trigger, the latest level is the number of members, however their changes overlap.
