@@ -36,6 +36,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			d.add(check, Fail, "compare its view and the grants with docs/tables.md", "%s: %s", name, pgerr.Text(err))
 			continue
 		}
+		d.timeFilter(ctx, check, name)
 		switch {
 		case err != nil && err.Error() != s.Problem:
 			d.add(check, Fail, "see docs/tables.md", "%s: %v", name, err)
@@ -45,5 +46,18 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		default:
 			d.ok(check, "%s has enqueued %s", name, units.Plural(s.Items, "item"))
 		}
+	}
+}
+
+// timeFilter warns of a subscription whose filter depends on the time.
+func (d *Doctor) timeFilter(ctx context.Context, check, name string) {
+	clock, err := subscription.TimeFilter(ctx, d.db, name)
+	if err != nil {
+		d.failed(check, err)
+		return
+	}
+	if clock != "" {
+		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, insert its row when it is due",
+			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment is skipped for good", name, clock)
 	}
 }
