@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
@@ -54,6 +55,9 @@ var rules = []rule{
 // noRoom are the codes of a partition that takes nothing for now, while others may: it lacks replicas, or its disk has failed.
 var noRoom = []string{code(kerr.NotEnoughReplicas, true), code(kerr.NotEnoughReplicasAfterAppend, true), code(kerr.KafkaStorageError, true)}
 
+// tooLarge are the codes of a record that is refused for its size.
+var tooLarge = []string{code(kerr.MessageTooLarge, true), code(kerr.RecordListTooLarge, true)}
+
 func (r *rule) covers(err error) bool {
 	return r.errs == nil || slices.ContainsFunc(r.errs, func(known error) bool { return errors.Is(err, known) })
 }
@@ -95,7 +99,7 @@ func code(err error, sent bool) string {
 
 // Codes implements exporter.Coded.
 func (e *Exporter) Codes() []string {
-	all := []string{"connection_lost", "unreachable", route.CodeUnlisted}
+	all := envelope.Codes("connection_lost", "unreachable", route.CodeUnlisted)
 	for _, r := range rules {
 		for _, err := range r.errs {
 			all = append(all, code(err, true))

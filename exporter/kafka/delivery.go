@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -14,6 +15,7 @@ import (
 type delivery struct {
 	*Exporter
 	items    []machine.Item
+	messages []envelope.Message
 	topics   []string
 	outcomes []exporter.Outcome
 	before   map[int]int // the item that an item follows, if that is in the batch
@@ -21,6 +23,7 @@ type delivery struct {
 
 func newDelivery(e *Exporter, items []machine.Item) (d *delivery, all []int) {
 	d = &delivery{Exporter: e, items: items, topics: make([]string, len(items)), outcomes: make([]exporter.Outcome, len(items))}
+	d.messages = make([]envelope.Message, len(items))
 	all = make([]int, len(items))
 	for i := range all {
 		all[i] = i
@@ -37,6 +40,19 @@ func newDelivery(e *Exporter, items []machine.Item) (d *delivery, all []int) {
 		places[items[i].ID] = i
 	}
 	return d, all
+}
+
+// compose makes each item's message, and returns the items that have one. The others get their outcomes.
+func (d *delivery) compose(places []int) []int {
+	return slices.DeleteFunc(places, func(i int) bool {
+		m, problem := d.settings.messages().Message(&d.items[i])
+		if problem != nil {
+			d.outcomes[i] = problem.Outcome(&d.items[i])
+			return true
+		}
+		d.messages[i] = m
+		return false
+	})
 }
 
 // send sends items, which have been sent before in this call or not. The brokers refuse a batch for a single record, or for
@@ -82,7 +98,7 @@ func (d *delivery) call(ctx context.Context, places []int, again bool) (sent, la
 	sent, later = d.together(places, p.proven)
 	records := make([]*kgo.Record, len(sent))
 	for n, i := range sent {
-		records[n] = newRecord(&d.items[i])
+		records[n] = newRecord(&d.items[i], &d.messages[i])
 		records[n].Topic = d.topics[i]
 	}
 	errs := p.produce(ctx, records, d.before != nil)
@@ -120,7 +136,7 @@ func (d *delivery) together(places []int, proven map[string]bool) (now, later []
 		before, follows := d.before[i]
 		goes[i] = !follows || d.outcomes[before].Kind == exporter.Accepted ||
 			proven[d.topics[i]] && goes[before] && d.topics[before] == d.topics[i] &&
-				key(&d.items[before]) == key(&d.items[i]) && int64(sizeBound(&d.items[before])) <= d.settings.MaxMessage
+				key(&d.items[before]) == key(&d.items[i]) && int64(sizeBound(&d.items[before], &d.messages[before])) <= d.settings.MaxMessage
 		if goes[i] {
 			now = append(now, i)
 		} else {

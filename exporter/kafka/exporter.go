@@ -51,7 +51,9 @@ func (e *Exporter) Place() map[string]string {
 }
 
 // Scope implements exporter.Scoped.
-func (e *Exporter) Scope() machine.Scope { return e.settings.route().Scope() }
+func (e *Exporter) Scope() machine.Scope {
+	return e.settings.messages().Scope(e.settings.route().Scope())
+}
 
 // Close closes the idle producers: all of them, after the last call.
 func (e *Exporter) Close() error {
@@ -69,12 +71,13 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
 	d, all := newDelivery(e, items)
-	d.send(ctx, d.admit(ctx, all), false)
+	d.send(ctx, d.admit(ctx, d.compose(all)), false)
 	for i := range items {
 		if slices.Contains(noRoom, d.outcomes[i].Code) {
 			d.outcomes[i] = d.outcomes[i].ForRoom(&items[i], e.settings.Repeat)
 		}
 		d.outcomes[i] = d.outcomes[i].OrUncertain(&items[i], e.settings.Repeat)
+		d.outcomes[i] = d.messages[i].QuarantineTooLarge(d.outcomes[i], tooLarge...)
 	}
 	return d.outcomes
 }

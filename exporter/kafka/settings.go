@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/internal/base/setting"
@@ -41,7 +42,7 @@ type Settings struct {
 	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
 	// Largest message, before compression; the topic's max.message.bytes must allow it. Items with a larger one are
-	// rejected.
+	// rejected; envelopes are quarantined.
 	MaxMessage int64 `yaml:"max_message"`
 	// Maximum number of items in one call.
 	Batch int `yaml:"batch"`
@@ -49,6 +50,8 @@ type Settings struct {
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
+
+	exporter.MessageSettings
 }
 
 var _ exporter.Doubtful = (*Settings)(nil)
@@ -63,6 +66,11 @@ var topics = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
 
 // route returns the rule for the items' topics.
 func (s *Settings) route() route.Rule { return route.Rule{Pattern: s.Topic, Kinds: s.Kinds} }
+
+// messages returns what makes the lane's messages. Kafka reserves no headers, and limits only the size of the whole record.
+func (s *Settings) messages() envelope.Lane {
+	return envelope.Lane{Settings: s.MessageSettings, Rules: envelope.Rules{Destination: "Kafka"}}
+}
 
 // Allows reports whether the lane sends items of a subject_kind.
 func (s *Settings) Allows(kind string) bool { return s.route().Allows(kind) }
@@ -88,6 +96,7 @@ func (s *Settings) Validate() error {
 	wrong.Check(s.MaxMessage >= 1<<10 && s.MaxMessage <= 100<<20, "max_message", "%d: must be from 1KiB to 100MiB", s.MaxMessage)
 	wrong.Check(s.Batch > 0, "batch", "%d: must be at least 1", s.Batch)
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
+	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -117,5 +118,5 @@ const (
 
 // Codes implements exporter.Coded.
 func (e *Exporter) Codes() []string {
-	return rules.Codes(route.CodeUnlisted, codeNotTaken, codeForbidden)
+	return rules.Codes(envelope.Codes(route.CodeUnlisted, codeNotTaken, codeForbidden)...)
 }

@@ -60,7 +60,9 @@ func (e *Exporter) Place() map[string]string {
 }
 
 // Scope implements exporter.Scoped.
-func (e *Exporter) Scope() machine.Scope { return e.settings.route().Scope() }
+func (e *Exporter) Scope() machine.Scope {
+	return e.settings.messages().Scope(e.settings.route().Scope())
+}
 
 // Close ends the connection.
 func (e *Exporter) Close() error {
@@ -89,7 +91,11 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 	if !listed {
 		return route.Unlisted(item)
 	}
-	m := e.settings.message(subject, item)
+	content, problem := e.settings.content(item)
+	if problem != nil {
+		return problem.Outcome(item)
+	}
+	m := e.settings.message(subject, item, &content)
 	r := e.publish(ctx, m)
 	switch {
 	case errors.Is(r.err, errNotTaken):
@@ -97,7 +103,7 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 	case errors.Is(r.err, errForbidden):
 		return route.Hold(item, exporter.Healthy, codeForbidden, fmt.Sprintf("%v %s: allow that", r.err, m.Subject))
 	}
-	return classify(item, r)
+	return content.QuarantineTooLarge(classify(item, r))
 }
 
 // publish publishes a message once.

@@ -3,12 +3,14 @@ package nats
 import (
 	"errors"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/machine"
 )
@@ -40,14 +42,30 @@ func fill(subject string, item *machine.Item) string {
 	return strings.Replace(subject, tenant, special.Replace(url.PathEscape(item.TenantKey)), 1)
 }
 
+// content returns the body and the headers of an item's message, or why NATS can't carry them.
+func (s *Settings) content(item *machine.Item) (envelope.Message, *envelope.Problem) {
+	m, problem := s.messages().Message(item)
+	if problem != nil {
+		return m, problem
+	}
+	if len(m.Body) == 0 && slices.ContainsFunc(m.Headers, func(h envelope.Header) bool { return h.Is("status") }) {
+		return m, envelope.Problemf(envelope.CodeHeaderReserved,
+			`NATS clients take an empty message with the header "Status" for one of the server's own: rename the header`)
+	}
+	return m, nil
+}
+
 // message returns an item's message, which is the same in every attempt.
-func (s *Settings) message(subject string, item *machine.Item) *nats.Msg {
+func (s *Settings) message(subject string, item *machine.Item, content *envelope.Message) *nats.Msg {
 	m := nats.NewMsg(fill(subject, item))
-	m.Data = item.Payload
+	m.Data = content.Body
 	m.Header.Set(jetstream.MsgIDHeader, item.Identifier())
 	m.Header.Set(jetstream.ExpectedStreamHeader, s.Stream)
 	for name, value := range exporter.Headers(item) {
 		m.Header.Set(name, value)
+	}
+	for _, h := range content.Headers {
+		m.Header.Set(h.Name, h.Value)
 	}
 	return m
 }

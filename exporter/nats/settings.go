@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/internal/base/setting"
@@ -48,6 +49,8 @@ type Settings struct {
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
+
+	exporter.MessageSettings
 }
 
 var _ interface {
@@ -62,6 +65,18 @@ func Defaults() *Settings {
 
 // route returns the rule for the items' subjects. Its names may still have {tenant_key} in them.
 func (s *Settings) route() route.Rule { return route.Rule{Pattern: s.Subject, Kinds: s.Kinds} }
+
+var headerRules = envelope.Rules{
+	Destination: "NATS",
+	Reserved:    []string{"nats-*"}, // the server obeys them: Nats-Rollup, for one, erases the stream
+	MaxBytes:    56 << 10,           // JetStream takes 64 KiB
+	Flaw:        envelope.HTTPFlaw,
+}
+
+// messages returns what makes the lane's messages.
+func (s *Settings) messages() envelope.Lane {
+	return envelope.Lane{Settings: s.MessageSettings, Rules: headerRules}
+}
 
 // Allows reports whether the lane sends items of a subject_kind.
 func (s *Settings) Allows(kind string) bool { return s.route().Allows(kind) }
@@ -87,6 +102,7 @@ func (s *Settings) Validate() error {
 	wrong.Secret("credentials", s.Credentials, checkCredentials)
 	wrong.Certificates(s.CA, s.Certificate)
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
+	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()
 }
 

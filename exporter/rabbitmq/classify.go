@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -90,6 +91,9 @@ func classify(r response) exporter.Outcome {
 
 // outcome returns what a response means for an item of the lane.
 func (s *Settings) outcome(item *machine.Item, r response) exporter.Outcome {
+	if r.problem != nil {
+		return r.problem.Outcome(item)
+	}
 	o := classify(r)
 	switch {
 	case o.Code == route.CodeUnlisted:
@@ -103,8 +107,8 @@ func (s *Settings) outcome(item *machine.Item, r response) exporter.Outcome {
 			o.Health = exporter.Busy // the queues of other kinds may have room
 		}
 	}
-	return o.OrUncertain(item, s.Repeat)
+	return r.content.QuarantineTooLarge(o.OrUncertain(item, s.Repeat))
 }
 
 // Codes implements exporter.Coded.
-func (*Exporter) Codes() []string { return rules.Codes() }
+func (*Exporter) Codes() []string { return rules.Codes(envelope.Codes()...) }

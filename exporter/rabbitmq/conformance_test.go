@@ -23,7 +23,7 @@ func TestServer(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *rabbit.Node){
 		"conformance": conformance, "message": message, "unroutable": unroutable, "missing exchange": missingExchange,
 		"new password": newPassword, "certificates": certificates, "full queue": fullQueue, "full disk": fullDisk,
-		"too large": tooLarge, "kinds": kinds, "losses": losses, "routes": routes, "page": page,
+		"too large": tooLarge, "kinds": kinds, "losses": losses, "routes": routes, "page": page, "envelopes": envelopes,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, n) })
 	}

@@ -54,7 +54,9 @@ func (e *Exporter) Place() map[string]string {
 }
 
 // Scope implements exporter.Scoped.
-func (e *Exporter) Scope() machine.Scope { return e.settings.route().Scope() }
+func (e *Exporter) Scope() machine.Scope {
+	return e.settings.messages().Scope(e.settings.route().Scope())
+}
 
 // Deliver implements exporter.Exporter.
 func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
@@ -73,7 +75,8 @@ func (e *Exporter) send(ctx context.Context, items []machine.Item) []response {
 	for i := range items {
 		key, err := e.settings.routingKey(&items[i])
 		responses[i] = response{err: err, own: e.settings.RoutingKey == "" || e.settings.route().Varies()}
-		if err == nil {
+		responses[i].content, responses[i].problem = e.settings.messages().Message(&items[i])
+		if err == nil && responses[i].problem == nil {
 			letters = append(letters, letter{&items[i], key, &responses[i]})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -21,6 +22,9 @@ type response struct {
 	returned bool  // the message reached no queue
 	refused  bool  // err is the server's objection to this very message, which it has not routed
 	own      bool  // the routing key is the item's, not the lane's
+
+	content envelope.Message  // what was to be sent
+	problem *envelope.Problem // or why the item has no message
 }
 
 // open reports whether the item may have left, and nobody knows what became of it.
@@ -50,14 +54,21 @@ func (s *Settings) routingKey(item *machine.Item) (string, error) {
 }
 
 // message returns an item's message, which is the same in every attempt.
-func message(item *machine.Item) amqp.Publishing {
+func message(item *machine.Item, content *envelope.Message) amqp.Publishing {
 	headers := amqp.Table{}
 	for name, value := range exporter.Headers(item) {
 		headers[name] = value
 	}
-	return amqp.Publishing{
-		MessageId: item.Identifier(), Headers: headers, ContentType: "application/json", DeliveryMode: amqp.Persistent, Body: item.Payload,
+	p := amqp.Publishing{
+		MessageId: item.Identifier(), Headers: headers, ContentType: content.ContentType(), DeliveryMode: amqp.Persistent, Body: content.Body,
 	}
+	for _, h := range content.Headers {
+		headers[h.Name] = h.Value
+		if field := property(&p, h.Name); field != nil {
+			*field = h.Value
+		}
+	}
+	return p
 }
 
 // letter is an item on its way.
@@ -75,7 +86,7 @@ func (e *Exporter) publish(ctx context.Context, l *link, letters []letter) {
 		// the letters before that one may be repeated.
 		byKey := e.settings.RoutingKey != "" || !e.settings.Repeat || e.forbidsKeys.Load()
 		n := slices.IndexFunc(letters, func(m letter) bool {
-			return len(m.item.Payload) > l.largest || !l.keys[m.key] && (byKey || len(l.keys) == 0 || !quotable(m.key))
+			return len(m.content.Body) > l.largest || !l.keys[m.key] && (byKey || len(l.keys) == 0 || !quotable(m.key))
 		})
 		if n < 0 {
 			n = len(letters)
@@ -85,7 +96,7 @@ func (e *Exporter) publish(ctx context.Context, l *link, letters []letter) {
 		ignored := l.ignored(group, err)
 		letters = letters[len(group)-len(ignored):]
 		for _, m := range ignored {
-			*m.response = response{own: m.own}
+			*m.response = response{own: m.own, content: m.content}
 		}
 		if forbiddenKey(err) {
 			e.forbidsKeys.Store(true)
@@ -122,7 +133,7 @@ func (l *link) round(ctx context.Context, exchange string, letters []letter) err
 	confirms := make([]*amqp.DeferredConfirmation, len(letters))
 	done := l.until(ctx)
 	for i, m := range letters {
-		confirms[i], m.err = l.channel.PublishWithDeferredConfirm(exchange, m.key, true, false, message(m.item))
+		confirms[i], m.err = l.channel.PublishWithDeferredConfirm(exchange, m.key, true, false, message(m.item, &m.content))
 		m.sent = !errors.Is(m.err, amqp.ErrClosed) // it had ended before
 	}
 	done()
@@ -157,7 +168,7 @@ func (l *link) explain(ctx context.Context, letters []letter) (broken error) {
 			m.err = cmp.Or(reason, m.err)
 		}
 		if m.err == nil {
-			l.passed(m.key, len(m.item.Payload))
+			l.passed(m.key, len(m.content.Body))
 		} else if len(letters) == 1 && m.sent && objection(m.err) {
 			m.sent, m.refused = false, true
 		}

@@ -43,6 +43,8 @@ type Settings struct {
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
+
+	exporter.MessageSettings
 }
 
 var _ exporter.Doubtful = (*Settings)(nil)
@@ -80,6 +82,7 @@ func (s *Settings) Validate() error {
 	plain = plain && m.User == nil && m.RawQuery == ""
 	wrong.Check(s.ManagementURL == "" || plain, "management_url", "is not an address of the management plugin: write https://host:15671, without a user")
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
+	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/aws/smithy-go"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -147,10 +148,14 @@ func (e *Exporter) classify(n *entry, r response) exporter.Outcome {
 	if r.err != nil {
 		o.Detail = sanitize.Detail(o.Detail + ": " + r.cause())
 	}
+	// SQS rejects only what it can't carry, such as a message above the queue's own MaximumMessageSize.
+	if n.enveloped && o.Kind == exporter.Rejected && n.item.FirstAttempt {
+		o.Kind = exporter.Quarantined
+	}
 	return o
 }
 
 // Codes implements exporter.Coded.
 func (*Exporter) Codes() []string {
-	return rules.Codes(route.CodeUnlisted)
+	return rules.Codes(envelope.Codes(route.CodeUnlisted)...)
 }

@@ -50,7 +50,7 @@ func (e *Exporter) Place() map[string]string {
 }
 
 // Scope implements exporter.Scoped.
-func (e *Exporter) Scope() machine.Scope { return e.route.Scope() }
+func (e *Exporter) Scope() machine.Scope { return e.settings.messages().Scope(e.route.Scope()) }
 
 // Close closes the idle connections.
 func (e *Exporter) Close() error {

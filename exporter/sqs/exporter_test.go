@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -174,7 +175,7 @@ func TestRefusedRequest(t *testing.T) {
 // The largest message goes alone, and one byte more isn't sent.
 func TestSizes(t *testing.T) {
 	address, requests := script(t, each)
-	room := maxBytes - newMessage(&newItems("")[0], false).size
+	room := maxBytes - Defaults().newMessage(&newItems("")[0], envelope.Message{}).size
 	text := func(n int) string { return `"` + strings.Repeat("x", n-2) + `"` }
 	items := newItems(text(room), text(room+1), text(room/3), text(room/3), "\"\xff\"")
 	deliver(t, connect(t, address, "usage"), items, "accepted", "rejected too_large", "accepted", "accepted", "rejected message_invalid")
@@ -204,7 +205,7 @@ func TestFailureInAGroup(t *testing.T) {
 func TestCharacters(t *testing.T) {
 	item := &newItems("{\"a\uffff\": \"\\\\\ufffe \ufffd 😀\"}")[0]
 	item.SubjectRef = "a\x01"
-	m := newMessage(item, true)
+	m := Defaults().newMessage(item, envelope.Message{Body: item.Payload})
 	var got map[string]string
 	if err := json.Unmarshal([]byte(*m.MessageBody), &got); err != nil || got["a\uffff"] != "\\\ufffe \ufffd 😀" || strings.ContainsFunc(*m.MessageBody, forbidden) {
 		t.Errorf("got %q, %v", *m.MessageBody, err)

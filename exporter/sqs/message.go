@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/valid"
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,19 +25,25 @@ const (
 // message is what is sent for an item, the same in every attempt.
 type message struct {
 	types.SendMessageBatchRequestEntry
-	size int // as SQS counts it
+	size      int // as SQS counts it
+	enveloped bool
 }
 
-func newMessage(item *machine.Item, fifo bool) message {
-	var m message
+func (s *Settings) newMessage(item *machine.Item, content envelope.Message) message {
+	m := message{enveloped: content.Enveloped}
 	id := item.Identifier()
-	m.Id, m.MessageBody = &id, new(body(string(item.Payload)))
+	m.Id, m.MessageBody = &id, new(body(string(content.Body)))
 	m.MessageAttributes, m.size = map[string]types.MessageAttributeValue{}, len(*m.MessageBody)
 	m.set("weir-identifier", id)
 	for name, value := range exporter.Headers(item) {
-		m.set(name, value)
+		if !s.OmitItemAttributes || name == "traceparent" {
+			m.set(name, value)
+		}
 	}
-	if fifo {
+	for _, h := range content.Headers {
+		m.set(h.Name, h.Value)
+	}
+	if s.FIFO() {
 		m.MessageDeduplicationId, m.MessageGroupId = &id, new(group(item))
 	}
 	return m

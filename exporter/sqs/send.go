@@ -30,13 +30,16 @@ func (e *Exporter) prepare(items []machine.Item, outcomes []exporter.Outcome) (o
 	for i := range items {
 		item := &items[i]
 		name, listed := e.route.Name(item)
-		n := &entry{newMessage(item, e.settings.FIFO()), item, e.settings.queue(name), &outcomes[i], last[item.OrderKey]}
+		content, problem := e.settings.content(item)
+		n := &entry{e.settings.newMessage(item, content), item, e.settings.queue(name), &outcomes[i], last[item.OrderKey]}
 		if e.settings.FIFO() && item.OrderKey != "" {
 			last[item.OrderKey] = n.outcome
 		}
 		switch {
 		case !listed:
 			outcomes[i] = route.Unlisted(item)
+		case problem != nil:
+			outcomes[i] = problem.Outcome(item)
 		case n.size > maxBytes:
 			outcomes[i] = e.classify(n, response{err: errTooLarge})
 		case !utf8.Valid(item.Payload):

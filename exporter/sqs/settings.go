@@ -30,6 +30,11 @@ type Settings struct {
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
+	// Whether to leave out the attributes weir-tenant, weir-kind, weir-subject and weir-mode. A message then has room for 8
+	// headers of yours instead of 4.
+	OmitItemAttributes bool `yaml:"omit_item_attributes"`
+
+	exporter.MessageSettings
 }
 
 var _ exporter.Doubtful = (*Settings)(nil)
@@ -118,6 +123,7 @@ func (s *Settings) Validate() error {
 		}
 	}
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
+	s.messages().Validate(&wrong)
 	return wrong.Err()
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
@@ -53,5 +54,5 @@ func (e *Exporter) classify(a transmit.Response) exporter.Outcome {
 
 // Codes implements exporter.Coded.
 func (e *Exporter) Codes() []string {
-	return rules.Codes("payload_invalid", "too_large", "settings")
+	return rules.Codes(envelope.Codes("payload_invalid")...)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,6 +25,7 @@ type Exporter struct {
 var _ interface {
 	exporter.Keyed
 	exporter.Placed
+	exporter.Scoped
 	exporter.Coded
 	exporter.Checked
 } = (*Exporter)(nil)
@@ -79,6 +81,9 @@ func (e *Exporter) Place() map[string]string {
 	return map[string]string{"url": strings.ToLower(u.Host) + u.EscapedPath()}
 }
 
+// Scope implements exporter.Scoped.
+func (e *Exporter) Scope() machine.Scope { return e.settings.messages().Scope(machine.Scope{}) }
+
 // Close closes the idle connections.
 func (e *Exporter) Close() error {
 	e.transport.CloseIdleConnections()
@@ -91,13 +96,19 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 	defer cancel()
 	outcomes := make([]exporter.Outcome, len(items))
 	for i := range items {
-		outcomes[i] = e.send(ctx, &items[i]).OrUncertain(&items[i], e.settings.Repeat)
+		item := &items[i]
+		m, problem := e.settings.messages().Message(item)
+		if problem != nil {
+			outcomes[i] = problem.Outcome(item)
+			continue
+		}
+		outcomes[i] = m.QuarantineTooLarge(e.send(ctx, item, &m).OrUncertain(item, e.settings.Repeat))
 	}
 	return outcomes
 }
 
-func (e *Exporter) send(ctx context.Context, item *machine.Item) exporter.Outcome {
-	body, header, err := e.body(item)
+func (e *Exporter) send(ctx context.Context, item *machine.Item, m *envelope.Message) exporter.Outcome {
+	body, header, err := e.body(item, m)
 	if err != nil {
 		return exporter.Outcome{Kind: exporter.Rejected, Health: exporter.NotCalled, Code: "payload_invalid", Detail: "the payload can't be encoded"}
 	}
@@ -108,5 +119,14 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item) exporter.Outcom
 	if err != nil {
 		return exporter.Outcome{Kind: exporter.Retry, Health: exporter.Unauthorized, Cost: machine.Unsent, Code: "settings", Detail: err.Error()}
 	}
-	return e.classify(transmit.Do(e.transport, r))
+	response := e.post(r)
+	if m.Enveloped && response.Status == http.StatusRequestHeaderFieldsTooLarge {
+		o := envelope.Problemf(envelope.CodeHeadersTooLarge, "the receiver responds with 431: raise its limit for headers").Outcome(item)
+		o.Health = exporter.Healthy
+		return o
+	}
+	if e.settings.SecretHeaders.IsSet() && response.Status >= http.StatusMultipleChoices { // a refusal may quote the request
+		response.Body = []byte(e.settings.messages().Redact(m, string(response.Body)))
+	}
+	return e.classify(response)
 }

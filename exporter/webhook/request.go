@@ -6,12 +6,16 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,42 +33,49 @@ type event struct {
 }
 
 // event returns an item as an event: its subject is the tenant, and its time that of the usage.
-func (e *Exporter) event(item *machine.Item) event {
+func (e *Exporter) event(item *machine.Item, m *envelope.Message) event {
 	kind := e.settings.EventType
 	if kind == "" {
 		kind = item.SubjectKind
 	}
 	return event{
 		SpecVersion: "1.0", ID: item.Identifier(), Source: e.settings.Source, Type: kind, Subject: item.TenantKey,
-		Time: usageTime(item).UTC().Format(time.RFC3339Nano), DataContentType: "application/json",
+		Time: usageTime(item, m.Body).UTC().Format(time.RFC3339Nano), DataContentType: m.ContentType(),
 		PartitionKey: item.OrderKey, Traceparent: exporter.Traceparent(item),
 	}
 }
 
-// usageTime returns the payload's timestamp. If it has none, it is the time at which the item was enqueued.
-func usageTime(item *machine.Item) time.Time {
+// usageTime returns the body's timestamp. If it has none, it is the time at which the item was enqueued.
+func usageTime(item *machine.Item, body []byte) time.Time {
 	var payload struct {
 		Timestamp time.Time `json:"timestamp"`
 	}
-	if strict.Pick(item.Payload, &payload) != nil || payload.Timestamp.IsZero() {
+	if strict.Pick(body, &payload) != nil || payload.Timestamp.IsZero() {
 		return item.InsertedAt
 	}
 	return payload.Timestamp
 }
 
 // body returns an item's request body, which is the same in every attempt, and the headers that belong to it.
-func (e *Exporter) body(item *machine.Item) ([]byte, http.Header, error) {
-	header := http.Header{"Content-Type": {"application/json"}}
+func (e *Exporter) body(item *machine.Item, m *envelope.Message) ([]byte, http.Header, error) {
+	header := newHeader(m)
 	switch e.settings.Format {
 	case CloudEvents:
 		header.Set("Content-Type", "application/cloudevents+json") // OpenMeter refuses it with a charset
-		text, err := json.Marshal(struct {
+		whole := struct {
 			event
-			Data json.RawMessage `json:"data"`
-		}{e.event(item), item.Payload})
+			Data   json.RawMessage `json:"data,omitzero"`
+			Base64 []byte          `json:"data_base64,omitzero"`
+		}{event: e.event(item, m)}
+		if m.Exact {
+			whole.Base64 = m.Body
+		} else {
+			whole.Data = m.Body
+		}
+		text, err := json.Marshal(whole)
 		return text, header, err
 	case CloudEventsBinary:
-		v := e.event(item)
+		v := e.event(item, m)
 		for name, value := range map[string]string{
 			"specversion": v.SpecVersion, "id": v.ID, "source": v.Source, "type": v.Type, "subject": v.Subject, "time": v.Time,
 			"partitionkey": v.PartitionKey, "traceparent": v.Traceparent,
@@ -74,7 +85,7 @@ func (e *Exporter) body(item *machine.Item) ([]byte, http.Header, error) {
 			}
 		}
 	}
-	return item.Payload, header, nil
+	return m.Body, header, nil
 }
 
 // escape encodes an attribute for a header, as the HTTP binding of CloudEvents says.
@@ -97,7 +108,6 @@ func (e *Exporter) request(ctx context.Context, item *machine.Item, body []byte,
 		return nil, err
 	}
 	r.Header = header
-	header.Set("User-Agent", "weir")
 	header.Set("Webhook-Id", item.Identifier())
 	header.Set("Webhook-Timestamp", strconv.FormatInt(now.Unix(), 10))
 	if parent := exporter.Traceparent(item); parent != "" {
@@ -114,4 +124,22 @@ func (e *Exporter) request(ctx context.Context, item *machine.Item, body []byte,
 		header.Set("Authorization", "Bearer "+token)
 	}
 	return r, nil
+}
+
+// post sends a request once.
+func (e *Exporter) post(r *http.Request) transmit.Response {
+	if r.ContentLength > 0 {
+		return transmit.Do(e.transport, r)
+	}
+	// net/http takes the empty body that transmit wraps for one of unknown length, and would send it in chunks, which some
+	// servers refuse. It drops a Content-Length of ours only if the name is in its canonical case.
+	r.TransferEncoding = []string{"identity"}
+	r.Header["content-length"] = []string{"0"}
+
+	// The headers are the whole request, so an unread body doesn't prove that nothing has arrived.
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	response := transmit.Do(e.transport, r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+	response.Sent = response.Sent || connected.Load()
+	return response
 }

@@ -36,7 +36,7 @@ type Settings struct {
 	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
 	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
-	// Largest body. Items with a larger one are rejected.
+	// Largest body. Items with a larger one are rejected; envelopes are quarantined.
 	MaxBody int64 `yaml:"max_body"`
 	// Maximum number of calls in flight. 0: 32, and more if slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
@@ -46,6 +46,8 @@ type Settings struct {
 	Timeout time.Duration `yaml:"timeout"`
 	// How long the lane waits if the provider asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
+
+	exporter.MessageSettings
 }
 
 var _ exporter.Doubtful = (*Settings)(nil)
@@ -90,6 +92,7 @@ func (s *Settings) Validate() error {
 	wrong.Check(s.MaxBody > 0, "max_body", "%d: must be above 0", s.MaxBody)
 	wrong.Check(s.Concurrency >= 0, "concurrency", "%d: must be at least 1, or 0 for the default", s.Concurrency)
 	wrong.Check(s.Rate >= 0, "rate", "%v: must be above 0, or 0 for no limit", s.Rate)
+	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()
 }
 
@@ -101,7 +104,8 @@ func (s *Settings) Warnings() error {
 		return nil
 	}
 	doubts.Encrypted("url", s.URL, "http", "items are")
-	doubts.Check(s.Secret.IsSet() || s.Token.IsSet() || setting.Loopback(u.Hostname()), "secret", "is not set: whoever knows the address can send the receiver made-up items")
+	authenticated := s.Secret.IsSet() || s.Token.IsSet() || s.SecretHeaders.IsSet()
+	doubts.Check(authenticated || setting.Loopback(u.Hostname()), "secret", "is not set: whoever knows the address can send the receiver made-up items")
 	return doubts.Err()
 }
 

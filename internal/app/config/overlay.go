@@ -192,7 +192,7 @@ func (c *Config) typeNames() []string {
 func (o *overlay) value(s leaf, n *yaml.Node) {
 	if n != nil {
 		s.from = o.place(n)
-		if text, err := plain(n, s.field.Type.Kind() == reflect.Slice || s.field.Type == reflect.TypeFor[*[]string]()); err != nil {
+		if text, err := s.written(n); err != nil {
 			o.refuse(s.from, s.path, err.Error())
 		} else {
 			o.assign(&s, text)
@@ -219,6 +219,14 @@ func (o *overlay) value(s leaf, n *yaml.Node) {
 		}
 	}
 	o.settings = append(o.settings, s)
+}
+
+// written returns the text that the file has for a setting.
+func (l *leaf) written(n *yaml.Node) (string, error) {
+	if l.field.Tag.Get("form") == "headers" && !strings.HasSuffix(l.path, fileSuffix) {
+		return headerLines(n)
+	}
+	return plain(n, l.field.Type.Kind() == reflect.Slice || l.field.Type == reflect.TypeFor[*[]string]())
 }
 
 func (o *overlay) assign(s *leaf, text string) {

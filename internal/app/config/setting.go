@@ -116,6 +116,8 @@ func (l *leaf) text() string {
 			return shownPath(v)
 		case strings.HasSuffix(l.path, "url"):
 			return shownURL(v)
+		case l.field.Tag.Get("form") == "headers": // a table has one line for each setting
+			return strings.ReplaceAll(strings.TrimSpace(v), "\n", " | ")
 		}
 		return v
 	default:

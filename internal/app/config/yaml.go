@@ -102,6 +102,32 @@ func plain(n *yaml.Node, list bool) (string, error) {
 	return "", errors.New("must be a single value, not " + kind(n))
 }
 
+// headerLines returns headers as Name: value, each on a line. The file may have that text, or keys with values.
+func headerLines(n *yaml.Node) (string, error) {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	switch n.Kind {
+	case yaml.ScalarNode:
+		return plain(n, false)
+	case yaml.SequenceNode:
+		return "", errors.New("must not be a list: write Name: value, each on a line")
+	}
+	var lines []string
+	for pair := range slices.Chunk(n.Content, 2) {
+		name := pair[0]
+		value, err := plain(pair[1], false)
+		if err != nil {
+			return "", fmt.Errorf("the header in line %d %w", name.Line, err)
+		}
+		if strings.ContainsAny(name.Value, ":\r\n") || strings.ContainsAny(value, "\r\n") {
+			return "", fmt.Errorf("the header in line %d has a line break, or a colon in its name: remove it", name.Line)
+		}
+		lines = append(lines, name.Value+": "+value)
+	}
+	return strings.Join(lines, "\n"), nil
+}
+
 func kind(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.SequenceNode:

@@ -75,6 +75,10 @@ func TestReadersSeeNoMaskedValue(t *testing.T) {
 		s.reader().get(path).is(403)
 	}
 	s.reader().post("/previews", "of", "act=requeue&payload=email%3Da").is(403)
+
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
+		VALUES ('t', 'm', 'events', 'test', '1', jsonb_build_object('weir_body', '{"email": "ada@example.com"}'))`)
+	s.reader().get("/items/2").has(`"weir_body":"(hidden)"`).lacks("ada@")
 }
 
 func TestFailedPartLeavesTheRest(t *testing.T) {

@@ -38,6 +38,11 @@ func (c *site) payloadFor(r *http.Request, payload []byte) string {
 		return web.MaskedValue
 	}
 	maskKeys(object, c.Settings.Redact)
+	for _, key := range []string{"weir_body", "weir_body_base64"} { // an envelope's bytes may have the hidden keys too
+		if _, opaque := object[key].(string); opaque {
+			object[key] = web.MaskedValue
+		}
+	}
 	var out strings.Builder
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
