@@ -108,9 +108,6 @@ func RecoverAs(found machine.State) *Action {
 			for _, line := range resendRisk(r, fate) {
 				return line
 			}
-			if fate == Delivered {
-				return "if the first attempt did arrive, this delivers the item twice, under the same identifier."
-			}
 			return "if the first attempt did arrive, and the provider no longer recognises its identifier, this bills the item twice. Stripe recognises it for at least 24 hours, Metronome for 34 days."
 		}
 	}
@@ -150,6 +147,10 @@ func (act *Action) consider(r *machine.Record, fate Fate) Result {
 		d.Problem = "a relay is sending it: try again in a moment"
 	case act == Resend && r.State == machine.Quarantined:
 		d.Problem = "it is quarantined, and no change is given: add one, such as --payload, or use weir requeue"
+	case act.Name == Resend.Name && r.State == machine.Uncertain && fate == Delivered:
+		d.Problem = fmt.Sprintf("it is uncertain, so it may have arrived: weir recover %d --as pending sends it again", r.ID)
+	case act.Name == Resend.Name && r.State == machine.Uncertain:
+		d.Problem = fmt.Sprintf("it is uncertain, so it may be billed already: run weir recover %d", r.ID)
 	case !slices.Contains(act.From, r.State):
 		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
 	case act == Release && deref(r.QuarantineReason) != machine.Held:

@@ -38,9 +38,18 @@ func Advice(r *machine.Record, fate Fate) []string {
 	case machine.Confirmed:
 		return []string{"Nothing: the provider's records confirm it."}
 	case machine.Uncertain:
-		why := explain(r)
+		reason := ReasonFor(r.State, r.Code()).ForFate(fate)
+		why := reason.Words + ". " + reason.Mend + "."
 		if r.InDoubt {
 			why += " Also, " + beforeFailover + " If you recover it as accepted, it stays in doubt until that is compared."
+		}
+		if fate == Delivered {
+			return append([]string{
+				why,
+				command("send it again", "recover %d --as pending", r.ID),
+				command("the consumer has it", "recover %d --as accepted", r.ID),
+				command("the consumer refused it", "recover %d --as rejected", r.ID),
+			}, resendRisk(r, fate)...)
 		}
 		return append([]string{
 			why,
@@ -123,6 +132,8 @@ func cure(r *machine.Record) []string {
 		return []string{says, command("bill it without its dimensions", `replace %d --payload '{"dimensions":null}'`, r.ID)}
 	case reason.Code == "original_unchecked":
 		return []string{says, command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
+	case reason.Code == "header_invalid", reason.Code == "header_reserved":
+		return []string{says, command("write all its headers between the inner braces", `replace %d --payload '{"weir_headers":{}}'`, r.ID)}
 	case reason.place == inSettings:
 		return []string{says, command("", "config show"), requeue}
 	case reason.place == inMeter, reason.place == inCustomer:
@@ -165,12 +176,15 @@ func correction(text json.RawMessage, code string) string {
 
 // resendRisk returns whether sending the item again could bill it twice.
 func resendRisk(r *machine.Record, fate Fate) []string {
+	if fate == Delivered {
+		return []string{"The message may have arrived. If so, --as pending delivers it twice, with the same identifier."}
+	}
 	if r.FirstAttemptAt == nil {
 		return nil
 	}
 	since := r.Now.Sub(*r.FirstAttemptAt)
 	p := provider.Of(r.Exporter) // a lane is usually named after its type
-	if !p.Forgetful() || fate == Delivered {
+	if !p.Forgetful() {
 		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
 			"sends to still knows its identifier. Stripe does for 24 hours, Metronome for 34 days; docs/destinations says it for the others.", units.Age(since))}
 	}

@@ -68,6 +68,8 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 		return nil, ""
 	case reasons[code].mend == mendOrderKey:
 		return payload.Problemf(code, "the order_key can't be a routing key"), ""
+	case code == "envelope_invalid", code == "header_invalid", code == "body_unsupported":
+		return payload.Problemf(code, "the cause is in the envelope, which only weir replace can change"), ""
 	}
 	return nil, blind
 }

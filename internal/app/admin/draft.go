@@ -42,7 +42,8 @@ func (d *draft) add(r *machine.Record, result Result) {
 		result.To = machine.None
 	}
 	late := result.To == machine.Pending && d.onWord() && d.late(r)
-	if late && r.Now.Sub(deref(r.FirstAttemptAt)) < provider.Default.Remembers { // later, the action's caution says so
+	bills := d.types.fate(r.Exporter) == Billed
+	if late && bills && r.Now.Sub(deref(r.FirstAttemptAt)) < provider.Default.Remembers { // later, the action's caution says so
 		result.Caution = "its horizon begins anew. If it did arrive, and the provider has forgotten its identifier when it is sent, this bills it twice."
 	}
 	if result.Problem == "" && d.onWord() {
@@ -109,7 +110,7 @@ func (d *draft) sum() {
 		lanes = append(lanes, m.Lane)
 	}
 	d.Messages = d.types.fate(lanes...) == Delivered
-	if d.onWord() && d.Ready > 0 {
+	if d.onWord() && d.Ready > 0 && !d.Messages {
 		d.Checks = append(d.Checks, d.word.answer(d.provider().Name))
 	}
 	slices.SortStableFunc(d.Moves, func(a, b Move) int { return cmp.Compare(a.Lane, b.Lane) })

@@ -112,6 +112,11 @@ func (d *draft) ofItems(ctx context.Context) error {
 	for _, id := range missing {
 		d.Items = append(d.Items, Result{ID: id, Problem: noSuchItem})
 	}
+	if act == Resend {
+		if d.Uncertain, err = d.db.uncertainMessages(ctx, f, d.types, d.Items); err != nil {
+			return err
+		}
+	}
 	d.sum()
 	if err := d.standing(ctx, f); err != nil {
 		return err

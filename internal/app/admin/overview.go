@@ -104,6 +104,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	queue := cmp.Or(o.Queue, &Waiting{})
 	for i, g := range queue.Groups {
 		queue.Groups[i].Fate = f.types.fate(g.Lanes...)
+		queue.Groups[i].Reason = g.ForFate(queue.Groups[i].Fate)
 	}
 	db.noteWrittenOff(ctx, queue, f.types)
 	invoices, lines := db.invoiceProblems(ctx, o.Invoices)

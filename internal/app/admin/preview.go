@@ -48,6 +48,8 @@ type Preview struct {
 	Bills     []Bill   `json:"bills,omitempty"` // the largest first; the database keeps 1,000
 	Items     []Result `json:"items"`           // the database keeps 200 that are ready, and 200 others
 
+	Uncertain *UncertainMessages `json:"uncertain,omitempty"` // only for Resend
+
 	Standing []machine.StandingHold `json:"standing_holds,omitempty"` // that Hold would begin, or Release end
 
 	Skipped int              `json:"skipped,omitempty"` // requests for evidence that MaxRequests didn't allow
@@ -81,6 +83,14 @@ type Result struct {
 	Why     string            `json:"why,omitempty"` // the evidence for Verdict
 	Caution string            `json:"caution,omitempty"`
 	Problem string            `json:"problem,omitempty"` // why it is left out
+}
+
+// UncertainMessages are those that weir replace leaves out, since they may have arrived. A copy would have a new
+// identifier, by which no consumer could recognise it.
+type UncertainMessages struct {
+	Items   int     `json:"items"`
+	IDs     []int64 `json:"ids"`     // of the first 20
+	Command string  `json:"command"` // previews sending all of them again
 }
 
 // Answer is a question that a person has before they confirm, and what weir has found out.

@@ -102,7 +102,15 @@ var reasons = map[string]struct {
 	"full":                       {"The stream or its server is full", mendRoom, inBroker},
 	"nack":                       {"A queue didn't take it, and others may have", "If a queue is full, see to its consumers, or raise its limits", inBroker},
 	"blocked":                    {"RabbitMQ is out of memory or disk", mendRoom, inBroker},
-	"too_large":                  {words: "It is larger than its destination takes"},
+	"too_large":                  {"It is larger than its destination takes", "Raise the limit of the lane or the destination, or send a smaller item with weir replace", elsewhere},
+
+	"envelopes_off":     {"Its payload is an envelope, and the lane takes none", "Set envelopes: true for the lane and restart the relay", inSettings},
+	"envelope_invalid":  {"Its envelope can't be read", mendPayload, inItem},
+	"header_invalid":    {"One of its headers can't be sent as it is", mendPayload, inItem},
+	"header_reserved":   {"One of its headers is weir's, the destination's or the lane's own", mendPayload, inItem},
+	"headers_too_large": {"Its headers exceed the destination's limit", "Send it with fewer or shorter headers with weir replace, or make room for them", elsewhere},
+	"body_unsupported":  {"Its destination can't carry its body", mendPayload, inItem},
+	"message_invalid":   {"SQS refuses it", "If it is too large, raise the queue's MaximumMessageSize. Otherwise send a corrected item with weir replace", elsewhere},
 
 	"meter_event_customer_not_found": {words: "Stripe accepted it, and then found no such customer"},
 	machine.CodeUnverified:           {words: "It is so old that another copy of the database may have billed it, and the provider's sums can't tell"},
@@ -132,6 +140,15 @@ func ReasonFor(state machine.State, code string) Reason {
 		r.Act = Release.Name
 	case r.place != inItem:
 		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, "Fix the cause"), Requeue.Name
+	}
+	return r
+}
+
+// ForFate returns the reason in words that fit the items' lanes: messages have neither a provider nor sums.
+func (r Reason) ForFate(fate Fate) Reason {
+	if fate == Delivered && r.Act == Recover.Name {
+		r.Words = cmp.Or(reasons[r.Code].words, "It may or may not have arrived")
+		r.Mend = "If the consumer lacks it, or ignores repeats, send it again with weir recover --as pending"
 	}
 	return r
 }

@@ -125,6 +125,9 @@ func (s *selection) check(a *kit.App) error {
 	}
 	for _, text := range s.states {
 		state := machine.State(text)
+		if state == machine.Uncertain && s.act.Name == admin.Resend.Name {
+			return action.Inputf("--state uncertain: such items may have arrived, so replace doesn't copy them: use weir recover")
+		}
 		if !slices.Contains(s.act.From, state) {
 			return action.Inputf("--state %q: %s only takes items that are %s", text, s.act.Name, s.act.Takes())
 		}
@@ -185,6 +188,7 @@ func (s *selection) run(ctx context.Context, a *kit.App) error {
 		printFindings(a, w, p)
 	} else if !a.JSON {
 		printPreview(a, w, p)
+		printUncertain(w, p.Uncertain)
 	}
 	// That the sums prove nothing is an answer, and no finding.
 	return kit.Findings(len(slices.DeleteFunc(p.LeftOut(), func(r admin.Result) bool { return r.Verdict != "" })))

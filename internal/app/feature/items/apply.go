@@ -34,7 +34,11 @@ func Apply(ctx context.Context, a *kit.App, mayBillTwice bool, fits func(*admin.
 	if err != nil {
 		return err
 	}
-	printApplied(a.Result(done), done)
+	w := a.Result(done)
+	printApplied(w, done)
+	if !done.Repeated {
+		printUncertain(w, p.Uncertain)
+	}
 	return kit.Findings(done.Left)
 }
 

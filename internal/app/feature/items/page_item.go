@@ -58,6 +58,14 @@ func (c *site) item(r *http.Request) (*web.View, error) {
 	return &web.View{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil
 }
 
+// Waits returns why the item needs a person, in words that fit its lane, or nil.
+func (p *itemPage) Waits() *admin.Reason {
+	if why := p.itemRow.Waits(); why != nil {
+		return new(why.ForFate(p.Fate))
+	}
+	return nil
+}
+
 // Title says whether the item is billed.
 func (p *itemPage) Title() string {
 	says := map[machine.State]string{

@@ -52,6 +52,14 @@ func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
 	PrintOffer(a, w, p, would)
 }
 
+// printUncertain names the messages that weir replace leaves out, if there are any, and the command that sends them.
+func printUncertain(w kit.Text, u *admin.UncertainMessages) {
+	if u != nil {
+		fmt.Fprintf(w, "\n%s\n", u.Warning())
+		w.Say("  %s", u.Command)
+	}
+}
+
 // mostCautions limits the cautions that a preview prints: those with an age differ for every item.
 const mostCautions = 3
 
@@ -109,7 +117,9 @@ func printFirst(w kit.Text, before string, t *kit.Table) {
 func PrintOffer(a *kit.App, w kit.Text, p *admin.Preview, would string) {
 	w.Say("\nWould %s. Nothing was changed. To do exactly this, run within 10 minutes:", would)
 	fmt.Fprintln(w, " ", a.Kept(p.Verb(), p.Token))
-	if p.Risky > 0 {
+	if p.Risky > 0 && p.Messages {
+		w.Say("Add --may-bill-twice, if you accept that %s may arrive twice.", units.Plural(p.Risky, "message"))
+	} else if p.Risky > 0 {
 		w.Say("Add --may-bill-twice, if you accept that risk for %s.", units.Plural(p.Risky, "item"))
 	}
 }

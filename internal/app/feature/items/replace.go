@@ -34,6 +34,9 @@ A replacement has a new identifier. So it needs --may-bill-twice if the old item
 also from another copy of the database, or if somebody may have inserted a correction of rejected
 usage. Usage that is written off isn't sent.
 
+Uncertain items may have arrived, so replace leaves them to weir recover. In a lane of messages,
+the preview names them, and the command that sends them again.
+
 The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace --lane events --reason-code http_400
   weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
