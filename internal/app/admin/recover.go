@@ -21,6 +21,8 @@ func (d *draft) investigate(ctx context.Context, f machine.Filter) (map[int64]re
 	f.Brief, f.States = true, Recover.From
 	_, err := d.db.find(ctx, f, func(r *machine.Record) {
 		switch {
+		case d.types.fate(r.Exporter) == Delivered:
+			unproven(r.ID, "only its consumer knows whether it has arrived: --as pending sends it again")
 		case !d.db.Settings.Bills(r.Exporter):
 			unproven(r.ID, "its lane isn't a Stripe lane or a Metronome lane in this configuration")
 		case lanes[r.Exporter] == nil:
