@@ -187,7 +187,7 @@
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
 //     events. With a standing policy, events are read in each round, and a change of price takes two more. With few
 //     requests left, the subscriptions are listed less often. A sweep that is interrupted lists them again.
-//   - A key that may not read invoices is tried once in six hours.
+//   - A request for which the key lacks a permission is repeated every three minutes, and isn't deducted.
 //
 // A line is compared again from what is stored, without a request. A round reads the items of the customers that have a
 // new invoice, late usage or an unsettled line. Once a day it reads those of all customers, for the lines that are

@@ -41,6 +41,10 @@ func (r *round) searchAll(ctx context.Context) error {
 	if unread != nil {
 		r.SweepProblem = "usage without a line isn't looked for: " + words(unread)
 		r.ToSweep = nil
+		r.listingErr = unread
+		if errors.Is(unread, ErrPermission) {
+			r.SweepsUntilListing = -1 // the next round tries again
+		}
 		return nil
 	}
 	r.SweepProblem = ""

@@ -44,7 +44,7 @@ const (
 	lease = 10 * time.Minute
 	// roundsPerSweep is how many intervals lie between two sweeps, which look at all customers.
 	roundsPerSweep = 24
-	// roundsIfDenied is how many intervals pass before a key that may not read invoices is tried again.
+	// roundsIfDenied is how many intervals lie between two rounds while the key may not read invoices.
 	roundsIfDenied = 6
 )
 

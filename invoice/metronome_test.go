@@ -263,8 +263,13 @@ func TestKeeperVisitsCustomers(t *testing.T) {
 		r.send(id, "1", "a", hour, hour)
 	}
 	r.m.Refuse(http.StatusForbidden, sandbox.ListInvoices)
-	if problem, reads := r.round(r.keeper(0)); !strings.Contains(problem, "needs the permission") || reads != 2 {
+	hourly := r.keeper(0)
+	hourly.Interval = hour
+	if problem, reads := r.round(hourly); !strings.Contains(problem, "needs the permission") || reads != 2 {
 		t.Errorf("%d requests: %s", reads, problem)
+	}
+	if r.text(`SELECT (invoices_next_at <= now() + interval '3 minutes')::text FROM weir.reconcilers`) != "true" {
+		t.Error("the permission isn't tried again soon")
 	}
 	r.m.Refuse(0, sandbox.ListInvoices)
 	if problem, reads := r.round(r.keeper(12)); !strings.Contains(problem, "read_allowance") || reads != 7 {

@@ -2,8 +2,12 @@ package invoice_test
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/invoice"
 )
 
 // A round that the provider has failed is repeated within minutes, unless the failure has lasted for long.
@@ -26,5 +30,41 @@ func TestRoundIsRepeatedSoonAfterAnOutage(t *testing.T) {
 		if out.Failure == nil || soon != wantSoon {
 			t.Errorf("%v after the last listing: the next round is due soon: %s; %+v", sinceRead, soon, out)
 		}
+	}
+}
+
+// Any relay notices a granted permission within minutes, and waiting for it takes nothing of the allowance.
+func TestGrantIsNoticedSoon(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.send("100", hour, hour)
+	turn := func(key stripe.Key) (invoice.Outcome, int) {
+		k := r.keeper(key, 0)
+		k.Interval = hour
+		r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = invoices_next_at - interval '3 minutes'`)
+		return r.round(k)
+	}
+	const spentSQL = `SELECT spent::text FROM weir.reconcilers`
+	for _, step := range []struct {
+		key   stripe.Key
+		lacks string
+	}{
+		{key: "rk_test_meters", lacks: "invoice_read"},
+		{key: "rk_test_invoices", lacks: "plan_read"},
+		{key: "rk_test_prices", lacks: "subscription_read"},
+	} {
+		if out, _ := turn(step.key); !strings.Contains(out.Problem, step.lacks) {
+			t.Fatalf("want a round that lacks %s, got %+v", step.lacks, out)
+		}
+		spent := r.text(spentSQL)
+		if out, reads := turn(step.key); out.Ran || reads > 1 || r.text(spentSQL) != spent {
+			t.Errorf("still without %s: %d reads, %+v", step.lacks, reads, out)
+		}
+	}
+	if out, _ := turn(fullKey); !out.Ran || out.Problem != "" {
+		t.Errorf("with all permissions: %+v", out)
+	}
+	if out, reads := turn(fullKey); out.Ran || reads > 0 {
+		t.Errorf("afterwards: %d reads, %+v", reads, out)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/machine"
@@ -109,6 +110,12 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	working, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
 	r.prepare(working, taken)
+	if r.awaitsPermission(working) {
+		pause := min(repeatRefusedEvery, r.NextRound.Sub(r.now))
+		return Outcome{}, machine.Wrap("end the turn to compare invoices", taken.End(ctx, pause, ""))
+	}
+	r.Refused = ""
+	r.NextRound = time.Time{}
 
 	err = r.run(working)
 	if err == nil {
@@ -138,7 +145,11 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	}
 	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
 	out.Failure = r.failure()
-	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, r.untilNext(), outcomeSQL, out.Problem))
+	pause := r.untilNext(cmp.Or(err, confirmErr))
+	if err == nil {
+		pause, err = r.saveRefusal(ctx, pause)
+	}
+	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
 	r.config.tell(ctx, out.Problem)
 	if err != nil {
 		return out, err
@@ -195,11 +206,16 @@ func (r *round) failure() error {
 	return r.problem
 }
 
-// untilNext returns how long after this round the next one is due.
-func (r *round) untilNext() time.Duration {
+// untilNext returns how long after this round the next one is due. err is the database's.
+func (r *round) untilNext(err error) time.Duration {
 	pause := r.Interval
 	if r.denied() {
 		pause = roundsIfDenied * r.Interval
+	}
+	needsWholeRound := pgerr.Missing(err) || r.denied() && r.refusedRequest() == "" // to notice a grant
+	affordable := r.budget.Used == 0 || r.budget.Max > allowance.Least/2
+	if needsWholeRound && affordable {
+		pause = min(pause, repeatRefusedEvery)
 	}
 	if r.failure() != nil { // soon after an outage, but ever less often, so that a lasting failure spares the requests
 		overdue := r.now.Sub(r.ReadAt) - r.Interval

@@ -32,6 +32,10 @@ type progress struct {
 	Expired            []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
 	Waits              map[int64]wait      `json:"waits,omitempty"`    // by line
 
+	// Refused is a request for which the key lacks a permission. Until NextRound, turns only repeat it.
+	Refused   string    `json:"refused,omitempty"`
+	NextRound time.Time `json:"next_round,omitzero"`
+
 	CompareTurn int `json:"compare_turn,omitempty"` // see round.resting
 	SurveyTurn  int `json:"survey_turn,omitempty"`
 

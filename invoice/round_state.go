@@ -30,6 +30,7 @@ type round struct {
 	databaseMissing bool  // a database was missing from the start
 	eventsAsked     bool  // it has asked for events
 	eventsErr       error // why it hasn't got them all
+	listingErr      error // why it hasn't listed the subscriptions
 }
 
 // noteProblem keeps the first error after which the round goes on. err may be nil.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -50,9 +51,29 @@ func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path 
 	err := r.fetch(ctx, "read "+path, path, query, into)
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
 		err = fmt.Errorf("%w %s: %w", invoice.ErrPermission, permission, refused)
+		err = &permissionError{error: err, request: path + "?" + query.Encode()}
 		r.denied[permission] = err
 	}
 	return err
+}
+
+// permissionError names the request that Stripe has refused, for StillRefuses.
+type permissionError struct {
+	error
+	request string
+}
+
+func (e *permissionError) Unwrap() error   { return e.error }
+func (e *permissionError) Request() string { return e.request }
+
+// StillRefuses repeats a request, and reports whether the key still lacks the permission.
+func (r *invoices) StillRefuses(ctx context.Context, request string) bool {
+	path, encoded, _ := strings.Cut(request, "?")
+	query, err := url.ParseQuery(encoded)
+	if err != nil || !strings.HasPrefix(path, "/v1/") { // it was stored, and must not lead the key to another host
+		return false
+	}
+	return api.Refused(r.fetch(ctx, "read "+path, path, query, &sdk.APIResource{}), http.StatusForbidden)
 }
 
 // getFor is get for a list that may name a customer. If Stripe no longer knows the customer, it takes that filter out
