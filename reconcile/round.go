@@ -25,8 +25,7 @@ type roundLoop struct {
 	backoff int  // the pause after the next failure, in intervals
 	hurried bool // a round was repeated early, and none has worked since
 
-	deniedSince time.Time // when permitted first asked; zero after a round that has worked
-	asked       time.Time // when it last did
+	asked time.Time // when permitted last asked the provider
 }
 
 // recheckEvery is how often Run looks between two rounds whether something that raises an alert is over.
@@ -60,7 +59,6 @@ func (l *roundLoop) step(ctx context.Context) error {
 	if l.succeeded.Load() == before { // a failure is logged, and has its own pace
 		return job.ErrNotDue
 	}
-	l.deniedSince = time.Time{}
 	return nil
 }
 
@@ -86,19 +84,13 @@ func (l *roundLoop) hurry(ctx context.Context) bool {
 	return failed == nil || failed.End(ctx, 0, "") == nil
 }
 
-// A missing permission is tried every four minutes, but only for a week, since providers limit reads.
-const (
-	tryDeniedEvery = 2 * recheckEvery
-	tryDeniedFor   = 7 * 24 * time.Hour
-)
+// tryDeniedEvery is how often a missing permission is tried.
+const tryDeniedEvery = 2 * recheckEvery
 
 // permitted reports whether a key that was denied the sums may read them by now.
 func (l *roundLoop) permitted(ctx context.Context) bool {
-	if l.deniedSince.IsZero() {
-		l.deniedSince = time.Now()
-	}
 	records, ok := l.config.Records.(interface{ TrySummaries(context.Context) error })
-	if !ok || time.Since(l.asked) < tryDeniedEvery || time.Since(l.deniedSince) > tryDeniedFor {
+	if !ok || time.Since(l.asked) < tryDeniedEvery {
 		return false
 	}
 	l.asked = time.Now()

@@ -28,7 +28,7 @@ type Account struct {
 	halt   *payload.Problem  // a problem of the account itself: the lane waits
 	tried  time.Time         // of the latest inspection, also one that failed; zero if there was none
 	failed error             // why it failed, if trying again may help
-	wrong  time.Time         // since when inspections have found errors; zero if the latest found none
+	wrong  bool              // the latest inspection has found errors
 	badKey bool              // Stripe didn't know the key at the latest inspection
 	list   []Meter           // the latest result of Meters
 	listed time.Time         // when that was

@@ -66,10 +66,8 @@ func (a *Account) noteTry(err error, status int) {
 const (
 	inspectEvery = time.Hour   // Stripe limits reads
 	inspectAgain = time.Minute // after a failure
-	// While the account has errors, somebody is probably fixing them, and waits for the alert to end. A week of
-	// that takes 2,520 inspections. After it the reads matter more: Stripe may allow only 10,000 a month.
+	// While the account has errors, an alert fires, which must end within five minutes of the fix.
 	inspectWrong = 4 * time.Minute
-	fixedWithin  = 7 * 24 * time.Hour
 )
 
 // noteErrors records whether an inspection has found errors.
@@ -77,11 +75,7 @@ func (a *Account) noteErrors(issues []Issue, status int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.badKey = status == http.StatusUnauthorized
-	if !slices.ContainsFunc(issues, func(i Issue) bool { return i.Severity == Error }) {
-		a.wrong = time.Time{}
-	} else if a.wrong.IsZero() {
-		a.wrong = a.config.Now()
-	}
+	a.wrong = slices.ContainsFunc(issues, func(i Issue) bool { return i.Severity == Error })
 }
 
 // rest returns the pause after an inspection that Stripe has answered.
@@ -91,7 +85,7 @@ func (a *Account) rest() time.Duration {
 	switch {
 	case a.badKey:
 		return inspectAgain
-	case a.config.Now().Sub(a.wrong) < fixedWithin:
+	case a.wrong:
 		return inspectWrong * time.Duration(a.config.Sparing)
 	}
 	return inspectEvery * time.Duration(a.config.Sparing)

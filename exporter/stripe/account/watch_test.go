@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 )
 
-// Watch inspects soon after a failure, often in the first week of an error, and otherwise every hour.
+// Watch inspects soon after a failure, and often for as long as the account has an error.
 func TestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		down := true
@@ -37,7 +37,7 @@ func TestWatch(t *testing.T) {
 		<-time.After((7*24+1)*time.Hour + 4*time.Minute)
 		synctest.Wait()
 		// The account has no meters, which is an error.
-		if len(at) != 3+7*24*15+1 || at[0] != time.Minute || at[1] != 2*time.Minute || at[2] != 3*time.Minute || at[3] != 7*time.Minute {
+		if len(at) != 3+(7*24+1)*15 || at[0] != time.Minute || at[1] != 2*time.Minute || at[2] != 3*time.Minute || at[3] != 7*time.Minute {
 			t.Errorf("inspections after %v", at)
 		}
 	})
