@@ -223,12 +223,13 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the customers: ask the provider about them.'
 
       - alert: WeirSentElsewhere
-        expr: sum by (database, exporter) (increase(weir_sent_elsewhere_total[1h])) > 0
+        # No check can show that the other sender has stopped. A person says so, by restarting the relay.
+        expr: sum by (database, exporter) (weir_sent_elsewhere_total) > 0
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}another database or a copy sends items with the same identities to {{ $labels.exporter }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirsentelsewhere
-          description: 'Producers use one subject_ref in two databases, or a relay runs on a clone or a restored backup.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names an item, and says what to do.'
 
       - alert: WeirLaneUnauthorized
         expr: |
@@ -261,9 +262,19 @@ groups:
           description: '`weir doctor` says what to do.'
 
       - alert: WeirStaleWrites
-        # Leases end while the database is away.
+        # It lasts four minutes, to reach somebody, and then until all relays are healthy. A frozen relay has a gap in its
+        # samples, which increase() wouldn't bridge. Leases also end while the database is away.
         expr: |
-          sum by (database, exporter) (increase(weir_stale_writes_total[15m])) > 0
+          (
+            count by (database, exporter) (
+              increase(weir_stale_writes_total[4m]) > 0
+              or weir_stale_writes_total > last_over_time(weir_stale_writes_total[1h] offset 4m)
+            )
+            or (
+              count by (database, exporter) (ALERTS{alertname="WeirStaleWrites"})
+              unless on (database) min by (database) (weir_database_up) == 1
+            )
+          )
           unless on (database) max_over_time(weir:database:paging[20m])
           unless on (database) min_over_time(weir_database_reachable[20m]) == 0
         labels: {severity: ticket}
@@ -413,7 +424,17 @@ groups:
           description: 'The relay creates another slot, and no item is lost.'
 
       - alert: WeirSlotRecreated
-        expr: sum by (database, reason) (increase(weir_slot_recreations_total[1h])) > 0
+        # It lasts four minutes, to reach somebody, and then until a relay reads the new slot, or relays are set to poll.
+        expr: |
+          count by (database, reason) (
+            increase(weir_slot_recreations_total[4m]) > 0
+            or weir_slot_recreations_total > last_over_time(weir_slot_recreations_total[1h] offset 4m)
+          )
+          or (
+            count by (database, reason) (ALERTS{alertname="WeirSlotRecreated"})
+            and on (database) weir_slot_recreations_total
+            unless on (database) weir_streaming == 1
+          )
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the relay created a new slot: {{ $labels.reason }}'

@@ -184,12 +184,13 @@ tests:
   - name: WeirSentElsewhere
     interval: 1m
     input_series:
-      - {series: 'weir_sent_elsewhere_total{exporter="stripe"}', values: 2x4 3x70}
+      - {series: 'weir_sent_elsewhere_total{exporter="stripe"}', values: 0x4 3x64 0x5}
     alert_rule_test:
       - {alertname: WeirSentElsewhere, eval_time: 4m}
       - {alertname: WeirSentElsewhere, eval_time: 70m}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirSentElsewhere",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirSentElsewhere",alertstate="firing"})', eval_time: 69m, exp_samples: [{value: 1}]}
 
   - name: WeirLaneUnauthorized
     interval: 1m
@@ -226,12 +227,16 @@ tests:
   - name: WeirStaleWrites
     interval: 1m
     input_series:
-      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 7x4 8x20}
+      - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 7x4 8x24 stale _x9 9x10}
+      - {series: 'weir_database_up', values: 1x4 0x19 1x30}
     alert_rule_test:
       - {alertname: WeirStaleWrites, eval_time: 4m}
       - {alertname: WeirStaleWrites, eval_time: 25m}
+      - {alertname: WeirStaleWrites, eval_time: 44m}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirStaleWrites",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirStaleWrites",alertstate="firing"})', eval_time: 24m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirStaleWrites",alertstate="firing"})', eval_time: 40m, exp_samples: [{value: 1}]}
 
   - name: WeirDown
     interval: 1m
@@ -344,12 +349,16 @@ tests:
   - name: WeirSlotRecreated
     interval: 1m
     input_series:
-      - {series: 'weir_slot_recreations_total{reason="slot_lost"}', values: 2x4 3x70}
+      - {series: 'weir_slot_recreations_total{reason="slot_lost"}', values: 2x4 3x69 4x10}
+      - {series: 'weir_streaming', values: 1x4 0x64 1x15}
     alert_rule_test:
       - {alertname: WeirSlotRecreated, eval_time: 4m}
       - {alertname: WeirSlotRecreated, eval_time: 70m}
+      - {alertname: WeirSlotRecreated, eval_time: 79m}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirSlotRecreated",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirSlotRecreated",alertstate="firing"})', eval_time: 69m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="WeirSlotRecreated",alertstate="firing"})', eval_time: 78m, exp_samples: [{value: 1}]}
 
   - name: WeirUnconfirmable
     interval: 1m
@@ -522,7 +531,7 @@ tests:
       - {series: 'weir_lane_paused{exporter="stripe",reason="unreachable"}', values: 0x30}
       - {series: 'weir_lane_paused{exporter="stripe",reason="unauthorized"}', values: 0x30}
       - {series: 'weir_isolated_keys{exporter="stripe"}', values: 0x30}
-      - {series: 'weir_sent_elsewhere_total{exporter="stripe"}', values: 2x30}
+      - {series: 'weir_sent_elsewhere_total{exporter="stripe"}', values: 0x30}
       - {series: 'weir_stale_writes_total{exporter="stripe"}', values: 7x30}
       - {series: 'weir_state_count_drift', values: 0x30}
       - {series: 'weir_subscription_failing{subscription="orders"}', values: 0x30}

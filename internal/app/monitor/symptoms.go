@@ -18,6 +18,9 @@ type symptom struct {
 	after, fades time.Duration
 }
 
+// noticeFor is how long a past event is a problem, as in its alert. The console's list of events keeps it afterwards.
+const noticeFor = 4 * time.Minute
+
 // symptoms returns those that s has. What the relay counts is a symptom if it has risen since the sample before.
 func (s *sample) symptoms(before *sample) (all []symptom) {
 	add := func(after, fades time.Duration, code string, level health.Level, fix, format string, args ...any) {
@@ -35,7 +38,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 				"makes no progress in lane `%s`. Items wait.", l.Name)
 		}
 		if l.Activity.Stale > before.Lanes[i].Activity.Stale {
-			add(0, 15*time.Minute, "stale.outcomes", health.Warn, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after 15 minutes.",
+			add(0, noticeFor, "stale.outcomes", health.Warn, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after four minutes.",
 				"had outcomes in lane `%s` that came too late. Their items are sent again under the same identifiers.", l.Name)
 		}
 	}
@@ -53,7 +56,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		}
 		level, fix := newSlotAdvice(reason)
 		if s.Stream.Recreations[reason] > was {
-			add(0, time.Hour, "slot.recreated", level, fix+" This notice disappears after an hour.", "has created a new slot (%s). No item is lost.", reason)
+			add(0, noticeFor, "slot.recreated", level, fix+" This notice disappears after four minutes.", "has created a new slot (%s). No item is lost.", reason)
 		}
 	}
 	if s.Stream.Mode == replication.Stopped && !fails(relay.StepStream) {
