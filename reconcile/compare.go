@@ -396,7 +396,8 @@ func (r *Reconciler) logRound(findings []Comparison, confirmed, requests int) {
 		differ++
 		r.config.Logger.Warn("reconcile: the provider's sum differs from weir's",
 			"customer", f.Customer, "meter", f.Meter, "hour", f.Hour.Format(time.RFC3339), "mode", f.Mode,
-			"more", f.Side(), "expected", f.Expected.String(), "found", f.Found.String(), "candidates", len(f.Candidates), "hint", "run weir reconcile")
+			"more", f.Side(), "expected", f.Expected.String(), "found", f.Found.String(), "candidates", len(f.Candidates), "hint", "run weir reconcile",
+			"problem", "drift.hours")
 	}
 	if requests > 0 {
 		r.config.Logger.Info("reconcile: round done", "requests", requests, "buckets", len(findings), "confirmed", confirmed, "differ", differ)

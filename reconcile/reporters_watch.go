@@ -202,7 +202,7 @@ func (r *pass) watchSeries(ctx context.Context, h *handed, w *Watch) error {
 		return nil
 	}
 	r.config.Logger.Error("reconcile: another job still reports after the cutover", "customer", s.Customer, "meter", s.Meter,
-		"hours", len(s.Doubled), "hint", "stop that job, and run weir usage compare")
+		"hours", len(s.Doubled), "hint", "stop that job, and run weir usage compare", "problem", "cutover.two_reporters")
 	known := map[Key]bool{}
 	err = r.sites[:1].drifted(ctx, scope{meter: h.meter, customer: h.customer}, func(d drift) { known[d.Key] = true })
 	for _, d := range s.Doubled {

@@ -61,7 +61,7 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	defer r.mu.Unlock()
 	if found.Incomplete != (machine.Incomplete{}) && r.halves == (HalvesStatus{}) {
 		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
-			"hint", "the triggers of weir.outbox didn't run for them: run weir mend")
+			"hint", "the triggers of weir.outbox didn't run for them: run weir mend", "problem", "lost.unstaged lost.orphaned")
 	}
 	r.halves = HalvesStatus(found.Incomplete)
 	return nil
@@ -100,7 +100,8 @@ func (r *Relay) recount(every time.Duration) job.Job {
 	scan := machine.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
 		f, err := r.auditCounts(ctx)
 		if f.Drift != 0 {
-			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested())
+			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested(),
+				"problem", "counts.drift")
 		} else if err == nil {
 			r.log.Info("state counts audited", "at", f.LSN)
 		}

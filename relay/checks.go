@@ -115,7 +115,8 @@ func (r *Relay) lookForSlots(ctx context.Context) {
 	r.mu.Unlock()
 	for _, s := range found {
 		if !slices.ContainsFunc(known, func(k checkpoint.ForgottenSlot) bool { return k.Name == s.Name }) {
-			r.log.Warn("forgotten slot found, for which the server keeps its log", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
+			r.log.Warn("forgotten slot found, for which the server keeps its log", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix(),
+				"problem", "slot.unused")
 		}
 	}
 }

@@ -74,7 +74,8 @@ func logCleared(log *slog.Logger, done reconcile.Cleared) {
 		log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
 	}
 	if done.Uncertain > 0 {
-		log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor")
+		log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor",
+			"problem", "old")
 	}
 }
 
@@ -89,7 +90,8 @@ func (l *lane) noteClearing(ctx context.Context, failure *atomic.Pointer[string]
 		why := "has old items that wait for the provider's sums, which can't be read: " + l.redacted(err)
 		if failure.Swap(&why) == nil {
 			l.peers.hurry()
-			l.log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true)
+			l.log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true,
+				"problem", "trouble.lane")
 		}
 	}
 }

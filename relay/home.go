@@ -217,7 +217,8 @@ func (h *homeWatch) update(store *machine.Store, status HomeStatus) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if status.Away && h.status != status {
-		h.log.Error("nothing is sent: this database "+status.Kind.String(), "history", status.History, "hint", "the original may be alive: run weir adopt")
+		h.log.Error("nothing is sent: this database "+status.Kind.String(), "history", status.History, "hint", "the original may be alive: run weir adopt",
+			"problem", "trouble.copy")
 	}
 	if h.store != nil && store != nil && h.store.Home() == store.Home() {
 		store = h.store

@@ -36,7 +36,8 @@ func (n *notices) on(e event) {
 	case callJudged:
 		if e.Isolated {
 			n.log.Warn("key isolated, since the provider fails for it", "item", e.items[0].ID, "tenant", e.items[0].TenantKey,
-				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent")
+				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent",
+				"problem", "delayed.failing")
 		}
 		n.pause(e.News, e.probe, e.at)
 	case itemsSettled:
@@ -47,7 +48,8 @@ func (n *notices) on(e event) {
 		}
 	case outcomesLate:
 		n.log.Warn("late outcomes discarded", "items", int(e),
-			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease")
+			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease",
+			"problem", "stale.outcomes")
 	case outcomesLost:
 		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
 	case laneResumed:
@@ -102,7 +104,8 @@ func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
 	if s.items == 0 || now.Sub(s.told) < setbackEvery {
 		return
 	}
-	n.log.Warn("items wait for a person", "state", kind.state, "code", kind.code, "items", s.items, "item", s.last, "hint", "weir show says why, and what to do")
+	n.log.Warn("items wait for a person", "state", kind.state, "code", kind.code, "items", s.items, "item", s.last, "hint", "weir show says why, and what to do",
+		"problem", "reason.items queue.items")
 	s.told, s.items = now, 0
 }
 
@@ -115,7 +118,7 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 	switch {
 	case after.Paused == "":
 		if n.paused && after.Was != "" {
-			n.log.Info("lane resumed", "reason", after.Was)
+			n.log.Info("lane resumed", "reason", after.Was, "problem", "paused.lane")
 			n.paused = false
 		}
 		return
@@ -125,7 +128,8 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 		n.pauses = map[string]time.Time{}
 	}
 	n.pauses[after.Paused], n.paused = now, true
-	n.log.Warn("lane paused", "reason", after.Paused, "code", after.Cause.Code, "detail", after.Cause.Detail, "hint", "its items wait and keep their attempts")
+	n.log.Warn("lane paused", "reason", after.Paused, "code", after.Cause.Code, "detail", after.Cause.Detail, "hint", "its items wait and keep their attempts",
+		"problem", "paused.lane")
 }
 
 // duplicates logs items that the provider had before any relay of this database can have sent them. An identifier
@@ -145,7 +149,8 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 			n.doubled = now
 			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
 				"hint", "if producers use one subject_ref for different items in two databases, only the first is billed: make it unique across them; "+
-					"if a relay runs on a copy of this database, stop it, or give each configuration its own home")
+					"if a relay runs on a copy of this database, stop it, or give each configuration its own home",
+				"problem", "copy.identities")
 		}
 	}
 }

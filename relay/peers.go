@@ -111,7 +111,8 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 	}
 	for _, lane := range unserved {
 		if !slices.Contains(waiting, lane) {
-			p.log.Error("items wait for a lane that no relay has", "lane", lane, "hint", "add the lane to the configuration, or correct the producer's column exporter")
+			p.log.Error("items wait for a lane that no relay has", "lane", lane, "hint", "add the lane to the configuration, or correct the producer's column exporter",
+				"problem", "unserved.lane")
 		}
 	}
 	return nil

@@ -165,7 +165,7 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 		clear(t.said)
 	}
 	t.said[kind] = now
-	log.Error(what, append([]any{"step", step, "error", err, "retrying", true}, pgerr.Attrs(err)...)...)
+	log.Error(what, append([]any{"step", step, "error", err, "retrying", true, "problem", "trouble"}, pgerr.Attrs(err)...)...)
 }
 
 // works records that a step works. While commits don't finish, that proves little, since the step may only have read.
@@ -186,8 +186,13 @@ func (t *troubles) works(log *slog.Logger, lane string, step Step) {
 	if step == StepCommit {
 		maps.DeleteFunc(t.open, func(_ place, other Trouble) bool { return other.worked })
 	}
+	for _, other := range t.open {
+		if kind := pgerr.Kind(known.err); kind != "" && kind == pgerr.Kind(other.err) {
+			return // one line has told of both, and one tells of their end
+		}
+	}
 	if lasted := time.Since(known.Since); lasted > time.Second {
-		log.Info("works again", "step", step, "after", lasted.Round(time.Second))
+		log.Info("works again", "step", step, "after", lasted.Round(time.Second), "problem", "trouble")
 	}
 }
 

@@ -55,7 +55,7 @@ func (s *Stream) enforceLimit(ctx context.Context, c *connection, slot SlotInfo)
 		return slot, err
 	}
 	s.log.Error("replication: slot dropped, since it retained too much log",
-		"retained_bytes", slot.RetainedBytes, "max_retained_wal", s.config.MaxRetainedWAL)
+		"retained_bytes", slot.RetainedBytes, "max_retained_wal", s.config.MaxRetainedWAL, "problem", "slot.stopped")
 	s.recreateFor = ReasonRetainedWAL
 	return SlotInfo{}, nil
 }
@@ -103,7 +103,8 @@ func (s *Stream) recreate(ctx context.Context, c *connection, source Source, slo
 	if reason == ReasonFirst {
 		s.log.Info("replication: creating the slot", "hint", "this waits for all running transactions")
 	} else {
-		s.log.Error("replication: recreating the slot", "reason", reason, "hint", "no item is lost: weir polls meanwhile, and counts the table again")
+		s.log.Error("replication: recreating the slot", "reason", reason, "hint", "no item is lost: weir polls meanwhile, and counts the table again",
+			"problem", "slot.recreated")
 	}
 	if slot.Exists {
 		if err := c.drop(ctx, source.Slot); err != nil {

@@ -102,12 +102,14 @@ func (f *Follower) note(done Result, err error) {
 	switch failed := f.Failing.Swap(err != nil); {
 	case err != nil && (!failed || err.Error() != f.failure):
 		f.failure = err.Error()
-		f.log.Error("the subscription's rows wait", "error", pgerr.Text(err), "hint", "run weir doctor")
+		f.log.Error("the subscription's rows wait", "error", pgerr.Text(err), "hint", "run weir doctor",
+			"problem", "subscription.failing")
 	case err == nil && failed:
-		f.log.Info("the subscription's rows become items again")
+		f.log.Info("the subscription's rows become items again", "problem", "subscription.failing")
 	}
 	if len(done.Held) > 0 {
 		f.log.Warn("rows can't become items, and are held; all others go on", "rows", len(done.Held), "row", done.Held[0].Key,
-			"error", done.Held[0].Error, "hint", "correct the rows or the view; weir subscriptions lists them")
+			"error", done.Held[0].Error, "hint", "correct the rows or the view; weir subscriptions lists them",
+			"problem", "subscription.held")
 	}
 }

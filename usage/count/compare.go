@@ -87,9 +87,10 @@ func (c *Counter) tell(found []Difference, mine func(Difference) bool) {
 		if d.Mode() {
 			level = slog.LevelError
 		}
-		c.log().Log(context.Background(), level, what, "meter", d.Meter, "relay", d.Relay, "difference", d.What, "hint", d.Mend())
+		c.log().Log(context.Background(), level, what, "meter", d.Meter, "relay", d.Relay, "difference", d.What, "hint", d.Mend(),
+			"problem", "meters.differ")
 	}
 	if len(known) > 0 && len(found) == 0 {
-		c.log().Info("all relays agree on the meters again")
+		c.log().Info("all relays agree on the meters again", "problem", "meters.differ")
 	}
 }

@@ -322,13 +322,14 @@ func (c *Counter) note(done Cut, err error, took time.Duration) {
 			c.failingSince = time.Now()
 		}
 		if c.status.Error = err.Error(); was != c.status.Error {
-			c.log().Error("usage isn't counted", "error", err)
+			c.log().Error("usage isn't counted", "error", err, "problem", "trouble.counting usage.source usage.uncounted")
 		}
 		return
 	}
 	c.status.Error = ""
 	if was != "" {
-		c.log().Info("usage is counted again", "after", time.Since(c.failingSince).Round(time.Second))
+		c.log().Info("usage is counted again", "after", time.Since(c.failingSince).Round(time.Second),
+			"problem", "trouble.counting usage.source usage.uncounted")
 	}
 	if done.Locked != "" && done.Locked != c.locker {
 		c.log().Warn("somebody has locked windows, whose usage waits; all other usage is counted", "by", done.Locked, "hint", "end that transaction")
@@ -374,7 +375,8 @@ func (c *Counter) survey(ctx context.Context) {
 	defer c.mu.Unlock()
 	for _, drift := range p.Drift {
 		if !slices.Contains(c.drift, drift) {
-			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", MendDrift)
+			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", MendDrift,
+				"problem", "usage.drift lost.usage")
 		}
 	}
 	c.status.Held, c.status.Open, c.status.Drift, c.status.InDoubt = held, open, len(p.Drift) > 0, p.InDoubt

@@ -174,17 +174,18 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 	switch {
 	case err == nil:
 		if was.Denied != "" || was.Error != "" {
-			r.Logger.Info("billing periods are learnt again")
+			r.Logger.Info("billing periods are learnt again", "problem", "periods.denied periods.failing")
 		}
 		return r.Interval
 	case errors.Is(err, ErrDenied):
 		if s.Denied = err.Error(); was.Denied == "" {
-			r.Logger.Warn("billing periods aren't learnt", "error", err, "hint", MendDenied)
+			r.Logger.Warn("billing periods aren't learnt", "error", err, "hint", MendDenied, "problem", "periods.denied")
 		}
 		return deniedFor * r.Interval
 	}
 	if s.Error, s.Failing = err.Error(), cmp.Or(was.Failing, r.now); was.Error == "" && !errors.Is(err, context.Canceled) {
-		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err)
+		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err,
+			"problem", "periods.failing")
 	}
 	longest := r.Interval
 	if !errors.Is(err, errSpent) { // so that the problem ends soon after its cause

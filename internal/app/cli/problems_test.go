@@ -31,7 +31,8 @@ func watchRelay(c *cli) *watched {
 	w := &watched{cli: c, metrics: freeAddress(c.t), console: freeAddress(c.t)}
 	c.env = append(c.env, "WEIR_HTTP_LISTEN="+w.metrics, "WEIR_HTTP_CONSOLE_LISTEN="+w.console, "WEIR_LOG_FORMAT=json",
 		"WEIR_HTTP_CONSOLE_PROXY_ADDRESSES=127.0.0.1", "WEIR_HTTP_CONSOLE_PROXY_USER_HEADER=X-User",
-		"WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=10s")
+		"WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=10s",
+		"WEIR_LOG_LEVEL=debug") // that of a problem which a part of the relay has logged first
 	ctx, stop := context.WithCancel(c.t.Context())
 	log, done := c.runBeside(ctx)
 	c.t.Cleanup(func() {

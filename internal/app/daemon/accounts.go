@@ -142,14 +142,17 @@ func (s *billingLanes) jobs() (jobs []job.Job) {
 
 // report sets the metrics from a check, and logs what is new.
 func (l *billingLane) report(found []health.Problem, err error) {
-	l.unknown.Store(err != nil)
+	wasUnknown := l.unknown.Swap(err != nil)
 	if err != nil {
-		l.log.Warn(l.provider+" couldn't be asked about the lane's meters; "+l.Uninspected, "error", err)
+		if !wasUnknown {
+			l.log.Warn(l.provider+" couldn't be asked about the lane's meters; "+l.Uninspected, "error", err)
+		}
 		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
 		return
 	}
-	if len(found) == 0 && len(l.latest()) > 0 {
-		l.log.Info(l.provider+" accepts the key, and the meters have no issues", "mode", l.Records.Mode())
+	if len(found) == 0 && (wasUnknown || len(l.latest()) > 0) {
+		l.log.Info(l.provider+" accepts the key, and the meters have no issues", "mode", l.Records.Mode(),
+			"problem", "account")
 	}
 	l.note(found)
 	wrong := len(l.problems())

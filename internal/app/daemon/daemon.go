@@ -44,6 +44,7 @@ func Run(ctx context.Context, with Config) error {
 		log.Warn(warning)
 	}
 	p := &process{Config: with}
+	log = p.logged.logger(log)
 	p.registry = cmp.Or(p.registry, prometheus.NewRegistry())
 	p.registry.MustRegister(metric.Scraped(p.scrape),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -49,7 +49,11 @@ func (d *destination) note(found []health.Problem) {
 		if p.Fix != "" {
 			log = log.With("fix", p.Fix)
 		}
-		log.Log(context.Background(), logLevels[p.Level], p.Text)
+		var attrs []any
+		if p.Broken {
+			attrs = []any{"problem", p.Code}
+		}
+		log.Log(context.Background(), logLevels[p.Level], p.Text, attrs...)
 	}
 	d.found.Store(&found)
 }

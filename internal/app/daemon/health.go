@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,20 +20,16 @@ import (
 type healthWatch struct {
 	read    func(context.Context) (*admin.Overview, error)
 	changes func() int64 // rises whenever items or usage move
-	log     *slog.Logger
+	log     *problemLog
 
 	seen      int64 // changes at the latest look
 	looked    time.Time
-	failed    bool             // the latest look
-	known     []health.Problem // after the latest look that has worked
-	inspected []health.Problem // those of the latest inspection that a look has found
-	logged    map[problemKey]bool
+	failed    bool                             // the latest look
+	known     []health.Problem                 // after the latest look that has worked
+	inspected []health.Problem                 // those of the latest inspection that a look has found
 	open      atomic.Pointer[[]health.Problem] // nil before the first look
 	checked   atomic.Bool                      // a look has worked; set after open
 }
-
-// problemKey tells a problem from others. Its text may change, as with an age or a count.
-type problemKey struct{ code, verdict, lane, meter string }
 
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
@@ -83,7 +78,7 @@ func (w *healthWatch) look(ctx context.Context) error {
 	w.known = open
 	w.open.Store(&open)
 	w.checked.Store(true)
-	w.logNews(ctx, open)
+	w.log.update(ctx, open)
 	return nil
 }
 
@@ -96,34 +91,6 @@ func withEarlier(found, earlier []health.Problem) []health.Problem {
 		}
 	}
 	return all
-}
-
-// logNews logs the problems that have come or gone.
-func (w *healthWatch) logNews(ctx context.Context, open []health.Problem) {
-	now := map[problemKey]bool{}
-	for _, p := range open {
-		key := problemKey{code: p.Code, verdict: p.Verdict(), lane: p.Lane, meter: p.Meter}
-		now[key] = true
-		if w.logged[key] {
-			continue
-		}
-		level := slog.LevelWarn
-		if p.Level == health.Info {
-			level = slog.LevelInfo
-		}
-		w.log.Log(ctx, level, "problem found", "code", p.Code, "doctor", key.verdict, "what", p.Text, "fix", p.More())
-	}
-	gone := map[string]bool{}
-	for key := range w.logged {
-		gone[key.code] = true
-	}
-	for key := range now {
-		delete(gone, key.code)
-	}
-	for code := range gone {
-		w.log.Info("problem gone", "code", code)
-	}
-	w.logged = now
 }
 
 func (w *healthWatch) scrape(s metric.Scrape) {

@@ -14,7 +14,7 @@ import (
 
 func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
 	found := []health.Problem{health.New("payers.view", health.Bad, "", "")}
-	w := &healthWatch{log: slog.New(slog.DiscardHandler)}
+	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
 	for _, step := range []struct {
 		name     string
 		overview admin.Overview
@@ -41,7 +41,7 @@ func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
 }
 
 func TestProblemsAreUncheckedUntilALookWorks(t *testing.T) {
-	w := &healthWatch{log: slog.New(slog.DiscardHandler)}
+	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
 	for _, failure := range []error{io.EOF, nil} {
 		w.read = func(context.Context) (*admin.Overview, error) {
 			return &admin.Overview{Flow: &admin.Flow{}}, failure

@@ -22,14 +22,16 @@ type invoiceKeepers struct {
 	*work
 	keepers []*invoice.Keeper
 
-	carried           bool   // a round has enqueued items
-	measured          string // what invoice.Version was at the latest count
+	carried           bool            // a round has enqueued items
+	measured          string          // what invoice.Version was at the latest count
+	warned            map[string]bool // by lane: the log says that not all invoices are compared
 	lines, incomplete *prometheus.GaugeVec
 }
 
 func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *invoiceKeepers {
 	k := &invoiceKeepers{
-		work: w,
+		work:   w,
+		warned: map[string]bool{},
 		lines: w.metrics.Gauge("invoice_lines",
 			"Metered lines of finalized invoices, and usage without a line, by exporter and result: equal, unsettled, settled, not_compared.",
 			"exporter", "result"),
@@ -106,7 +108,10 @@ func (k *invoiceKeepers) round(ctx context.Context, keeper *invoice.Keeper) erro
 	case out.Failure != nil:
 		return out.Failure
 	case out.Problem != "":
-		k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
+		if !k.warned[keeper.Lane] {
+			k.log.Warn("not all invoices were compared; delivery goes on", "lane", keeper.Lane, "why", out.Problem)
+		}
+		k.warned[keeper.Lane] = true
 		return job.ErrUnfinished
 	}
 	return nil
@@ -128,5 +133,9 @@ func (k *invoiceKeepers) measure(ctx context.Context) {
 			k.lines.WithLabelValues(s.Lane, result).Set(float64(n))
 		}
 		k.incomplete.WithLabelValues(s.Lane).Set(metric.Flag(s.Problem != ""))
+		if s.Problem == "" && k.warned[s.Lane] {
+			delete(k.warned, s.Lane)
+			k.log.Info("all invoices are compared again", "lane", s.Lane)
+		}
 	}
 }

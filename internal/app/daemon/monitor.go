@@ -21,7 +21,8 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 		return monitor.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
 	}
 	auditor := &monitor.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c, Checks: w.with.Checks}
-	watch := &healthWatch{read: admin.Of(w.with.All, w.Database, w.log).Overview, changes: recorder.Changes, log: w.log}
+	watch := &healthWatch{read: admin.Of(w.with.All, w.Database, w.log).Overview, changes: recorder.Changes}
+	watch.log = &problemLog{log: w.log, history: &w.with.logged, database: w.Label}
 	watch.read = w.measureUnbilled(watch.read)
 	var lock sync.Mutex
 	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock, w.outage.recovered))

@@ -35,6 +35,7 @@ func (w *work) followPayers(counter *count.Counter) {
 		w.jobs = append(w.jobs, job.Job{
 			Name:    "payers",
 			Failure: "weir doesn't learn who pays",
+			FoundAs: "payers.view",
 			Code:    job.OverdueCode,
 			Bills:   true,
 			Shared:  true,

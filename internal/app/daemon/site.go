@@ -31,6 +31,7 @@ type process struct {
 	served   sites
 	accounts *billingLanes
 	brokers  brokers
+	logged   logHistory
 	hooks    relay.Hooks
 	servers  walend.Servers
 	beside   crash.Group // what runs beside the relays

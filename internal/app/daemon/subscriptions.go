@@ -66,7 +66,8 @@ func (s *subscriptions) look(ctx context.Context) error {
 	was, now := *s.status.Load(), map[string]subscription.Status{}
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {
-			s.log.Error("the subscription needs a person", "subscription", one.Name, "error", one.Problem)
+			s.log.Error("the subscription needs a person", "subscription", one.Name, "error", one.Problem,
+				"problem", "subscription.failing")
 		}
 	}
 	s.status.Store(&now)

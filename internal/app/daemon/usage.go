@@ -114,7 +114,8 @@ func (u *uncounted) look(ctx context.Context) error {
 		return job.ErrUnfinished // the role need not read usage
 	}
 	if found && !u.found.Load() {
-		u.log.Error("raw usage isn't billed: no relay counts it", "hint", "add usage.meters to the configuration of a relay")
+		u.log.Error("raw usage isn't billed: no relay counts it", "hint", "add usage.meters to the configuration of a relay",
+			"problem", "usage.no_meters")
 	}
 	u.found.Store(found)
 	return nil

@@ -11,6 +11,8 @@ import (
 	"errors"
 	"log/slog"
 	"math"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,6 +31,8 @@ type Job struct {
 	Failure string
 	// Code is that of the problem that the job goes on failing. It is "" if another check reports the failure.
 	Code string
+	// FoundAs is the code under which another check may report the same failure, for the log.
+	FoundAs string
 	// Bills reports that bills depend on the job, so that its problem fails weir doctor after an hour.
 	Bills bool
 	// Shared reports that any relay's run will do. Their failures add up, across restarts, until any of them succeeds.
@@ -196,12 +200,17 @@ func (r *Runner) call(ctx context.Context, j *running) error {
 
 // logNews logs the first of a job's failures, and its recovery.
 func (j *running) logNews(err error) {
+	var problem []any
+	if codes := strings.TrimSpace(j.Code + " " + j.FoundAs); codes != "" {
+		problem = []any{"problem", codes}
+	}
 	switch {
 	case err != nil && j.logged.IsZero():
 		j.logged = time.Now()
-		j.log.Warn(j.Failure, append(pgerr.Attrs(err), "error", err)...)
+		j.log.Warn(j.Failure, slices.Concat(pgerr.Attrs(err), []any{"error", err}, problem)...)
 	case err == nil && !j.logged.IsZero():
-		j.log.Info("a job works again", "was", j.Failure, "after", time.Since(j.logged).Round(time.Second))
+		attrs := []any{"was", j.Failure, "after", time.Since(j.logged).Round(time.Second)}
+		j.log.Info("a job works again", append(attrs, problem...)...)
 		j.logged = time.Time{}
 	}
 }

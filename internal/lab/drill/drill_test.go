@@ -98,6 +98,7 @@ func (d *deployment) suffer(in incident) {
 	d.awaitCalm()
 	d.awaitBill()
 	d.checkFired(in.alerts...)
+	d.checkNoRepeats()
 	d.succeeds(operator, "doctor")
 }
 
@@ -181,6 +182,21 @@ var (
 	endASession = regexp.MustCompile(`end that|ends it|pg_terminate_backend`)
 	complaint   = regexp.MustCompile(`level=(WARN|ERROR).*`)
 )
+
+var partsProblem = regexp.MustCompile(`level=(?:WARN|ERROR).* problem="?([a-z_.]+)`)
+
+// checkNoRepeats checks that no health check has logged a problem after a part of its relay had.
+func (d *deployment) checkNoRepeats() {
+	for i := range d.relays {
+		log := d.log(i)
+		for _, at := range partsProblem.FindAllStringSubmatchIndex(log, -1) {
+			code := log[at[2]:at[3]]
+			if strings.Contains(log[at[1]:], `"problem found" code=`+code) {
+				d.t.Errorf("relay %d has logged %s twice", i, code)
+			}
+		}
+	}
+}
 
 func firstStart(d *deployment) {
 	d.use()
