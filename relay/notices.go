@@ -148,11 +148,20 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		if n.doubled.IsZero() || now.Sub(n.doubled) >= sayAgain {
 			n.doubled = now
 			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
-				"hint", "if producers use one subject_ref for different items in two databases, only the first is billed: make it unique across them; "+
-					"if a relay runs on a copy of this database, stop it, or give each configuration its own home",
-				"problem", "copy.identities")
+				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", "copy.identities")
 		}
 	}
+}
+
+// windowKind is the subject_kind of the items that weir makes from raw usage.
+const windowKind = "window"
+
+// sentElsewhereHint names the cause if weir has made the item's identity. The provider doesn't say who has sent it.
+func sentElsewhereHint(kind string) string {
+	if kind == windowKind {
+		return "the other database counts the same tenant, as a copy does: let only one of them bill it"
+	}
+	return "only the first is billed: look for this item's subject_ref in your other databases, and see weir status"
 }
 
 // sentElsewhere returns how many such items there were since the relay was started.

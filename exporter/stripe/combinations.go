@@ -15,7 +15,7 @@ func (e *Exporter) admitCombination(ctx context.Context, ev *payload.Event) *exp
 	}
 	switch ok, err := e.cfg.Combinations.Reserve(ctx, e.mode, ev, e.cfg.MaxCombinations); {
 	case err != nil:
-		return postpone("combinations_unread", "its dimensions couldn't be recorded: "+err.Error(), 0)
+		return postpone("combinations_unread", err.Error(), 0)
 	case !ok:
 		return quarantine(payload.Problemf("dimension_limit", "%s has %d other combinations of dimensions on meter %q, and Stripe drops further ones",
 			ev.Customer, e.cfg.MaxCombinations, ev.Meter))

@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
@@ -83,9 +84,27 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 func checkCombinations(ctx context.Context, in *Inspection) error {
 	waits, err := machine.Unrecorded(ctx, in.DB)
 	for _, text := range waits {
-		in.Add("combinations.unrecorded", health.Bad, "end the transaction, or correct or drop the constraint or trigger, that keeps weir from writing weir.combinations", "%s", text)
+		in.Add("combinations.unrecorded", health.Bad, combinationsFix(text), "%s", text)
 	}
 	return err
+}
+
+// combinationsFix returns the advice for an item's stored error, of which only the text is left.
+func combinationsFix(failure string) string {
+	_, state, _ := strings.Cut(failure, "(SQLSTATE ")
+	switch {
+	case strings.HasPrefix(state, "42501"):
+		return "have the owner run weir migrate roles, so that relays may write weir.combinations"
+	case strings.HasPrefix(state, "55P03"):
+		return "have an administrator end the transaction that locks weir.combinations, which undoes its work"
+	case strings.HasPrefix(state, "23"):
+		return "have the owner correct or drop this constraint of weir.combinations"
+	case strings.HasPrefix(state, "P0"):
+		return "have the owner correct or drop the trigger on weir.combinations that raises this error"
+	case strings.HasPrefix(state, "57014"), strings.Contains(failure, context.DeadlineExceeded.Error()):
+		return "the write to weir.combinations took too long: pg_stat_activity shows what it waits for"
+	}
+	return "remove the cause of this error; the relay tries again by itself"
 }
 
 // checkUnconfirmable looks for accepted items that their lane's mapping doesn't cover.

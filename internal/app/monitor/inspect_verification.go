@@ -2,11 +2,13 @@ package monitor
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // arrears is what a lane's verification is behind with. Items that wait for their invoice are no arrears.
@@ -57,18 +59,63 @@ func checkVerification(ctx context.Context, in *Inspection) error {
 		case in.Settings.Lanes[a.Lane] == nil:
 		case a.Invoices != nil:
 			add("unverified.invoices_behind", a.Invoices,
-				"remove the cause; if requests are lacking, raise reconcile.read_allowance",
+				invoicesFix(a.Cause),
 				"a wrong bill may go unnoticed, as its invoices haven't all been compared")
 		case !in.Settings.Confirms(a.Lane):
 		case a.Sums != nil:
 			add("unverified.sums_behind", a.Sums,
-				"let weir read the invoices, or raise reconcile.requests_per_hour and reconcile.read_allowance",
+				invoicesFix(a.Cause),
 				"no invoices are compared, and hourly sums don't keep up: items have waited for confirmation")
 		case a.Proofs != nil:
+			fleet, err := ReadFleet(ctx, in.DB)
+			if err != nil {
+				return err
+			}
 			add("unverified.confirmation_behind", a.Proofs,
-				"run weir migrate roles, upgrade all relays, and keep one running until it has caught up",
+				confirmationFix(fleet),
 				"the items of finalized invoices have waited for confirmation")
 		}
 	}
 	return err
+}
+
+// missingPrivilege is in the text of Postgres's error, in any language.
+const missingPrivilege = "(SQLSTATE 42501)"
+
+// invoicesFix returns the advice for the stored text that says why a round of invoices was incomplete.
+func invoicesFix(cause string) string {
+	switch {
+	case cause == "":
+		return "keep a relay running until it has finished its first comparison of invoices"
+	case strings.Contains(cause, "reconcile.read_allowance"):
+		return "raise reconcile.read_allowance, which leaves fewer of the provider's reads for your other programs"
+	case strings.Contains(cause, missingPrivilege):
+		return "have the owner run weir migrate roles"
+	case strings.Contains(cause, "needs the permission"), strings.Contains(cause, reconcile.ErrDenied.Error()):
+		return "give the lane's key this permission; relays notice that by themselves"
+	}
+	return "remove the cause of this error; relays try again by themselves"
+}
+
+// confirmationFix says why relays that compare invoices leave their items unconfirmed.
+func confirmationFix(f Fleet) string {
+	if len(f.Relays) == 0 {
+		return "start a relay, and keep it running until it has caught up"
+	}
+	for _, r := range f.Relays {
+		if r.Report == nil {
+			continue
+		}
+		for _, l := range r.Report.Lanes {
+			if l.Verifying != nil && strings.Contains(l.Verifying.Error, missingPrivilege) {
+				return "relay " + r.Owner + " lacks a privilege: have the owner run weir migrate roles"
+			}
+		}
+	}
+	for _, r := range f.Relays {
+		if first := f.Relays[0]; r.Version != first.Version {
+			return "relays run the versions " + first.Version + " and " + r.Version + ": finish the upgrade"
+		}
+	}
+	return "the relays have a backlog: keep them running until they have caught up"
 }

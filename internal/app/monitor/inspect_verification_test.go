@@ -1,10 +1,15 @@
 package monitor
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/invoice"
 )
 
 // Items that wait for their invoice are no problem, but verification that falls behind is.
@@ -33,6 +38,32 @@ func TestVerificationBehind(t *testing.T) {
 		}
 		if got != step.want {
 			t.Errorf("%s: got %q, want %q", step.update, got, step.want)
+		}
+	}
+}
+
+func TestAdviceNamesOneCause(t *testing.T) {
+	refused := func(state string) string { return (&pgconn.PgError{Code: state}).Error() }
+	old := Relay{Relay: home.Relay{Version: "1"}}
+	denied := Relay{Report: &Report{Lanes: map[string]LaneReport{"stripe": {Verifying: &Verifying{Error: refused("42501")}}}}}
+	cases := []struct{ fix, want string }{
+		{fix: combinationsFix(refused("42501")), want: "migrate roles"},
+		{fix: combinationsFix(refused("55P03")), want: "transaction"},
+		{fix: combinationsFix(refused("23514")), want: "constraint"},
+		{fix: combinationsFix(refused("P0001")), want: "trigger"},
+		{fix: invoicesFix(refused("42501")), want: "migrate roles"},
+		{fix: invoicesFix(invoice.ErrPermission.Error()), want: "permission"},
+		{fix: invoicesFix("reconcile.read_allowance leaves too few requests"), want: "read_allowance"},
+		{fix: confirmationFix(Fleet{}), want: "start a relay"},
+		{fix: confirmationFix(Fleet{Relays: []Relay{old, denied}}), want: "migrate roles"},
+		{fix: confirmationFix(Fleet{Relays: []Relay{old, {}}}), want: "upgrade"},
+		{fix: confirmationFix(Fleet{Relays: []Relay{old}}), want: "backlog"},
+	}
+	for _, c := range cases {
+		for _, other := range cases {
+			if strings.Contains(c.fix, other.want) != (other.want == c.want) {
+				t.Errorf("want only %q, got %q", c.want, c.fix)
+			}
 		}
 	}
 }

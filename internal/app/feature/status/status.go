@@ -135,7 +135,7 @@ func PrintRelay(w kit.Text, r *admin.RelayReport) {
 	for _, l := range r.Lanes {
 		if l.Elsewhere > 0 {
 			w.Say("ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %d items of lane %s before a relay here sent them. "+
-				"If producers use one subject_ref in two databases, make it unique across them. If a relay runs on a copy, stop it, or give each configuration its own home", l.Elsewhere, l.Name)
+				"The relay's log names one of them", l.Elsewhere, l.Name)
 		}
 		for _, k := range l.Longest {
 			w.Say("%s: requests for %s fail (%s, %d times since %s UTC); its items wait, the next attempt is at %s UTC", l.Name,
