@@ -332,7 +332,12 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ if $value }}weir can''t connect to Postgres{{ else }}no relay works in this database{{ end }}, so usage waits'
+          summary: >-
+            {{ with $labels.database }}{{ . }}: {{ end }}
+            {{- if not $value }}no relay works in this database
+            {{- else if printf "weir_database_refusal{database=%q, cause='login'}" $labels.database | query }}Postgres refuses the relays' login
+            {{- else if printf "weir_database_refusal{database=%q, cause='connection_limit'}" $labels.database | query }}Postgres has no connection left for the relays
+            {{- else }}weir can't connect to Postgres{{ end }}, so usage waits
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why, or else the relays'' log. They continue by themselves after the fix.'
 

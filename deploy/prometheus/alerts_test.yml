@@ -663,6 +663,21 @@ tests:
       - {expr: 'count(ALERTS{alertname="WeirDatabaseDown",alertstate="firing"})', eval_time: 12m, exp_samples: [{value: 1}]}
       - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 70m, exp_samples: [{value: 1}]}
 
+  - name: the relays may not log in
+    interval: 1m
+    input_series:
+      - {series: 'weir_database_reachable', values: 0x3}
+      - {series: 'weir_database_refusal{cause="login"}', values: 1x3}
+    alert_rule_test:
+      - alertname: WeirDatabaseDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: Postgres refuses the relays' login, so usage waits
+              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
+              description: "`weir doctor` says why, or else the relays' log. They continue by themselves after the fix."
+
   - name: a lock fails several steps
     interval: 1m
     input_series:

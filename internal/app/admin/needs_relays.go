@@ -20,7 +20,7 @@ func announced(f *Flow) (all []health.Problem) {
 			if r.Report != nil { // it is newer, and has the lane's troubles and its pause
 				waits = r.Report.Lanes[name].OldItems
 			}
-			if waits != "" {
+			if waits != "" && !r.Silent { // a silent relay can't take back what has been fixed since
 				all = append(all, health.New("trouble.lane", health.Bad, "See the relay's log.",
 					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
@@ -97,6 +98,16 @@ func TestAdviceLeavesOutOtherCauses(t *testing.T) {
 	} {
 		if !strings.Contains(c.fix, c.has) || strings.Contains(c.fix, c.lacks) {
 			t.Errorf("want %q without %q, got %q", c.has, c.lacks, c.fix)
+		}
+	}
+}
+
+func TestSilentRelaysLastErrorIsNoProblem(t *testing.T) {
+	said := home.Relay{Lanes: map[string]home.Lane{"stripe": {Waits: "can't send: permission denied"}}}
+	for silent, want := range map[bool]int{false: 1, true: 0} {
+		f := &Flow{Fleet: monitor.Fleet{Relays: []monitor.Relay{{Relay: said, Silent: silent}}}}
+		if got := announced(f); len(got) != want {
+			t.Errorf("silent is %t: got %+v", silent, got)
 		}
 	}
 }

@@ -41,6 +41,7 @@ type outageWatch struct {
 	watching bool // run is running, so held lines will be released
 	held     []heldLine
 	down     bool
+	cause    string    // see refusalCause
 	fix      string    // the advice that the log has for this outage
 	began    time.Time // the latest outage
 	ended    time.Time
@@ -92,13 +93,14 @@ func (w *outageWatch) check(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.down = err != nil
+	w.cause = refusalCause(err)
 	switch {
 	case err != nil && !down:
 		w.began = asked
 		w.fix = pgerr.Fix(err)
 		w.log.Error("weir can't reach Postgres; usage and items wait", "error", pgerr.Text(err),
 			"fix", cmp.Or(w.fix, "check that the server runs; if database.url names a pooler, its log says why it can't connect"))
-	case refusal(err) && pgerr.Fix(err) != w.fix:
+	case (refusal(err) || w.cause != "") && pgerr.Fix(err) != w.fix:
 		w.fix = pgerr.Fix(err) // the server is back, and there is a new cause, such as a wrong password
 		w.log.Error("Postgres refuses weir's connections", append(pgerr.Attrs(err), "error", err)...)
 	case err == nil && down:
@@ -198,7 +200,13 @@ func (w *outageWatch) recovered() bool {
 func (w *outageWatch) scrape(m metric.Scrape) {
 	w.mu.Lock()
 	down := w.down
+	cause := w.cause
 	w.mu.Unlock()
+	refused := m.Series("database_refusal",
+		"1 while Postgres or its pooler refuses the relay's connections, by cause: login, connection_limit.", "cause")
+	if cause != "" {
+		refused(1, cause)
+	}
 	m.Value("database_reachable", metric.Flag(!down),
 		"0 while the relay can't connect to Postgres, or gets no answer from it, else 1.")
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // An outage is two lines of the log, however many parts fail. No other line is lost, and a quiet relay pings nothing.
@@ -59,4 +61,24 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 		log.Info("an older failure ends", "after", time.Hour)
 		aMinuteLater(5, true)
 	})
+}
+
+func TestRefusedLoginIsNamed(t *testing.T) {
+	direct := pgtest.Migrated(t).URL()
+	const barred = "postgres://pg_monitor@127.0.0.1:1/app" // every server has this role, without LOGIN
+	for _, c := range []struct {
+		failure   error
+		url, want string
+	}{
+		{failure: &pgconn.PgError{Code: "28P01"}, url: direct, want: "login"},
+		{failure: &pgconn.PgError{Code: "53300"}, url: direct, want: "connection_limit"},
+		{failure: &pgconn.PgError{Code: "57P03"}, url: direct},
+		{failure: io.EOF, url: barred, want: "login"},
+		{failure: io.EOF, url: "postgres://only_the_poolers@127.0.0.1:1/app"},
+		{url: barred},
+	} {
+		if got := refusalCause(askBehindPooler(t.Context(), c.failure, c.url, direct)); got != c.want {
+			t.Errorf("%v at %s: got %q, want %q", c.failure, c.url, got, c.want)
+		}
+	}
 }

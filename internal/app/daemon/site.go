@@ -87,7 +87,10 @@ func (p *process) openSites() error {
 			continue
 		}
 		s := &site{Database: d, alone: len(labels) <= 1, with: p, accounts: p.accounts.on(d)}
-		ping := func(ctx context.Context) error { return pingDatabase(ctx, d) }
+		ping := func(ctx context.Context) error {
+			urls := d.Settings.Database
+			return askBehindPooler(ctx, pingDatabase(ctx, d), urls.URL.Reveal(), urls.ReplicationURL.Reveal())
+		}
 		s.outage = newOutageWatch(s.accounts.log, ping, s.blocked)
 		s.log = s.outage.logger()
 		s.now.Store(&state{err: errors.New("the relay hasn't reached the database yet")})
