@@ -30,8 +30,9 @@ type Flow struct {
 	// BacklogErr is why the lanes' open items aren't known.
 	BacklogErr error `json:"-"`
 
-	billing provider.Provider // of the lanes that relays run, or else of the settings
-	types   laneTypes
+	billing   provider.Provider // of the lanes that relays run, or else of the settings
+	types     laneTypes
+	mutedRole string // see monitor.MutedRole; only read if all relays have fallen silent
 }
 
 // Lane is a lane that has a relay or items; if no relay runs, also one that is only configured.
@@ -51,6 +52,8 @@ type Lane struct {
 	Delay *Delay `json:"-"`
 	// Configured reports that the settings of whoever looks have the lane.
 	Configured bool `json:"-"`
+	// Muted reports that relays are connected, but lack the privileges to say which lanes they run.
+	Muted bool `json:"-"`
 }
 
 // LaneRelay is a relay of a lane.
@@ -65,6 +68,9 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	f = &Flow{}
 	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
 		return nil, err
+	}
+	if f.fellSilent() {
+		f.mutedRole, _ = monitor.MutedRole(ctx, db) // some servers hide pg_stat_activity, and the rest must still show
 	}
 	name := db.Settings.Replication.Slot
 	slot := db.ownSlot
@@ -128,10 +134,14 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	}
 	for name, l := range sorted.Map(all) {
 		l.Configured = db.Settings.Lanes[name] != nil
+		l.Muted = f.mutedRole != ""
 		f.add(l)
 	}
 	return f, nil
 }
+
+// fellSilent reports whether no relay is heard, although not all have stopped in order.
+func (f *Flow) fellSilent() bool { return !f.Runs() && len(f.Relays)+len(f.Dead) > 0 }
 
 // plus returns a sum, which isn't known if one of its parts isn't.
 func plus(a, b *float64) *float64 {
@@ -225,6 +235,8 @@ func (f *Flow) Provider() string { return cmp.Or(f.billing, provider.Default).Na
 // Standstill says in a few words why the lane's items wait, or is "".
 func (l *Lane) Standstill() string {
 	switch {
+	case l.Muted:
+		return "relays lack privileges"
 	case !l.Runs():
 		return "no relay runs it"
 	case l.HaltedBy != 0:

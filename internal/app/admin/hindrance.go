@@ -44,6 +44,8 @@ func hindrance(r *machine.Record, f *Flow) (lines []string) {
 	}
 	top := command("shows what holds the lane up", "top")
 	switch age := r.Now.Sub(r.InsertedAt); {
+	case f.mutedRole != "":
+		lines = []string{"The relays have lost privileges.", command("lists what is missing", "doctor")}
 	case !f.Runs():
 		lines = []string{"No relay runs. Start one that has the lane " + name + ", and the relay will send it.", command("lists the relays", "status")}
 	case !l.Runs():

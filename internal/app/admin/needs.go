@@ -50,8 +50,16 @@ func openItems(l *Lane, one, many string) string {
 }
 
 func unserved(f *Flow) (all []health.Problem) {
+	if f.mutedRole != "" {
+		return []health.Problem{health.New("trouble.privileges", health.Bad,
+			"Have the owner run `weir migrate roles`; `weir doctor` lists what is missing. The relays then continue by themselves.",
+			"Relays are connected, but their role `%s` has lost privileges, so they can't report. Nothing is lost.", f.mutedRole)}
+	}
 	if !f.Runs() {
 		n := health.Problem{Code: "stopped.relays", Level: health.Bad, Text: "No relay runs. Nothing is lost; nothing is sent either.", Fix: "Start `weir run`: it continues where it stopped."}
+		if f.fellSilent() {
+			n.Fix += " If it still runs, it is cut off from Postgres, and its log says why."
+		}
 		if f.Last != nil {
 			n.Since, n.Fix = &f.Last.At, fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.Fix)
 		}

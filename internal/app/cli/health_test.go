@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -67,4 +69,32 @@ VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs'
 	if len(s.Needs) != 12 || len(s.Unserved) != 1 || !strings.HasPrefix(s.Title, "1 invoice line differs") {
 		t.Errorf("status: got %+v", s)
 	}
+}
+
+func TestRelaysWithoutGrantsAreNotCalledStopped(t *testing.T) {
+	t.Parallel()
+	owner, db := onDatabase(t)
+	operator := operatorOf(t, owner, db)
+	role := db.Name() + "_relay"
+	db.Exec(t, `ALTER ROLE `+role+` LOGIN PASSWORD 'secret'; REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM `+role)
+	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+		VALUES ('a', '1', now() - interval '2 hours', now() - interval '1 hour', '{}')`)
+	needs := func(code string) {
+		t.Helper()
+		var status admin.Status
+		operator.run("status", "--json").json(&status)
+		if len(status.Needs) != 1 || status.Needs[0].Code != code {
+			t.Errorf("want only %s, got %+v", code, status.Needs)
+		}
+	}
+	needs("stopped.relays")
+
+	address, err := url.Parse(db.URL())
+	must(err)
+	address.User = url.UserPassword(role, "secret")
+	must(pgtest.Open(t, address.String(), nil).Ping(t.Context()))
+	needs("trouble.privileges")
+
+	db.Exec(t, `GRANT ALL ON weir.relays TO `+role)
+	needs("stopped.relays")
 }

@@ -52,6 +52,10 @@ var incidents = map[string][]incident{
 		{"the key expires", expiredKey, []string{"WeirLaneUnauthorized"}},
 		{"Stripe answers 503", stripeDown, []string{"WeirProviderDown"}},
 	},
+	"roles": {
+		{"the relays lose all their tables", lostGrants, []string{"WeirBlocked"}},
+		{"the relays may not log in", refusedLogin, []string{"WeirDatabaseDown"}},
+	},
 	"postgres": {
 		{"Postgres is down", postgresDown, []string{"WeirDatabaseDown"}},
 		{"an operator runs doctor, also while the relays lack a privilege", operatorsDoctor, []string{"WeirBlocked"}},
@@ -306,6 +310,30 @@ func operatorsDoctor(d *deployment) {
 		d.t.Errorf("doctor says: %s", what)
 	}
 	d.succeeds(owner, d.runbookCommand(alert, "migrate roles")...)
+}
+
+func lostGrants(d *deployment) {
+	const alert = "WeirBlocked"
+	d.exec(owner, `REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM weir_relay`)
+	d.use()
+	d.awaitAlert(alert, "page", "missing_privilege")
+	d.awaitNeed(alert, "trouble.privileges")
+	d.doctorFails(alert, "privileges")
+	d.succeeds(owner, d.runbookCommand(alert, "migrate roles")...)
+}
+
+func refusedLogin(d *deployment) {
+	const alert = "WeirDatabaseDown"
+	d.execAt(d.server.URL("app"), `ALTER ROLE weir_relay NOLOGIN`,
+		`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'weir_relay'`)
+	d.use()
+	d.awaitAlert(alert, "page", "login")
+	said, _ := d.weir(operator, d.runbookCommand(alert, "doctor")...)
+	const fix = `ALTER ROLE "weir_relay" LOGIN`
+	if !strings.Contains(said, fix) || strings.Contains(said, "permission denied") {
+		d.t.Errorf("doctor says:\n%s", said)
+	}
+	d.exec(owner, fix)
 }
 
 func lockedTable(d *deployment) {

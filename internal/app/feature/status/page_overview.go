@@ -119,7 +119,7 @@ func (p *overviewPage) Gates() (all []gate) {
 			g.Words += ", tried " + web.Plural(sum.Probes, "time")
 		}
 		if !l.Runs() {
-			g.Words += "; no relay runs it"
+			g.Words += "; " + l.Standstill()
 		}
 		all = append(all, g)
 	}
