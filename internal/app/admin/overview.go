@@ -137,6 +137,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoic
 	}
 	others, othersErr := db.problemParts(ctx, o.Needs)
 	o.Usage = unbilled.Add(append(parts, others...))
+	db.nameTenants(ctx, o.Usage)
 	o.UsageErr = cmp.Or(tablesErr, itemsErr, othersErr)
 	if len(o.Usage) == 0 && o.Err() != nil {
 		o.Usage = nil

@@ -89,6 +89,27 @@ func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (p
 	return parts, nil
 }
 
+// nameTenants adds the tenants' names. If those can't be read, their keys have to do.
+func (db *Database) nameTenants(ctx context.Context, usage unbilled.Usage) {
+	keys := usage.Names()
+	if len(keys) == 0 {
+		return
+	}
+	slices.Sort(keys)
+	known := db.cache.names.Load()
+	if known == nil || time.Since(known.at) > namesFor || !slices.Equal(known.keys, keys) {
+		shared, done := forAllReaders(ctx)
+		defer done()
+		names, err := unbilled.ReadTenantNames(shared, db, keys)
+		if err != nil && !pgerr.Missing(err) {
+			return
+		}
+		known = &knownNames{at: time.Now(), keys: keys, names: names}
+		db.cache.names.Store(known)
+	}
+	usage.SetTenantNames(known.names)
+}
+
 // meterOf returns weir's name for a provider's meter. One that none or several of weir's meters feed keeps its own.
 func (db *Database) meterOf(event string) string {
 	var names []string

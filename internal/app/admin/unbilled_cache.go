@@ -12,6 +12,7 @@ import (
 // unbilledCache keeps what is too costly to read for each overview, which pages ask for every few seconds.
 type unbilledCache struct {
 	items      atomic.Pointer[itemSums]
+	names      atomic.Pointer[knownNames]
 	inspection atomic.Pointer[ownInspection]
 }
 
@@ -20,6 +21,15 @@ type itemSums struct {
 	queue string
 	items []unbilled.Items
 }
+
+// knownNames holds for namesFor, while the same tenants have unbilled usage.
+type knownNames struct {
+	at    time.Time
+	keys  []string
+	names unbilled.TenantNames
+}
+
+const namesFor = 10 * time.Minute
 
 type ownInspection struct {
 	at       time.Time

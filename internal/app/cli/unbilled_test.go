@@ -93,5 +93,8 @@ func TestUnbilledUsageCoversEveryStage(t *testing.T) {
 		  FROM unnest('{70,7}'::int[]) n`)
 	s.showsUnbilled("queue", "held.no_customer <b>new 1,250", "invoice.differs cus_1 7", "items.quarantined odd 77",
 		"usage.drift known 25", "held.unknown_meter known 9")
+	s.db.Exec(t, `UPDATE weir.customers SET tenant_name = 'Acme' WHERE tenant_key = 'known';
+		INSERT INTO weir.customers (tenant_key, customer, tenant_name) VALUES ('first', 'cus_1', 'Shop')`)
+	s.run("queue").wants(exitOK, "known (Acme)", "cus_1 (Shop)")
 	s.showsUnbilled("explain cus_known", "usage.drift known 25", "held.unknown_meter known 9")
 }

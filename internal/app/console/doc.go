@@ -37,7 +37,8 @@
 //   - A page makes about 10 queries, each for at most http.console.query_timeout; its footer says what they took. A
 //     customer's page makes about 20 to 40 in each database, and the queue one more for each kit.Desk.
 //   - While no relay runs, the console makes the relays' quick checks itself: every 15 seconds, and for each customer's
-//     page. It adds up the queue's items whenever they have changed. No footer counts those queries.
+//     page. It adds up the queue's items, and names their tenants, whenever they have changed. No footer counts those
+//     queries.
 //   - It serves 8 pages, 100 live tabs, and 4 previews or actions at once, and 60 previews an hour for each user.
 //   - If a changed users or certificate file is invalid, empty or gone, weir logs that and keeps what it had. To remove
 //     the last user, put # before their line.

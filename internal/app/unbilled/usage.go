@@ -21,6 +21,8 @@ type Part struct {
 type Share struct {
 	Tenant   string `json:"tenant"`
 	Customer string `json:"customer,omitempty"` // an invoice line has no tenant
+	// TenantName is what people call the tenant, if weir.customers says so.
+	TenantName string `json:"tenant_name,omitempty"`
 	// Anybody reports that weir can't tell whose usage it is, so that any tenant's may be among it.
 	Anybody  bool     `json:"any_tenant,omitempty"`
 	Quantity Quantity `json:"quantity"`
@@ -39,6 +41,14 @@ func (s Share) Who() string {
 		return "(any tenant)"
 	}
 	return cmp.Or(s.Name(), "(no tenant)")
+}
+
+// label returns Who with the tenant's name, as in "42 (Acme)".
+func (s Share) label() string {
+	if s.TenantName == "" {
+		return s.Who()
+	}
+	return s.Who() + " (" + s.TenantName + ")"
 }
 
 // Sum is the usage of one meter that is unbilled for one reason.
@@ -229,7 +239,7 @@ func (u Usage) Lines(mostTenants int) (lines []Line) {
 		var rest Share
 		for i, share := range sum.Shares {
 			if i < mostTenants {
-				add(share.Who(), share)
+				add(share.label(), share)
 			} else {
 				rest.add(share)
 			}
