@@ -118,13 +118,13 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 // addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
 func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoice.Stored) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
-	items, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
-	parts := slices.Concat(items, db.invoiceParts(lines, o.Invoices))
+	parts, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {
 		for _, h := range o.Safety.Held {
 			parts = append(parts, heldParts(h)...)
 		}
 	}
+	parts = append(parts, db.invoiceParts(lines, o.Invoices, parts)...)
 	var problems []health.Problem
 	for _, b := range backlogs {
 		p := b.Problem()

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/invoice"
 )
 
 // inspectForRelays returns the problems that leave usage unbilled, while no relay looks for them.
@@ -122,22 +121,6 @@ func (db *Database) meterOf(event string) string {
 		return names[0]
 	}
 	return event
-}
-
-// invoiceParts returns what the lines lack that wait for a person.
-func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes) (parts []unbilled.Part) {
-	const why = "An invoice line differs from the usage"
-	for i, l := range lines {
-		for _, b := range wrongBills(lines[i : i+1]) {
-			share := unbilled.Share{Customer: l.Customer, Quantity: unbilled.QuantityOf(b.lacks.String()), Rows: 1}
-			reason := "invoice." + string(b.fault)
-			parts = append(parts, unbilled.Part{Meter: db.meterOf(l.Meter), Reason: reason, Why: why, Share: share})
-		}
-	}
-	if len(parts) < lanes.Total().Unsettled {
-		parts = append(parts, unbilled.Part{Reason: "invoice." + otherDifference, Why: why, Share: unbilled.UnknownRest})
-	}
-	return parts
 }
 
 // kindsWithParts are the kinds of problems whose usage is read from its own table.

@@ -13,5 +13,6 @@
 //
 //   - An amount that weir doesn't know is never 0. Neither are the rows beyond the limit of a read: they are a Part of
 //     unknown amount.
+//   - Usage that an invoice line lacks since its item or window waits for a person counts only for that item or window.
 //   - One tenant's refund doesn't cancel another tenant's usage.
 package unbilled

@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/invoice"
+)
+
+// invoiceParts returns what the lines lack that wait for a person, without the usage that the earlier parts have.
+// If a line lacks 100, of which 70 are a quarantined item's, its part is 30.
+func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes, earlier []unbilled.Part) (parts []unbilled.Part) {
+	const why = "An invoice line differs from the usage"
+	listed := listedIn(earlier)
+	read := 0
+	for i, l := range lines {
+		for _, b := range wrongBills(lines[i : i+1]) {
+			read++
+			meter := db.meterOf(l.Meter)
+			lacks := b.lacks
+			for _, c := range l.Causes {
+				amount := overlap(lacks, c.Quantity.Neg())
+				if !inOtherQueue(c, db.Settings.Label()) {
+					amount = listed.take(meter, c.Code, l.Line, amount)
+				}
+				lacks = lacks.Sub(amount)
+			}
+			if lacks.IsZero() && !b.lacks.IsZero() {
+				continue
+			}
+			share := unbilled.Share{Customer: l.Customer, Quantity: unbilled.QuantityOf(lacks.String()), Rows: 1}
+			parts = append(parts, unbilled.Part{Meter: meter, Reason: "invoice." + string(b.fault), Why: why, Share: share})
+		}
+	}
+	if read < lanes.Total().Unsettled {
+		parts = append(parts, unbilled.Part{Reason: "invoice." + otherDifference, Why: why, Share: unbilled.UnknownRest})
+	}
+	return parts
+}
+
+// inOtherQueue reports whether the items of a cause wait for a person in other databases, which list their usage.
+func inOtherQueue(c invoice.Cause, own string) bool {
+	waits := c.Code == invoice.Quarantined || c.Code == invoice.Rejected || c.Code == invoice.Uncertain
+	return waits && len(c.Databases) > 0 && !slices.Contains(c.Databases, own)
+}
+
+// listedUsage is the usage of items and held windows that no invoice line has been matched with yet.
+type listedUsage map[listedKey]decimal.Decimal
+
+type listedKey struct {
+	meter    string
+	cause    invoice.Code // an item's state, or invoice.Held
+	customer string       // "" if only the tenant is known
+}
+
+func listedIn(parts []unbilled.Part) listedUsage {
+	listed := listedUsage{}
+	for _, p := range parts {
+		key := listedKey{meter: p.Meter, cause: invoice.Held, customer: p.Customer}
+		if state, isItem := strings.CutPrefix(p.Reason, "items."); isItem {
+			key.cause = invoice.Code(state)
+		}
+		listed[key] = listed[key].Add(p.Quantity.Amount).Sub(p.Quantity.Refund)
+	}
+	return listed
+}
+
+// take removes up to an amount of the usage that a line may lack for a cause, and returns how much that was.
+func (u listedUsage) take(meter string, cause invoice.Code, l invoice.Line, most decimal.Decimal) (taken decimal.Decimal) {
+	for _, customer := range slices.Concat([]string{l.Customer}, l.Aliases, []string{""}) {
+		key := listedKey{meter: meter, cause: cause, customer: customer}
+		amount := overlap(u[key], most.Sub(taken))
+		u[key] = u[key].Sub(amount)
+		taken = taken.Add(amount)
+	}
+	return taken
+}
+
+// overlap returns the amount that is nearer to 0, or 0 if one is usage and the other a refund.
+func overlap(a, b decimal.Decimal) decimal.Decimal {
+	if a.Sign() != b.Sign() {
+		return decimal.Zero
+	}
+	if a.IsNegative() {
+		return decimal.Max(a, b)
+	}
+	return decimal.Min(a, b)
+}
