@@ -35,13 +35,13 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	g, rest := queue.Groups[0], queue.Groups[1:]
 	largest := health.Problem{Code: "reason.items", Since: &g.Oldest, Fix: g.Mend + ".",
 		Text: fmt.Sprintf("%s %s: %s (`%s`).", agreeing(g.Items, "item is", "items are"), g.State, g.Words, g.Code)}
-	add(g.exemplify(largest, g.Items), g.State == machine.Uncertain, g)
+	add(g.exemplify(largest, g.Items), g.mayBeBilled(), g)
 	if len(rest) == 0 {
 		return all
 	}
 	var uncertain int64
 	for _, g := range rest {
-		if g.State == machine.Uncertain {
+		if g.mayBeBilled() {
 			uncertain += g.Items
 		}
 	}
@@ -54,6 +54,9 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	add(example.exemplify(n, queue.Items-g.Items), uncertain > 0, rest...)
 	return all
 }
+
+// mayBeBilled reports whether the group's items are uncertain, and no messages.
+func (g Group) mayBeBilled() bool { return g.State == machine.Uncertain && g.Fate != Delivered }
 
 // exemplify names the group's first item in a problem of so many items. Only a single item's value is the amount.
 func (g Group) exemplify(p health.Problem, items int64) health.Problem {
