@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
@@ -182,6 +183,18 @@ type Group struct {
 // Filter selects the group's items.
 func (g Group) Filter() machine.Filter {
 	return machine.Filter{Attention: true, States: []machine.State{g.State}, Reasons: []string{g.Code}}
+}
+
+// Command returns the command that previews what the group's Mend advises.
+func (g Group) Command() string {
+	selection := " --state " + string(g.State) + " --reason-code " + sanitize.Argument(g.Code)
+	switch {
+	case g.Fate == Delivered && g.Mend == mendPayload:
+		return "weir replace" + selection + " --payload '…'"
+	case g.Fate == Delivered && g.State == machine.Uncertain:
+		return "weir recover" + selection + " --as pending"
+	}
+	return "weir " + g.Act + selection
 }
 
 // Queue counts the items that wait for a person, by reason.

@@ -95,7 +95,9 @@ func TestMessagesPage(t *testing.T) {
 		return db.Pool().QueryRow(t.Context(), `SELECT id FROM weir.deliveries WHERE state = 'quarantined'`).Scan(&id)
 	})
 	said := c.run("show", arg(id)).wants(exitOK, "header_reserved", `the header "Host"`).stdout
-	c.yes("replace", arg(id), "--payload", `{"weir_headers": {"Correlation-Id": "c-20"}}`, "--reason", "renamed").wants(exitOK)
+	const advised = "replace --state quarantined --reason-code header_reserved --payload"
+	c.run("queue").wants(exitOK, advised)
+	c.yes(append(strings.Fields(advised), `{"weir_headers": {"Correlation-Id": "c-20"}}`, "--reason", "renamed")...).wants(exitOK)
 	arrives("c-20", long)
 
 	said += c.run("config", "show", "--set", "lanes.events.webhook.secret_headers_file=",
@@ -142,7 +144,7 @@ SELECT 't' || n, 'm', 'events', 'test', '1', jsonb_build_object('slow', n > 3) F
 		if said := c.run("replace", "--tenant", "t1").stdout; strings.Contains(said, "uncertain") {
 			t.Errorf("the preview names other tenants' messages:\n%s", said)
 		}
-		said := c.run("queue").stdout + c.run("show", "4").stdout
+		said := c.run("queue").wants(exitOK, "--reason-code http_409 --as pending").stdout + c.run("show", "4").stdout
 		said += c.run("replace", "4").wants(exitFindings, "weir recover 4 --as pending").stdout
 		named := fmt.Sprintf("%d uncertain messages (4, 5", uncertain)
 		preview := c.run("replace", "--reason-code", "http_400").wants(exitOK, "Would replace 3 items", named, "may have arrived").stdout
@@ -159,7 +161,7 @@ SELECT 't' || n, 'm', 'events', 'test', '1', jsonb_build_object('slow', n > 3) F
 			t.Errorf("%d of %d messages have arrived", got, 3+uncertain)
 		}
 		said = strings.ReplaceAll(said+preview+second, "--may-bill-twice", "")
-		if word := regexp.MustCompile(`bill|Stripe|sums`).FindString(said); word != "" {
+		if word := regexp.MustCompile(`bill|Stripe|sums|METER`).FindString(said); word != "" {
 			t.Errorf("the advice says %q:\n%s", word, said)
 		}
 	}

@@ -85,12 +85,20 @@ func printCautions(w kit.Text, items []admin.Result) {
 // PrintEffects shows what moves, what was checked, and whose usage it is.
 func PrintEffects(w kit.Text, p *admin.Preview) {
 	t := w.Table("LANE", "NOW", "THEN", "ITEMS", "METER", "VALUE")
+	metered := !p.Messages || slices.ContainsFunc(p.Moves, func(m admin.Move) bool { return m.Meter != "" })
+	if !metered {
+		t = w.Table("LANE", "NOW", "THEN", "ITEMS")
+	}
 	for _, m := range p.Moves {
 		then := string(m.To)
 		if p.Action == admin.Resend.Name {
 			then = "replaced"
 		}
-		t.Row(m.Lane, m.From, then, m.Items, m.Meter, m.Value)
+		if metered {
+			t.Row(m.Lane, m.From, then, m.Items, m.Meter, m.Value)
+		} else {
+			t.Row(m.Lane, m.From, then, m.Items)
+		}
 	}
 	printFirst(w, "\n", t)
 	t = w.Table()

@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -56,8 +55,7 @@ func printQueue(w kit.Text, q *admin.Todo, now time.Time) {
 		w.Say("\n%s: %s\n  %s", p.Code, p.Text, p.More())
 	}
 	for _, g := range q.Groups {
-		code := g.Code
-		w.Say("\n%s: %d %s in %s, the oldest enqueued %s ago\n  %s. %s.\n  weir %s --state %s --reason-code %s",
-			code, g.Items, g.State, strings.Join(g.Lanes, ", "), units.Age(now.Sub(g.Oldest)), g.Words, g.Mend, g.Act, g.State, sanitize.Argument(code))
+		w.Say("\n%s: %d %s in %s, the oldest enqueued %s ago\n  %s. %s.\n  %s",
+			g.Code, g.Items, g.State, strings.Join(g.Lanes, ", "), units.Age(now.Sub(g.Oldest)), g.Words, g.Mend, g.Command())
 	}
 }
