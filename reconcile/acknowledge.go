@@ -56,7 +56,7 @@ func (f *Comparison) Acknowledgeable() error {
 	// Otherwise an uncertain item's usage would count as explained: the sum would prove that the item never arrived,
 	// and weir would send it again.
 	if n := len(f.Doubts); n > 0 {
-		return fmt.Errorf("acknowledge: %d uncertain items of this hour may be the provider's surplus: settle them first", n)
+		return fmt.Errorf("acknowledge: %d uncertain items of this hour may be the provider's surplus: resolve them first", n)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func (b *oldBucket) judge(formula Formula, found decimal.Decimal) (v Verdict, wh
 	why = fmt.Sprintf("the provider has %s, and weir has sent %s", found, expected)
 	switch {
 	case open.cancels:
-		return CannotTell, why + "; a cancellation isn't settled", b.moving
+		return CannotTell, why + "; a cancellation has no outcome yet", b.moving
 	case surplus.IsZero() && open.n == 0:
 		return NotCounted, "", false
 	case rising && found.IsZero() && !expected.IsNegative():

@@ -34,7 +34,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 func newMetrics(set *metric.Set) *Metrics {
 	return &Metrics{
 		drift:            set.Gauge("reconcile_drift_hours", "Hours of a customer's usage on a meter in which the provider's sum differs from weir's, by exporter and by the side that has more: provider, weir, or unclear.", "exporter", "side"),
-		reportedFailures: set.Gauge("reconcile_reported_failures", "Failures that the provider has reported and that aren't settled yet, by exporter.", "exporter"),
+		reportedFailures: set.Gauge("reconcile_reported_failures", "Failures that the provider has reported and that aren't resolved yet, by exporter.", "exporter"),
 		unreadable:       set.Gauge("reconcile_unreadable_items", "Accepted items that can't be confirmed because the lane's current configuration would not send them, by exporter.", "exporter"),
 		cutovers:         set.Gauge("reconcile_cutover_findings", "What the comparison with other reporters has found, by exporter and finding: doubled_hours (another job reports after a cutover), differing_series (in shadow mode, up to 20), unlike_databases (with other cutovers than the first), unseen_series (not sampled yet).", "exporter", "finding"),
 		confirmed:        set.Counter("reconcile_confirmed_items_total", "Items confirmed by the provider's sums, by exporter.", "exporter"),

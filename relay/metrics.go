@@ -51,8 +51,8 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		deliveries:   counter("deliveries_total", "Outcomes of attempts to deliver an item, by exporter and outcome: accepted, retry, uncertain, rejected, quarantined.", "exporter", "outcome"),
 		codes:        counter("outcome_codes_total", "Outcomes of attempts that have a code, as in last_error, by exporter, outcome and code. Codes that the exporter doesn't list count as other.", "exporter", "outcome", "code"),
 		duration:     histogram("delivery_duration_seconds", "Seconds that one call to the provider took, by exporter.", latencies, "exporter"),
-		settled:      counter("settled_items_total", "Items settled, by exporter and by the state that they moved to.", "exporter", "state"),
-		stale:        counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or settled, by exporter.", "exporter"),
+		settled:      counter("settled_items_total", "Items whose outcome was saved, by exporter and by the state that they moved to.", "exporter", "state"),
+		stale:        counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or finished, by exporter.", "exporter"),
 		rateWait:     counter("rate_limit_wait_seconds_total", "Seconds that the lane has waited for its own rate limit, by exporter.", "exporter"),
 	}
 	return m, all.Register(reg)

@@ -48,7 +48,7 @@ func (n *notices) on(e event) {
 		}
 	case outcomesLate:
 		n.log.Warn("late outcomes discarded", "items", int(e),
-			"hint", "their items were claimed again or settled since; if this happens often, lengthen the lease",
+			"hint", "their items were claimed again or finished since; if this happens often, lengthen the lease",
 			"problem", "stale.outcomes")
 	case outcomesLost:
 		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")

@@ -101,7 +101,7 @@ func New(c Config) (*Relay, error) {
 type UnsettledError struct{ Items int64 }
 
 func (e *UnsettledError) Error() string {
-	return fmt.Sprintf("relay: stopped with %d items unsettled: they are sent again, under the same identifiers, after their leases have expired", e.Items)
+	return fmt.Sprintf("relay: stopped without saving the outcomes of %d items: they are sent again, under the same identifiers, after their leases have expired", e.Items)
 }
 
 // HalvesStatus has the numbers of items that lack one of their two rows, as of the last comparison of all items.

@@ -186,7 +186,7 @@ func (r *Relay) Health() error {
 	}
 	for _, l := range r.lanes {
 		if s := l.status(); s.Stuck(time.Now()) {
-			return fmt.Errorf("lane %s has made no progress for %v, with %d items ready, %d claimed and %d unsettled: see the log; the database may be unreachable",
+			return fmt.Errorf("lane %s has made no progress for %v, with %d items ready, %d claimed and %d outcomes unsaved: see the log; the database may be unreachable",
 				s.Name, time.Since(s.Progress).Round(time.Second), s.Ready, s.Held, s.Unsettled)
 		}
 	}

@@ -561,7 +561,7 @@ groups:
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the rows of raw usage differ from what was counted'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusagedrifts
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says where. A partition that differs stays until this is settled.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says where. A partition that differs stays until this is resolved.'
 
       - alert: WeirUsageInDoubt
         expr: |

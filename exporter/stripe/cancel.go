@@ -78,7 +78,7 @@ func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identi
 	case machine.Rejected, machine.Quarantined:
 		return 0, quarantine(payload.Problemf("original_ineligible", "%s is %s: there is nothing to correct", identifier, o.State))
 	case machine.Uncertain:
-		return 0, postpone("original_uncertain", "waits until a person has settled "+identifier, uncertainDelay)
+		return 0, postpone("original_uncertain", "waits until a person has resolved "+identifier, uncertainDelay)
 	}
-	return 0, postpone("original_open", "waits until "+identifier+" is settled", 0)
+	return 0, postpone("original_open", "waits until "+identifier+" has an outcome", 0)
 }

@@ -158,7 +158,7 @@ func standstills(f *Flow) (all []health.Problem) {
 		case l.HaltedBy != 0:
 			all = append(all, health.Problem{Code: "halted.lane", Level: health.Warn, Broken: true, Item: l.HaltedBy, By: l.Closes,
 				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
-				Fix:  "The lane keeps its order, and continues when that item is settled."}.In(l.Lane))
+				Fix:  "The lane keeps its order, and continues when that item is resolved."}.In(l.Lane))
 		case l.Paused != nil:
 			all = append(all, pausedLane(f, l))
 		case l.Delay != nil:

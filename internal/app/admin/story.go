@@ -148,7 +148,7 @@ func resent(steps []Step) string {
 	first := sends[0].Attempt
 	why := fmt.Sprintf("attempt %d ended with %s, which doesn't say whether it arrived", first.Number, cmp.Or(first.Code, "an error"))
 	if !first.TakenOverAt.IsZero() {
-		why = fmt.Sprintf("the lease of %s expired before it had settled attempt %d", first.Relay, first.Number)
+		why = fmt.Sprintf("the lease of %s expired before it had saved the outcome of attempt %d", first.Relay, first.Number)
 	}
 	for _, s := range steps {
 		if o := s.Operation; o != nil && o.FromState == string(machine.Uncertain) && o.ToState == string(machine.Pending) {

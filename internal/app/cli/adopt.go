@@ -32,7 +32,7 @@ copy: run the command that weir adopt prints. HISTORY is the id of this copy.
 The original may have sent items that the copy shows as unsent, or that the copy lacks and you
 enqueue again. weir resends recent items, since Stripe ignores a repeated identifier for 24
 hours. It sends older items only if Stripe's sums lack them. Otherwise they become uncertain,
-and you settle them with weir recover.
+and you resolve them with weir recover.
 
 With --lane, show where a lane has sent live items so far, and where this configuration would
 send them. If the two differ, the relay sends nothing in that lane. To move the lane, run
@@ -89,7 +89,7 @@ func adopt(ctx context.Context, a *kit.App) error {
 	w := a.Result(h)
 	if h.Adopted {
 		w.Say("%s adopted this database. Relays start to send from it within seconds.\n"+
-			"Items that the original may have sent too long ago may become uncertain: settle them with weir recover.", a.Action.By.Actor)
+			"Items that the original may have sent too long ago may become uncertain: resolve them with weir recover.", a.Action.By.Actor)
 		return nil
 	}
 	w.Say("This database %s.\n\nhistory here   %s\nhistory known  %s", h.Kind, h.History, h.Known)

@@ -25,7 +25,7 @@ func doctorCommand() *kit.Command {
 		Use:   "doctor",
 		Short: "Check the server, schema, slot, privileges and lanes",
 		Long: `Check everything that weir needs, mostly by trying it. doctor connects as the relay does. In a
-transaction that it rolls back, it enqueues an item, claims it and settles it. It streams from a
+transaction that it rolls back, it enqueues an item, claims it and saves outcomes. It streams from a
 temporary slot, and contacts each lane's destination: at a billing provider, it checks the key and meters.
 In an operator's or a reader's role, it reads the privileges of the relays' role instead of trying them.
 With several databases it checks all, and compares them, unless --database picks one.

@@ -146,7 +146,7 @@ func TestMetronomeSearch(t *testing.T) {
 	m.sandbox.Refuse(0, metronome.Ingest)
 
 	m.sandbox.Refuse(http.StatusTooManyRequests, metronome.Search)
-	m.run("recover").wants(exitOK, "can't settle 2 items", "a request to Metronome failed")
+	m.run("recover").wants(exitOK, "can't resolve 2 items", "a request to Metronome failed")
 	m.sandbox.Refuse(0, metronome.Search)
 	var preview *result
 	pgtest.Eventually(t, time.Minute, func() bool { // once reconcile.grace is over

@@ -88,7 +88,7 @@ type Lane struct {
 	// Which items wait for which. best_effort: none. per_key: an item waits for earlier ones with the same source and
 	// order_key. per_source: it waits for earlier ones of the same source. stop_the_line: the whole lane sends one item at a
 	// time, whatever the keys. If an item that was tried is uncertain, rejected or quarantined, the lane stops until a person
-	// has settled it.
+	// has resolved it.
 	Order machine.Order `yaml:"order" oneof:"best_effort per_key per_source stop_the_line"`
 	// How long after its first attempt weir may send an item of this lane again. Defaults to policy.horizon. Set it if what
 	// the lane sends to remembers identifiers for another time.
@@ -99,7 +99,7 @@ type Lane struct {
 	// Which items the relay removes when they are older than keep. confirmed: those that the provider's sums have confirmed.
 	// accepted: also accepted and abandoned ones, for lanes in which nothing confirms. never: none.
 	Remove string `yaml:"remove" oneof:"confirmed accepted never"`
-	// How long an item stays after it was settled. At least 36 days for Stripe and Metronome.
+	// How long an item stays after it has finished. At least 36 days for Stripe and Metronome.
 	Keep time.Duration `yaml:"keep"`
 	// Settings are those of the section that Type names.
 	Settings exporter.Settings
@@ -113,7 +113,7 @@ type Usage struct {
 	// has proved that they are counted.
 	Keep time.Duration `yaml:"keep"`
 	// How long weir.windows keeps the totals of each window after its end, at least 864h (36 days). weir removes only windows
-	// whose items are settled, and what they contained stays in the audit.
+	// whose items are finished, and what they contained stays in the audit.
 	KeepWindows time.Duration `yaml:"keep_windows"`
 	// The age at which a window's confirmed items are merged into its last one, to save disk: at least 864h (36 days),
 	// or 0 for never. Their times and values stay.
@@ -139,7 +139,7 @@ type Usage struct {
 // Unbilled says what the standing policy does with usage that the application may have told Stripe to drop.
 type Unbilled struct {
 	// What relays do with the usage of a price that was changed or removed without proration: waive it, carry it if it
-	// costs no more, or ask you. Unset, they waive up to write_off_up_to, and ask about more.
+	// costs no more, or ask you. Unset, they write off up to write_off_up_to, and ask about more.
 	Unprorated string `yaml:"unprorated"`
 	// The same for the usage of a subscription that was cancelled without a last invoice.
 	Uninvoiced string `yaml:"uninvoiced"`

@@ -174,7 +174,7 @@ func usageMetrics(status func() count.Status) metric.Scraped {
 		known.Value("usage_held_windows", float64(s.Held),
 			"Windows that aren't billed for a reason that a person can fix. weir usage status says which.")
 		known.Value("usage_items_in_doubt", float64(s.InDoubt),
-			"Items of windows that the destination may have from before a failover, with other values. The provider's sums or a person settle them.")
+			"Items of windows that the destination may have from before a failover, with other values. The provider's sums or a person resolve them.")
 		known.Value("usage_meter_differences", float64(len(s.Differences)),
 			"Meters for which a living relay has other settings than those in force, counted for each relay. weir usage status names them.")
 		known.Value("usage_open_windows", float64(s.Open),

@@ -52,7 +52,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Logger:        log,
 		Hooks:         s.with.hooks,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", s.with.Version) },
-		OnShutdown:    func() { log.Info("stopped: everything sent is settled") },
+		OnShutdown:    func() { log.Info("stopped: all outcomes are saved") },
 	})
 	if err != nil {
 		return nil, err

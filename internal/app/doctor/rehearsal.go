@@ -48,7 +48,7 @@ func (d *Doctor) rehearse(ctx context.Context) {
 		}},
 		{"stage an item", r.stage},
 		{"claim an item", r.claim},
-		{"settle an item", r.settle},
+		{"save an item's outcome", r.settle},
 		{"write the checkpoint", func(ctx context.Context) error { return r.checkpoint(ctx, d.Config.Replication.Slot) }},
 		{"join the other relays", r.join},
 	} {
@@ -60,11 +60,11 @@ func (d *Doctor) rehearse(ctx context.Context) {
 	}
 	switch {
 	case r.item == nil:
-		d.add(rehearsalCheck, Note, "", "the role may claim and settle items; this wasn't tried with one, because it may not enqueue and no item is waiting")
+		d.add(rehearsalCheck, Note, "", "the role may claim items and save their outcomes; this wasn't tried with one, because it may not enqueue and no item is waiting")
 	case r.staged == 0:
-		d.ok(rehearsalCheck, "a waiting item was claimed and settled in every way, and all of that rolled back")
+		d.ok(rehearsalCheck, "a waiting item was claimed and given each outcome, and all of that rolled back")
 	default:
-		d.ok(rehearsalCheck, "an item was enqueued, claimed and settled in every way, and all of that rolled back")
+		d.ok(rehearsalCheck, "an item was enqueued, claimed and given each outcome, and all of that rolled back")
 	}
 }
 

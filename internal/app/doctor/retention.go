@@ -23,7 +23,7 @@ func (d *Doctor) retention(ctx context.Context) {
 		lane, keep := rule.Lane, units.Duration(rule.Keep)
 		choose := "set lanes." + lane + ".remove to accepted or never, after reading docs/retention.md"
 		if d.Config.Confirms(lane) {
-			choose = "run weir reconcile list, and settle the hours that differ"
+			choose = "run weir reconcile list, and resolve the hours that differ"
 		}
 		rule.Keep += retention.SettledWithin + 2*d.Config.Retention.Interval // by then a relay has come by
 		old, err := retention.Count(ctx, machine.NewStore(d.db, d.Config.Policy), rule, oldestChecked)

@@ -164,9 +164,9 @@ var reasons = map[string]reason{
 		},
 	},
 	"reset": {
-		title: "Counters have changed in a doubtful way",
+		title: "Counters may have been reset or corrected",
 		general: cause{
-			what:   "counters have jumped, and the release of weir that set them aside hasn't noted how",
+			what:   "counters have jumped, and the release of weir that saw it hasn't noted how",
 			advice: "Look at the row, and bill the amount only if the tenant's usage has really changed by it.",
 		},
 		causes: map[string]cause{
@@ -266,7 +266,7 @@ func (b Backlog) Why() string {
 				details = append(details, w.Detail)
 			}
 			if w.Example != "" {
-				example = fmt.Sprintf(" (see row `%s`, set aside at %s UTC)", w.Example, w.ExampleAt.UTC().Format(time.DateTime))
+				example = fmt.Sprintf(" (see row `%s`, unbilled since %s UTC)", w.Example, w.ExampleAt.UTC().Format(time.DateTime))
 			}
 		}
 		what := cmp.Or(r.causes[part.Waiting[0].Cause].what, r.general.what, part.Waiting[0].Cause)
@@ -278,7 +278,7 @@ func (b Backlog) Why() string {
 	if !b.SetAside() {
 		return strings.Join(clauses, ", and ") + ", so usage may be unbilled"
 	}
-	return "Usage of the table " + b.Source + " is set aside, since " + strings.Join(clauses, ", and ")
+	return "Usage of the table " + b.Source + " is unbilled, since " + strings.Join(clauses, ", and ")
 }
 
 // Advice says how to repair the causes, or how to decide about them.

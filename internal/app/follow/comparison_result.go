@@ -103,7 +103,7 @@ func (c Comparison) Differs() bool { return len(c.differences()) > 0 }
 
 func (c Comparison) differences() (all []string) {
 	if c.Waiting > 0 {
-		all = append(all, units.Plural(c.Waiting, "change")+" set aside")
+		all = append(all, units.Plural(c.Waiting, "unbilled change"))
 	}
 	if c.Compared() && c.Result.Unpriced != nil {
 		all = append(all, units.Plural(c.Result.Unpriced.Rows, "row")+" without a price")

@@ -47,7 +47,7 @@ func (all *Faults) add(f fault) {
 	case "privileges":
 		fix := "if that role doesn't own the schema weir, " + MigrateUp + ". Otherwise run: " + f.Detail
 		all.Problems = append(all.Problems, health.New("tables.privileges", health.Bad, fix,
-			"%s run as %s, who lacks privileges, so usage is set aside or writes fail", triggers, f.Role))
+			"%s run as %s, who lacks privileges, so usage stays unbilled or writes fail", triggers, f.Role))
 	case "misread":
 		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, "correct that, and "+MigrateUp,
 			"%s don't read what a SELECT reads, so bills may be wrong: %s", triggers, f.Detail))

@@ -28,7 +28,7 @@ type Table struct {
 	// The table, with its schema. Empty: the one in public that has this entry's name.
 	Table string `yaml:"table"`
 	// What the rows are. events (the default): a change is billed at the row's time. counters: it is billed when it
-	// happens, and a fall to almost 0 is set aside. restarting_counters: after a fall, they count from 0.
+	// happens, and a fall to almost 0 waits for your decision. restarting_counters: after a fall, they count from 0.
 	// lifetime_counters: they are never reset, so every fall is a refund.
 	Rows string `yaml:"rows" oneof:"events counters restarting_counters lifetime_counters"`
 	// SQL of the date that a counter's row is for. While it stays the same, every fall is a refund, and a change after

@@ -71,7 +71,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them; if they stay, raise reconcile.read_allowance",
 				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
 		case machine.CodeAlreadyCounted:
-			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then settle them by the sums: "+recoverAll,
+			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,
 				"this database may be a copy: the provider's sums seem to contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
 		default:
 			in.Add("old.unclear", health.Bad, "if no other copy of this database has run, release them all, which may bill twice otherwise: "+recoverAll+" --as pending",

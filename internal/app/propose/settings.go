@@ -112,7 +112,7 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 		set(own, "every", "5m", "send this often, so that a cancellation misses little")
 	}
 	set(own, "carry_forward", "true", "bill usage that missed its invoice on the next one, at no higher cost")
-	set(own, "write_off_up_to", small, "otherwise waive up to this quantity; more needs you")
+	set(own, "write_off_up_to", small, "otherwise write off up to this quantity; more needs you")
 }
 
 // AggregateOf returns what a new meter bills.

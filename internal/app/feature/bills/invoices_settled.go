@@ -12,7 +12,7 @@ func invoicesSettledCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "settled",
 		Short: "Add up by month what was carried forward or written off",
-		Long: `Add up what people and the standing policy have carried forward or written off, by meter and by
+		Long: `Add up what people and the policy have carried forward or written off, by meter and by
 the month of the decision in UTC. The view weir.settlements has each decision.
 
 Carried usage may cost less on its new line, as among a larger plan's included units. Once that

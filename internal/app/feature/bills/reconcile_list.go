@@ -19,7 +19,7 @@ func driftsCommand() *kit.Command {
 		Use:   "list",
 		Short: "List recorded differences, and failures that Stripe has reported",
 		Long: `List the hours in which a provider's sums differed from weir's at the last comparison, and the
-failures that Stripe has reported and nobody has settled. weir status counts these. The list
+failures that Stripe has reported and nobody has resolved. weir status counts these. The list
 covers all lanes, even those that are no longer configured. It doesn't ask a provider.`,
 		On: kit.AllDatabases,
 		Run: func(ctx context.Context, a *kit.App) error {

@@ -170,11 +170,11 @@ func printFindings(a *kit.App, w kit.Text, f *admin.Preview) {
 			units.Plural(f.Ready, "item"), as[machine.Accepted], as[machine.Pending], as[machine.Rejected]))
 	}
 	if undecided := as[machine.None]; undecided > 0 && !billed {
-		w.Say("No sums can settle %s. Look at what has arrived, then use --as.", units.Plural(undecided, "item"))
+		w.Say("No sums can resolve %s. Look at what has arrived, then use --as.", units.Plural(undecided, "item"))
 	} else if undecided > 0 {
-		w.Say("%s's sums can't settle %s yet. WHY says when to try again, or what to look for.", provider, units.Plural(undecided, "item"))
+		w.Say("%s's sums can't resolve %s yet. WHY says when to try again, or what to look for.", provider, units.Plural(undecided, "item"))
 	}
 	if f.Skipped > 0 {
-		w.Say("Skipped %s to %s: settle these items and run it again, or raise --max-requests.", units.Plural(f.Skipped, "request"), provider)
+		w.Say("Skipped %s to %s: resolve these items and run it again, or raise --max-requests.", units.Plural(f.Skipped, "request"), provider)
 	}
 }

@@ -17,8 +17,8 @@ func recoverCommand() *kit.Command {
 	s := &selection{act: admin.Recover}
 	c := &kit.Command{
 		Use:   "recover [ID|IDENTIFIER…] [--as accepted|pending|rejected|confirmed]",
-		Short: "Settle uncertain items, by the provider's records or by your own findings",
-		Long: `Settle uncertain items: those that the provider may or may not have received.
+		Short: "Resolve uncertain items, by the provider's records or by your own findings",
+		Long: `Resolve uncertain items: those that the provider may or may not have received.
 
 Without --as, recover asks the provider for its sum of the hour to which each item belongs. If
 the sum includes all uncertain items of that hour, they are accepted. If it includes none, they
@@ -60,7 +60,7 @@ left, you need --may-bill-twice, which restarts the horizon.`,
 			a.Action.Unseen = a.Action.Unseen && as != ""
 			switch {
 			case atOnce && (as != "" || a.Action.Yes || a.Changed("token")):
-				return action.Inputf("--apply settles what Stripe's sums prove: remove --as, --yes and --token")
+				return action.Inputf("--apply resolves what Stripe's sums prove: remove --as, --yes and --token")
 			case atOnce:
 				a.Action.Yes = true
 				a.Action.Unseen = true
@@ -82,8 +82,8 @@ left, you need --may-bill-twice, which restarts the horizon.`,
 		Run: s.run,
 	}
 	c.IntVar(&s.requests, "max-requests", 1000, "maximum number of requests to the provider for each lane")
-	c.StringVar(&as, "as", "", "`state` to settle the items as: accepted, pending, rejected or confirmed")
-	c.BoolVar(&atOnce, "apply", false, "settle what Stripe's sums prove, without a preview")
+	c.StringVar(&as, "as", "", "`state` to resolve the items as: accepted, pending, rejected or confirmed")
+	c.BoolVar(&atOnce, "apply", false, "resolve what Stripe's sums prove, without a preview")
 	c.Lookup("apply").Hidden = true // of release 77ac999
 	s.flags(c)
 	s.guardFlags(c)

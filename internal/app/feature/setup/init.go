@@ -67,7 +67,7 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.Final, "final", "", "`condition` that a row meets once it is complete; it is added to --where")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
-		"`quantity` to waive if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
+		"`quantity` to write off if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
 	c.StringVar(&given.Unprorated, "unprorated", "",
 		"`choice` for usage that a change without proration drops: waive, carry or ask")
 	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "the same `choice` for a cancellation without an invoice")

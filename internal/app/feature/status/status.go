@@ -89,7 +89,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 		w.Say("\n%s for a person: weir list --attention", waiting(s.Attention))
 	}
 	for exporter, open := range sorted.Map(s.Reconcile) {
-		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to settle: weir reconcile list",
+		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to resolve: weir reconcile list",
 			exporter, s.Provider(exporter), units.Plural(open.ProviderHasMore+open.WeirHasMore+open.Unclear, "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
 			units.Plural(open.ReportedFailures, "reported failure"))
 	}
@@ -146,7 +146,7 @@ func PrintRelay(w kit.Text, r *admin.RelayReport) {
 
 // printLanes prints a table of the lanes, and below it their latest success and failure.
 func printLanes(w kit.Text, lanes []relay.LaneStatus) {
-	t := w.Table("LANE", "ORDER", "STATE", "PER SECOND", "LATENCY", "CLAIMED", "UNSETTLED", "READY", "TIMERS")
+	t := w.Table("LANE", "ORDER", "STATE", "PER SECOND", "LATENCY", "CLAIMED", "UNSAVED", "READY", "TIMERS")
 	for _, l := range lanes {
 		state, latency := "delivering", "–"
 		if l.Paused != "" {

@@ -27,7 +27,7 @@ and prints both results and their ratio.`
 	c.BoolVar(&o.Force, "force", false, "use the database even if it already has items")
 	c.StringToStringVar(&o.Settings, "postgres", nil, "more settings of the private Postgres, such as `autovacuum=off`")
 	c.StringVar(&o.Program, "program", "", "`executable` of another version of weir, to measure its relay (default: this one)")
-	c.IntVar(&o.Prefill, "prefill", 0, "number of settled `items` to insert first")
+	c.IntVar(&o.Prefill, "prefill", 0, "number of finished `items` to insert first")
 	return c
 }
 

@@ -24,7 +24,7 @@ the provider has accepted. The audit reads all raw usage. Without --compare it w
 The exit code is 3 if a table differs from its usage, or if rows are missing from the windows or
 were counted twice. To compare with the provider's own sums, run weir reconcile.`,
 	}
-	compare := c.Bool("compare", false, "compare the tables now, as a relay does: take back repeats, and set differences aside")
+	compare := c.Bool("compare", false, "compare the tables now, as a relay does: take back repeats, and list differences as unbilled")
 	c.Run = func(ctx context.Context, a *kit.App) error {
 		if *compare {
 			comparer := follow.Comparer{DB: a.DB.Pool, Config: a.DB.Settings.Usage.Comparison}

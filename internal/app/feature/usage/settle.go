@@ -18,8 +18,8 @@ import (
 func settleCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "settle",
-		Short: "Bill or dismiss usage that a followed table has set aside",
-		Long: `Bill or dismiss the usage that a table of usage.tables has set aside for one reason. Your table
+		Short: "Bill or dismiss the unbilled usage of a followed table",
+		Long: `Bill or dismiss the usage of a table in usage.tables that is unbilled for one reason. Your table
 stays as it is. Neither choice can be undone.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme`,
@@ -83,7 +83,7 @@ func printConsequence(w kit.Text, b follow.Backlog, dismiss, done bool) {
 
 func waitingDesk() kit.Desk {
 	return kit.Desk{
-		Title: "Usage that followed tables have set aside",
+		Title: "Unbilled usage of followed tables",
 		Cases: waitingCases,
 		Commands: map[string]kit.Button{
 			"usage settle":          settleButton("bill", "Bill this usage"),
