@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -19,6 +20,9 @@ type CompanyOptions struct {
 	Customers []int // who pay, in each run
 	BusyOneIn int   // one of so many uses each meter every five minutes, and the others once a week
 	Quick     bool  // without the idle minute, and with an hour's usage in one piece
+	Renewal   bool  // only a first start, which has a sweep, and the renewal
+	// Young implies Renewal. The company is in its first month, and has a week of items and hardly any free accounts.
+	Young bool
 }
 
 // MeasureCompany runs a relay with the settings of weir init through the end of a month, once for each size.
@@ -31,15 +35,16 @@ func MeasureCompany(ctx context.Context, o CompanyOptions) (*Company, error) {
 			return nil, fmt.Errorf("%d customers are too few: take %d or more", n, least)
 		}
 	}
-	report := &Company{}
+	report := &Company{RenewalOnly: o.Renewal || o.Young}
 	for _, n := range o.Customers {
 		c, err := openCompany(ctx, o.Options, n)
 		if err != nil {
 			return nil, err
 		}
 		c.busy = n / o.BusyOneIn
+		c.young = o.Young
 		size := &CompanySize{Customers: n}
-		if err = c.live(ctx, size, o.Quick); err != nil {
+		if err = c.live(ctx, size, o.Quick, report.RenewalOnly); err != nil {
 			err = fmt.Errorf("%w\nThe server's log ends:\n%s", err, c.cluster.LogTail())
 		}
 		if err := errors.Join(err, c.close()); err != nil {
@@ -54,7 +59,7 @@ func MeasureCompany(ctx context.Context, o CompanyOptions) (*Company, error) {
 const wholeCopySQL = `UPDATE weir.audits SET result = result::jsonb - 'whole' WHERE kind = 'customers/digests'`
 
 // live takes the company through its phases.
-func (c *business) live(ctx context.Context, s *CompanySize, quick bool) error {
+func (c *business) live(ctx context.Context, s *CompanySize, quick, renewalOnly bool) error {
 	// A phase is a relay's life, from some time after an hour of usage until it has nothing to do.
 	phase := func(name string, hour time.Time, after time.Duration, do func(context.Context, *Phase) error) func() error {
 		return func() error {
@@ -76,14 +81,16 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick bool) error {
 	late := func(ctx context.Context, p *Phase) error {
 		return errors.Join(c.finish(ctx, p), c.exec(ctx, lateSQL), c.finish(ctx, p))
 	}
-	// Each phase begins later in its hour than the one before, so that the hourly turns are due.
-	for _, step := range []func() error{
+	setup := []func() error{
 		func() error { return c.initialize(ctx) },
 		func() error { return c.jump(ctx, historyEnd) },
 		func() error {
 			c.step(fmt.Sprintf("adding the history of %d customers", c.payers))
 			return c.addPast(ctx, s)
 		},
+	}
+	// Each phase begins later in its hour than the one before, so that the hourly turns are due.
+	before := []func() error{
 		phase(killedPhase, historyEnd.Add(time.Hour), 10*time.Minute, c.finishDespiteKills),
 		func() error { return c.pool.QueryRow(ctx, equalSQL).Scan(&s.ComparedDespiteKills) },
 		func() error { return c.status(ctx, &s.StatusPages[0]) },
@@ -96,14 +103,23 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick bool) error {
 		phase(hourPhase, historyEnd.Add(9*time.Hour), 25*time.Minute, c.finish),
 		func() error { return c.rest(ctx, s, quick) },
 		phase(sweepPhase, renewal.Add(-2*time.Hour), 10*time.Minute, c.finish),
+	}
+	renewing := []func() error{
 		phase(draftsPhase, renewal, 10*time.Minute, probed),
 		phase(renewalPhase, renewal.Add(time.Hour), 25*time.Minute, probed),
+	}
+	after := []func() error{
 		phase("the hour after", renewal.Add(3*time.Hour), 10*time.Minute, late),
 		phase("carrying late usage", renewal.Add(4*time.Hour), 25*time.Minute, c.finish),
 		phase("the hour after the carries", renewal.Add(5*time.Hour), 40*time.Minute, c.finish),
 		phase("the sweep after the carries", renewal.Add(23*time.Hour), 10*time.Minute, c.finish),
 		func() error { return c.conclude(ctx, s) },
-	} {
+	}
+	if renewalOnly {
+		before = []func() error{phase("the first start", renewal.Add(-2*time.Hour), 10*time.Minute, c.finish)}
+		after = []func() error{func() error { return c.readOutcome(ctx, s) }}
+	}
+	for _, step := range slices.Concat(setup, before, renewing, after) {
 		if err := step(); err != nil {
 			return err
 		}
@@ -344,6 +360,10 @@ SELECT count(*) FILTER (WHERE status = 'equal' OR lacks = carried AND carries = 
   FROM weir.invoice_lines
  WHERE period_end = {renewal}`
 
+func (c *business) readOutcome(ctx context.Context, s *CompanySize) error {
+	return c.pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
+}
+
 // mergedSQL returns the bytes that a merged hour takes besides its one item. The other eleven leave gaps in the indexes
 // that are ordered by time, which no later item fills. It fails if the relays have merged nothing.
 const mergedSQL = `
@@ -355,7 +375,7 @@ SELECT (SELECT (pg_relation_size('weir.merged_items') + pg_indexes_size('weir.me
 func (c *business) conclude(ctx context.Context, s *CompanySize) error {
 	const soFar = `SELECT * FROM weir.usage_so_far('1', 'images')`
 	var errs [6]error
-	errs[0] = c.pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
+	errs[0] = c.readOutcome(ctx, s)
 	s.PlainScan, errs[1] = c.statementCPU(ctx, `SELECT count(stripe_customer_id) FROM public.accounts`)
 	s.SoFar[0], errs[2] = c.statementCPU(ctx, soFar)
 	errs[3] = c.exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) SELECT 2 + n % 1000, 'images' FROM generate_series(1, 100000) n`)

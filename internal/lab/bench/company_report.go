@@ -17,13 +17,25 @@ func (s *CompanySize) renewalMiB() float64 {
 	return float64(max(s.phase(draftsPhase).MaxRSS, s.phase(renewalPhase).MaxRSS)) / (1 << 20)
 }
 
+// renewalCPU returns the seconds that Postgres and the relay have used for the drafts and the invoices.
+func (s *CompanySize) renewalCPU() (seconds float64) {
+	for _, p := range []*Phase{s.phase(draftsPhase), s.phase(renewalPhase)} {
+		seconds += p.total().CPU + p.RelayCPU
+	}
+	return seconds
+}
+
 // Err returns an error if a month hasn't ended as it should. A missed goal is none.
 func (c *Company) Err() error {
 	for _, s := range c.Sizes {
+		late := s.Customers / 40
+		if c.RenewalOnly {
+			late = 0
+		}
 		switch lines := len(companyMeters) * s.Customers; {
-		case s.ComparedDespiteKills != lines:
+		case s.ComparedDespiteKills != lines && !c.RenewalOnly:
 			return fmt.Errorf("after the kills, %d of %d lines were equal", s.ComparedDespiteKills, lines)
-		case s.Settled != lines || s.Carried != s.Customers/40:
+		case s.Settled != lines || s.Carried != late:
 			return fmt.Errorf("after the renewal, %d of %d lines were settled, %d by a carry", s.Settled, lines, s.Carried)
 		case s.Unconfirmed > 0 || s.Drifts > 0:
 			return fmt.Errorf("%d invoiced items aren't confirmed, and %d hours have differed", s.Unconfirmed, s.Drifts)
@@ -57,6 +69,11 @@ func (c *Company) Rows() (rows [][]string) {
 				return fmt.Sprintf("%d pages, %.2f CPU s", j.Pages, j.CPU)
 			})
 		}
+	}
+	add("CPU seconds of the renewal", func(s *CompanySize) string { return fmt.Sprintf("%.1f", s.renewalCPU()) })
+	if c.RenewalOnly {
+		add("MiB at the renewal", func(s *CompanySize) string { return fmt.Sprintf("%.0f", s.renewalMiB()) })
+		return rows
 	}
 	add("lines compared despite kills; kills", func(s *CompanySize) string {
 		return fmt.Sprintf("%d; %d", s.ComparedDespiteKills, s.phase(killedPhase).Kills)

@@ -9,7 +9,8 @@ import (
 
 // Company is the result of MeasureCompany.
 type Company struct {
-	Sizes []*CompanySize `json:"sizes"`
+	Sizes       []*CompanySize `json:"sizes"`
+	RenewalOnly bool           `json:"renewal_only,omitempty"`
 }
 
 // CompanySize is the result for one number of customers.

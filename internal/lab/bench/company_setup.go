@@ -23,7 +23,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// All customers subscribe on January 1. The history ends on the evening of February 27.
+// All customers subscribe on January 1, or on February 1 if the company is young.
+// The history ends on the evening of February 27.
 var (
 	founded    = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 	renewal    = founded.AddDate(0, 2, 0)
@@ -42,8 +43,9 @@ const (
 type business struct {
 	*rig
 	payers int
-	busy   int // of them
-	items  int // of the history
+	busy   int  // of them
+	items  int  // of the history
+	young  bool // see CompanyOptions
 	clock  *stage.Clock
 	stripe stage.Stripe
 	api    *httptest.Server
@@ -123,10 +125,17 @@ func (c *business) weir(ctx context.Context, args ...string) ([]byte, error) {
 // sized puts the company's numbers into SQL.
 func (c *business) sized(sql string) string {
 	stamp := func(t time.Time) string { return t.Format("'2006-01-02 15:04Z'") + "::timestamptz" }
+	accounts := c.payers * (1 + freePerPayer)
+	firstItem := founded
+	if c.young {
+		accounts = c.payers + c.busy
+		firstItem = historyEnd.AddDate(0, 0, -7)
+	}
 	return strings.NewReplacer(
+		"{first item}", stamp(firstItem),
 		"{payers}", fmt.Sprint(c.payers),
 		"{busy}", fmt.Sprint(c.busy),
-		"{accounts}", fmt.Sprint(c.payers*(1+freePerPayer)),
+		"{accounts}", fmt.Sprint(accounts),
 		"{meters}", "unnest('{"+strings.Join(companyMeters, ",")+"}'::text[])",
 		"{founded}", stamp(founded),
 		"{end}", stamp(historyEnd),
@@ -159,6 +168,9 @@ func (c *business) initialize(ctx context.Context) error {
 	role := fmt.Sprintf("CREATE ROLE %s SUPERUSER LOGIN PASSWORD '%s'", companyRole, password)
 	addresses := fmt.Appendf(nil, "database: {url: %q}\nhttp: {listen: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
 		database, c.listen, stage.Key, c.api.URL)
+	if c.young { // no payments have earned it any requests yet
+		addresses = fmt.Appendf(addresses, "reconcile: {read_allowance: %d}\n", 500*c.payers)
+	}
 	err = errors.Join(stage.Execute(ctx, c.url, role, c.sized(applicationSQL)), os.WriteFile(c.path("weir.yaml"), addresses, 0o600))
 	if err != nil {
 		return err
@@ -179,6 +191,10 @@ func (c *business) subscribe() error {
 		return err
 	}
 	form := url.Values{}
+	if c.young {
+		c.clock.Stop(renewal.AddDate(0, -1, 0))
+		form.Set("billing_mode[type]", "flexible") // it begins without an invoice
+	}
 	for i, meter := range meters.Data {
 		var price struct{ ID string }
 		err := c.stripe.Call(http.MethodPost, "/v1/prices", url.Values{
@@ -216,7 +232,7 @@ SELECT row_number() OVER () AS id, t.*, n::text AS tenant, 'cus_' || n AS custom
                to_char(at, '/YYYY-MM-DD"T"HH24:00:00"Z"') || to_char(at + interval '1 hour', '/YYYY-MM-DD"T"HH24:00:00"Z"/') AS ref,
                to_char(at + interval '2 minutes', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') AS stamp,
                CASE WHEN at < {founded} + interval '1 month' THEN {founded} + interval '1 month 2 hours' END AS confirmed
-          FROM generate_series({founded}, {end} - interval '5 minutes', '5 minutes') at OFFSET 0) t,
+          FROM generate_series({first item}, {end} - interval '5 minutes', '5 minutes') at OFFSET 0) t,
        LATERAL (SELECT * FROM ` + activeSQL + `, {meters} meter ORDER BY n, meter) series;
 
 INSERT INTO weir.outbox (id, tenant_key, subject_kind, subject_ref, mode, mapping_version, payload, inserted_at)
