@@ -101,6 +101,13 @@ type Elastic interface {
 	Stretches() bool
 }
 
+// Sharing is an Exporter whose Limits.Rate may be for all relays of a database together.
+type Sharing interface {
+	Exporter
+	// SharesRate reports whether the relays divide the rate equally. The relay calls it once.
+	SharesRate() bool
+}
+
 // Limits are what a provider takes.
 type Limits struct {
 	// Concurrency bounds the calls of Deliver in flight, but see Elastic. At least 1.

@@ -39,6 +39,8 @@ type lane struct {
 	trouble *troubles                  // the steps that fail
 	log     *slog.Logger
 
+	sharedRate *schedule.Rate // that of flow, if the database's relays share it; otherwise nil
+
 	recognises bool // see exporter.Recognising
 
 	observers *observers // of its events
@@ -114,7 +116,8 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 		l.depth = l.limits.Batch
 	}
 	l.queue = schedule.NewQueue(schedule.QueueBound)
-	l.flow = schedule.NewSharedFlow(l.limits, cmp.Or(c.Rate, schedule.NewRate(l.limits.Rate)))
+	l.sharedRate = newSharedRate(c)
+	l.flow = schedule.NewSharedFlow(l.limits, cmp.Or(c.Rate, l.sharedRate, schedule.NewRate(l.limits.Rate)))
 	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
 		l.flow.Stretch()
 	}

@@ -90,6 +90,9 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 	if err != nil {
 		return err
 	}
+	for _, l := range lanes {
+		l.shareRate(me, others)
+	}
 	p.take(me, began)
 	p.see(me, others, began)
 	served := slices.Collect(maps.Keys(me.Lanes))

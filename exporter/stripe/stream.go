@@ -36,6 +36,7 @@ var _ interface {
 	exporter.Clocked
 	exporter.Coded
 	exporter.Checked
+	exporter.Sharing
 } = (*Stream)(nil)
 
 // Sender returns what a lane sends with: the Exporter itself or, with Config.Stream, a Stream.
@@ -59,6 +60,9 @@ func (s *Stream) Limits() exporter.Limits {
 	limits.Batch = maxBatch
 	return limits
 }
+
+// SharesRate implements exporter.Sharing.
+func (s *Stream) SharesRate() bool { return s.e.SharesRate() }
 
 // Scope implements exporter.Scoped.
 func (s *Stream) Scope() machine.Scope { return s.e.Scope() }

@@ -1,0 +1,33 @@
+package relay
+
+import (
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// newSharedRate returns the rate of a lane that shares it with the other relays of its database, or nil if it doesn't.
+// Whoever gives the lane a rate also adjusts that.
+func newSharedRate(c LaneConfig) *schedule.Rate {
+	sharing, ok := c.Exporter.(exporter.Sharing)
+	if !ok || !sharing.SharesRate() || c.Rate != nil {
+		return nil
+	}
+	return schedule.NewRate(c.Exporter.Limits().Rate)
+}
+
+// shareRate gives the lane an equal part of its exporter's rate. Of 950 calls a second, each of two relays gets 475.
+// A relay that stands aside gets no part, nor does one for another mode or account.
+func (l *lane) shareRate(me home.Relay, others []home.Relay) {
+	if l.sharedRate == nil {
+		return
+	}
+	senders := 1
+	for _, other := range others {
+		theirs, both := other.Lanes[l.name]
+		if both && theirs.Aside == "" && theirs.Overlaps(me.Lanes[l.name].Scope) {
+			senders++
+		}
+	}
+	l.sharedRate.Set(l.limits.Rate / float64(senders))
+}
