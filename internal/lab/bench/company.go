@@ -20,7 +20,7 @@ type CompanyOptions struct {
 	Customers []int // who pay, in each run
 	BusyOneIn int   // one of so many uses each meter every five minutes, and the others once a week
 	Quick     bool  // without the idle minute, and with an hour's usage in one piece
-	Renewal   bool  // only a first start, which has a sweep, and the renewal
+	Renewal   bool  // only two starts, the first with a sweep, and the renewal
 	// Young implies Renewal. The company is in its first month, and has a week of items and hardly any free accounts.
 	Young bool
 }
@@ -44,7 +44,7 @@ func MeasureCompany(ctx context.Context, o CompanyOptions) (*Company, error) {
 		c.busy = n / o.BusyOneIn
 		c.young = o.Young
 		size := &CompanySize{Customers: n}
-		if err = c.live(ctx, size, o.Quick, report.RenewalOnly); err != nil {
+		if err = c.live(ctx, size, o.Quick || report.RenewalOnly, report.RenewalOnly); err != nil {
 			err = fmt.Errorf("%w\nThe server's log ends:\n%s", err, c.cluster.LogTail())
 		}
 		if err := errors.Join(err, c.close()); err != nil {
@@ -116,7 +116,10 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick, renewalOnly 
 		func() error { return c.conclude(ctx, s) },
 	}
 	if renewalOnly {
-		before = []func() error{phase("the first start", renewal.Add(-2*time.Hour), 10*time.Minute, c.finish)}
+		before = []func() error{
+			phase("the first start", renewal.Add(-4*time.Hour), 10*time.Minute, c.finish),
+			phase(secondPhase, renewal.Add(-2*time.Hour), 10*time.Minute, c.finish), // rounds look at each item twice
+		}
 		after = []func() error{func() error { return c.readOutcome(ctx, s) }}
 	}
 	for _, step := range slices.Concat(setup, before, renewing, after) {

@@ -166,7 +166,7 @@ It needs Linux, a C compiler and pg_stat_statements. For 10,000 customers, use -
 	c.IntSliceVar(&k.Customers, "customers", []int{1000, 10_000}, "`numbers` of paying customers, one for each run")
 	c.PositiveVar(&k.BusyOneIn, "one-busy-in", 100, "`number` of customers of whom one has usage every five minutes")
 	c.BoolVar(&k.Quick, "quick", false, "leave out the idle minute, and count each hour's usage at once")
-	c.BoolVar(&k.Renewal, "renewal", false, "measure only a first start and the renewal")
+	c.BoolVar(&k.Renewal, "renewal", false, "measure only two starts and the renewal")
 	c.BoolVar(&k.Young, "young", false, "like --renewal, but with only a week of items and no earlier invoices")
 	return c
 }
