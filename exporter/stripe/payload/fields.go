@@ -1,6 +1,7 @@
 package payload
 
 import (
+	"bytes"
 	"encoding/json"
 	"regexp"
 	"slices"
@@ -23,11 +24,56 @@ const Max = 1 << 20
 
 // Parse reads the fields of a payload.
 func Parse(payload []byte) (Fields, *Problem) {
+	if f := parseFlat(payload); f != nil {
+		return f, nil
+	}
 	var f Fields
 	if err := json.Unmarshal(payload, &f); err != nil || f == nil {
 		return nil, Problemf("payload_invalid", "payload is not a JSON object")
 	}
 	return f, nil
+}
+
+// parseFlat reads the usual payload without a decoder: plain strings, spaced as Postgres writes them, as in
+// {"meter": "tokens", "value": "5"}. It returns nil for any other.
+func parseFlat(payload []byte) Fields {
+	rest, more := bytes.CutPrefix(bytes.Clone(payload), []byte("{"))
+	f := Fields{}
+	for more {
+		n := plainString(rest)
+		if n == 0 || !bytes.HasPrefix(rest[n:], []byte(": ")) {
+			return nil
+		}
+		name := string(rest[1 : n-1])
+		rest = rest[n+len(": "):]
+		n = plainString(rest)
+		if n == 0 {
+			return nil
+		}
+		f[name] = rest[:n:n]
+		if string(rest[n:]) == "}" {
+			return f
+		}
+		rest, more = bytes.CutPrefix(rest[n:], []byte(", "))
+	}
+	return nil
+}
+
+// plainString returns the length of the JSON string at the start of a text, with its quotes. It returns 0 unless that
+// is printable ASCII without escapes.
+func plainString(text []byte) int {
+	if len(text) == 0 || text[0] != '"' {
+		return 0
+	}
+	for i, c := range text[1:] {
+		if c == '"' {
+			return i + 2
+		}
+		if c < ' ' || c > '~' || c == '\\' {
+			break
+		}
+	}
+	return 0
 }
 
 // Get returns the field, or nil if it is absent or null.
@@ -43,6 +89,14 @@ func (f Fields) Word(name string) (string, bool) {
 	raw := f.Get(name)
 	if raw == nil {
 		return "", false
+	}
+	return unquote(raw)
+}
+
+// unquote returns the text of a JSON string, and false for any other value. Most need no decoder.
+func unquote(raw json.RawMessage) (string, bool) {
+	if n := plainString(raw); n > 0 && n == len(raw) {
+		return string(raw[1 : n-1]), true
 	}
 	var s string
 	err := json.Unmarshal(raw, &s)
@@ -86,8 +140,8 @@ func (f Fields) Text(name string) (string, *Problem) {
 	if raw == nil {
 		return "", f.lacks(name, "missing")
 	}
-	var s string
-	if err := json.Unmarshal(raw, &s); err != nil {
+	s, isText := unquote(raw)
+	if !isText {
 		return "", Problemf(name+"_invalid", "%s is not a string: %s", name, Clip(raw))
 	}
 	if s == "" {
@@ -116,14 +170,13 @@ func (f Fields) Time(name string) (int64, *Problem) {
 		return 0, f.lacks(name, "missing")
 	}
 	var seconds int64
-	if json.Unmarshal(raw, &seconds) == nil {
+	if !bytes.HasPrefix(raw, []byte(`"`)) && json.Unmarshal(raw, &seconds) == nil {
 		if seconds < 0 || seconds > LastSecond {
 			return 0, Problemf(name+"_invalid", "%s %d is outside the years 1970 to 9999: write whole seconds, not milliseconds", name, seconds)
 		}
 		return seconds, nil
 	}
-	var s string
-	if json.Unmarshal(raw, &s) == nil {
+	if s, isText := unquote(raw); isText {
 		var t time.Time
 		if instant.MatchString(s) && t.UnmarshalText([]byte(s)) == nil && t.Unix() >= 0 {
 			return t.Unix(), nil

@@ -15,6 +15,9 @@ func (f Fields) Value() (string, *Problem) {
 	if raw == nil {
 		return "", f.lacks("value", "missing")
 	}
+	if digits, is := wholeNumber(raw); is {
+		return digits, nil
+	}
 	var literal json.Number // accepts both forms, a string only if it is a JSON number
 	if err := json.Unmarshal(raw, &literal); err != nil || literal == "" {
 		return "", Problemf("invalid_value", "value is not a number: %s", Clip(raw))
@@ -32,6 +35,15 @@ func (f Fields) Value() (string, *Problem) {
 		return "", tooLong()
 	}
 	return plain, nil
+}
+
+// wholeNumber returns the digits of a value such as 120 or "120", which need no conversion.
+func wholeNumber(raw json.RawMessage) (string, bool) {
+	digits := string(raw)
+	if strings.HasPrefix(digits, `"`) {
+		digits, _ = unquote(raw)
+	}
+	return digits, digits != "" && digits[0] != '0' && len(digits) <= maxDigits && strings.TrimLeft(digits, "0123456789") == ""
 }
 
 const (
