@@ -49,8 +49,12 @@ func (r *round) searchAll(ctx context.Context) error {
 	}
 	r.SweepProblem = ""
 	search := r.planner()
-	for _, s := range subscriptions {
-		search.subscriptions[s.Customer] = append(search.subscriptions[s.Customer], s)
+	for i, s := range subscriptions {
+		if others := search.subscriptions[s.Customer]; others != nil {
+			search.subscriptions[s.Customer] = append(others, s)
+		} else { // most customers have one, which needs no copy
+			search.subscriptions[s.Customer] = subscriptions[i : i+1 : i+1]
+		}
 	}
 	r.followEvents(ctx) // the terms must be as recent as the subscriptions
 	if err := r.beginSurvey(ctx, search, subscriptions); err != nil {

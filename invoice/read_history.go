@@ -3,7 +3,6 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -56,13 +55,20 @@ func (c *surveyor) read(ctx context.Context, customers []string, since time.Time
 			all.ids[alias] = customer
 		}
 	}
-	drafts := maps.Clone(c.Position.Drafts)
+	finalized := map[string]bool{}
 	for i, r := range stored {
 		all.stored[r.Customer] = append(all.stored[r.Customer], &stored[i])
 		name(r.Customer, r.Aliases)
-		delete(drafts, r.Invoice) // it was finalized since
+		finalized[r.Invoice] = true
 	}
-	for _, d := range drafts {
+	asked := map[string]bool{}
+	for _, customer := range customers {
+		asked[customer] = true
+	}
+	for id, d := range c.Position.Drafts {
+		if !asked[d.Customer] || finalized[id] {
+			continue
+		}
 		span := settle.Span{Start: d.Start, End: d.Created}
 		all.drafts[d.Customer] = append(all.drafts[d.Customer], settle.Draft{Span: span, Stalled: d.Stalled})
 	}

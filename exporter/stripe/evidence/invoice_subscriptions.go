@@ -3,6 +3,7 @@ package evidence
 import (
 	"context"
 	"net/url"
+	"slices"
 	"time"
 
 	sdk "github.com/stripe/stripe-go/v82"
@@ -63,13 +64,14 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		out.Trial = invoice.Span{Start: time.Unix(s.TrialStart, 0), End: time.Unix(s.TrialEnd, 0)}
 	}
 	latest := s.TrialEnd
+	out.Items = slices.Grow(out.Items, len(s.Items.Data))
 	for _, it := range s.Items.Data {
 		item := invoice.SubscriptionItem{Period: invoice.Span{Start: time.Unix(it.CurrentPeriodStart, 0), End: time.Unix(it.CurrentPeriodEnd, 0)}}
 		if it.Created > 0 {
 			item.Added = time.Unix(it.Created, 0)
 		}
 		if it.Price != nil && it.Price.Recurring != nil {
-			item.MeterID = it.Price.Recurring.Meter
+			item.MeterID = interned(it.Price.Recurring.Meter)
 			tiered := it.Price.BillingScheme == sdk.PriceBillingSchemeTiered
 			out.Paid = out.Paid || tiered || it.Price.UnitAmountDecimal > 0
 		}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
+	"unique"
 
 	sdk "github.com/stripe/stripe-go/v82"
 
@@ -198,8 +200,13 @@ func (s *subscriptionJSON) state() periods.Subscription {
 			p.End = p.Start
 		}
 		state.Items = append(state.Items, periods.Item{
-			ID: it.ID, Price: it.Price.ID, Meter: it.Price.Recurring.Meter, Added: second(it.Created), Begins: second(p.Start), Ends: second(p.End),
+			ID: it.ID, Price: interned(it.Price.ID), Meter: interned(it.Price.Recurring.Meter),
+			Added: second(it.Created), Begins: second(p.Start), Ends: second(p.End),
 		})
 	}
+	state.Items = slices.Clone(state.Items) // without spare room: a round may hold those of all customers
 	return state
 }
+
+// interned returns an id that many subscriptions have, in memory that they share.
+func interned(id string) string { return unique.Make(id).Value() }
