@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/reconcile"
 )
 
 // follower is a Feed that passes its news on as it reads them.
@@ -39,6 +40,7 @@ func (r *round) compareNews(ctx context.Context) error {
 	}
 	var news []Result
 	var invoices int
+	customers := map[string]bool{} // of the lines that take has got
 	size := firstPortion
 	flush := func(ctx context.Context) error {
 		if withEvents {
@@ -46,8 +48,12 @@ func (r *round) compareNews(ctx context.Context) error {
 		}
 		began := time.Now()
 		compared := customersOf(news)
+		clear(customers)
 		err := r.compare(ctx, news, compared)
-		r.Due = slices.DeleteFunc(r.Due, func(customer string) bool { return slices.Contains(compared, customer) })
+		r.Due = slices.DeleteFunc(r.Due, func(customer string) bool {
+			_, found := slices.BinarySearch(compared, customer)
+			return found
+		})
 		size = nextPortion(size, began)
 		news = nil
 		invoices = 0
@@ -56,8 +62,11 @@ func (r *round) compareNews(ctx context.Context) error {
 	var failed error
 	take := func(lines []Line) error {
 		news = append(news, results(lines, meters, nil, "")...)
+		for i := range lines {
+			customers[lines[i].Customer] = true
+		}
 		invoices++
-		if invoices >= invoicesAtOnce || len(customersOf(news)) >= size {
+		if invoices >= invoicesAtOnce || len(customers) >= size {
 			failed = inOrder(ctx, flush, func(ctx context.Context) error { return r.checkpoint(ctx, true) })
 		}
 		return failed
@@ -122,10 +131,11 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 		isNew[news[i].key()] = true
 	}
 	lines := slices.Clone(news)
+	renewed := r.onlyRenewed(news, stored)
 	for i := range stored {
 		if s := &stored[i]; s.Invoice == "" {
 			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
-		} else if !isNew[s.key()] {
+		} else if !isNew[s.key()] && !renewed[s.Customer] {
 			lines = append(lines, s.facts.fresh())
 		}
 	}
@@ -147,6 +157,35 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 		}
 	}
 	return nil
+}
+
+// onlyRenewed returns the customers whose stored lines need no other comparison for their new ones. Those lines are
+// all equal, have got no new items, and have ended before the new lines' period. A level may outlast its period.
+func (r *round) onlyRenewed(news, stored []Result) map[string]bool {
+	renewed := map[string]bool{}
+	begins := map[string]time.Time{}
+	for i := range news {
+		l := &news[i]
+		period := l.facts.Line.period()
+		if !renewed[l.Customer] || period.Before(begins[l.Customer]) {
+			begins[l.Customer] = period
+		}
+		renewed[l.Customer] = true
+	}
+	for i := range stored {
+		s := &stored[i]
+		if s.Invoice != "" && s.facts.Why != "" && !s.Void { // it is never compared
+			continue
+		}
+		plain := s.Invoice != "" && s.Status == Equal && !s.decided && s.facts.Formula != reconcile.Last
+		if !plain || s.End.After(begins[s.Customer]) {
+			delete(renewed, s.Customer)
+		}
+	}
+	for _, customer := range r.Due {
+		delete(renewed, customer)
+	}
+	return renewed
 }
 
 // byAge groups customers by the age of their oldest line, so that one old line doesn't have everybody's old items read.
