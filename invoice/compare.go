@@ -161,7 +161,8 @@ func (c *comparison) count(ctx context.Context) (err error) {
 	if lines == nil {
 		return nil
 	}
-	c.forgotten, err = c.eachRun(ctx, ledger.Earlier(starts...), c.items, lineRuns(lines, false), func(e *ledger.Entry) {
+	since := ledger.Earlier(starts...)
+	c.forgotten, err = c.eachRun(ctx, since, c.items.StampedSince(since), lineRuns(lines, false), func(e *ledger.Entry) {
 		if e.Kind == ledger.Unreadable && !e.Abandoned {
 			c.markUnreadable(e, named)
 		}

@@ -2,6 +2,7 @@ package invoice
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -22,12 +23,13 @@ const (
 	usualItems   = 5_000  // after so many, a portion takes no further customer
 )
 
-// dueProofsSQL returns lines whose items are due to be confirmed, each with the unsettled lines of its account.
+// dueProofsSQL returns lines whose items are due to be confirmed, each with the unsettled lines of its account. The
+// expressions keep the planner from reading all of a lane's lines for each portion.
 const dueProofsSQL = `
 WITH due AS MATERIALIZED (
     SELECT *
       FROM weir.invoice_lines
-     WHERE prove_at <= $3 AND NOT unsettled AND exporter = $1 AND mode = $2
+     WHERE prove_at <= $3 AND NOT unsettled AND exporter || '' = $1 AND mode || '' = $2
      ORDER BY prove_at
      LIMIT $4
 ), disputes AS MATERIALIZED (
@@ -70,6 +72,7 @@ type confirmation struct {
 	refused machine.RowErrors
 
 	proofs    []*proof
+	mostWait  bool      // of their items, for confirmation
 	forgotten time.Time // up to then, items may have been removed
 }
 
@@ -84,26 +87,31 @@ func (c *confirmation) load(ctx context.Context) (err error) {
 	return err
 }
 
-// recentItemsSQL counts up to $3 items of the customers $1 that were enqueued since $2.
+// recentItemsSQL counts the latest $3 items of the customers $1 that were enqueued since $2. Of one in 16, it looks up
+// whether it waits for confirmation, and returns how many do and how many don't.
 const recentItemsSQL = `
-SELECT count(*)
+SELECT count(*), count(*) FILTER (WHERE waits), count(*) FILTER (WHERE NOT waits)
   FROM unnest($1::text[]) name, LATERAL (
-       SELECT FROM weir.outbox o
+       SELECT CASE WHEN hashint8(o.id) % 16 = 0 THEN (SELECT state = 'accepted' FROM weir.deliveries WHERE id = o.id) END AS waits
+         FROM weir.outbox o
         WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(name) AND o.inserted_at >= $2
+        ORDER BY o.inserted_at DESC
         LIMIT $3) o`
 
 // trim leaves the lines of the first customers, so that a portion is seldom read in vain.
 func (c *confirmation) trim(ctx context.Context) error {
 	taken := map[string]bool{}
-	var items atomic.Int64
+	var items, moreWaiting atomic.Int64
 	for _, p := range c.proofs {
 		if taken[p.Customer] || items.Load() >= usualItems {
 			continue
 		}
 		taken[p.Customer] = true
 		err := c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
-			n, err := fetch.Value[int64](ctx, d.DB, "count items", recentItemsSQL, p.names(), p.Start, usualItems)
-			items.Add(n)
+			var all, waiting, others int64
+			err := fetch.Rows(ctx, d.DB, "count items", recentItemsSQL, p.names(), p.Start, usualItems).One(&all, &waiting, &others)
+			items.Add(all)
+			moreWaiting.Add(waiting - others)
 			return err
 		})
 		if err != nil {
@@ -111,29 +119,43 @@ func (c *confirmation) trim(ctx context.Context) error {
 		}
 	}
 	c.proofs = slices.DeleteFunc(c.proofs, func(p *proof) bool { return !taken[p.Customer] })
+	c.mostWait = moreWaiting.Load() >= 0
 	return nil
 }
 
 // read gives the lines their items. While too many wait, it drops the last line, which stays due.
 func (c *confirmation) read(ctx context.Context) (err error) {
-	var names []string
+	byName := map[string][]int{} // the indexes of a customer's proofs
 	var starts []time.Time
 	var lines []*Result
-	for _, p := range c.proofs {
+	for i, p := range c.proofs {
 		lines = append(lines, &p.Result)
-		names = append(names, p.names()...)
 		starts = append(starts, p.Start)
-	}
-	items := ledger.OfCustomers(ledger.Names(names))
-	c.forgotten, err = c.eachRun(ctx, ledger.Earlier(starts...), items, lineRuns(lines, true), func(e *ledger.Entry) {
-		e.Payload = nil
-		held := 0
-		for _, p := range c.proofs {
-			p.add(e)
-			held += len(p.waiting)
+		for _, name := range ledger.Names(p.names()) {
+			byName[name] = append(byName[name], i)
 		}
-		if held > itemsAtOnce {
-			c.proofs = slices.Delete(c.proofs, max(1, len(c.proofs)-1), len(c.proofs))
+	}
+	var runs *ledger.Runs
+	if !c.mostWait || c.several() { // an item that waits is fetched anyway, so adding it up first would read it twice
+		runs = lineRuns(lines, true)
+	}
+	since := ledger.Earlier(starts...)
+	items := ledger.OfCustomers(slices.Sorted(maps.Keys(byName))).StampedSince(since)
+	held := 0
+	c.forgotten, err = c.eachRun(ctx, since, items, runs, func(e *ledger.Entry) {
+		e.Payload = nil
+		for _, i := range byName[e.Customer] {
+			if i < len(c.proofs) {
+				p := c.proofs[i]
+				held -= len(p.waiting)
+				p.add(e)
+				held += len(p.waiting)
+			}
+		}
+		if last := len(c.proofs) - 1; held > itemsAtOnce && last > 0 {
+			held -= len(c.proofs[last].waiting)
+			c.proofs[last].waiting = nil
+			c.proofs = c.proofs[:last]
 		}
 	})
 	return err
@@ -186,9 +208,9 @@ func (p *proof) mayHave(e *ledger.Entry) bool {
 	return e != nil && e.State != machine.Rejected && !neverSent(e) && !fate(e, &p.Line).sure
 }
 
-// add adds an item, if it is of the line's period.
+// add adds an item of the line's customer, if it is of the line's period.
 func (p *proof) add(e *ledger.Entry) {
-	if e.Meter != p.Meter || !p.span().has(e.At) || !slices.Contains(p.names(), e.Customer) {
+	if e.Meter != p.Meter || !p.span().has(e.At) {
 		return
 	}
 	if waits(e) && !slices.ContainsFunc(p.disputes, func(s Span) bool { return s.has(e.At) }) {
@@ -223,6 +245,17 @@ func (p *proof) proven(forgotten time.Time) (items []*ledger.Entry) {
 	if !p.shows(all) {
 		return nil
 	}
+	var enough decimal.Decimal // the least positive part that the line is known to show; it shows any larger one too
+	showsPart := func(part decimal.Decimal) bool {
+		if enough.IsPositive() && part.GreaterThanOrEqual(enough) {
+			return true
+		}
+		shown := !p.shows(all.Sub(part))
+		if shown && part.IsPositive() && p.DivideBy <= 1 { // a divided line may fit two ranges of usage
+			enough = part
+		}
+		return shown
+	}
 	for _, e := range p.waiting {
 		both := []*ledger.Entry{e}
 		part := unitsOf(e, formula)
@@ -233,7 +266,7 @@ func (p *proof) proven(forgotten time.Time) (items []*ledger.Entry) {
 			both = append(both, e.Cancel)
 			part = part.Neg()
 		}
-		if p.mayHave(e) && (e.Value.IsZero() || !p.shows(all.Sub(part))) {
+		if p.mayHave(e) && (e.Value.IsZero() || showsPart(part)) {
 			items = append(items, both...)
 		}
 	}

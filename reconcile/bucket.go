@@ -44,6 +44,24 @@ func (r *Reconciler) args(k Key, more ...any) []any {
 	return append([]any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour}, more...)
 }
 
+// keyColumns has the keys of many buckets, for a statement.
+type keyColumns struct {
+	modes, meters, customers []string
+	hours                    []time.Time
+}
+
+func (c *keyColumns) add(k Key) {
+	c.modes = append(c.modes, k.Mode)
+	c.meters = append(c.meters, k.Meter)
+	c.customers = append(c.customers, k.Customer)
+	c.hours = append(c.hours, k.Hour)
+}
+
+// args returns a lane as $1, the keys as $2 to $5, and more.
+func (c *keyColumns) args(lane string, more ...any) []any {
+	return append([]any{lane, c.modes, c.meters, c.customers, c.hours}, more...)
+}
+
 // fenced runs a statement that must change one row. It returns stale if it doesn't.
 func fenced(ctx context.Context, db machine.DB, stale error, sql string, args ...any) error {
 	tag, err := db.Exec(ctx, sql, args...)

@@ -3,9 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -84,12 +82,18 @@ func (r *site) confirmShares(ctx context.Context, shares []share) (confirmed int
 
 func (r *site) addShares(ctx context.Context, tx machine.DB, shares []share) error {
 	next := map[*bucket]ledger.Total{}
-	for i, s := range shares {
-		total, begun := next[s.of]
-		if !begun {
-			total = s.of.parts[r.Label]
+	for len(shares) > 0 {
+		b := shares[0].of
+		n := 1
+		for n < len(shares) && shares[n].of == b {
+			n++
 		}
-		next[s.of] = tally(total, shares[i:i+1])
+		total, begun := next[b]
+		if !begun {
+			total = b.parts[r.Label]
+		}
+		next[b] = tally(total, shares[:n])
+		shares = shares[n:]
 	}
 	var gains []gain
 	for b, total := range next {
@@ -110,19 +114,20 @@ func (r *site) addShares(ctx context.Context, tx machine.DB, shares []share) err
 // gain is what is added to a database's part of a bucket.
 type gain struct {
 	Key
-	Known     ledger.Total    `json:"known"` // what the part held when it was compared
-	Events    int64           `json:"events"`
-	Value     decimal.Decimal `json:"value"`
-	LastAt    *time.Time      `json:"last_at"`
-	LastValue *string         `json:"last_value"`
+	Known     ledger.Total // what the part held when it was compared
+	Events    int64
+	Value     decimal.Decimal
+	LastAt    *time.Time
+	LastValue *string
 }
 
 // addToBucketsSQL returns how many of the buckets still held what was compared.
 const addToBucketsSQL = `
 WITH gains AS (
     SELECT *
-      FROM jsonb_to_recordset($2::text::jsonb) AS g (mode text, meter text, customer text, hour timestamptz,
-               events bigint, value numeric, last_at timestamptz, last_value numeric, known jsonb)
+      FROM unnest($2::text[], $3::text[], $4::text[], $5::timestamptz[], $6::bigint[], $7::text[]::numeric[],
+                  $8::timestamptz[], $9::text[]::numeric[], $10::bigint[], $11::text[]::numeric[])
+           AS g (mode, meter, customer, hour, events, value, last_at, last_value, known_events, known_value)
 ), added AS (
     INSERT INTO weir.buckets AS b (exporter, mode, meter, customer, hour, events, value, last_at, last_value)
     SELECT $1, mode, meter, customer, hour, events, value, last_at, last_value
@@ -139,17 +144,28 @@ WITH gains AS (
 SELECT count(*)
   FROM (TABLE added
         INTERSECT
-        SELECT mode, meter, customer, hour, events + (known ->> 'Events')::bigint, value + (known ->> 'Sum')::numeric
+        SELECT mode, meter, customer, hour, events + known_events, value + known_value
           FROM gains) AS expected`
 
 // addToBuckets returns errChanged if a bucket has changed, and tx must then be rolled back. So of two rounds at the same
 // time, only one succeeds.
 func (r *site) addToBuckets(ctx context.Context, tx machine.DB, gains ...gain) error {
-	text, err := json.Marshal(gains)
-	if err != nil {
-		return fmt.Errorf("add to the bucket: %w", err)
+	var keys keyColumns
+	var events, knownEvents []int64
+	var values, knownValues []string
+	var lastTimes []*time.Time
+	var lastValues []*string
+	for _, g := range gains {
+		keys.add(g.Key)
+		events = append(events, g.Events)
+		values = append(values, g.Value.String())
+		lastTimes = append(lastTimes, g.LastAt)
+		lastValues = append(lastValues, g.LastValue)
+		knownEvents = append(knownEvents, g.Known.Events)
+		knownValues = append(knownValues, g.Known.Sum.String())
 	}
-	unchanged, err := fetch.Value[int](ctx, tx, "add to the bucket", addToBucketsSQL, r.config.Exporter, string(text))
+	args := keys.args(r.config.Exporter, events, values, lastTimes, lastValues, knownEvents, knownValues)
+	unchanged, err := fetch.Value[int](ctx, tx, "add to the bucket", addToBucketsSQL, args...)
 	if err == nil && unchanged != len(gains) {
 		return errChanged
 	}

@@ -1,8 +1,8 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -25,45 +25,83 @@ func (r *Reconciler) ConfirmInvoiced(ctx context.Context, items []*ledger.Entry,
 	if err != nil {
 		return err
 	}
-	buckets, err := p.collectInvoiced(ctx, items)
+	// The items were read a moment ago, and their claims are the fence. Twins have to be looked up in any case.
+	if len(p.sites) == 1 {
+		err := p.confirmInvoiced(ctx, items, levels, (*ledger.Entry).AsStored)
+		if !errors.Is(err, errChanged) {
+			return err
+		}
+	}
+	err = p.confirmInvoiced(ctx, items, levels, func(*ledger.Entry) bool { return false })
+	if errors.Is(err, errChanged) { // a round of sums came first, and the line is looked at again
+		return nil
+	}
+	return err
+}
+
+// confirmInvoiced makes one attempt. It reads the items again, unless they are trusted.
+func (r *pass) confirmInvoiced(ctx context.Context, items []*ledger.Entry, levels map[string]bool,
+	trusted func(*ledger.Entry) bool) error {
+	buckets, err := r.collectInvoiced(ctx, items, trusted)
 	if err != nil || len(buckets) == 0 {
 		return err
 	}
-	keys, err := json.Marshal(slices.Collect(maps.Keys(buckets)))
+	// In the order of the items, Postgres finds each row next to the one before.
+	ordered := slices.SortedFunc(maps.Values(buckets), func(a, b *bucket) int {
+		return cmp.Compare(a.shares[0].ID, b.shares[0].ID)
+	})
+	var keys keyColumns
+	for _, b := range ordered {
+		keys.add(b.Key)
+	}
+	if err := r.each(func(d *site) error { return d.readParts(ctx, keys, buckets) }); err != nil {
+		return err
+	}
+	if err := r.findTwins(ctx, buckets); err != nil {
+		return err
+	}
+	forgotten := r.sites[0].now.Add(-r.config.Keep)
+	ordered = slices.DeleteFunc(ordered, func(b *bucket) bool { // weir.buckets keeps the one level that the provider has
+		return levels[b.Meter] && len(b.expected().Numbers(Last)) != 1 && b.Hour.After(forgotten)
+	})
+	_, confirmErr := r.confirmAll(ctx, ordered)
+	err = r.each(func(d *site) error {
+		var confirmed []int64
+		if confirmErr == nil {
+			for _, b := range ordered {
+				confirmed = append(confirmed, b.ids(d.Label)...)
+			}
+		}
+		_, err := d.DB.Exec(ctx, unlistFinishedSQL, keys.args(r.config.Exporter, confirmed)...)
+		return machine.Wrap("remove finished entries", err)
+	})
 	if err != nil {
 		return err
 	}
-	if err := p.each(func(d *site) error { return d.readParts(ctx, string(keys), buckets) }); err != nil {
-		return err
-	}
-	if err := p.findTwins(ctx, buckets); err != nil {
-		return err
-	}
-	forgotten := p.sites[0].now.Add(-r.config.Keep)
-	maps.DeleteFunc(buckets, func(k Key, b *bucket) bool { // weir.buckets keeps the one level that the provider has
-		return levels[k.Meter] && len(b.expected().Numbers(Last)) != 1 && k.Hour.After(forgotten)
-	})
-	_, err = p.confirmAll(ctx, slices.Collect(maps.Values(buckets)))
-	if errors.Is(err, errChanged) { // a round of sums came first, and the line is looked at again
-		err = nil
-	}
-	return errors.Join(err, p.each(func(d *site) error {
-		_, err := d.DB.Exec(ctx, unlistFinishedSQL, r.config.Exporter, string(keys))
-		return machine.Wrap("remove finished entries", err)
-	}))
+	return confirmErr
 }
 
-// collectInvoiced returns the buckets of items and their twins. It leaves out an item that has another claim by now,
-// and the hours that differ or have items in doubt: an invoice shows neither hours nor dimensions.
-func (r *pass) collectInvoiced(ctx context.Context, items []*ledger.Entry) (map[Key]*bucket, error) {
-	invoiced := map[ledger.Likeness]*ledger.Entry{}
-	for _, e := range items {
-		invoiced[e.Likeness(r.config.Local)] = e
-	}
+// collectInvoiced returns the buckets of items and their twins. It leaves out an item that turns out to have another
+// claim by now, and the hours that differ or have items in doubt: an invoice shows neither hours nor dimensions.
+func (r *pass) collectInvoiced(ctx context.Context, items []*ledger.Entry, trusted func(*ledger.Entry) bool,
+) (map[Key]*bucket, error) {
 	buckets := map[Key]*bucket{}
+	added := make(map[int64]bool, len(items)) // two lines may offer the same item
+	reread := map[ledger.Likeness]*ledger.Entry{}
+	for _, e := range items {
+		if !trusted(e) {
+			reread[e.Likeness(r.config.Local)] = e
+		} else if e.State == machine.Accepted && !added[e.ID] {
+			added[e.ID] = true
+			at(buckets, keyOf(e)).add(r.sites[0], r.sites[0].shareOf(e))
+		}
+	}
 	err := r.each(func(d *site) error {
-		return d.changes(ctx, ledger.AcceptedCopies(items), func(e *ledger.Entry) {
-			it := invoiced[e.Likeness(r.config.Local)]
+		if len(reread) == 0 {
+			return nil
+		}
+		return d.changes(ctx, ledger.AcceptedCopies(slices.Collect(maps.Values(reread))), func(e *ledger.Entry) {
+			it := reread[e.Likeness(r.config.Local)]
 			if it != nil && (it.Ref() == e.Ref() || len(r.sites) > 1 && it.Database != e.Database) {
 				at(buckets, keyOf(e)).add(d, d.shareOf(e))
 			}
@@ -79,8 +117,8 @@ func (r *pass) collectInvoiced(ctx context.Context, items []*ledger.Entry) (map[
 }
 
 const (
-	// keysSQL has the keys of $2, and ofKeySQL finds the rows of each by index.
-	keysSQL  = `jsonb_to_recordset($2::text::jsonb) AS k (mode text, meter text, customer text, hour timestamptz)`
+	// keysSQL has the keyColumns, and ofKeySQL finds the rows of each by index.
+	keysSQL  = `unnest($2::text[], $3::text[], $4::text[], $5::timestamptz[]) AS k (mode, meter, customer, hour)`
 	ofKeySQL = `WHERE (exporter, mode, meter, customer, hour) = ($1, k.mode, k.meter, k.customer, k.hour) OFFSET 0`
 
 	partsSQL = `
@@ -88,20 +126,22 @@ SELECT k.*, b.*
   FROM ` + keysSQL + `,
        LATERAL (SELECT events, value, last_at, last_value FROM weir.buckets ` + ofKeySQL + `) b`
 
+	// unlistFinishedSQL needn't look up the items $6, which have just been confirmed.
 	unlistFinishedSQL = `
 DELETE FROM weir.awaiting o
  WHERE id = ANY (ARRAY(SELECT id FROM ` + keysSQL + `, LATERAL (SELECT id FROM weir.awaiting ` + ofKeySQL + `) a))
-   AND ` + finishedSQL
+   AND (NOT EXISTS (SELECT FROM unnest(o.items) AS i (id) WHERE i.id NOT IN (SELECT unnest($6::bigint[])))
+        OR ` + finishedSQL + `)`
 )
 
-// readParts adds what the database has confirmed of buckets, whose keys are given as JSON.
-func (r *site) readParts(ctx context.Context, keys string, buckets map[Key]*bucket) error {
+// readParts adds what the database has confirmed of buckets.
+func (r *site) readParts(ctx context.Context, keys keyColumns, buckets map[Key]*bucket) error {
 	var k Key
 	var known ledger.Total
 	var lastAt *time.Time
 	var last decimal.NullDecimal
 	columns := []any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &known.Events, &known.Sum, &lastAt, &last}
-	return fetch.Rows(ctx, r.DB, "read buckets", partsSQL, r.config.Exporter, keys).Each(columns, func() error {
+	return fetch.Rows(ctx, r.DB, "read buckets", partsSQL, keys.args(r.config.Exporter)...).Each(columns, func() error {
 		k.Hour = k.Hour.UTC()
 		known.Latest = nil
 		if lastAt != nil {

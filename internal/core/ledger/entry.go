@@ -87,6 +87,9 @@ func (e *Entry) eachMerged(do func(*Entry)) {
 // Arrived reports whether the provider has accepted the item, and hasn't taken that back.
 func (e *Entry) Arrived() bool { return !e.Accepted.IsZero() && e.State != machine.Rejected }
 
+// AsStored reports whether the entry is usage that Ledger.Read has added nothing to.
+func (e *Entry) AsStored() bool { return e.Kind == Used && e.surplus.IsZero() && e.merged == nil }
+
 // Rest returns the total of the other items that the entry stands for.
 func (e *Entry) Rest() Total {
 	if e.Run == nil {

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 
@@ -54,16 +55,20 @@ func (l Ledger) AtOnce(ctx context.Context, do func(ctx context.Context, i int, 
 func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 	var row Entry
 	var attempted, accepted, since, cleared pgtype.Timestamptz
-	var identity []byte
+	var identity, merged []byte
 	return fetch.Rows(ctx, p.DB, "read "+s.name, s.sql(), p.arguments(s)).Each([]any{
-		&row.ID, &row.State, &row.Token, &attempted, &accepted, &cleared, &row.Abandoned, &row.GivenUp,
+		&row.ID, (*string)(&row.State), &row.Token, &attempted, &accepted, &cleared, &row.Abandoned, &row.GivenUp,
 		&since, &row.Refused, &row.Duplicate,
 		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,
 		&row.MappingVersion, &identity, (*[]byte)(&row.Payload), (*[]byte)(&row.FeatureRule), &row.Guessed, &row.Resent,
-		&row.merged,
+		&merged,
 	}, func() error {
 		e := row
-		row.merged = nil
+		if merged != nil {
+			if err := json.Unmarshal(merged, &e.merged); err != nil {
+				return err
+			}
+		}
 		copy(e.Identity[:], identity)
 		e.Database = p.Label
 		e.Untried = !attempted.Valid

@@ -47,7 +47,7 @@ const runItemsSQL = `
 SELECT o.id, o.inserted_at, o.identity, o.payload, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account,
        o.mapping_version, d.state, d.accepted_at, d.abandoned_at, d.first_attempt_at,
        ` + machine.FeatureRuleSQL + ` AS rule, ` + machine.GuessedMeterSQL + ` AS guessed,
-       CASE o.subject_kind WHEN 'window' THEN
+       CASE WHEN o.subject_kind = 'window' AND d.state = 'confirmed' THEN
        (SELECT (SELECT ARRAY[count(*), sum(a), max(s)] FROM unnest(seconds, amounts) m (s, a))
           FROM weir.merged_items WHERE (id, inserted_at) = (o.id, o.inserted_at)) END AS merged,
        CASE WHEN o.payload ->> 'value' ~ '^(0|[1-9][0-9]*)([.][0-9]{1,12})?$'

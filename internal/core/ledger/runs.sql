@@ -22,5 +22,6 @@ SELECT array_agg(id) FILTER (WHERE part IS NULL OR cardinality(@opened::bigint[]
                 OFFSET 0) placed
         OFFSET 0) i
  GROUP BY part, tenant_key, subject_kind, destination_account, mapping_version, value = trunc(value), guessed, rule, rest,
-          scale(merged[2]) > 0 IS TRUE
+          scale(merged[2]) > 0 IS TRUE,
+          '0'::xid -- This type has no order, so Postgres hashes the items, which costs less than sorting them.
 HAVING cardinality(@opened::bigint[]) = 0 OR part IS NOT NULL AND min(id) IN (SELECT unnest(@opened::bigint[]))

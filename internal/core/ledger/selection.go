@@ -34,9 +34,10 @@ SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleare
        o.mapping_version, o.identity, o.payload, ` + machine.FeatureRuleSQL + `, ` + machine.GuessedMeterSQL + `,
        %t AND (coalesce(d.accepted_at - d.first_attempt_at > interval '23 hours', false) OR EXISTS (
            SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'pending')),
-       (SELECT json_agg(m) FROM ` + MergedSQL + `)`
+       CASE d.state WHEN 'confirmed' THEN (SELECT json_agg(m) FROM ` + MergedSQL + `) END`
 
-// MergedSQL follows FROM, and has the items m that retention has merged into the item o.
+// MergedSQL follows FROM, and has the items m that retention has merged into the item o. It merges only
+// confirmed ones.
 const MergedSQL = `weir.merged_items k, unnest(k.seconds, k.amounts) m (seconds, value)
          WHERE o.subject_kind = 'window' AND (k.id, k.inserted_at) = (o.id, o.inserted_at)`
 
@@ -202,4 +203,14 @@ const ahead = time.Hour
 // before has none, and cancels none.
 func (s Selection) Since(t time.Time) Selection {
 	return s.with(`AND o.mode = @mode AND (d.accepted_at IS NULL OR d.accepted_at >= @since)`, "since", t.Add(-ahead))
+}
+
+// stampedSQL compares the text of an RFC 3339 time with a date.
+const stampedSQL = `AND (o.inserted_at >= @since
+        OR (o.payload ->> 'timestamp' LIKE '2___-%' AND o.payload ->> 'timestamp' < @day COLLATE "C") IS NOT TRUE)`
+
+// StampedSince is for a reader that needs no usage before a time, not even unsent one. It saves looking up the
+// deliveries of most earlier items. It needs Since, with the same time.
+func (s Selection) StampedSince(t time.Time) Selection {
+	return s.with(stampedSQL, "day", t.UTC().AddDate(0, 0, -1).Format(time.DateOnly)) // a zone is less than a day behind
 }
