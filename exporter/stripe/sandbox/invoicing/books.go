@@ -102,9 +102,15 @@ func find[T any](all []*T, object, id string, is func(*T) bool) (*T, *ledger.Pro
 }
 
 // Events returns the events that can be listed: those of the last 30 days whose delay is over.
+// The caller must not change the result, or keep it beyond the next call.
 func (b *Books) Events() []Event {
-	b.events = slices.DeleteFunc(b.events, func(e Event) bool { return b.now.Sub(e.Created) > 30*24*time.Hour })
-	return slices.DeleteFunc(slices.Clone(b.events), func(e Event) bool { return e.listed.After(b.now) })
+	oldest := b.now.Add(-30 * 24 * time.Hour)
+	b.events = slices.DeleteFunc(b.events, func(e Event) bool { return e.Created.Before(oldest) })
+	delayed := func(e Event) bool { return e.listed.After(b.now) }
+	if !slices.ContainsFunc(b.events, delayed) {
+		return slices.Clip(b.events)
+	}
+	return slices.DeleteFunc(slices.Clone(b.events), delayed)
 }
 
 // tell records an event. Of three in a row, the first gets the whole delay, and the third a third of it.

@@ -19,7 +19,10 @@ func ListChanges(c *wire.Call) *wire.Response {
 		f.refuse(wire.Invalid("types", "", "Set either type, or up to 20 types."))
 	}
 	var all []listed
-	for _, e := range slices.Backward(c.Books.Events()) {
+	for _, e := range slices.Backward(upToCursor(f, c.Books.Events(), func(e invoicing.Event) string { return e.ID })) {
+		if fillsPage(f, all) {
+			break
+		}
 		matches, _ := path.Match(cmp.Or(pattern, "*"), e.Type) // a malformed pattern matches nothing
 		if matches && (types == nil || slices.Contains(types, e.Type)) && created(e.Created) {
 			all = append(all, listed{id: e.ID, show: func() object { return showChange(c, e) }})

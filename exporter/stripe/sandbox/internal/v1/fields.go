@@ -180,6 +180,23 @@ func listOf(f *fields, url string, shown []object) *wire.Response {
 	return longList(f, url, all)
 }
 
+// upToCursor leaves out the objects after the one that starting_after names. A list that shows the newest first has
+// passed them.
+func upToCursor[T any](f *fields, all []T, id func(T) string) []T {
+	cursor := f.unread["starting_after"]
+	for i := len(all) - 1; i >= 0 && cursor != ""; i-- {
+		if id(all[i]) == cursor {
+			return all[:i+1]
+		}
+	}
+	return all
+}
+
+// fillsPage reports whether a list that begins at its cursor has enough objects for a page, and to tell that more follow.
+func fillsPage(f *fields, all []listed) bool {
+	return len(all) > wire.MaxPage+1 && f.unread["ending_before"] == ""
+}
+
 // longList ends the reading of a list's parameters, and returns the page.
 func longList(f *fields, url string, all []listed) *wire.Response {
 	p := params{"limit": f.text("limit"), "starting_after": f.text("starting_after"), "ending_before": f.text("ending_before")}

@@ -29,7 +29,10 @@ func ListInvoices(c *wire.Call) *wire.Response {
 	customer, subscription, created := customerFilter(c, f), f.text("subscription"), f.within("created")
 	status := f.text("status", invoicing.Draft, invoicing.Open, invoicing.Paid, invoicing.Uncollectible, invoicing.Void)
 	var all []listed
-	for _, in := range slices.Backward(c.Books.Invoices) {
+	for _, in := range slices.Backward(upToCursor(f, c.Books.Invoices, func(in *invoicing.Invoice) string { return in.ID })) {
+		if fillsPage(f, all) {
+			break
+		}
 		if customer+subscription == "" && clockOf(c, in.Customer) != nil {
 			continue
 		}

@@ -129,7 +129,10 @@ func ListSubscriptions(c *wire.Call) *wire.Response {
 	status := f.text("status", "all", "ended", "active", "trialing", "paused", "canceled", "past_due", "unpaid", "incomplete", "incomplete_expired")
 	created, start, end := f.within("created"), f.within("current_period_start"), f.within("current_period_end")
 	var all []listed
-	for _, s := range slices.Backward(c.Books.Subscriptions) {
+	for _, s := range slices.Backward(upToCursor(f, c.Books.Subscriptions, func(s *invoicing.Subscription) string { return s.ID })) {
+		if fillsPage(f, all) {
+			break
+		}
 		if customer == "" && clockOf(c, s.Customer) != nil {
 			continue
 		}
