@@ -2,6 +2,7 @@ package helm
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -170,7 +171,9 @@ func weirIn(t *testing.T, r release, c core.Container, args ...string) string {
 	}
 	command := exec.CommandContext(t.Context(), program, args...)
 	for _, v := range c.Env {
-		if v.ValueFrom != nil {
+		if v.ValueFrom != nil && v.ValueFrom.ResourceFieldRef != nil {
+			v.Value = fmt.Sprint(c.Resources.Limits.Memory().Value())
+		} else if v.ValueFrom != nil {
 			ref := v.ValueFrom.SecretKeyRef
 			if v.Value = secret[ref.Key]; v.Value == "" && ref.Optional != nil {
 				continue

@@ -37,6 +37,8 @@ spec:
           args: [run]
           env:
             - {name: WEIR_CONFIG, value: /etc/weir/config/weir.yaml}
+            # Near the container's limit, Go collects garbage sooner.
+            - {name: GOMEMLIMIT, valueFrom: {resourceFieldRef: {resource: limits.memory}}}
             {{- include "weir.urls" (dict "Values" .Values "secret" .Values.secret "optional" (list "replication-url" "console-url")) | trim | nindent 12 }}
             {{- with .group }}
             - {name: WEIR_RELAY_GROUP, value: {{ quote . }}}
