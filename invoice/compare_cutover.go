@@ -34,6 +34,7 @@ SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
   FROM (SELECT n, customer, tenant_key, meter, begins, ends, moved, min(at) AS opens, max(at) AS closes
           FROM bounds
          WHERE meter = ANY (ARRAY(SELECT DISTINCT meter FROM weir.cutovers))
+           AND EXISTS (SELECT FROM weir.cutovers) -- or the lines needn't be listed
          GROUP BY 1, 2, 3, 4, 5, 6, 7) l,
        (SELECT array_agg(source) AS names FROM weir.cursors) s,
        LATERAL (SELECT t.at, a.configured, a.mapping_version

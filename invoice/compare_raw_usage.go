@@ -29,7 +29,7 @@ WITH lines AS MATERIALIZED (
                      UNION
                     SELECT l.customer
                      UNION
-                    SELECT jsonb_object_keys($7::text::jsonb -> l.customer)) t,
+                    SELECT jsonb_object_keys((SELECT $7::text::jsonb) -> l.customer)) t,
            (SELECT meter FROM weir.meters WHERE exporter = $1 UNION SELECT meter FROM weir.cutovers WHERE route ->> 'lane' = $1) m
 ), bounds AS (
     SELECT l.*, b = l.begins AS opens, coalesce(e.at, b) AS at, e.kind, l.cuts AND coalesce(e.at, b) = b AS sharp
@@ -326,7 +326,8 @@ func (c *comparison) addLevels(ctx context.Context) error {
 
 // surplusSQL returns by how much a series' items before a change of price exceed its lowered maximum. The flag says
 // that the line begins at that change. A window that is due may still take its surplus back.
-// The windows of a tenant who has moved count in the new database.
+// The windows of a tenant who has moved count in the new database. The last condition saves the search if
+// windows_series_idx is empty.
 const surplusSQL = linesSQL + `
 SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens, s.surplus
   FROM (SELECT * FROM bounds WHERE kind = 'price' OFFSET 0) b, weir.period(b.tenant_key, b.meter, b.at) p,
@@ -337,7 +338,8 @@ SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens,
                  GROUP BY w.dimensions, a.address
                 HAVING bool_or(w.lowered) AND bool_and(w.next_at IS NULL)) s
  WHERE s.surplus > 0 AND s.address ->> 'lane' = $1 AND s.address ->> 'mode' = $2
-   AND NOT b.moved`
+   AND NOT b.moved
+   AND EXISTS (SELECT FROM weir.windows WHERE aggregate IN ('last', 'max', 'unique'))`
 
 // moveSurpluses takes each such surplus from the tally of the old price, and adds it to that of the new one.
 func (c *comparison) moveSurpluses(ctx context.Context) error {

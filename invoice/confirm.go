@@ -35,7 +35,7 @@ WITH due AS MATERIALIZED (
 ), disputes AS MATERIALIZED (
     SELECT customer, meter, jsonb_agg(facts -> 'Line') AS lines
       FROM weir.invoice_lines
-     WHERE unsettled AND exporter = $1 AND mode = $2 AND customer = ANY (ARRAY(SELECT customer FROM due))
+     WHERE unsettled AND exporter || '' = $1 AND mode || '' = $2 AND customer || '' = ANY (ARRAY(SELECT customer FROM due))
      GROUP BY 1, 2
 )
 SELECT id, prove_at, result, facts, lines FROM due LEFT JOIN disputes USING (customer, meter)`

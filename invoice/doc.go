@@ -195,6 +195,8 @@
 // customer whose usage without a line is recent or unsettled. Usage that is on no line on purpose is added up over the
 // last 80 days. If over a hundred customers have only equal lines, they take turns in seven such sweeps.
 //
+// A new invoice leaves a customer's earlier lines alone if they are all equal, and have no new items.
+//
 // The database adds up the items that were accepted in time. A round fetches the others: those that are late, unsent,
 // negative, in the minute of a bound or on no line, and once those that a line confirms. With several databases it
 // also fetches all that no window has made, and holds one connection to each.

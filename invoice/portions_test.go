@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
@@ -22,7 +23,8 @@ import (
 
 var renewing = flag.Int("renewing", 300, "customers of TestRenewalHoldsAPortion")
 
-// watchedDB calls a function before each statement that returns no rows.
+// watchedDB calls a function before each statement outside a transaction. One that stores several lines counts
+// once for each.
 type watchedDB struct {
 	invoice.DB
 	before func(sql string)
@@ -31,6 +33,17 @@ type watchedDB struct {
 func (db watchedDB) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	db.before(sql)
 	return db.DB.Exec(ctx, sql, args...)
+}
+
+func (db watchedDB) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	times := 1
+	if storesLine(sql) {
+		times = len(args[2].([]string))
+	}
+	for range times {
+		db.before(sql)
+	}
+	return db.DB.Query(ctx, sql, args...)
 }
 
 func storesLine(sql string) bool { return strings.Contains(sql, "INSERT INTO weir.invoice_lines") }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -122,6 +123,25 @@ func TestLinesConfirmItems(t *testing.T) {
 				r.sumsAgree(k)
 			}
 		})
+	}
+}
+
+// An item gets another claim after its line has read it. It isn't confirmed, and doesn't hold up the others.
+func TestItemChangesBeforeItIsConfirmed(t *testing.T) {
+	r := newKept(t)
+	r.subscribe("tokens", plain, "")
+	r.send("100", hour, hour)
+	changed := r.send("7", hour, hour)
+	k := r.keeper(fullKey, 0)
+	k.DB = watchedDB{DB: r.relay, before: func(sql string) {
+		if strings.Contains(sql, "weir.drifts") {
+			r.db.Exec(t, `UPDATE weir.deliveries SET lease_token = lease_token + 1 WHERE id = $1`, changed.ID)
+		}
+	}}
+	r.round(confirming(k))
+	r.confirmed("100")
+	if got := r.text(`SELECT sum(value)::text FROM weir.buckets`); got != "100" {
+		t.Errorf("the buckets have %s, want 100", got)
 	}
 }
 

@@ -126,6 +126,7 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 		return err
 	}
 	isNew := map[string]bool{}
+	isStored := map[string]bool{}
 	hasGap := map[string]bool{}
 	for i := range news {
 		isNew[news[i].key()] = true
@@ -133,7 +134,9 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 	lines := slices.Clone(news)
 	renewed := r.onlyRenewed(news, stored)
 	for i := range stored {
-		if s := &stored[i]; s.Invoice == "" {
+		s := &stored[i]
+		isStored[s.key()] = true
+		if s.Invoice == "" {
 			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
 		} else if !isNew[s.key()] && !renewed[s.Customer] {
 			lines = append(lines, s.facts.fresh())
@@ -147,6 +150,7 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 		r.noteProblem(all.unread)
 		for i := range lines {
 			l := &lines[i]
+			l.unstored = !isStored[l.key()]
 			if isNew[l.key()] && (l.before > 0 || l.billsNothing() || l.lacksTimely() || hasGap[l.Customer]) {
 				r.followEvents(ctx)
 				r.Watched = append(r.Watched, l.Customer)

@@ -81,6 +81,7 @@ type Result struct {
 	forgotten bool // retention may have removed its items
 	foreign   bool // the lane has no usage for it
 	decided   bool // something about it; only Config.load sets it
+	unstored  bool // it wasn't among the stored recent lines; only round.compare sets it
 
 	model      *ledger.Entry   // see facts.Model
 	source     string          // the label of a database that has usage for it

@@ -168,10 +168,12 @@ func (c *Config) customers(ctx context.Context, since time.Time) ([]string, erro
 		c.Lane, c.Records.Mode(), since)
 }
 
-// loadSQL has an expression that keeps the planner from walking the primary key.
-const loadSQL = `SELECT result, facts, carries > 0 OR written_off <> 0` + recentSQL + `
-   AND customer = ANY ($4)
- ORDER BY id + 0`
+// loadSQL finds each customer's lines by the table's key, also while the statistics call the table small.
+const loadSQL = `
+SELECT result, facts, carries > 0 OR written_off <> 0
+  FROM (SELECT DISTINCT unnest($4::text[])) asked (name),
+       LATERAL (SELECT *` + recentSQL + ` AND customer = name OFFSET 0) l
+ ORDER BY id`
 
 // load returns the customers' stored results: those that end at since or later, or are unsettled.
 func (c *Config) load(ctx context.Context, customers []string, since time.Time) ([]Result, error) {

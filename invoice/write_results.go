@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -70,7 +72,15 @@ func (c *Config) store(ctx context.Context, lines []Result) (err error) {
 	for i := range lines {
 		keys[lines[i].Customer] = append(keys[lines[i].Customer], lines[i].key())
 	}
+	inserted, err := c.insertEqual(ctx, lines)
+	if err != nil {
+		return err
+	}
 	for _, r := range lines {
+		if inserted[r.key()] {
+			delete(inserted, r.key())
+			continue
+		}
 		var own *string
 		var more decimal.Decimal
 		if waivers != nil {
@@ -78,24 +88,78 @@ func (c *Config) store(ctx context.Context, lines []Result) (err error) {
 			own = new(before.String())
 			more = total.Sub(before)
 		}
-		result, err := json.Marshal(r)
-		if err != nil {
-			return err
-		}
-		facts, err := json.Marshal(r.facts)
+		result, facts, err := r.encode()
 		if err != nil {
 			return err
 		}
 		leftToPolicy := c.hasPolicy(r.Meter) && !r.hasFault()
 		resolvesItself := r.facts.Dividing && r.hasCause(AcrossBound)
 		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
-			string(r.Status), string(result), string(facts), r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
+			string(r.Status), result, facts, r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
 			leftToPolicy || resolvesItself, keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
 		}
 	}
 	return nil
+}
+
+// insertEqualSQL inserts what storeSQL would for equal lines about which nothing is decided, and returns their keys.
+const insertEqualSQL = `
+INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result,
+                                facts, lacks, policy_until)
+SELECT $1, $2, customer, invoice, part, meter, begins, ends, 'equal', result::jsonb, facts::jsonb, 0,
+       CASE WHEN governed THEN now() + interval '1 day' END
+  FROM unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::timestamptz[], $8::timestamptz[], $9::text[],
+              $10::text[], $11::bool[]) l (customer, invoice, part, meter, begins, ends, result, facts, governed)
+    ON CONFLICT DO NOTHING
+RETURNING invoice || '/' || part`
+
+// insertEqual writes the new and equal ones of some lines in one statement, and returns their keys. At a renewal, that
+// is nearly all. It leaves them to storeSQL if another database may have a decision about them.
+func (c *Config) insertEqual(ctx context.Context, lines []Result) (map[string]bool, error) {
+	var customers, invoices, parts, meters, results, allFacts []string
+	var starts, ends []time.Time
+	var governed []bool
+	for i := range lines {
+		r := &lines[i]
+		if !r.unstored || r.Status != Equal || len(r.Causes) > 0 || r.carryCount > 0 || c.several() {
+			continue
+		}
+		result, facts, err := r.encode()
+		if err != nil {
+			return nil, err
+		}
+		customers = append(customers, r.Customer)
+		invoices = append(invoices, r.Invoice)
+		parts = append(parts, r.part())
+		meters = append(meters, r.Meter)
+		starts = append(starts, r.Start)
+		ends = append(ends, r.End)
+		results = append(results, result)
+		allFacts = append(allFacts, facts)
+		governed = append(governed, c.hasPolicy(r.Meter))
+	}
+	if customers == nil {
+		return nil, nil
+	}
+	keys, err := fetch.Values[string](ctx, c.DB, "store invoice lines", insertEqualSQL,
+		c.Lane, c.Records.Mode(), customers, invoices, parts, meters, starts, ends, results, allFacts, governed)
+	inserted := map[string]bool{}
+	for _, key := range keys {
+		inserted[key] = true
+	}
+	return inserted, err
+}
+
+// encode returns the line's columns result and facts.
+func (r *Result) encode() (result, facts string, err error) {
+	resultJSON, err := json.Marshal(r)
+	if err != nil {
+		return "", "", err
+	}
+	factsJSON, err := json.Marshal(r.facts)
+	return string(resultJSON), string(factsJSON), err
 }
 
 const emptySQL = `
