@@ -127,6 +127,16 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	return l
 }
 
+// newSharedRate returns the rate of a lane that shares it with the other relays of its database, or nil if it doesn't.
+// Whoever gives the lane a rate also adjusts that.
+func newSharedRate(c LaneConfig) *schedule.Rate {
+	sharing, ok := c.Exporter.(exporter.Sharing)
+	if !ok || !sharing.SharesRate() || c.Rate != nil {
+		return nil
+	}
+	return schedule.NewRate(c.Exporter.Limits().Rate)
+}
+
 // ordered reports whether items may wait for others.
 func (l *lane) ordered() bool { return l.order != "" && l.order != machine.BestEffort }
 

@@ -1,20 +1,6 @@
 package relay
 
-import (
-	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/relay/schedule"
-)
-
-// newSharedRate returns the rate of a lane that shares it with the other relays of its database, or nil if it doesn't.
-// Whoever gives the lane a rate also adjusts that.
-func newSharedRate(c LaneConfig) *schedule.Rate {
-	sharing, ok := c.Exporter.(exporter.Sharing)
-	if !ok || !sharing.SharesRate() || c.Rate != nil {
-		return nil
-	}
-	return schedule.NewRate(c.Exporter.Limits().Rate)
-}
+import "github.com/weir-relay/weir/home"
 
 // shareRate gives the lane an equal part of its exporter's rate. Of 950 calls a second, each of two relays gets 475.
 // A relay that stands aside gets no part, nor does one for another mode or account.
