@@ -171,7 +171,7 @@ func (d *Demo) serveStripe(ctx context.Context) error {
 		Meters:   meters,
 		Webhooks: []sandbox.Webhook{{URL: "http://" + d.webhooks + "/webhooks/stripe/stripe", Secret: webhookSecret}},
 		// A day ago, for the subscriptions. Only a request finalizes their invoices.
-		Start:     d.subscribedAt(),
+		Start:     d.metering.subscribedAt(),
 		Invoicing: sandbox.Invoicing{Grace: -1, Readings: sandbox.Readings{QuantityDecimal: true}},
 	})
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
@@ -256,8 +256,3 @@ func (d *Demo) step(what string) {
 
 // billed returns how many of the producer's items are billed.
 func (d *Demo) billed() int { return d.stripe.Totals().Billed - d.before }
-
-// subscribedAt returns when the subscriptions for the raw usage begin.
-func (d *Demo) subscribedAt() time.Time {
-	return d.metering.now.Truncate(time.Hour).Add(-24 * time.Hour)
-}

@@ -136,3 +136,8 @@ func undo(ctx context.Context, in interface {
 	}
 	return errors.Join(record(ctx, tx, events...), tx.Rollback(ctx))
 }
+
+// subscribedAt returns when the subscriptions for the raw usage begin.
+func (m *metering) subscribedAt() time.Time {
+	return m.now.Truncate(time.Hour).Add(-24 * time.Hour)
+}

@@ -45,7 +45,7 @@ func (d *Demo) setLimit(ctx context.Context) error {
 	}
 	// The usage is in the period before the one that weir has learnt. Without its start, a new month would divide it.
 	const startSQL = `INSERT INTO weir.edges (tenant_key, at) VALUES ($1, $2) ON CONFLICT DO NOTHING`
-	_, err = d.pool.Exec(ctx, startSQL, usageCustomer(0), d.subscribedAt())
+	_, err = d.pool.Exec(ctx, startSQL, usageCustomer(0), d.metering.subscribedAt())
 	if err == nil {
 		_, err = d.pool.Exec(ctx, `
 INSERT INTO weir.thresholds (tenant_key, meter, exporter, quantity, steps, since)
