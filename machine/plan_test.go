@@ -205,7 +205,8 @@ func TestPlansReadOpenItemsOnly(t *testing.T) {
 			prepare(t, conn)
 			for i, s := range statements() {
 				plan := explain(t, conn, fmt.Sprintf("EXECUTE s%d (%s)", i, s.arguments), false)
-				sweep := strings.HasPrefix(s.name, "sweep") && strings.Contains(plan, "deliveries_pkey on deliveries c")
+				scans := strings.HasPrefix(s.name, "sweep") || s.name == "next due best_effort"
+				sweep := scans && strings.Contains(plan, "deliveries_pkey on deliveries c")
 				if sweep || strings.Contains(plan, "deliveries_pkey on deliveries e") {
 					t.Errorf("%s walks over settled items:\n%s", s.name, plan)
 				}

@@ -68,13 +68,20 @@ SELECT c.id, state, ` + dueIn + `, false
    AND open
    AND id >= $4
    AND ` + when + ` >= clock_timestamp() - $3 * interval '1 second'`
+		// The same in a form that only the index of open items fits. After an ANALYZE during a backlog, the primary key
+		// looks as cheap, and leads through all settled items.
+		allOpen = `weir.deliveries c
+ WHERE (exporter, id) >= ($1, $4)
+   AND exporter <= $1
+   AND open
+   AND ` + when + ` >= clock_timestamp() - $3 * interval '1 second'`
 		soonest = `
  ORDER BY ` + when + `
  LIMIT $2`
 	)
 	all := map[Order]string{
-		"":          items + open + soonest,
-		BestEffort:  items + open + soonest,
+		"":          items + allOpen + soonest,
+		BestEffort:  items + allOpen + soonest,
 		StopTheLine: items + open + isFirst[StopTheLine] + soonest,
 	}
 	for o, l := range lines {
