@@ -24,6 +24,7 @@ type Scan struct {
 
 	made, next time.Time
 	changes    int64
+	known      time.Time // when it last made a scan, or learnt of one
 }
 
 // auditShare: an audit reads for a hundredth of the time.
@@ -32,6 +33,9 @@ const auditShare = 100
 // Try makes the scan if it is due, and this relay's turn. changes rises whenever there is something new to find.
 func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (made bool, err error) {
 	if now.Before(s.next) || changes == s.changes && now.Sub(s.made) < s.Idle {
+		return false, nil
+	}
+	if changes == s.changes && s.Idle > 0 && s.madeElsewhere(ctx, db, now) {
 		return false, nil
 	}
 	s.next = now.Add(min(s.Least, time.Hour))
@@ -47,8 +51,26 @@ func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (ma
 	}
 	if err = s.Make(ctx, db); err == nil {
 		s.made, s.changes = now, changes
+		s.known = time.Now()
 	}
 	return err == nil, err
+}
+
+// madeElsewhere reports whether another relay has made a recent scan that this one didn't know of. It then counts as this
+// relay's own, so that only one of them scans while nothing changes.
+func (s *Scan) madeElsewhere(ctx context.Context, db DB, now time.Time) bool {
+	if s.known.IsZero() { // a relay that has just started may have other settings
+		return false
+	}
+	unknownFor := time.Since(s.known)
+	age, err := fetch.Value[time.Duration](ctx, db, "audit "+s.Kind, `SELECT now() - at FROM weir.audits WHERE kind = $1`, s.Kind)
+	if err != nil || age < 0 || age >= min(unknownFor, s.Idle) {
+		return false
+	}
+	const headStart = 5 * time.Second // so that the same relay makes the next one
+	s.made = now.Add(headStart - age)
+	s.known = time.Now()
+	return true
 }
 
 // Make makes the scan now, whoever's turn it is.
