@@ -2,11 +2,13 @@ package migrations
 
 import (
 	"context"
+	"crypto/sha256"
 	_ "embed" // schema.json
 	"encoding/json"
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -86,6 +88,9 @@ var created = sync.OnceValues(func() (made []Part, err error) {
 // Lacks returns the parts that somebody has dropped, disabled or replaced since the migrations, in an order in which
 // they can be created again. It is meaningful only if Compare finds no difference. It ignores additional parts.
 func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
+	if same, err := stillComplete(ctx, db); same || err != nil {
+		return nil, err
+	}
 	found, err := parts(ctx, db, "name, ''")
 	if err != nil {
 		return nil, err
@@ -108,5 +113,31 @@ func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
 		}
 		lacks = append(lacks, p)
 	}
+	if len(lacks) == 0 {
+		complete.Store(new(digestOf(found)))
+	}
 	return lacks, nil
+}
+
+// complete is the digest of the parts in which Lacks has last missed nothing. A relay asks every two minutes, and their
+// names take 90 kB.
+var complete atomic.Pointer[[]byte]
+
+// stillComplete reports whether the database has exactly those parts.
+func stillComplete(ctx context.Context, db Queryer) (bool, error) {
+	known := complete.Load()
+	if known == nil {
+		return false, nil
+	}
+	names := strings.Replace(partsSQL, ":columns", "name", 1)
+	sql := `SELECT sha256(convert_to(array_to_string(ARRAY(` + names + `), ''), 'UTF8')) = $1`
+	return fetch.Value[bool](ctx, db, "read the schema", sql, *known)
+}
+
+func digestOf(parts []Part) []byte {
+	hash := sha256.New()
+	for _, p := range parts {
+		hash.Write([]byte(p.Name))
+	}
+	return hash.Sum(nil)
 }
