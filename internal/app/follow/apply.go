@@ -110,20 +110,27 @@ const (
 func patiently(
 	ctx context.Context, db *connect.Pool, lockTimeout time.Duration, sql string, args ...any,
 ) (found []string, err error) {
-	until := time.Now().Add(patience)
-	err = wait.Until(ctx, time.Second, func() (bool, error) {
-		err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
+	err = pastLocks(ctx, func() error {
+		return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
 			if _, err = tx.Exec(ctx, limitsSQL, fmt.Sprint(max(lockTimeout.Milliseconds(), 1))); err == nil {
 				found, err = fetch.Values[string](ctx, tx, "apply usage.tables", sql, args...)
 			}
 			return err
 		})
+	})
+	return found, err
+}
+
+// pastLocks repeats a transaction while it fails for a lock, until patience runs out.
+func pastLocks(ctx context.Context, try func() error) error {
+	until := time.Now().Add(patience)
+	return wait.Until(ctx, time.Second, func() (bool, error) {
+		err := try()
 		if pgerr.Is(err, "55P03", "40P01") && time.Now().Before(until) { // lock_not_available, deadlock_detected
 			return false, nil
 		}
 		return true, err
 	})
-	return found, err
 }
 
 // RefuseSharedLevels returns an error if two meters with the aggregate last would overwrite each other at the provider,

@@ -2,9 +2,9 @@ package follow
 
 import (
 	"context"
-	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Upkeep does for a relay what a trigger can't do in the application's transaction.
@@ -17,9 +17,19 @@ func (u *Upkeep) Run(ctx context.Context) error { return u.review(ctx, 0) }
 func (u *Upkeep) Once(ctx context.Context) error { return u.review(ctx, 99) }
 
 func (u *Upkeep) review(ctx context.Context, few int) error {
-	_, err := patiently(ctx, u.DB, time.Second, `SELECT weir.review_rows($1)::text FROM weir.note_changed_rows()`, few)
-	for more := []string{"true"}; err == nil && more[0] == "true"; {
-		more, err = patiently(ctx, u.DB, time.Second, `SELECT weir.measure_changes(2000)::text`)
+	_, err := u.step(ctx, `SELECT weir.review_rows($1)::text FROM weir.note_changed_rows()`, few)
+	for more := "true"; err == nil && more == "true"; {
+		more, err = u.step(ctx, `SELECT weir.measure_changes(2000)::text`)
 	}
 	return err
+}
+
+// step runs a query that waits at most a second for a lock, and tries again after that.
+func (u *Upkeep) step(ctx context.Context, query string, args ...any) (result string, err error) {
+	sql := `SELECT (` + query + `) FROM set_config('lock_timeout', '1s', true)`
+	err = pastLocks(ctx, func() (err error) {
+		result, err = fetch.Value[string](ctx, u.DB, "apply usage.tables", sql, args...)
+		return err
+	})
+	return result, err
 }
