@@ -3,12 +3,14 @@ package count
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -94,18 +96,32 @@ func read(ctx context.Context, tx pgx.Tx, source string, started time.Time) (c p
 	return c, now, nil
 }
 
-// lockSQL locks the cursor of weir.usage for every source: windows have one writer at a time.
+// lockSQL locks a cursor, or returns no row if another cut has it, or has had it since this one's snapshot. Postgres would
+// refuse both with an error in its log, although two relays meet here all day.
+//
+// xmax is the transaction that has locked or updated the row. The snapshot doesn't see it if it lists it as running, or if
+// it began later.
 const lockSQL = `
-SELECT cut
-  FROM weir.cursors
- WHERE source = $1 AND cut = $2
-    OR source = 'usage'
- ORDER BY source <> $1
-   FOR UPDATE NOWAIT`
+SELECT true
+  FROM weir.cursors c, pg_current_snapshot() ours
+ WHERE c.source = $1
+   AND NOT EXISTS (SELECT FROM pg_snapshot_xip(ours) running WHERE running::xid = c.xmax)
+   AND age(c.xmax) NOT BETWEEN 0 AND age(pg_snapshot_xmax(ours)::xid)
+   FOR UPDATE OF c SKIP LOCKED`
 
-// lock keeps other cuts out. It fails if one of them has moved the cursor.
+// lock keeps other cuts out. It fails if one of them has moved the cursor. Every source also locks the cursor of
+// weir.usage: windows have one writer at a time.
 func (c position) lock(ctx context.Context, tx pgx.Tx) error {
-	return machine.Wrap("lock the cursor", tx.QueryRow(ctx, lockSQL, c.source, c.cut).Scan(&c.cut))
+	for _, source := range slices.Compact([]string{c.source, Own}) {
+		locked, err := tx.Exec(ctx, lockSQL, source)
+		if err == nil && locked.RowsAffected() == 0 {
+			err = pgerr.Locked(`could not obtain lock on row in relation "cursors"`)
+		}
+		if err != nil {
+			return machine.Wrap("lock the cursor", err)
+		}
+	}
+	return nil
 }
 
 const moveSQL = `

@@ -164,3 +164,9 @@ func State(err error) string {
 func Is(err error, states ...string) bool {
 	return slices.ContainsFunc(states, func(state string) bool { return strings.HasPrefix(State(err), state) })
 }
+
+// Locked returns the error of a lock that wasn't available, for a caller that has only tried the lock in order to keep
+// that error out of the server's log.
+func Locked(message string) error {
+	return &pgconn.PgError{Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "55P03", Message: message}
+}
