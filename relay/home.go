@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -117,7 +118,7 @@ func (h *homeWatch) job(worked func() bool) job.Job {
 	return job.Paced(job.Job{Wake: h.signal, Least: homeLeast}, func(ctx context.Context) time.Duration {
 		if h.suspected.Swap(false) || failed || worked() || h.current() == nil || time.Since(looked) >= every {
 			looked = time.Now()
-			err := h.check(ctx)
+			err := h.check(connect.Patient(ctx, true))
 			failed = err != nil // after a failed check, the database may return as a copy
 			switch {
 			case err == nil:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -23,7 +24,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		return err
 	}
 	outer := context.WithoutCancel(ctx)
-	streaming, stopStream := context.WithCancel(outer)
+	streaming, stopStream := context.WithCancel(connect.Patient(outer, true))
 	defer stopStream()
 	claiming, stopClaims := context.WithCancelCause(ctx)
 	defer stopClaims(nil)

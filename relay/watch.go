@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -137,8 +138,10 @@ func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) e
 	r.commits(ctx, seen)
 	if try || r.trouble.fails("", StepLook) {
 		for _, l := range r.lanes {
-			// A claim of no items fails if the role may not claim.
-			if _, err := r.store.Claim(ctx, l.claimer(), []int64{}); err != nil {
+			// A claim of no items fails if the role may not claim. It takes the connection that the next item will
+			// get, which then has the plan. With several databases, that is the only one.
+			claiming := connect.Patient(ctx, r.config.Databases > 1)
+			if _, err := r.store.Claim(claiming, l.claimer(), []int64{}); err != nil {
 				return err
 			}
 		}

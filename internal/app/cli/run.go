@@ -58,10 +58,15 @@ func deliver(ctx context.Context, a *kit.App, once, flush bool) error {
 	})
 	all, err := a.OpenAll(func(c *config.Config) (*connect.Pool, error) {
 		pool, err := newRelayPool(ctx, c)
-		if err != nil || !c.Several() {
-			return pool, err
+		switch {
+		case err != nil:
+			return nil, err
+		case c.Several():
+			return pool.Thrifty(ctx, slices.Contains(a.Settings.Served(), c.Label()))
+		case once:
+			return pool, nil
 		}
-		return pool.Thrifty(ctx, slices.Contains(a.Settings.Served(), c.Label()))
+		return pool.WithBackground(ctx)
 	})
 	if err != nil {
 		return err

@@ -17,6 +17,8 @@ type Pool struct {
 	pool   *pgxpool.Pool
 	server *server
 	thrift *thrift // nil: a caller who finds no idle connection gets a new one
+
+	background *background // nil: patient callers have no connection of their own
 }
 
 // Open returns a pool of at most size connections. more are settings beside the common ones. It connects when it is
@@ -54,10 +56,20 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 func (p *Pool) PingAfter(idle time.Duration) { p.server.pingAfter = idle }
 
 // Close closes all connections, and waits for those in use.
-func (p *Pool) Close() { p.pool.Close() }
+func (p *Pool) Close() {
+	p.pool.Close()
+	if p.background != nil {
+		p.background.pool.Close()
+	}
+}
 
 // Rest closes the connections, and leaves the pool usable. Those in use are closed when they are returned.
-func (p *Pool) Rest() { p.pool.Reset() }
+func (p *Pool) Rest() {
+	p.pool.Reset()
+	if p.background != nil {
+		p.background.pool.Reset()
+	}
+}
 
 // Ping reports whether the server responds.
 func (p *Pool) Ping(ctx context.Context) error {
@@ -71,18 +83,23 @@ func (p *Pool) Ping(ctx context.Context) error {
 
 func (p *Pool) acquire(ctx context.Context) (*lent, error) {
 	p.thrift.enter(ctx)
-	conn, err := throughPooler(ctx, func() (*pgxpool.Conn, error) { return p.pool.Acquire(ctx) })
+	from := p.pool
+	done := p.thrift.leave
+	if p.background != nil {
+		from, done = p.background.choose(ctx, p.pool)
+	}
+	conn, err := throughPooler(ctx, func() (*pgxpool.Conn, error) { return from.Acquire(ctx) })
 	if err != nil {
-		p.thrift.leave()
+		done()
 		return nil, err
 	}
-	return &lent{conn, p.thrift}, nil
+	return &lent{conn: conn, done: done}, nil
 }
 
 // lent is a connection in use.
 type lent struct {
-	conn   *pgxpool.Conn
-	thrift *thrift
+	conn *pgxpool.Conn
+	done func() // is called when it is back
 }
 
 // Release returns the connection to the pool, unless that is done.
@@ -90,7 +107,7 @@ func (l *lent) Release() {
 	if l.conn != nil {
 		l.conn.Release()
 		l.conn = nil
-		l.thrift.leave()
+		l.done()
 	}
 }
 

@@ -23,7 +23,8 @@ func (p *Pool) Thrifty(ctx context.Context, keepOne bool) (*Pool, error) {
 		return nil, err
 	}
 	p.server.stale = pool.Reset
-	return &Pool{pool, p.server, &thrift{open: func() int { return int(pool.Stat().TotalConns()) }}}, nil
+	open := func() int { return int(pool.Stat().TotalConns()) }
+	return &Pool{pool: pool, server: p.server, thrift: &thrift{open: open}}, nil
 }
 
 // thriftWait is how long in each second a pool may have callers waiting for a connection in use. Timers that fire together then
@@ -40,7 +41,7 @@ const (
 type patientKey struct{}
 
 // Patient marks work for which nobody waits, such as a timer's, or takes that mark off. A thrifty pool gives such work a
-// further connection only if it is stuck.
+// further connection only if it is stuck, and so does one WithBackground.
 func Patient(ctx context.Context, patient bool) context.Context {
 	if isPatient(ctx) == patient {
 		return ctx

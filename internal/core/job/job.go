@@ -25,7 +25,9 @@ import (
 
 // Job is a periodic task. It needs Run, and Every or Pause.
 type Job struct {
-	Name string // in the metrics and in its statements; unique in its runner
+	// Name is in the metrics and in its statements, and unique in its runner. Jobs with names share a connection, so a
+	// job that items wait for has none.
+	Name string
 	Run  func(context.Context) error
 	// Failure says what doesn't happen while Run fails, as in "old rows aren't removed".
 	Failure string
@@ -137,6 +139,9 @@ func (r *Runner) run(ctx context.Context, j *running) time.Duration {
 	if j.Ready != nil && !j.Ready() {
 		r.change(func() { j.streak = streak{} })
 		return readyEvery
+	}
+	if j.Name != "" {
+		ctx = connect.Patient(ctx, true)
 	}
 	err := r.call(ctx, j)
 	if errors.Is(err, ErrUnfinished) {
