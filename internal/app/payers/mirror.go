@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/catalog"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -47,6 +48,10 @@ type copied struct {
 	heavy   bool      // the view is large or slow
 	tables  []uint32  // that the view reads
 	writes  string    // catalog.Writes of them, before the copy
+
+	said        string  // the beginning of its statement
+	fingerprint int64   // of a small view and weir.customers, if the copy had nothing to change; otherwise 0
+	found       outcome // what it has found wrong
 }
 
 // outcome is what the latest copy has found wrong. weir.audits keeps it.
@@ -66,21 +71,18 @@ const (
 	longestLock = 5 * time.Minute
 )
 
-// beginSQL lets one relay copy at a time, so that an older state never replaces a newer one. The view is read whole,
-// with the server's usual plans.
-const beginSQL = `
-SET LOCAL lock_timeout = '500ms';
-SET LOCAL statement_timeout = '2min';
-SET LOCAL jit = off;
-SET LOCAL plan_cache_mode = force_custom_plan;
-SET LOCAL enable_seqscan = on;
-SET LOCAL enable_hashjoin = on;
-SET LOCAL seq_page_cost = 1;
-SET LOCAL random_page_cost = 4;
-SET LOCAL cpu_index_tuple_cost = 0.005;
-SET LOCAL max_parallel_workers_per_gather = 0;
-SET LOCAL work_mem = '64MB';
-SELECT pg_advisory_xact_lock('weir.customers'::regclass::oid::int, 0)`
+// takeTurn lets one relay copy at a time, so that an older state never replaces a newer one. It waits for half a second.
+func takeTurn(ctx context.Context, tx pgx.Tx) error {
+	until := time.Now().Add(500 * time.Millisecond)
+	return wait.Until(ctx, 20*time.Millisecond, func() (bool, error) {
+		const sql = `SELECT pg_try_advisory_xact_lock('weir.customers'::regclass::oid::int, 0)`
+		mine, err := fetch.Value[bool](ctx, tx, "lock the copy", sql)
+		if err == nil && !mine && time.Now().After(until) {
+			return false, pgerr.Locked("another session holds the advisory lock of weir.customers")
+		}
+		return mine, err
+	})
+}
 
 // awaitedSQL reports whether a tenant without a row is being flushed, and whether its usage is about to be held.
 // It also reports whether the tables $2 may have changed since they had the writes $3.
@@ -129,7 +131,7 @@ func (m *Mirror) Prepare(ctx context.Context) {
 	switch {
 	case !due && !flushed && !held:
 	case flushed || !beside:
-		_ = m.Copy(ctx)
+		_ = m.copyIfChanged(ctx)
 	default:
 		select {
 		case m.Wake <- struct{}{}:
@@ -151,10 +153,40 @@ func (m *Mirror) Copy(ctx context.Context) error {
 
 // Run is Copy as a job. A lock is a failure once it has outlasted any other relay's copy.
 func (m *Mirror) Run(ctx context.Context) error {
+	if last := m.latest.Load(); last != nil && !last.heavy {
+		ctx = connect.Patient(ctx, false) // passes wait for the copy of a small view
+	}
+	err := m.copyIfChanged(ctx)
+	if errors.Is(err, errUnchanged) {
+		return m.record(ctx, m.latest.Load().found) // another relay may have recorded a failure
+	}
+	return err
+}
+
+var errUnchanged = errors.New("the view and its copy are as they were")
+
+// copyIfChanged copies the view, or returns errUnchanged.
+func (m *Mirror) copyIfChanged(ctx context.Context) error {
 	m.copying.Lock()
 	defer m.copying.Unlock()
 	began := time.Now()
 	last := cmp.Or(m.latest.Load(), &copied{})
+	var before int64
+	if last.said != "" && !last.heavy && last.failing.IsZero() {
+		before = fingerprint(ctx, m.DB, m.View, last.said, m.Lanes)
+	}
+	if before != 0 && before == last.fingerprint {
+		same := *last
+		same.rested = time.Now().Add(min(restFactor*time.Since(began), longestRest))
+		m.latest.Store(&same)
+		return errUnchanged
+	}
+	return m.copyView(ctx, last, before)
+}
+
+// copyView copies the view, and records how that went. before is the fingerprint from just before, or 0.
+func (m *Mirror) copyView(ctx context.Context, last *copied, before int64) error {
+	began := time.Now()
 	now := copied{tables: last.tables}
 	var found outcome
 	err := pgx.BeginTxFunc(ctx, m.DB, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
@@ -171,6 +203,10 @@ func (m *Mirror) Run(ctx context.Context) error {
 		rest = heavyFactor * took
 	}
 	now.rested = time.Now().Add(min(rest, longestRest))
+	now.found = found
+	if err == nil && before != 0 && before == fingerprint(ctx, m.DB, m.View, now.said, m.Lanes) {
+		now.fingerprint = before
+	}
 	m.latest.Store(&now)
 	if machine.IsLocked(err) {
 		if time.Since(now.failing) < longestLock {
@@ -190,13 +226,17 @@ func (m *Mirror) Run(ctx context.Context) error {
 
 // copyChanges returns a tenant whose rows can't be used.
 func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusable string, err error) {
-	if _, err := tx.Exec(ctx, beginSQL); err != nil {
+	if _, err := tx.Exec(ctx, readingSQL); err != nil {
+		return "", err
+	}
+	if err := takeTurn(ctx, tx); err != nil {
 		return "", err
 	}
 	said, err := rowsSQL(ctx, tx, m.View)
 	if err != nil {
 		return "", err
 	}
+	now.said = said
 	store := machine.NewStore(tx, machine.DefaultPolicy())
 	var known digests
 	if err := store.Recall(ctx, digestKind, &known); err != nil {
