@@ -70,6 +70,9 @@ type Config struct {
 	Redact func(string) string
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
+	// OnPoll is called after each poll with the end of the server's WAL. Only a relay that doesn't stream polls. It must
+	// not block.
+	OnPoll func(position uint64)
 	// OnReady is called once by Run, after every lane has claimed items, found none, or left them to another relay: so
 	// the database has responded.
 	OnReady func()

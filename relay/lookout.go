@@ -31,7 +31,7 @@ type lookout struct {
 	history string    // in which finder has read its ids
 	asked   time.Time // the latest answer about the WAL, or the latest failure to get one
 	polled  time.Time
-	checked time.Time // when a poll last had the history checked
+	latest  arrivals.Polled
 }
 
 // These are the pauses of a lookout.
@@ -53,7 +53,9 @@ func newLookout(r *Relay) *lookout {
 		wal:    walend.Reader{DB: r.config.Pool, Servers: cmp.Or(r.config.Servers, &walend.Servers{})},
 		polled: time.Now(), // the lanes begin with a sweep
 	}
-	o.checked = o.polled
+	if r.config.Replication != nil {
+		o.finder.Slot = r.config.Replication.Slot
+	}
 	for _, l := range r.lanes {
 		o.finder.Lanes = append(o.finder.Lanes, l.name)
 	}
@@ -179,14 +181,18 @@ func (o *lookout) wake(ctx context.Context) (more bool, err error) {
 // report what fails.
 //
 // After a failover, claims find nothing until the new history is checked. A stream always notices that it has ended, but
-// a relay that polls may meet no broken connection. So every tenth poll has the history checked.
+// a relay that polls may meet no broken connection. So a poll has the history checked if it finds another server, or
+// a shorter WAL.
 func (o *lookout) poll(ctx context.Context) {
 	r := o.relay
-	if time.Since(o.checked) >= max(10*r.config.PollInterval, time.Second) {
-		o.checked = time.Now()
+	polled, err := o.raiseFloors(ctx)
+	if err == nil {
+		o.share(polled)
+	}
+	if err != nil || polled.Server != o.latest.Server || polled.Position < o.latest.Position {
 		r.home.suspect()
 	}
-	polled, err := o.raiseFloors(ctx)
+	o.latest = polled
 	for more := polled.Unread; more && err == nil; {
 		more, err = o.wake(ctx)
 	}
@@ -198,6 +204,18 @@ func (o *lookout) poll(ctx context.Context) {
 		if all || polled.Older[i] {
 			l.queue.RequestSweep()
 		}
+	}
+}
+
+// share passes on what else a poll has found, so that a relay without the stream asks only this one question while
+// nothing happens.
+func (o *lookout) share(polled arrivals.Polled) {
+	r := o.relay
+	if r.stream != nil && r.config.PollInterval <= time.Second { // rarer polls would delay a takeover
+		r.stream.SawSlot(polled.SlotInUse)
+	}
+	if r.config.OnPoll != nil {
+		r.config.OnPoll(polled.Position)
 	}
 }
 

@@ -176,6 +176,7 @@ type Stream struct {
 	log       *slog.Logger
 	state     state
 	running   atomic.Bool
+	sightings chan bool // of SawSlot
 
 	application atomic.Pointer[string] // the latest session's application_name; set before it streams
 
@@ -193,6 +194,7 @@ type Stream struct {
 func New(config Config, handler Handler, positions PositionStore) *Stream {
 	config = config.withDefaults()
 	s := &Stream{config: config, handler: handler, positions: positions, log: config.Logger.With("slot", config.Slot)}
+	s.sightings = make(chan bool, 1)
 	s.state.enter(Connecting, "")
 	return s
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -49,10 +48,45 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 			s.log.Info("replication: standing by", "reason", reason)
 		}
 		s.state.enter(Standby, reason)
-		if err := wait.For(ctx, machine.Jitter(standbyPause)); err != nil {
+		if err := s.standBy(ctx); err != nil {
 			return nil, SlotInfo{}, err
 		}
 	}
+}
+
+// standbyLongest is how long a standby relies on SawSlot before it uses its own connection again.
+const standbyLongest = time.Minute
+
+// SawSlot tells the stream whether a process reads its slot now. A standby that hears so each second doesn't ask the
+// server itself, and tries to take over as soon as the slot is free. It is safe for concurrent use.
+func (s *Stream) SawSlot(inUse bool) {
+	select {
+	case s.sightings <- inUse:
+	default:
+	}
+}
+
+// standBy waits until it is time for the next attempt to lead.
+func (s *Stream) standBy(ctx context.Context) error {
+	pause := time.NewTimer(machine.Jitter(standbyPause))
+	defer pause.Stop()
+	wasInUse := false
+	for began := time.Now(); time.Since(began) < standbyLongest; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-pause.C:
+			return nil
+		case inUse := <-s.sightings:
+			if inUse {
+				wasInUse = true
+				pause.Reset(standbyPause + standbyPause/4)
+			} else if wasInUse {
+				return nil
+			}
+		}
+	}
+	return nil
 }
 
 // taken returns why the slot isn't available now, or "" if it looks free.

@@ -63,6 +63,9 @@ func (c *Counter) compare(ctx context.Context) error {
 }
 
 func (c *Counter) differences(ctx context.Context, plans []Plan) (found []Difference, err error) {
+	if db, ok := c.DB.(machine.DB); ok {
+		return Differences(ctx, db, plans)
+	}
 	err = reading(ctx, c.DB, func(tx pgx.Tx) error {
 		found, err = Differences(ctx, tx, plans)
 		return err

@@ -23,7 +23,8 @@ type Counter struct {
 	// now. The relay's settings are written into weir.meters before the first cut, as far as no other relay needs those
 	// that are there. Nil: no meters are configured.
 	Plans func() []Plan
-	// Prepare is called before each cut, if it is set.
+	// Prepare is called before each cut, if it is set. Without a Label, it is also called when anything has committed, and
+	// Sparing leaves the cut out.
 	Prepare func(context.Context)
 	// Prepared reports whether it is known who pays. Until then, cuts count but don't emit. Nil: it always is.
 	Prepared func() bool
@@ -32,6 +33,8 @@ type Counter struct {
 	// Position returns how far the server has written its log, or 0 if that isn't known. While it stands still and no
 	// window is due, the counter asks the database nothing. Nil: it is never known.
 	Position func() uint64
+	// Moved gets a value when Position has changed, if that is only polled. The counter then needn't wait for its own timer.
+	Moved <-chan struct{}
 	// Sparing is for how long after a cut that found nothing a cheaper look may stand in for the next ones. 0: never.
 	Sparing time.Duration
 	// Keep is how long rows are kept after they are counted. 0: for ever.
@@ -50,6 +53,8 @@ type Counter struct {
 	attached     map[string]*Cutter
 	seen         uint64        // Position before the latest cut that left nothing to do
 	seenQuiet    time.Time     // when that cut began; zero if the latest one left something to do
+	asked        time.Time     // when the latest tick began that was due
+	commits      int64         // of the latest glance
 	again        time.Time     // look again then, though the log stands still
 	patience     time.Duration // between such looks
 	next         time.Time     // when a window is due
@@ -126,14 +131,31 @@ func (c *Counter) Run(ctx context.Context) {
 			_ = c.compare(ctx) // cuts go on with the settings in force; if the database is away, they say so
 		}
 		c.tick(ctx)
-		select {
-		case <-ctx.Done():
+		if !c.awaitTick(ctx, tick) {
 			c.beside.Wait() // not deferred: a panic would wait here for ever
 			c.large = large{}
 			c.torn = nil
 			return
+		}
+	}
+}
+
+// awaitTick waits until it is time to look for work. It returns false if ctx has ended.
+func (c *Counter) awaitTick(ctx context.Context, tick *time.Ticker) bool {
+	interval := cmp.Or(c.Interval, time.Second)
+	for {
+		select {
+		case <-ctx.Done():
+			return false
 		case <-c.summed:
+			return true
 		case <-tick.C:
+			return true
+		case <-c.Moved:
+			if time.Since(c.asked) >= interval {
+				tick.Reset(interval)
+				return true
+			}
 		}
 	}
 }
@@ -159,8 +181,12 @@ func (c *Counter) dividing() job.Job {
 // tick cuts if there may be something to do, and it can't wait.
 func (c *Counter) tick(ctx context.Context) {
 	position := c.position()
+	due := c.due(position, time.Now())
+	if due {
+		c.asked = time.Now()
+	}
 	switch {
-	case !c.due(position, time.Now()) || c.quiet(ctx) || c.early(ctx, position):
+	case !due || c.quiet(ctx, position):
 		c.change(func(s *Status) { s.CountedAt = time.Now() })
 		if c.pacer.holder != "" {
 			c.pacer.rests(ctx, c.DB, c.log()) // to notice when it ends
@@ -188,17 +214,46 @@ func (c *Counter) due(position uint64, now time.Time) bool {
 		!c.again.IsZero() && !now.Before(c.again)
 }
 
-// quiet reports whether the next cut can be left out. What only a cut notices, such as a copy, waits for Sparing at most.
-func (c *Counter) quiet(ctx context.Context) bool {
+// quiet reports whether a glance shows that the next cut can be left out.
+func (c *Counter) quiet(ctx context.Context, position uint64) bool {
+	// If the log stands still, a window is due by the relay's clock, which may be ahead of the database's.
+	still := position != 0 && position == c.seen && c.again.IsZero()
+	sparing := c.Sparing
+	if still {
+		sparing = max(sparing, maxPatience)
+	}
 	db, ok := c.DB.(Queryer)
-	return ok && time.Since(c.seenQuiet) < c.Sparing && quiet(ctx, db)
+	if !ok || time.Since(c.seenQuiet) >= sparing {
+		return false
+	}
+	began := time.Now()
+	seen := glance(ctx, db, c.seenQuiet)
+	if !seen.quiet {
+		return false
+	}
+	c.caughtUp(position, began, Cut{Next: began.Add(seen.dueIn), Running: seen.running})
+	if c.Prepare != nil && !still && c.Label == "" && seen.commits != c.commits {
+		c.Prepare(ctx)
+	}
+	c.commits = seen.commits
+	c.wakeRetention()
+	c.surveyIfDue(ctx)
+	return true
 }
 
-// early reports whether a window is due only by the relay's clock, which may be ahead of the database's.
-func (c *Counter) early(ctx context.Context, position uint64) bool {
-	db, ok := c.DB.(Queryer)
-	still := position != 0 && position == c.seen && c.again.IsZero()
-	return ok && still && time.Since(c.seenQuiet) < maxPatience && quiet(ctx, db)
+// caughtUp notes that nothing was left to do at a position of the log, and when to look again if that stands still.
+func (c *Counter) caughtUp(position uint64, began time.Time, done Cut) {
+	if position != c.seen {
+		c.patience = 0
+	}
+	c.seen = position
+	c.next = done.Next
+	c.again = time.Time{}
+	if done.Running {
+		interval := cmp.Or(c.Interval, time.Second)
+		c.patience = min(max(2*c.patience, interval), maxPatience)
+		c.again = began.Add(c.patience - min(interval, c.patience)/2) // before a tick, not just after it
+	}
 }
 
 // maxPatience limits the time between looks at a log that stands still.
@@ -234,34 +289,28 @@ func (c *Counter) count(ctx context.Context, position uint64) {
 		}
 		c.startSum(ctx)
 		if done.Rows > 0 || err == nil {
-			select {
-			case c.cuts <- struct{}{}:
-			default:
-			}
+			c.wakeRetention()
 		}
 		if done.More {
 			continue
 		}
-		if time.Since(c.surveyed) >= time.Minute {
-			c.surveyed = time.Now()
-			c.survey(ctx)
-		}
+		c.surveyIfDue(ctx)
 		// The stream's position stands still while the server decodes a large transaction, so a cut that has found rows is
 		// followed by another one.
 		if err != nil || done.Large || done.Rows > 0 {
 			c.seen = 0
 			return // the next tick tries again
 		}
-		if position != c.seen {
-			c.patience = 0
-		}
-		c.seen, c.seenQuiet, c.next, c.again = position, began, done.Next, time.Time{}
-		if done.Running {
-			interval := cmp.Or(c.Interval, time.Second)
-			c.patience = min(max(2*c.patience, interval), maxPatience)
-			c.again = began.Add(c.patience - min(interval, c.patience)/2) // before a tick, not just after it
-		}
+		c.seenQuiet = began
+		c.caughtUp(position, began, done)
 		return
+	}
+}
+
+func (c *Counter) wakeRetention() {
+	select {
+	case c.cuts <- struct{}{}:
+	default:
 	}
 }
 
@@ -352,13 +401,26 @@ func (c *Counter) add(done Cut, took time.Duration) {
 	c.status.Items += int64(done.Items)
 }
 
+// surveyIfDue surveys once a minute.
+func (c *Counter) surveyIfDue(ctx context.Context) {
+	if time.Since(c.surveyed) >= time.Minute {
+		c.surveyed = time.Now()
+		c.survey(ctx)
+	}
+}
+
 // survey reads the progress into the status, and logs drift that is new, whichever relay has found it.
 func (c *Counter) survey(ctx context.Context) {
 	var p Progress
-	err := reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
-		p, err = ReadProgress(ctx, tx)
-		return err
-	})
+	var err error
+	if db, ok := c.DB.(Queryer); ok {
+		p, err = ReadProgress(ctx, db)
+	} else {
+		err = reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
+			p, err = ReadProgress(ctx, tx)
+			return err
+		})
+	}
 	defer c.change(func(s *Status) { s.Known = err == nil })
 	if err != nil {
 		return // the next cut says so

@@ -2,8 +2,11 @@ package count
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -20,7 +23,7 @@ func TestQuietSeesWork(t *testing.T) {
 				t.Fatal(c.Status().Error)
 			}
 		}
-		if !c.quiet(t.Context()) {
+		if !c.quiet(t.Context(), 0) {
 			t.Fatal("not quiet after a cut that found nothing")
 		}
 	}
@@ -34,18 +37,19 @@ func TestQuietSeesWork(t *testing.T) {
 	if _, err := long.Exec(t.Context(), use); err != nil {
 		t.Fatal(err)
 	}
-	for _, sql := range []string{use, `UPDATE weir.windows SET next_at = now()`, `INSERT INTO weir.flushes (tenant_key) VALUES ('other')`, ""} {
+	for _, sql := range []string{use, `UPDATE weir.windows SET next_at = now()`, `INSERT INTO weir.flushes (tenant_key) VALUES ('other')`,
+		`UPDATE weir.cursors SET history = 'before a failover'`, ""} {
 		if sql != "" {
 			db.Exec(t, sql)
 		} else if err := long.Commit(t.Context()); err != nil { // the cursor has passed it while it ran
 			t.Fatal(err)
 		}
-		if c.quiet(t.Context()) {
+		if c.quiet(t.Context(), 0) {
 			t.Errorf("quiet after %q", sql)
 		}
 		settle()
 	}
-	if c.seenQuiet = time.Now().Add(-time.Hour); c.quiet(t.Context()) {
+	if c.seenQuiet = time.Now().Add(-time.Hour); c.quiet(t.Context(), 0) {
 		t.Error("quiet for longer than Sparing")
 	}
 }
@@ -68,6 +72,39 @@ func TestEarlyClockCausesNoCut(t *testing.T) {
 		c.tick(t.Context())
 		if cut != due {
 			t.Errorf("due: %t, but cut: %t", due, cut)
+		}
+	}
+}
+
+// A cut that meets another one gives way without an error of the server, which would abort its transaction.
+func TestCutsMeetWithoutAnError(t *testing.T) {
+	db := pgtest.Migrated(t)
+	for _, committed := range []bool{false, true} {
+		err := pgx.BeginTxFunc(t.Context(), db.Pool(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(ours pgx.Tx) error {
+			at, _, err := read(t.Context(), ours, Own, time.Time{})
+			if err != nil {
+				return err
+			}
+			theirs, err := db.Pool().Begin(t.Context())
+			if err != nil {
+				return err
+			}
+			defer theirs.Rollback(t.Context()) //nolint:errcheck // it may be committed
+			if _, err := theirs.Exec(t.Context(), `UPDATE weir.cursors SET cut = cut + 1`); err != nil {
+				return err
+			}
+			if committed {
+				if err := theirs.Commit(t.Context()); err != nil {
+					return err
+				}
+			}
+			if err := busy(at.lock(t.Context(), ours)); !errors.Is(err, ErrBusy) {
+				t.Errorf("committed: %t: got %v, want ErrBusy", committed, err)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Errorf("committed: %t: %v", committed, err)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // countUsage adds what counts the rows of weir.usage. Without meters, it only watches for usage that no relay counts.
-func (w *work) countUsage(recorder *monitor.Recorder) {
+func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition) {
 	c := w.Settings
 	plans := func() []count.Plan { return monitor.Plans(w.relay.Relays()) }
 	if len(c.Usage.Meters) == 0 {
@@ -32,9 +32,12 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 		return
 	}
 	counter := &count.Counter{
-		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans, Position: w.relay.Position,
+		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
+	counter.Position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
+	counter.Moved = polled.moved
+	counter.Sparing = time.Hour
 	counter.Flushing = w.flushing
 	w.followPayers(counter)
 	if len(c.Usage.Tables) > 0 {
@@ -52,7 +55,7 @@ func (w *work) countUsage(recorder *monitor.Recorder) {
 	}
 	once := counter.Once
 	if c.Several() {
-		counter.Sparing = 30 * c.Usage.Interval // idle databases must cost little
+		counter.Sparing = 30 * c.Usage.Interval // there, only a pass reads who pays
 		counter.Label = c.Label()
 		once = w.compareTenants(counter)
 	}

@@ -31,6 +31,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		config.OnForeign = subscribed.wake
 		stream = &config
 	}
+	polled := newPolledPosition(c.Relay.PollInterval, c.Usage.Interval)
 	r, err := relay.New(relay.Config{
 		Pool:          pool,
 		Replication:   stream,
@@ -51,6 +52,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Registerer:    registry,
 		Logger:        log,
 		Hooks:         s.with.hooks,
+		OnPoll:        polled.set,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", s.with.Version) },
 		OnShutdown:    func() { log.Info("stopped: all outcomes are saved") },
 	})
@@ -66,7 +68,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w.metrics.Add(jobMetrics(runner))
 	recorder := w.record(reconcilers)
 	w.keepCalendar()
-	w.countUsage(recorder)
+	w.countUsage(recorder, polled)
 	w.follow(subscribed)
 	old := w.remover()
 	invoices := w.invoiceKeepers(reconcilers)

@@ -29,6 +29,8 @@ const (
 type Finder struct {
 	DB    machine.DB
 	Lanes []string
+	// Slot is the replication slot whose use a poll reports, if any.
+	Slot string
 
 	unread    *unread // nil before the first look
 	operation int64   // the latest in weir.operations
@@ -148,6 +150,12 @@ type Polled struct {
 	Reopened bool
 	// Unread reports that a look may find something.
 	Unread bool
+	// Position is the end of the WAL. While it stays the same, nothing commits.
+	Position uint64
+	// SlotInUse reports that a process reads Finder.Slot.
+	SlotInUse bool
+	// Server changes with a restart, a failover or a restore.
+	Server int32
 }
 
 // pollSQL names the exporter in an array, so that only the index of open items has its order. The primary key would
@@ -163,7 +171,10 @@ SELECT (SELECT coalesce(max(id), 0) FROM weir.deliveries) AS highest,
                                ORDER BY d.exporter, d.id
                                LIMIT 1), 0)
                FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS lane (name, floor, place)
-              ORDER BY lane.place) AS firsts`
+              ORDER BY lane.place) AS firsts,
+       (pg_current_wal_insert_lsn() - '0/0')::bigint AS position,
+       EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $3::text::name AND active) AS slot_in_use,
+       hashtext(concat(pg_postmaster_start_time(), ` + machine.HistorySQL + `)) AS server`
 
 // Poll reads the first open item of each lane, from its floor on.
 func (f *Finder) Poll(ctx context.Context, floors []int64) (Polled, error) {
@@ -171,14 +182,17 @@ func (f *Finder) Poll(ctx context.Context, floors []int64) (Polled, error) {
 		Highest   int64
 		Operation int64
 		Firsts    []int64
+		Position  uint64
+		SlotInUse bool
+		Server    int32
 	}
-	rows, err := f.DB.Query(ctx, pollSQL, f.Lanes[:len(floors)], floors)
+	rows, err := f.DB.Query(ctx, pollSQL, f.Lanes[:len(floors)], floors, f.Slot)
 	tables, err := machine.Collect("look for open items", rows, err, pgx.RowToStructByName[table])
 	if err != nil {
 		return Polled{}, err
 	}
 	now := tables[0]
-	p := Polled{Reopened: now.Operation != f.operation}
+	p := Polled{Reopened: now.Operation != f.operation, Position: now.Position, SlotInUse: now.SlotInUse, Server: now.Server}
 	f.operation = now.Operation
 	if f.unread != nil && now.Highest < f.unread.next()-1 {
 		p.Reopened = true

@@ -1,6 +1,7 @@
 package arrivals
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"reflect"
@@ -103,9 +104,20 @@ func TestItemsAroundABulkAreFoundAndTheBulkIsLeftToASweep(t *testing.T) {
 func TestPollFollowsTheOpenItems(t *testing.T) {
 	db := pgtest.Migrated(t)
 	f := finder(t, db)
+	var position uint64
+	var server int32
 	poll := func(situation string, floors []int64, want Polled) {
 		t.Helper()
-		if got, err := f.Poll(t.Context(), floors); err != nil || !reflect.DeepEqual(got, want) {
+		db.Exec(t, `SELECT pg_logical_emit_message(true, 'test', '')`)
+		got, err := f.Poll(t.Context(), floors)
+		if got.Position <= position {
+			t.Errorf("%s: the position is %d after a commit, and was %d before", situation, got.Position, position)
+		}
+		position = got.Position
+		want.Position = position
+		server = cmp.Or(server, got.Server)
+		want.Server = server
+		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%s: got %+v, %v; want %+v", situation, got, err, want)
 		}
 	}
