@@ -43,6 +43,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.IntVar(&o.items, "items", 20_000, "drain: `items` of a backlog; 0 skips these turns")
 	flags.DurationVar(&o.delay, "delay", 50*time.Millisecond, "calls: how long the receiver takes for each response")
 	flags.IntVar(&o.calls, "calls", 500, "calls: `items` of a backlog; 0 skips these turns")
+	flags.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch a peer that has nothing to do; 0 skips these turns")
 	flags.IntVar(&o.rounds, "rounds", 3, "number of turns for each peer")
 	flags.StringVar(&o.only, "only", "", "measure weir and the peers whose name and settings match this `expression`")
 	ofCounters := flags.Bool("counters", false, "compare ways to add up raw usage instead")

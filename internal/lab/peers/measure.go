@@ -60,6 +60,7 @@ type options struct {
 	items       int           // drain: of a backlog
 	delay       time.Duration // calls: how long each response takes
 	calls       int           // calls: of a backlog
+	idle        time.Duration // how long a peer is watched that has nothing to do
 	rounds      int           // number of turns for each peer
 	only        string        // an expression that selects peers by name and settings; "": all
 
@@ -120,6 +121,17 @@ func (b *bench) round(ctx context.Context, p peer, f *figures) error {
 			return fmt.Errorf("calls: %w", err)
 		}
 		f.add(column{"calls/s", backlogs, true}, d.rate)
+	}
+	if b.idle > 0 {
+		cost, err := b.watchIdle(ctx, p)
+		if err != nil {
+			return fmt.Errorf("idle: %w", err)
+		}
+		const load = "nothing to do"
+		f.add(column{Name: "statements/s", Load: load}, cost.statements)
+		f.add(column{Name: "GB a month", Load: load}, cost.gigabytes)
+		f.add(column{Name: "connections", Load: load}, cost.connections)
+		f.add(column{Name: "CPU ms/s", Load: load}, cost.cpu)
 	}
 	return nil
 }

@@ -134,3 +134,18 @@ func TestCounters(t *testing.T) {
 		}
 	}
 }
+
+// A peer that polls shows in each figure.
+func TestIdle(t *testing.T) {
+	r, err := measure(t.Context(), options{
+		idle: time.Second, rounds: 1, only: "most workers", log: t.Output(), progress: func(step string) { t.Log(step) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, g := range r.Peers[1].Figures[:3] {
+		if g.Median <= 0 {
+			t.Errorf("got %+v", g)
+		}
+	}
+}

@@ -121,11 +121,13 @@ func (r *result) median(rounds []float64) float64 {
 	return median(kept)
 }
 
-// ratios returns the ratio of a to b for each round.
+// ratios returns the ratio of a to b for each round, or 0 where there is none.
 func ratios(a, b []float64) []float64 {
 	all := make([]float64, len(a))
 	for i := range a {
-		all[i] = a[i] / b[i]
+		if b[i] != 0 { // an idle peer may cost nothing
+			all[i] = a[i] / b[i]
+		}
 	}
 	return all
 }
@@ -146,6 +148,7 @@ enqueue:  CPU time of the producer's backend for one transaction
 CPU:      CPU time of all of Postgres and the peer for one item, from the enqueue until it is done
 drain:    %d items, without sending them
 calls:    %d items, sent to a receiver that takes %.0f ms for each response
+GB:       traffic between an idle peer and Postgres, in both directions together
 `, r.Postgres, where, r.CPUs, r.Rounds-len(r.LeftOut), r.Items, r.Calls, r.Delay)
 	var loads []string
 	for _, g := range r.Peers[0].Figures {

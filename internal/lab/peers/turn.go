@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,10 +23,11 @@ import (
 // turn is one measurement of a peer, in its own database.
 type turn struct {
 	*bench
-	peer  peer
-	name  string // of the database
-	pool  *pgxpool.Pool
-	stage enqueue
+	peer   peer
+	name   string // of the database
+	pool   *pgxpool.Pool
+	stage  enqueue
+	detour string // the URL by which the peer reaches the database, if it isn't the direct one
 }
 
 // peer is one way to deliver items, with its settings.
@@ -172,18 +174,19 @@ type worker interface {
 
 // start starts the turn's peer. The peer sends all items to the receiver at url, or only the first if idle is true.
 func (t *turn) start(url string, idle bool) (worker, error) {
+	database := cmp.Or(t.detour, t.url())
 	if t.peer.work == nil {
 		if idle {
 			url = ""
 		}
-		return startWeir(t.options, t.url(), url)
+		return startWeir(t.options, database, url)
 	}
 	program, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
 	command := exec.Command(program, workCommand, "-peer", t.peer.String(), "-receiver", url, fmt.Sprintf("-idle=%t", idle))
-	command.Env = append(os.Environ(), databaseVariable+"="+t.url()) // other users can read arguments
+	command.Env = append(os.Environ(), databaseVariable+"="+database) // other users can read arguments
 	command.Stdout, command.Stderr = t.log, t.log
 	if err := command.Start(); err != nil {
 		return nil, fmt.Errorf("start %v: %w", t.peer, err)

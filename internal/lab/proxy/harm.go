@@ -88,5 +88,6 @@ func (p *Proxy) pump(ctx context.Context, from, to net.Conn, d Direction) {
 			return
 		}
 		passed += n
+		p.passed[d].Add(int64(n))
 	}
 }

@@ -11,12 +11,14 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // Proxy is an address that leads to a server.
 type Proxy struct {
 	address string
 	running sync.WaitGroup
+	passed  [2]atomic.Int64 // bytes, by direction
 
 	mu       sync.Mutex
 	listener net.Listener
@@ -44,6 +46,16 @@ func New(server string) (*Proxy, error) {
 
 // Address returns the host:port to which clients connect.
 func (p *Proxy) Address() string { return p.address }
+
+// Passed returns how many bytes have gone in a direction.
+func (p *Proxy) Passed(d Direction) int64 { return p.passed[d].Load() }
+
+// Connections returns how many clients are connected.
+func (p *Proxy) Connections() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.conns) / 2
+}
 
 // Lead closes all connections, and leads new ones to another server, like a changed DNS name.
 func (p *Proxy) Lead(server string) { p.reset(func() { p.server = server }) }
