@@ -42,7 +42,7 @@ func TestBench(t *testing.T) {
 			"bulk items rounds ways"},
 		{"tables --items 5 --bulk 50 --rounds 1", "comparisons met writes"},
 		{"idle --duration 1s",
-			"checkpoint_per_minute expense goal met other_per_minute others seconds status_per_minute"},
+			"cases checkpoint_per_minute errors_under_load expense goal latency met other_per_minute others seconds status_per_minute"},
 		{"databases --databases 2 --items 100 --rate 100 --rounds 1 --slice 200ms --idle 400ms",
 			"databases items_per_second polling streaming"},
 		{"memory --items 2000 --watch 100ms",

@@ -1,200 +1,306 @@
 package bench
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
+	"slices"
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// MeasureIdle counts the statements that an idle relay sends, by the server's log. The relay delivers items first, so
-// that its start doesn't count.
+// IdleOptions set how long each case is watched.
+type IdleOptions struct {
+	Options
+	Duration time.Duration
+}
+
+// Idle is what the guide's two relays cost while they have nothing to do.
+type Idle struct {
+	Seconds float64 `json:"seconds"`
+	// Cases are: nothing happens, the application writes to other tables, and the relays have no stream.
+	Cases []IdleCase `json:"cases"`
+	// Latency is from an item's commit to its request, while the followed table gets rows. LoadErrors are the ERRORs in
+	// the server's log meanwhile.
+	Latency    Distribution `json:"latency"`
+	LoadErrors int          `json:"errors_under_load"`
+
+	// The remaining fields are of the first case.
+	Checkpoint float64  `json:"checkpoint_per_minute"` // the checkpoint's own statements
+	Status     float64  `json:"status_per_minute"`     // checks of the slot, the oldest open item and the items that need attention
+	Other      float64  `json:"other_per_minute"`
+	Others     []string `json:"others"` // the texts of the latter
+	Goal       float64  `json:"goal"`   // of all statements a minute
+	Met        bool     `json:"met"`    // that goal and all others
+	Expense    Expense  `json:"expense"`
+}
+
+// IdleCase is the cost of both relays together.
+type IdleCase struct {
+	Name        string  `json:"name"`
+	Statements  float64 `json:"statements_per_second"` // with each BEGIN and SET
+	Sent        float64 `json:"gb_a_month_to_postgres"`
+	Received    float64 `json:"gb_a_month_from_postgres"`
+	Connections int     `json:"connections"` // the most at a time
+	Errors      int     `json:"errors"`      // in the server's log
+	Expense     Expense `json:"expense"`
+
+	texts []string
+}
+
+// These are the goals while nothing happens.
+const (
+	idleStatements  = 5
+	idleGigabytes   = 2
+	idleConnections = 6
+)
+
+// These are commits a second.
+const (
+	applicationRate = 10
+	pairItemRate    = 200
+)
+
+const (
+	newVisitSQL = `INSERT INTO public.visits DEFAULT VALUES`
+	newUsageSQL = `INSERT INTO public.calls (account_id, tokens) VALUES (1 + floor(random() * 1000), 5)`
+)
+
+// ErrPrivateOnly is returned if a measurement needs the server's own log. Test with errors.Is.
+var ErrPrivateOnly = errors.New("idle reads the server's own log, so it needs a private cluster: leave out the database")
+
+// MeasureIdle counts the statements of two idle relays by the server's log, and their traffic by a proxy.
 func MeasureIdle(ctx context.Context, o IdleOptions) (_ *Idle, err error) {
 	if o.URL != "" {
 		return nil, ErrPrivateOnly
 	}
-	settings := map[string]string{"log_statement": "all", "log_line_prefix": "%a|"}
+	if o.Duration <= 0 {
+		return nil, errors.New("the duration must be above zero")
+	}
+	settings := map[string]string{"log_line_prefix": "%a|"}
 	maps.Copy(settings, o.Settings)
 	o.Settings = settings
 	r, err := setUp(ctx, o.Options)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	relay, err := r.start(ctx, relay{lane: nullLane()})
+	p := &pair{rig: r}
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := p.install(ctx); err != nil {
+		return nil, err
+	}
+	report := &Idle{Seconds: o.Duration.Seconds(), Others: []string{}, Goal: 60 * idleStatements}
+	if report.Cases, err = p.watchCases(ctx, o.Duration); err != nil {
+		return nil, err
+	}
+	if err := p.timeItems(ctx, min(o.Duration, 20*time.Second), report); err != nil {
+		return nil, err
+	}
+	report.judge()
+	return report, nil
+}
+
+// watchCases returns Idle.Cases. New relays first run for as long as a case lasts, so that their start doesn't count.
+func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleCase, _ error) {
+	if err := stage.Execute(ctx, p.url, newUsageSQL, `ALTER ROLE ALL SET log_statement = 'all'`); err != nil {
+		return nil, err
+	}
+	for _, c := range []struct {
+		name    string
+		restart bool
+		streams bool
+		writes  string
+	}{
+		{name: "nothing happens", restart: true, streams: true},
+		{name: "other tables are written", writes: newVisitSQL},
+		{name: "without the stream", restart: true},
+	} {
+		p.step(c.name)
+		if c.restart {
+			if err := p.restart(ctx, p.proxy.Address(), c.streams); err != nil {
+				return nil, err
+			}
+			if err := wait.For(ctx, lasts); err != nil {
+				return nil, err
+			}
+		}
+		var application errgroup.Group
+		if c.writes != "" {
+			application.Go(func() error { return p.write(ctx, c.writes, lasts) })
+		}
+		found, err := p.watch(ctx, lasts)
+		if err := errors.Join(err, application.Wait()); err != nil {
+			return nil, err
+		}
+		found.Name = c.name
+		all = append(all, found)
+	}
+	return all, stage.Execute(ctx, p.url, `ALTER ROLE ALL RESET log_statement`)
+}
+
+// write repeats a statement of the application.
+func (p *pair) write(ctx context.Context, sql string, lasts time.Duration) error {
+	commit := func(ctx context.Context, _, _ int64, _ time.Time) error {
+		_, err := p.pool.Exec(ctx, sql)
+		return err
+	}
+	_, err := pace(ctx, applicationRate, int(applicationRate*lasts.Seconds()), 1, commit)
+	return err
+}
+
+// watch returns what the relays cost from now on.
+func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err error) {
+	before, err := p.cost()
 	if err != nil {
-		return nil, err
+		return c, err
 	}
-	defer func() { err = errors.Join(err, relay.Stop()) }()
-	r.step("delivering first")
-	if _, err := r.produce(ctx, weirLane, "before", 500, 500, 1); err != nil {
-		return nil, err
-	}
-	err = relay.Await(ctx, func() (bool, error) {
-		n, err := r.openItems(ctx, weirLane)
-		return n == 0, err
-	})
-	if err != nil {
-		return nil, err
-	}
-	// The checkpoint of those items, and everything else that follows at once, doesn't count as idle.
-	if err := wait.For(ctx, 3*time.Second); err != nil {
-		return nil, err
-	}
-	r.step(fmt.Sprintf("idle for %v", o.Duration))
-	before, err := relay.Cost()
-	if err != nil {
-		return nil, err
-	}
-	spent := tab{server: r.server}
+	spent := tab{server: p.server}
 	if err := spent.on(ctx); err != nil {
-		return nil, err
+		return c, err
 	}
-	log, err := openLog(r.cluster.Log())
+	log, err := openLog(p.cluster.Log())
 	if err != nil {
-		return nil, err
+		return c, err
 	}
 	defer log.close()
-	if err := wait.For(ctx, o.Duration); err != nil {
-		return nil, err
-	}
-	statements, err := log.statements()
+	sent := p.proxy.Passed(proxy.ToServer)
+	received := p.proxy.Passed(proxy.ToClient)
+
+	began := time.Now()
+	err = wait.Until(ctx, 100*time.Millisecond, func() (bool, error) {
+		c.Connections = max(c.Connections, p.proxy.Connections())
+		return time.Since(began) >= lasts, nil
+	})
 	if err != nil {
-		return nil, err
+		return c, err
 	}
-	after, err := relay.Cost()
+
+	months := lasts.Hours() / (30 * 24)
+	c.Sent = float64(p.proxy.Passed(proxy.ToServer)-sent) / 1e9 / months
+	c.Received = float64(p.proxy.Passed(proxy.ToClient)-received) / 1e9 / months
+	if c.texts, err = log.statements(); err != nil {
+		return c, err
+	}
+	for _, text := range c.texts { // one may have several statements
+		c.Statements += float64(1+strings.Count(text, "; ")) / lasts.Seconds()
+	}
+	c.Errors = log.errors
+	after, err := p.cost()
 	if err != nil {
-		return nil, err
+		return c, err
 	}
 	spent.relayed(before, after)
-	if err := spent.off(ctx, 0); err != nil {
-		return nil, err
+	err = spent.off(ctx, 0)
+	c.Expense = spent.expense()
+	return c, err
+}
+
+// timeItems commits items while the followed table gets rows. The relays have no proxy, and no rate limit.
+func (p *pair) timeItems(ctx context.Context, lasts time.Duration, into *Idle) error {
+	p.step("items beside new usage")
+	if err := p.restart(ctx, p.database.Host, true, "lanes.stripe.stripe.rate=-1"); err != nil {
+		return err
 	}
-	return idleReport(statements, o.Duration, spent.expense()), nil
-}
-
-// IdleOptions set how long the relay is idle.
-type IdleOptions struct {
-	Options
-	Duration time.Duration
-}
-
-// Idle is how many statements an idle relay sends to the database, a minute.
-type Idle struct {
-	Seconds    float64  `json:"seconds"`
-	Checkpoint float64  `json:"checkpoint_per_minute"` // the checkpoint's own
-	Status     float64  `json:"status_per_minute"`     // checks of the slot, the oldest open item and the items that need attention
-	Other      float64  `json:"other_per_minute"`
-	Others     []string `json:"others"` // the texts of the latter
-	Goal       float64  `json:"goal"`   // of Other
-	Met        bool     `json:"met"`
-	Expense    Expense  `json:"expense"`
-}
-
-// ErrPrivateOnly is returned if a measurement needs the server's own log. Test with errors.Is.
-var ErrPrivateOnly = errors.New("idle reads the server's own log, so it needs a private cluster: leave out the database")
-
-func idleReport(statements []string, took time.Duration, spent Expense) *Idle {
-	i := &Idle{Seconds: took.Seconds(), Others: []string{}, Expense: spent}
-	a := 1 / took.Minutes()
-	for _, s := range statements {
-		switch purposeOf(s) {
-		case forCheckpoint:
-			i.Checkpoint += a
-		case forStatus:
-			i.Status += a
-		default:
-			i.Other += a
-			i.Others = append(i.Others, s)
+	send := func(name string, items int) error {
+		if _, err := p.produce(ctx, "stripe", name, pairItemRate, items, 1); err != nil {
+			return err
 		}
+		return p.relays[0].Await(ctx, func() (bool, error) {
+			open, err := p.openItems(ctx, "stripe")
+			return open == 0, err
+		})
 	}
-	i.Met = i.Other <= i.Goal
-	return i
-}
-
-// serverLog reads a server's log from the end that it had when it was opened.
-type serverLog struct{ file *os.File }
-
-func openLog(path string) (*serverLog, error) {
-	f, err := os.Open(path)
+	if err := send("warm", warmUp); err != nil {
+		return err
+	}
+	log, err := openLog(p.cluster.Log())
 	if err != nil {
-		return nil, fmt.Errorf("read the server's log: %w", err)
+		return err
 	}
-	if _, err := f.Seek(0, io.SeekEnd); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("read the server's log: %w", err)
+	defer log.close()
+	var both errgroup.Group
+	both.Go(func() error { return p.write(ctx, newUsageSQL, lasts) })
+	both.Go(func() error { return send("timed", int(pairItemRate*lasts.Seconds())) })
+	if err := both.Wait(); err != nil {
+		return err
 	}
-	return &serverLog{f}, nil
+	arrived, err := p.arrivals(ctx, p.stripe, "timed")
+	if err != nil {
+		return err
+	}
+	times := newHistogram()
+	for _, a := range arrived {
+		if a.billed == 0 {
+			return errors.New("an item never arrived")
+		}
+		times.add(a.arrived)
+	}
+	into.Latency = times.summary()
+	_, err = log.statements()
+	into.LoadErrors = log.errors
+	return err
 }
 
-func (l *serverLog) close() { l.file.Close() }
-
-// statements returns the statements that others than the bench have sent since the log was opened, each on one line.
-// The log's lines begin with the application's name and a bar; further lines of a statement begin with a tab.
-func (l *serverLog) statements() ([]string, error) {
-	var found []string
-	foreign := false
-	lines := bufio.NewScanner(l.file)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		line := lines.Text()
-		if rest, more := strings.CutPrefix(line, "\t"); more {
-			if foreign {
-				found[len(found)-1] = strings.TrimSpace(found[len(found)-1] + " " + strings.TrimSpace(rest))
+// judge fills in the fields of the first case.
+func (i *Idle) judge() {
+	quiet := i.Cases[0]
+	each := 60 / i.Seconds
+	for _, text := range quiet.texts {
+		switch purposeOf(text) {
+		case forCheckpoint:
+			i.Checkpoint += each
+		case forStatus:
+			i.Status += each
+		default:
+			i.Other += each
+			if !slices.Contains(i.Others, text) {
+				i.Others = append(i.Others, text)
 			}
-			continue
-		}
-		application, rest, _ := strings.Cut(line, "|")
-		text, ok := statement(rest)
-		foreign = ok && application != applicationName && application != ""
-		if foreign {
-			found = append(found, text)
 		}
 	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("read the server's log: %w", err)
-	}
-	return found, nil
+	i.Expense = quiet.Expense
+	i.Met = quiet.Statements <= idleStatements && max(quiet.Sent, quiet.Received) <= idleGigabytes &&
+		quiet.Connections <= idleConnections && quiet.Errors+i.LoadErrors == 0
 }
 
-// statement returns the statement that a line of the log reports.
-func statement(line string) (string, bool) {
-	line = strings.TrimPrefix(line, "LOG:  ")
-	if text, ok := strings.CutPrefix(line, "statement: "); ok {
-		return strings.TrimSpace(text), true
+// Rows returns the report as a table. Its goals are for the first case.
+func (i *Idle) Rows() [][]string {
+	head := []string{fmt.Sprintf("two idle relays, for %.0f s", i.Seconds)}
+	for _, c := range i.Cases {
+		head = append(head, c.Name)
 	}
-	if rest, ok := strings.CutPrefix(line, "execute "); ok {
-		_, text, _ := strings.Cut(rest, ": ")
-		return strings.TrimSpace(text), true
+	row := func(name, format string, value func(IdleCase) float64) []string {
+		cells := []string{name}
+		for _, c := range i.Cases {
+			cells = append(cells, fmt.Sprintf(format, value(c)))
+		}
+		return cells
 	}
-	return "", false
-}
-
-type purpose int
-
-const (
-	forOther purpose = iota
-	forCheckpoint
-	forStatus
-)
-
-// purposeOf classifies a relay's statements by the tables that only they use. A ping precedes another statement on a
-// connection that has been idle.
-func purposeOf(statement string) purpose {
-	switch {
-	case strings.Contains(statement, "weir.checkpoints"):
-		return forCheckpoint
-	case strings.Contains(statement, "pg_replication_slots"), strings.Contains(statement, "inserted_at)"),
-		strings.Contains(statement, "d.attention"), strings.Contains(statement, "weir.home"), strings.Contains(statement, "weir.relays"),
-		strings.Contains(statement, "RECURSIVE lanes"), strings.Contains(statement, "pg_current_wal_flush_lsn"):
-		return forStatus
+	atMost := func(most float64, name, format string, value func(IdleCase) float64) []string {
+		return append(row(name, format, value), goal("≤", most, value(i.Cases[0]) <= most))
 	}
-	return forOther
+	return [][]string{
+		append(head, "while nothing happens"),
+		atMost(idleStatements, "statements a second", "%.1f", func(c IdleCase) float64 { return c.Statements }),
+		atMost(idleGigabytes, "GB a month to Postgres", "%.2f", func(c IdleCase) float64 { return c.Sent }),
+		atMost(idleGigabytes, "GB a month from Postgres", "%.2f", func(c IdleCase) float64 { return c.Received }),
+		atMost(idleConnections, "connections", "%.0f", func(c IdleCase) float64 { return float64(c.Connections) }),
+		atMost(0, "ERRORs in Postgres's log", "%.0f", func(c IdleCase) float64 { return float64(c.Errors) }),
+		row("CPU of Postgres, with the application's", "%.2f s", func(c IdleCase) float64 { return c.Expense.PostgresCPU }),
+		row("CPU of the relays", "%.2f s", func(c IdleCase) float64 { return c.Expense.RelayCPU }),
+		row("memory of a relay", "%.0f MiB", func(c IdleCase) float64 { return float64(c.Expense.MaxRSS) / (1 << 20) }),
+		{
+			fmt.Sprintf("%d items/s beside new usage", pairItemRate),
+			fmt.Sprintf("p50 %.2f ms", i.Latency.P50),
+			fmt.Sprintf("p99 %.2f ms", i.Latency.P99),
+			fmt.Sprintf("%d ERRORs", i.LoadErrors),
+		},
+	}
 }

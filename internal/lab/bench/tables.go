@@ -157,24 +157,6 @@ func expenses(reference string, a Expense, weir string, b Expense) [][]string {
 func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
 // Rows returns the report as a table.
-func (i *Idle) Rows() [][]string {
-	perMinute := func(v float64) string { return fmt.Sprintf("%.1f", v) }
-	rows := [][]string{
-		{"statements a minute, idle", "", fmt.Sprintf("in %.0f s", i.Seconds)},
-		{"checkpoint", perMinute(i.Checkpoint)},
-		{"status", perMinute(i.Status)},
-		{"other", perMinute(i.Other), goal("≤", i.Goal, i.Met)},
-	}
-	for _, text := range i.Others {
-		rows = append(rows, []string{"", text})
-	}
-	return append(rows,
-		[]string{"CPU of the relay", fmt.Sprintf("%.2f s", i.Expense.RelayCPU)},
-		[]string{"CPU of Postgres", fmt.Sprintf("%.2f s", i.Expense.PostgresCPU)},
-		[]string{"memory of the relay", mebibytes(i.Expense.MaxRSS)})
-}
-
-// Rows returns the report as a table.
 func (s *Soak) Rows() [][]string {
 	return [][]string{
 		{fmt.Sprintf("%.0f items/s, %.0f ms provider", s.Rate, s.Latency), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"},

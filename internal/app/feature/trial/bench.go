@@ -131,9 +131,14 @@ Before that, measure three single events:
 func benchIdle(o *bench.Options) *kit.Command {
 	c, i := measurement(o, bench.MeasureIdle, &kit.Command{
 		Use:   "idle",
-		Short: "Measure how much work an idle relay causes in the database",
+		Short: "Measure how much work two idle relays cause in the database",
+		Long: `Set up two relays as the guide does, with weir init's settings, a followed table and 1,000
+accounts. Count their statements, traffic and connections while nothing happens, while the
+application writes only to other tables, and without the stream. Then time items beside new usage.
+
+Relays first run for --duration, so the whole measurement takes five times as long.`,
 	})
-	c.DurationVar(&i.Duration, "duration", time.Minute, "how long to watch an idle relay")
+	c.DurationVar(&i.Duration, "duration", 3*time.Minute, "how long to watch each case")
 	return c
 }
 

@@ -1,0 +1,151 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+
+	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
+)
+
+// pair is the guide's set-up: two relays in the guide's roles, with the settings that weir init writes for a table.
+type pair struct {
+	*rig
+	stripe   *provider
+	database *url.URL     // as the owner
+	proxy    *proxy.Proxy // leads to the database, and counts the traffic
+	relays   []*process.Relay
+}
+
+const pairApplicationSQL = `
+CREATE TABLE public.accounts (id bigint PRIMARY KEY, name text, stripe_customer_id text);
+CREATE TABLE public.calls (
+    id bigserial PRIMARY KEY, account_id bigint NOT NULL REFERENCES public.accounts, tokens integer NOT NULL,
+    created_at timestamptz NOT NULL DEFAULT now());
+CREATE TABLE public.visits (at timestamptz DEFAULT now());
+INSERT INTO public.accounts SELECT n, 'Account ' || n, 'cus_' || n FROM generate_series(1, 1000) n`
+
+// install creates the application, and sets weir up for it. Call close even if it fails.
+func (p *pair) install(ctx context.Context) (err error) {
+	if p.stripe, err = serve(0); err != nil {
+		return err
+	}
+	if p.database, err = url.Parse(p.url); err != nil {
+		return err
+	}
+	if p.proxy, err = proxy.New(p.database.Host); err != nil {
+		return err
+	}
+	if err := stage.Execute(ctx, p.url, pairApplicationSQL); err != nil {
+		return err
+	}
+	settings := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
+		p.url, secretKey, "http://"+p.stripe.address)
+	if err := os.WriteFile(p.path("weir.yaml"), settings, 0o600); err != nil {
+		return err
+	}
+	for _, args := range [][]string{
+		{"init", "--table", "calls", "--meter", "tokens", "--old-job", "no", "--apply"},
+		{"migrate", "roles"},
+	} {
+		command := exec.CommandContext(ctx, p.options.Program, args...)
+		command.Dir = p.dir
+		command.Env = []string{"HOME=" + p.dir}
+		if out, err := command.CombinedOutput(); err != nil {
+			return fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
+		}
+	}
+	password, _ := p.database.User.Password()
+	return stage.Execute(ctx, p.url,
+		fmt.Sprintf("ALTER ROLE weir_relay LOGIN PASSWORD '%s'", password),
+		fmt.Sprintf("CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '%s'", password))
+}
+
+// restart starts both relays anew. They reach the database at host.
+func (p *pair) restart(ctx context.Context, host string, streams bool, settings ...string) error {
+	if err := p.stop(); err != nil {
+		return err
+	}
+	for range 2 {
+		listen, err := process.FreeAddress()
+		if err != nil {
+			return err
+		}
+		args := []string{"--set", "http.listen=" + listen, "--set", fmt.Sprint("replication.enabled=", streams)}
+		for _, setting := range settings {
+			args = append(args, "--set", setting)
+		}
+		started, err := process.Start(process.Options{
+			Program: p.options.Program,
+			Config:  p.path("weir.yaml"),
+			Home:    p.dir,
+			Listen:  listen,
+			Log:     p.options.Log,
+			Args:    args,
+			Env: []string{
+				"WEIR_DATABASE_URL=" + p.urlOf("weir_relay", host),
+				"WEIR_DATABASE_REPLICATION_URL=" + p.urlOf("weir_stream", host),
+			},
+		})
+		if err != nil {
+			return err
+		}
+		p.relays = append(p.relays, started)
+		err = started.Await(ctx, func() (bool, error) {
+			up, _ := started.Metric(ctx, "weir_database_up", "") // it may not listen yet
+			return up == 1, nil
+		})
+		if err == nil && streams {
+			err = p.relays[0].AwaitStreaming(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("start a relay: %w", err)
+		}
+	}
+	return nil
+}
+
+func (p *pair) urlOf(role, host string) string {
+	address := *p.database
+	password, _ := address.User.Password()
+	address.User = url.UserPassword(role, password)
+	address.Host = host
+	return address.String()
+}
+
+// cost returns the CPU time of both relays, and the memory of the larger one.
+func (p *pair) cost() (sum process.Cost, _ error) {
+	for _, r := range p.relays {
+		one, err := r.Cost()
+		if err != nil {
+			return sum, err
+		}
+		sum.CPU += one.CPU
+		sum.MaxRSS = max(sum.MaxRSS, one.MaxRSS)
+	}
+	return sum, nil
+}
+
+func (p *pair) stop() (err error) {
+	for _, r := range p.relays {
+		err = errors.Join(err, r.Stop())
+	}
+	p.relays = nil
+	return err
+}
+
+func (p *pair) close() error {
+	err := p.stop()
+	if p.proxy != nil {
+		p.proxy.Close()
+	}
+	if p.stripe != nil {
+		p.stripe.close()
+	}
+	return errors.Join(err, p.rig.close())
+}
