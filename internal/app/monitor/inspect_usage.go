@@ -45,6 +45,29 @@ func (in *Inspection) hasMeters(ctx context.Context, relays []home.Relay) (bool,
 	return metered, err
 }
 
+// storingTakes is how long a relay may need after its start to store its new meters.
+const storingTakes = time.Minute
+
+// meterDifferences leaves out the meters that a starting relay has yet to store.
+func (in *Inspection) meterDifferences(ctx context.Context, relays []home.Relay) ([]count.Difference, error) {
+	starting := map[string]bool{}
+	for _, r := range relays {
+		if time.Since(r.StartedAt).Abs() < storingTakes {
+			starting[r.Owner] = true
+		}
+	}
+	if len(starting) == 0 {
+		return count.Differences(ctx, in.DB, Plans(relays))
+	}
+	stored, err := fetch.Values[string](ctx, in.DB, "look for meters", `SELECT DISTINCT meter FROM weir.meters`)
+	if err != nil {
+		return nil, err
+	}
+	all, err := count.Differences(ctx, in.DB, Plans(relays))
+	isNew := func(d count.Difference) bool { return starting[d.Relay] && !slices.Contains(stored, d.Meter) }
+	return slices.DeleteFunc(all, isNew), err
+}
+
 // checkUsage looks for raw usage that isn't counted, or is counted wrongly. Held windows are part of Safety.
 func checkUsage(ctx context.Context, in *Inspection) error {
 	relays, err := home.Relays(ctx, in.DB)
@@ -66,7 +89,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		}
 		return err
 	}
-	differences, err := count.Differences(ctx, in.DB, Plans(relays))
+	differences, err := in.meterDifferences(ctx, relays)
 	if err != nil {
 		return err
 	}
