@@ -116,9 +116,13 @@ func (h *homeWatch) job(worked func() bool) job.Job {
 	var failed bool
 	every := min(homeInterval, h.base.Policy().Horizon/4)
 	return job.Paced(job.Job{Wake: h.signal, Least: homeLeast}, func(ctx context.Context) time.Duration {
-		if h.suspected.Swap(false) || failed || worked() || h.current() == nil || time.Since(looked) >= every {
+		awaited := h.suspected.Swap(false) || failed || h.current() == nil // claims may depend on the check
+		if !awaited {
+			ctx = connect.Patient(ctx, true)
+		}
+		if awaited || worked() || time.Since(looked) >= every {
 			looked = time.Now()
-			err := h.check(connect.Patient(ctx, true))
+			err := h.check(ctx)
 			failed = err != nil // after a failed check, the database may return as a copy
 			switch {
 			case err == nil:

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 )
@@ -30,6 +31,9 @@ const glanceEvery = time.Second
 func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 	swept := time.Now()
 	step := func(ctx context.Context) time.Duration {
+		if !p.known() { // no lane claims until it is
+			ctx = connect.Patient(ctx, false)
+		}
 		if now := time.Now(); p.hurried.Swap(false) || !now.Before(p.nextReading(next)) || p.free(ctx) {
 			next = now.Add(home.PresentEvery)
 			if err := p.report(ctx, lanes); err == nil {
