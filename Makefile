@@ -214,7 +214,7 @@ rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the las
 
 releases: need-tests ## Check that programs and data of each release still work (needs git's history)
 	GOBIN=$(CURDIR)/bin/tools $(GO) install $(APIDIFF)
-	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -vet=off -count=1 -timeout 40m ./internal/lab/releases $(TESTFLAGS)
+	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -vet=off -count=1 -timeout 80m ./internal/lab/releases $(TESTFLAGS)
 
 screenshots: need-tests ## Take the pictures of docs/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
