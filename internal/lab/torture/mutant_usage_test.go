@@ -11,8 +11,8 @@ var usageMutants = []mutant{
 		name: "a cut without its fence", // REPEATABLE READ alone would hold it
 		edits: []edit{
 			{"usage/count/cut.go", "IsoLevel: pgx.RepeatableRead", "IsoLevel: pgx.ReadCommitted"},
-			{"usage/count/cursor.go", "WHERE source = $1 AND cut = $2\n", "WHERE source = $1 AND $2::bigint >= 0\n"},
-			{"usage/count/cursor.go", "\n   FOR UPDATE NOWAIT`", "`"},
+			{"usage/count/cursor.go", "locked.RowsAffected() == 0", "locked.RowsAffected() < 0"},
+			{"usage/count/cursor.go", "\n   FOR UPDATE OF c SKIP LOCKED`", "`"},
 			{"usage/count/cursor.go", "   AND cut = $2`", "   AND $2::bigint >= 0`"},
 		},
 		strikes: []string{"none"},
