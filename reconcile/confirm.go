@@ -114,11 +114,11 @@ func (r *site) addShares(ctx context.Context, tx machine.DB, shares []share) err
 // gain is what is added to a database's part of a bucket.
 type gain struct {
 	Key
-	Known     ledger.Total // what the part held when it was compared
-	Events    int64
-	Value     decimal.Decimal
-	LastAt    *time.Time
-	LastValue *string
+	Known     ledger.Total    `json:"known"` // what the part held when it was compared
+	Events    int64           `json:"events"`
+	Value     decimal.Decimal `json:"value"`
+	LastAt    *time.Time      `json:"last_at"`
+	LastValue *string         `json:"last_value"`
 }
 
 // addToBucketsSQL returns how many of the buckets still held what was compared.
