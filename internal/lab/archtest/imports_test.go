@@ -129,7 +129,7 @@ var siblings = []struct {
 	{"internal/lab/demo", []string{"internal/lab/sample", "exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "usage"},
 		"the demo runs the program that users run, not its packages"},
 	{"internal/lab/floor", []string{"internal/base/connect"}, "a bound of weir's speed shares none of its engine"},
-	{"internal/lab/bench", []string{"internal/lab/proxy", "internal/lab/torture/stage", "internal/lab/floor", "exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "internal/base/wait"},
+	{"internal/lab/bench", []string{"internal/lab/torture/stage", "internal/lab/floor", "exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/base/connect", "internal/lab/process", "internal/lab/postgres", "machine", "migrations", "outbox", "internal/base/wait"},
 		"figures are taken from the program that users run, not from its packages; outbox is what a producer runs"},
 	{"internal/lab/torture", []string{"exporter/stripe/sandbox", "exporter/stripe/sandbox/fault", "internal/lab/process", "internal/lab/postgres", "internal/lab/proxy", "internal/lab/torture/judge", "internal/lab/torture/stage", "machine", "migrations", "outbox", "internal/base/wait"},
 		"faults reach weir only from outside: what is tested is the program that users run"},

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
@@ -124,7 +123,7 @@ func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleC
 	} {
 		p.step(c.name)
 		if c.restart {
-			if err := p.restart(ctx, p.proxy.Address(), c.streams); err != nil {
+			if err := p.restart(ctx, p.traffic.Addr().String(), c.streams); err != nil {
 				return nil, err
 			}
 			if err := wait.For(ctx, lasts); err != nil {
@@ -170,12 +169,12 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 		return c, err
 	}
 	defer log.close()
-	sent := p.proxy.Passed(proxy.ToServer)
-	received := p.proxy.Passed(proxy.ToClient)
+	sent := p.traffic.sent.Load()
+	received := p.traffic.received.Load()
 
 	began := time.Now()
 	err = wait.Until(ctx, 100*time.Millisecond, func() (bool, error) {
-		c.Connections = max(c.Connections, p.proxy.Connections())
+		c.Connections = max(c.Connections, int(p.traffic.connections.Load()))
 		return time.Since(began) >= lasts, nil
 	})
 	if err != nil {
@@ -183,8 +182,8 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 	}
 
 	months := lasts.Hours() / (30 * 24)
-	c.Sent = float64(p.proxy.Passed(proxy.ToServer)-sent) / 1e9 / months
-	c.Received = float64(p.proxy.Passed(proxy.ToClient)-received) / 1e9 / months
+	c.Sent = float64(p.traffic.sent.Load()-sent) / 1e9 / months
+	c.Received = float64(p.traffic.received.Load()-received) / 1e9 / months
 	if c.texts, err = log.statements(); err != nil {
 		return c, err
 	}

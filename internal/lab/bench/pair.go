@@ -9,7 +9,6 @@ import (
 	"os/exec"
 
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
@@ -17,8 +16,8 @@ import (
 type pair struct {
 	*rig
 	stripe   *provider
-	database *url.URL     // as the owner
-	proxy    *proxy.Proxy // leads to the database, and counts the traffic
+	database *url.URL      // as the owner
+	traffic  *trafficMeter // leads to the database
 	relays   []*process.Relay
 }
 
@@ -38,7 +37,7 @@ func (p *pair) install(ctx context.Context) (err error) {
 	if p.database, err = url.Parse(p.url); err != nil {
 		return err
 	}
-	if p.proxy, err = proxy.New(p.database.Host); err != nil {
+	if p.traffic, err = meterTraffic(p.database.Host); err != nil {
 		return err
 	}
 	if err := stage.Execute(ctx, p.url, pairApplicationSQL); err != nil {
@@ -141,8 +140,8 @@ func (p *pair) stop() (err error) {
 
 func (p *pair) close() error {
 	err := p.stop()
-	if p.proxy != nil {
-		p.proxy.Close()
+	if p.traffic != nil {
+		p.traffic.Close()
 	}
 	if p.stripe != nil {
 		p.stripe.close()
