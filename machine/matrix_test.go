@@ -195,18 +195,20 @@ func testDeed(t *testing.T, f *fixture, from State, d deed) {
 
 // From leased, a claim is possible only once the lease has expired; from pending, once it is due.
 func TestClaimWaits(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
+	policy := DefaultPolicy()
+	policy.Lease = 20 * time.Minute // so that the test's own time doesn't matter
+	f := newFixture(t, policy)
 	stripe := Claimer{Exporter: "stripe", Owner: "w2"}
 	leased := f.stand(Leased)
 	later := f.claimed(f.enqueue("later"))
-	if _, err := f.Retry(t.Context(), []Postponement{{Ref: later.Ref(), Cause: Cause{Code: "c"}, Delay: time.Minute}}); err != nil {
+	if _, err := f.Retry(t.Context(), []Postponement{{Ref: later.Ref(), Cause: Cause{Code: "c"}, Delay: 10 * time.Minute}}); err != nil {
 		t.Fatal(err)
 	}
 	ids := []int64{leased.ID, later.ID}
 	for _, step := range []struct {
 		passed time.Duration
 		want   int
-	}{{0, 0}, {59 * time.Second, 0}, {2 * time.Second, 1}, {58 * time.Second, 0}, {2 * time.Second, 1}} {
+	}{{0, 0}, {590 * time.Second, 0}, {20 * time.Second, 1}, {580 * time.Second, 0}, {20 * time.Second, 1}} {
 		for _, id := range ids {
 			f.pass(id, step.passed)
 		}
