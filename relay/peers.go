@@ -27,6 +27,10 @@ import (
 // glanceEvery is the time between two checks of a relay that may not send, or that couldn't report that it is alive.
 const glanceEvery = time.Second
 
+// joiningTakes is how long a new relay waits for the lock of weir.relays without a word. Relays that start together on a
+// busy machine hold it in turns.
+const joiningTakes = 10 * time.Second
+
 // run reports to weir.relays that the relay is alive, from next until ctx ends. Then it removes the relay.
 func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 	swept := time.Now()
@@ -38,6 +42,9 @@ func (p *presence) run(ctx context.Context, lanes []*lane, next time.Time) {
 			next = now.Add(home.PresentEvery)
 			if err := p.report(ctx, lanes); err == nil {
 				p.trouble.works(p.log, "", StepRelays)
+			} else if machine.IsLocked(err) && !p.joined && time.Since(p.self().StartedAt) < joiningTakes {
+				next = now
+				return glanceEvery
 			} else if ctx.Err() == nil {
 				next = now
 				p.failed(ctx, err)
