@@ -32,7 +32,8 @@ type message struct {
 func (s *Settings) newMessage(item *machine.Item, content envelope.Message) message {
 	m := message{enveloped: content.Enveloped}
 	id := item.Identifier()
-	m.Id, m.MessageBody = &id, new(body(string(content.Body)))
+	m.Id = &id
+	m.MessageBody = new(body(string(content.Body)))
 	m.MessageAttributes, m.size = map[string]types.MessageAttributeValue{}, len(*m.MessageBody)
 	m.set("weir-identifier", id)
 	for name, value := range exporter.Headers(item) {
