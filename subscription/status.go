@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -47,6 +49,9 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
 
 // ReadStatus returns the status of each subscription of the database. It reads no rows of their views.
 func ReadStatus(ctx context.Context, db DB) ([]Status, error) {
+	if hasNone(ctx, db) {
+		return []Status{}, nil
+	}
 	tx, err := begin(ctx, db)
 	if err != nil {
 		return nil, fmt.Errorf("subscriptions: %w", err)
@@ -61,4 +66,21 @@ func ReadStatus(ctx context.Context, db DB) ([]Status, error) {
 		}
 	}
 	return all, err
+}
+
+// rowQueryer is a DB that runs a statement without a transaction, as pools do.
+type rowQueryer interface {
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+}
+
+// hasNone reports whether the database surely has no subscription. Most have none, and this question costs far less than
+// planning statusSQL.
+func hasNone(ctx context.Context, db DB) bool {
+	pool, ok := db.(rowQueryer)
+	if !ok {
+		return false
+	}
+	var none bool
+	err := pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM weir.subscriptions)`).Scan(&none)
+	return err == nil && none
 }
