@@ -48,3 +48,31 @@ func TestBackground(t *testing.T) {
 		t.Errorf("many callers used %d connections, want %d", len(used), size)
 	}
 }
+
+// After a restart of the server, only the first caller meets a dead connection.
+func TestShutdownReplacesAllConnections(t *testing.T) {
+	db := pgtest.New(t)
+	pool, err := connect.Open(t.Context(), db.URL(), 4, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if pool, err = pool.WithBackground(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer pool.Close()
+	patient := connect.Patient(t.Context(), true)
+	backends := make([]int, 2)
+	for i, ctx := range []context.Context{t.Context(), patient} {
+		if err := pool.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&backends[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	db.Exec(t, `SELECT pg_terminate_backend(pid, 60000) FROM unnest($1::int[]) pid`, backends)
+
+	if _, err := pool.Exec(t.Context(), `SELECT 1`); err == nil {
+		t.Fatal("a connection has outlived its backend")
+	}
+	if _, err := pool.Exec(patient, `SELECT 1`); err != nil {
+		t.Errorf("the second caller got a dead connection too: %v", err)
+	}
+}

@@ -24,7 +24,7 @@ type server struct {
 	more   map[string]string // settings beside the common ones
 	chosen bool              // the connection string sets default_query_exec_mode
 	pooled atomic.Bool       // a pooler was found: transactions begin with the settings
-	stale  func()            // called when a connection finds that its server is a standby now
+	stale  func()            // called when a connection finds that its server is a standby now, or has shut down
 
 	pingAfter time.Duration // a pool checks a connection that was idle for longer
 }
@@ -197,6 +197,9 @@ func (s *server) onError(_ *pgconn.PgConn, err *pgconn.PgError) bool {
 	if err.Code == "25006" { // a primary was demoted, and has kept its connections
 		s.stale()
 		return false
+	}
+	if err.Code == "57P01" { // the server shuts down, so each of the other connections would fail once too
+		s.stale()
 	}
 	return err.SeverityUnlocalized != "FATAL"
 }
