@@ -54,7 +54,7 @@ const (
 	PresentFor = 4 * PresentEvery
 )
 
-// joinSQL lets one relay at a time join or renew. So if two start together, the second one finds the first. Unlike with
+// joinSQL lets one relay at a time join or change. So if two start together, the second one finds the first. Unlike with
 // an advisory lock, only roles that may write to this table can keep relays waiting.
 const joinSQL = `LOCK TABLE weir.relays IN SHARE UPDATE EXCLUSIVE MODE`
 
@@ -96,6 +96,28 @@ func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, erro
 		return me, nil, fmt.Errorf("home: relays: %w", err)
 	}
 	return me, others, nil
+}
+
+// renewSQL needs no lock: it changes nothing that other relays go by, and those who join see the row with or without it.
+// That holds only while the row is far from expiring.
+const renewSQL = `
+UPDATE weir.relays
+   SET seen_at = clock_timestamp()
+ WHERE owner = $1
+   AND started_at = $2
+   AND lanes = $3::text::jsonb
+   AND seen_at > clock_timestamp() - $4::interval`
+
+// Renew records that me is still alive, at less cost than Present. me is what Glance has just returned. If its lanes have
+// changed, or its last report is missing or late, Renew returns false, and the relay has to call Present.
+func Renew(ctx context.Context, db machine.DB, me Relay) (renewed bool, err error) {
+	lanes, err := json.Marshal(me.Lanes)
+	if err != nil {
+		return false, fmt.Errorf("home: relays: %w", err)
+	}
+	const late = PresentEvery + PresentEvery/2
+	done, err := db.Exec(ctx, renewSQL, me.Owner, me.StartedAt, string(lanes), late)
+	return done.RowsAffected() == 1, machine.Wrap("home: relays", err)
 }
 
 // Glance returns what Present would, and records nothing.

@@ -93,11 +93,7 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 		}
 		me.Lanes[l.name] = lane
 	}
-	var others []home.Relay
-	err := pgx.BeginTxFunc(ctx, p.db, pgx.TxOptions{}, func(tx pgx.Tx) (err error) {
-		me, others, err = home.Present(ctx, tx, me)
-		return err
-	})
+	me, others, err := p.record(ctx, me)
 	if err != nil {
 		return err
 	}
@@ -130,6 +126,25 @@ func (p *presence) report(ctx context.Context, lanes []*lane) error {
 		}
 	}
 	return nil
+}
+
+// record writes the relay's row, and returns what home.Present does. It locks weir.relays only if the row has to change.
+func (p *presence) record(ctx context.Context, me home.Relay) (known home.Relay, others []home.Relay, err error) {
+	if p.joined {
+		known, others, err = home.Glance(ctx, p.db, me)
+		if err != nil {
+			return me, nil, err
+		}
+		renewed, err := home.Renew(ctx, p.db, known)
+		if err != nil || renewed {
+			return known, others, err
+		}
+	}
+	err = pgx.BeginTxFunc(ctx, p.db, pgx.TxOptions{}, func(tx pgx.Tx) (err error) {
+		known, others, err = home.Present(ctx, tx, me)
+		return err
+	})
+	return known, others, err
 }
 
 // waits returns why the lane's items wait, and what to do, or "" if they don't.
