@@ -70,6 +70,9 @@ const (
 const (
 	newVisitSQL = `INSERT INTO public.visits DEFAULT VALUES`
 	newUsageSQL = `INSERT INTO public.calls (account_id, tokens) VALUES (1 + floor(random() * 1000), 5)`
+
+	// flushAllSQL has usage sent at once. Otherwise relays would send it five minutes later, and not be idle then.
+	flushAllSQL = `INSERT INTO weir.flushes (tenant_key) SELECT DISTINCT tenant_key FROM weir.usage`
 )
 
 // ErrPrivateOnly is returned if a measurement needs the server's own log. Test with errors.Is.
@@ -108,7 +111,7 @@ func MeasureIdle(ctx context.Context, o IdleOptions) (_ *Idle, err error) {
 
 // watchCases returns Idle.Cases. New relays first run for as long as a case lasts, so that their start doesn't count.
 func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleCase, _ error) {
-	if err := stage.Execute(ctx, p.url, newUsageSQL, `ALTER ROLE ALL SET log_statement = 'all'`); err != nil {
+	if err := stage.Execute(ctx, p.url, newUsageSQL, flushAllSQL, `ALTER ROLE ALL SET log_statement = 'all'`); err != nil {
 		return nil, err
 	}
 	for _, c := range []struct {
