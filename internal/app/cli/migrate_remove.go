@@ -17,12 +17,12 @@ func migrateRemoveCommand() *kit.Command {
 		Use:   "remove",
 		Short: "Remove weir and all its data from the database",
 		Long: `Remove weir and all its data from the database: the schema, the slot, the publication, the columns
-and triggers on attached and subscribed tables, and the roles named weir_… that nothing else uses.
-It also removes what DROP SCHEMA has left behind.
+and triggers on followed, attached and subscribed tables, and the roles named weir_… that nothing
+else uses. It also removes what DROP SCHEMA has left behind.
 
 Stop the producers, let a relay send what is left, and stop the relays. The command refuses while
 usage is unsent, a relay streams, or an object of yours depends on weir. Run it as the owner of the
-schema and of the attached tables, which it locks for a moment.
+schema and of those tables, which it locks for a moment.
 
 The preview lists everything and prints a token. --yes --token removes exactly that.`,
 		Confirm: action.Unsigned,
