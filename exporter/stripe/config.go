@@ -46,8 +46,9 @@ type Config struct {
 	// Deprecated: set Concurrency. Unless it is 0, Calls overrides it.
 	Calls int
 	// Maximum number of calls a second. 0: a little below what Stripe allows the key, which is 1000 in live mode and 25
-	// in test mode. With stream it is 100 in live mode, which is 10000 events in full batches. The relays of a database
-	// share that default equally, while a rate that you set is for each of them. -1: no limit.
+	// in test mode. With stream it is 100 in live mode, which is 10000 events in full batches. With connect it is 100
+	// too. The relays of a database share that default equally, while a rate that you set is for each of them. -1: no
+	// limit.
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
