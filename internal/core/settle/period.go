@@ -58,7 +58,8 @@ func (s *Survey) Balance(counts []Count) {
 // balancePeriod is Balance for the gaps of one period, oldest first.
 func (s *Survey) balancePeriod(of period, gaps []*Gap, counts []Count) {
 	var invoiced decimal.Decimal
-	excess := s.surplus(counts, gaps[0], nil) // what the period would bill too much if each gap owed its total
+	sentTwice := s.surplus(counts, gaps[0], nil)
+	excess := sentTwice // what the period would bill too much if each gap owed its total
 	for _, l := range s.Lines {
 		if of == (period{subscription: l.Subscription, start: l.Period.Unix()}) && !l.Interim && !l.Void {
 			invoiced = invoiced.Add(l.Quantity)
@@ -70,8 +71,10 @@ func (s *Survey) balancePeriod(of period, gaps []*Gap, counts []Count) {
 	order := voidLast(gaps)
 	for i, g := range order {
 		own := decimal.Max(g.Total.Sub(g.CarriedIn), decimal.Zero)
-		repeated := s.surplus(counts, g, order[:i]).Sub(s.surplus(counts, g, order[:i+1]))
-		g.Covered = Common(own, repeated)
+		// The rest can't repeat more than the whole. It may seem to, if one of its windows has sent this gap's late gain.
+		byTheRest := decimal.Min(sentTwice, s.surplus(counts, g, order[:i+1]))
+		g.Covered = Common(own, sentTwice.Sub(byTheRest))
+		sentTwice = byTheRest
 		excess = excess.Sub(g.Covered)
 		g.Peak = slices.ContainsFunc(counts, func(c Count) bool { return slices.ContainsFunc(c.Windows, g.Used.Has) })
 		g.Covered = g.Covered.Add(s.replaced(g, counts))
@@ -137,7 +140,7 @@ func (g *Gap) offset(amount decimal.Decimal) decimal.Decimal {
 func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.Decimal) {
 	among := func(at time.Time) bool {
 		p := s.Place(Usage{At: at})
-		return p.inPeriodOf(&of.Place) && !slices.ContainsFunc(without, func(g *Gap) bool { return g.Used.Has(at) })
+		return p.inPeriodOf(&of.Place) && !slices.ContainsFunc(without, func(g *Gap) bool { return g.hasWindow(at, &p) })
 	}
 	for _, c := range counts {
 		if slices.ContainsFunc(c.Windows, among) {
@@ -145,6 +148,13 @@ func (s *Survey) surplus(counts []Count, of *Gap, without []*Gap) (sum decimal.D
 		}
 	}
 	return decimal.Max(sum, decimal.Zero) // windows after a flexible change send only their gain
+}
+
+// hasWindow reports whether a window belongs to the gap, by its time and the place of that. It need not be among the gap's
+// items: if 71 seats were sent on Monday, Tuesday's window with 68 sends nothing.
+func (g *Gap) hasWindow(at time.Time, p *Place) bool {
+	sameTerm := !g.End.IsZero() && p.End.Equal(g.End) && p.Cause == g.Cause
+	return sameTerm || g.Used.Has(at)
 }
 
 // replaced returns for how much of a gap's level a later one of the period stands in. That is usually all of it. But a
