@@ -52,7 +52,7 @@ type Meter struct {
 	Feature string `yaml:"feature"`
 	// Which customer the items name. tenant: the tenant_key is the provider's customer, unless weir.customers names
 	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks. With
-	// usage.customers_from, it is always table.
+	// usage.customers_query or usage.customers_from, it is always table.
 	Customers string `yaml:"customers" oneof:"tenant table"`
 	// Whether a meter with the aggregate last or max begins each billing period with its latest level, until that is 0
 	// or the subscription ends. Otherwise a period without a new row bills nothing.
