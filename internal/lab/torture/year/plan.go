@@ -44,6 +44,7 @@ const (
 	sendsAt  = -115 * time.Second // from a moment: the period's last two minutes have begun
 	learnsAt = 16 * time.Minute   // reconcile.interval has passed
 	grace    = 2 * time.Minute    // of a window
+	peakWait = 5 * time.Minute    // the setting every, as weir init writes it
 )
 
 // The aggregates.

@@ -10,9 +10,13 @@ import (
 // oldest is the age of usage that both providers take, less a day.
 const oldest = 33 * day
 
-// sent returns the run by which a row must be sent: when its window is over, or weir can know that its line ends.
+// sent returns the run by which a row must be sent: when its window is over, or weir can know that its line ends. The
+// window of a maximum or of keys lasts for the whole period, so those go by the setting every instead.
 func (p *plan) sent(r row, l *line) time.Time {
 	due := nextHour(r.at).Add(grace)
+	if l.meter.aggregate == maximum || l.meter.aggregate == unique {
+		due = r.at.Add(peakWait)
+	}
 	if l.foreseen {
 		due = earliest(due, l.to.Add(-grace))
 	} else if !p.Metronome {
