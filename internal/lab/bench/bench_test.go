@@ -90,3 +90,15 @@ weir|LOG:  execute stmtcache_2: SELECT active FROM pg_replication_slots
 		}
 	}
 }
+
+func TestStatementsIn(t *testing.T) {
+	for text, want := range map[string]int{
+		"BEGIN; SET LOCAL jit = off; LOCK TABLE t; SELECT 1;": 4,
+		"SELECT string_agg(name, '; ') FROM t":                1,
+		"-- Reads names; none is empty. SELECT name FROM t":   1,
+	} {
+		if got := statementsIn(text); got != want {
+			t.Errorf("%s: got %d, want %d", text, got, want)
+		}
+	}
+}

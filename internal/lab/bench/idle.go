@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -190,8 +189,8 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 	if c.texts, err = log.statements(); err != nil {
 		return c, err
 	}
-	for _, text := range c.texts { // one may have several statements
-		c.Statements += float64(1+strings.Count(text, "; ")) / lasts.Seconds()
+	for _, text := range c.texts {
+		c.Statements += float64(statementsIn(text)) / lasts.Seconds()
 	}
 	c.Errors = log.errors
 	after, err := p.cost()

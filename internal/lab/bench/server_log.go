@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 )
 
@@ -71,6 +72,12 @@ func statement(line string) (string, bool) {
 	}
 	return "", false
 }
+
+// separator matches a semicolon before a keyword. The semicolons in a statement's strings and comments precede none.
+var separator = regexp.MustCompile(`; (?i:begin|set|lock|select|with|insert|update|delete|commit|rollback)\b`)
+
+// statementsIn returns how many statements one text of the log has.
+func statementsIn(text string) int { return 1 + len(separator.FindAllString(text, -1)) }
 
 type purpose int
 
