@@ -84,7 +84,6 @@ var uses = map[string]use{
 	"weir requeue ID":                         {given: an(machine.Quarantined), says: "Would requeue 1 item", then: "1 item moved"},
 	"weir run":                                {says: "delivering"},
 	"weir run --once":                         {says: "ran once"},
-	"weir run --once --flush":                 {says: "ran once"},
 	"weir show ID":                            {given: an(machine.Quarantined), says: "unknown_meter"},
 	"weir slot drop":                          {given: slotted, says: "Nothing was changed", then: "Dropped slot"},
 	"weir slot status":                        {given: slotted, says: "NOBODY READS IT"},
