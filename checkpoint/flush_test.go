@@ -87,6 +87,7 @@ func (r *rig) countUpdates() {
 
 // At most one write a second while busy, and none while idle.
 func TestWritesAreRare(t *testing.T) {
+	pgtest.LongCore(t)
 	r := setUp(t)
 	r.every = interval
 	r.countUpdates()

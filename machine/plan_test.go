@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // planned is a statement and literals for its parameters, as the relay sends them.
@@ -196,6 +197,7 @@ func prepare(t *testing.T, conn *pgx.Conn) {
 // A plan that is made while most items are open must not walk over them by the primary key: once they are
 // settled, it would read them all. Neither must the question who comes first in a line.
 func TestPlansReadOpenItemsOnly(t *testing.T) {
+	pgtest.LongCore(t)
 	for _, share := range []struct{ settled, open int }{{0, 4000}, {2000, 2000}, {4000, 200}, {4000, 20}} {
 		t.Run(fmt.Sprintf("%d settled %d open", share.settled, share.open), func(t *testing.T) {
 			f := newFixture(t, DefaultPolicy())

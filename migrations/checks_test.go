@@ -20,6 +20,7 @@ func TestItemsPassNoCheckConstraints(t *testing.T) {
 
 // The triggers raise the errors of the constraints that they replace, also in a session that acts as a replica.
 func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	const replica = `SET LOCAL session_replication_role = replica;`
 	statements := []string{

@@ -34,6 +34,7 @@ func status(t *testing.T, url string) []migrations.Version {
 }
 
 func TestUpDownUp(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	all := len(status(t, pgtest.Pooled(t, db.URL())))
 	down := func(steps int) func(context.Context, string) error {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -144,6 +145,7 @@ func TestPeopleSettleDrifts(t *testing.T) {
 
 // An item is a candidate only if its own state could explain the difference, and Why says so if several could.
 func TestCandidatesNeedMoreThanAValue(t *testing.T) {
+	pgtest.Long(t)
 	t.Run("sent once can't be counted twice", func(t *testing.T) {
 		r := newRig(t, sandbox.Config{})
 		r.send(usage{"cus_1", "tokens", "5", minute}, usage{"cus_1", "tokens", "2", minute})

@@ -105,6 +105,7 @@ func TestDrainGivesUpInAnOutage(t *testing.T) {
 }
 
 func TestDrainWaitsForRateLimits(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Concurrency, p.limits.Batch = 1, 1

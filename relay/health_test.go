@@ -257,6 +257,7 @@ func TestIdleRelayAsksNothing(t *testing.T) {
 // While a transaction that began before hides nothing or something, nobody knows, sweeps are made again a second
 // apart, not in a loop.
 func TestSweepsAreNotMadeInALoop(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	running, err := db.Pool().Begin(t.Context())
 	if err != nil {

@@ -69,6 +69,7 @@ func TestHooksTellWhatHasCommitted(t *testing.T) {
 
 // An outcome whose row is locked isn't given up: its hook comes when it is written.
 func TestHooksWaitForLockedRows(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {

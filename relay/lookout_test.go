@@ -46,6 +46,7 @@ func stopWalsender(t *testing.T, pool *pgxpool.Pool) (resume func()) {
 // A stream that is late delays neither new items, nor late commits, nor bulks, nor retries. When it catches up, nothing is
 // sent again.
 func TestItemsDontWaitForALateStream(t *testing.T) {
+	pgtest.LongCore(t)
 	server, pool := private(t, nil)
 	p := newProvider()
 	p.say(func(it *machine.Item) exporter.Outcome {

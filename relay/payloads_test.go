@@ -55,6 +55,7 @@ func TestLargePayloadsTakeLittleMemory(t *testing.T) {
 
 // Where payloads turn out to be larger than was known, what doesn't fit goes back at once, and at no cost.
 func TestPayloadsThatDontFitGoBack(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	l := overDatabase(t, db)
 	large(t, db, 40)

@@ -92,6 +92,7 @@ func TestRefusedOutcomeStopsNoBacklog(t *testing.T) {
 
 // An item whose outcome is refused isn't sent again when its lease would have expired, not by another relay either.
 func TestRefusedOutcomeKeepsItsLease(t *testing.T) {
+	pgtest.LongCore(t)
 	const lease = 3 * time.Second
 	db := pgtest.Migrated(t)
 	db.Exec(t, strings.ReplaceAll(obstacles["check"].sql, "STATE", "accepted"))
@@ -116,6 +117,7 @@ func TestRefusedOutcomeKeepsItsLease(t *testing.T) {
 
 // A pending row that somebody has locked is named with that session, also while the lane is busy with others.
 func TestLockedPendingRowIsNamed(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	enqueue(t, db.Pool(), "", 10)
 	tx, err := db.Pool().Begin(t.Context())

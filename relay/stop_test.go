@@ -88,6 +88,7 @@ func TestStopFinishesWhatIsInFlightAndHandsBackTheRest(t *testing.T) {
 
 // Calls that outlast the grace are cut off; their outcomes are written all the same.
 func TestStopAfterTheGrace(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	p := newProvider()
 	p.limits.Timeout = time.Minute

@@ -12,6 +12,7 @@ import (
 // The setting comes to match the stream, and no standby is there. weir releases no commit, even if
 // its own role doesn't wait for standbys and it has yet to look at the setting.
 func TestStreamAcknowledgesNoCommit(t *testing.T) {
+	pgtest.LongCore(t)
 	server := pgtest.Installed(t, nil)
 	url := server.URL("postgres")
 	if err := pgtest.Migrate(t.Context(), url); err != nil {

@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // Log files were removed by hand. The server says that the slot is reserved, and fails over it for ever.
 func TestSlotIsUnreadable(t *testing.T) {
+	pgtest.LongCore(t)
 	r, cluster := setUpCluster(t, nil)
 	r.start().streaming()
 	r.stop()

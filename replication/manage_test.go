@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 func TestCreateThenRun(t *testing.T) {
@@ -155,6 +157,7 @@ func TestPoolerInBetween(t *testing.T) {
 
 // The session of a relay that has just stopped may still have the lock.
 func TestDropWaitsForTheLock(t *testing.T) {
+	pgtest.LongCore(t)
 	r := setUp(t)
 	release := r.openTransaction(`BEGIN; SELECT pg_advisory_xact_lock(hashtextextended('weir slot ` + r.config.Slot + `', 0))`)
 	began := time.Now()

@@ -60,6 +60,7 @@ func TestPermanentErrors(t *testing.T) {
 
 // The server decides whether wal_level = replica is enough: from Postgres 19 on, the slot switches decoding on.
 func TestWALLevelReplica(t *testing.T) {
+	pgtest.LongCore(t)
 	r, _ := setUpOn(t, pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"wal_level": "replica"}}))
 	var decodes bool
 	if err := r.pool.QueryRow(t.Context(), `SELECT current_setting('server_version_num')::int >= 190000`).Scan(&decodes); err != nil {

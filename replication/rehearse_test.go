@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // What doctor does beside a running relay leaves nothing.
 func TestRehearse(t *testing.T) {
+	pgtest.LongCore(t)
 	r := setUp(t).start().streaming()
 	got, err := Rehearse(t.Context(), r.config)
 	if err != nil || got.Full || got.Waited || got.Source.SystemID == "" {

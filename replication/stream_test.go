@@ -110,6 +110,7 @@ func TestMemoryStaysFlatInALargeTransaction(t *testing.T) {
 
 // A busy handler doesn't keep the server from hearing of weir.
 func TestStatusFlowsWhileTheHandlerIsBusy(t *testing.T) {
+	pgtest.LongCore(t)
 	r := setUp(t)
 	r.config.WalSenderTimeout = time.Second
 	work := time.NewTicker(30 * time.Millisecond)

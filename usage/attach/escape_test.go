@@ -169,6 +169,7 @@ func TestReplacedTableWithARest(t *testing.T) {
 
 // A row counts once, when it first is final. So do the earlier rows that --since names, however often it runs.
 func TestFinalAndSince(t *testing.T) {
+	pgtest.Long(t)
 	for _, table := range []string{plain, partitioned} {
 		o := Options{Final: "done AND note IS DISTINCT FROM '$weir$'", Since: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)}
 		a := attached(t, table+`; INSERT INTO calls (value, done, at) VALUES (1, true, '2026-02-28Z'), (2, true, '2026-03-01Z'), (4, NULL, DEFAULT)`, o)

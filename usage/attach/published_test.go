@@ -59,6 +59,7 @@ func TestPrintedSQLChecksAgain(t *testing.T) {
 
 // After either fix that weir prints, the subscriber goes on.
 func TestSubscriberGoesOn(t *testing.T) {
+	pgtest.Long(t)
 	for _, onSubscriber := range []bool{true, false} {
 		a := unattached(t, plain+`; CREATE PUBLICATION reports FOR TABLE calls WHERE (id > 0)`)
 		slot := strings.ToLower(a.db.Name())

@@ -11,6 +11,7 @@ import (
 
 // weir reports a table that logical replication writes. If the publisher lacks the mark, the inserted rows are billed.
 func TestSubscriber(t *testing.T) {
+	pgtest.Long(t)
 	publisher := app{t, pgtest.New(t)}
 	slot := strings.ToLower(publisher.db.Name())
 	publisher.exec(plain + `; CREATE PUBLICATION calls FOR TABLE calls`)

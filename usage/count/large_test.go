@@ -76,6 +76,7 @@ func (b bulk) wants(sql, want string) {
 
 // Other usage is counted while a large transaction is added up. Nothing takes that one for counted meanwhile.
 func TestSmallTransactionsPassALargeOne(t *testing.T) {
+	pgtest.LongCore(t)
 	for _, seen := range []bool{false, true} {
 		t.Run(fmt.Sprint("seen running: ", seen), func(t *testing.T) {
 			b := newBulk(t)

@@ -155,6 +155,7 @@ func weighSeed(t *testing.T, seed uint64) {
 
 // A standby that accrues a day at once makes the items that its primary made hour by hour.
 func TestLevelsRepeatAfterFailover(t *testing.T) {
+	pgtest.LongCore(t)
 	var made []string
 	for _, times := range [][]string{{"09:00", "09:02", "10:00", "10:02", "10:29", "11:00", "11:02", "12:02"}, {"12:02"}} {
 		s := newScales(t)

@@ -320,6 +320,7 @@ func TestLevelsMove(t *testing.T) {
 
 // A locked window delays its series and its tenant's flush, and nothing else.
 func TestLevelsPassALockedWindow(t *testing.T) {
+	pgtest.LongCore(t)
 	s := newScales(t)
 	s.play("level 08:00 1 a eu", "level 08:00 2 a us", "08:00")
 	tx, err := s.db.Begin(t.Context())

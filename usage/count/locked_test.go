@@ -121,6 +121,7 @@ func hold(t *testing.T, db *pgtest.DB, sql string) (release func()) {
 
 // A flush that meets a locked row waits alone, and is fulfilled afterwards.
 func TestLockedFlushWaitsAlone(t *testing.T) {
+	pgtest.LongCore(t)
 	for _, table := range []string{"windows", "flushes"} {
 		t.Run(table, func(t *testing.T) {
 			db := pgtest.Migrated(t)
@@ -173,6 +174,7 @@ const billedSQL = `SELECT coalesce(string_agg(tenant_key || ' ' || sum, ', ' ORD
 
 // Only the usage in a locked stray waits: not later usage, and not that of others once the meter is configured.
 func TestLockedStrayWaitsAlone(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	c := cutter(t, db.URL())
 	use := func() {
@@ -199,6 +201,7 @@ func TestLockedStrayWaitsAlone(t *testing.T) {
 
 // However long a window stays locked, new meters get their strays, and the window's own usage stays in one row.
 func TestStraysArePlacedBesideALockedWindow(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	c := cutter(t, db.URL())
@@ -219,6 +222,7 @@ func TestStraysArePlacedBesideALockedWindow(t *testing.T) {
 }
 
 func TestLockedKeyHoldsNothing(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'unique', 'test')`)
 	c := cutter(t, db.URL())
@@ -234,6 +238,7 @@ func TestLockedKeyHoldsNothing(t *testing.T) {
 
 // A relay that can't store its meters counts by those in force, and says what differs.
 func TestLockedMeterHoldsOnlyItsChange(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	hold(t, db, `SELECT FROM weir.meters FOR UPDATE`)
@@ -275,6 +280,7 @@ func TestLockThatStopsCutsIsNamed(t *testing.T) {
 
 // A locked table is logged within seconds. The log names who has locked it, though others have older locks.
 func TestLockedTableIsLoggedSoon(t *testing.T) {
+	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	hold(t, db, `INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
 	hold(t, db, `LOCK weir.seen IN SHARE MODE`)

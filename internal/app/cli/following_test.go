@@ -108,6 +108,7 @@ func TestChangingPage(t *testing.T) {
 
 // A conversion keeps the edits of the view, and bills a row that was completed after weir had read it.
 func TestInitConverts(t *testing.T) {
+	pgtest.Long(t)
 	c, db, _ := withTables(t, tutorial(t)[0].text, quotedCommand)
 	c.run("init", "--old-job=no", "--apply").wants(exitOK, "weir_xact")
 	db.Exec(t, `CREATE OR REPLACE VIEW weir_customers AS SELECT id AS tenant_key, 'cus_Own' AS customer FROM accounts;
@@ -124,6 +125,7 @@ func TestInitConverts(t *testing.T) {
 
 // A script for release 0.4.0 may date its rows by their latest change, detach the table, and set it up again.
 func TestInitThenDetach(t *testing.T) {
+	pgtest.Long(t)
 	c, db, _ := withTables(t, `CREATE TABLE calls (stripe_customer_id text, tokens int, updated_at timestamptz);
 		CREATE TABLE seats (LIKE calls)`, "")
 	const call = `INSERT INTO calls VALUES ('cus_1', 700, now())`
@@ -146,6 +148,7 @@ func TestInitThenDetach(t *testing.T) {
 
 // Django defers its foreign keys, so a row may come before its parent.
 func TestRelayFindsALateParent(t *testing.T) {
+	pgtest.Long(t)
 	c, db, _ := withTables(t, `CREATE TABLE chats (id int PRIMARY KEY, account_id text);
 		CREATE TABLE messages (chat_id int REFERENCES chats DEFERRABLE INITIALLY DEFERRED, input_tokens int,
 			output_tokens int, refunded bool, created_at timestamptz)`,
@@ -158,6 +161,7 @@ func TestRelayFindsALateParent(t *testing.T) {
 }
 
 func TestInitFindsCountersSpansAndNames(t *testing.T) {
+	pgtest.Long(t)
 	c, db, _ := withTables(t, `
 		CREATE TABLE teams (id int PRIMARY KEY, name text, stripe_customer_id text, deleted_at timestamptz);
 		CREATE TABLE daily_usage (team_id int NOT NULL, day date, requests int, PRIMARY KEY (team_id, day));

@@ -40,6 +40,7 @@ func TestInitOnOtherSchemas(t *testing.T) {
 
 // weir init changes nothing unasked, keeps the settings that there are, and sends nothing beside an old job.
 func TestInitAgain(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	_, db := onDatabase(t)
 	db.Exec(t, textOf(repository+"/examples/saas/schema.sql"))
@@ -94,6 +95,7 @@ func TestInitAgain(t *testing.T) {
 // weir init finds a customer in JSON rather than among the tenant's own customers. The same command can be repeated,
 // and a migration that was written for an attachment still runs.
 func TestInitWithCustomersInJSON(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	_, db := onDatabase(t)
 	db.Exec(t, `CREATE TABLE accounts (id int PRIMARY KEY, attributes jsonb);
@@ -120,6 +122,7 @@ func TestInitWithCustomersInJSON(t *testing.T) {
 
 // A test database begins empty, and a job is billed when a later attempt succeeds.
 func TestInitWithRetriedJobs(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.New(t)
 	db.Exec(t, `CREATE TABLE "App_TeamTable" (id int PRIMARY KEY, stripe_id text);
@@ -141,6 +144,7 @@ func TestInitWithRetriedJobs(t *testing.T) {
 
 // A period's row exists before weir does, and what it gains is billed. An empty table and a job's reports don't distract.
 func TestInitBillsAPeriodsCounter(t *testing.T) {
+	pgtest.Long(t)
 	c, db, _ := withTables(t, `CREATE TABLE teams (id int PRIMARY KEY, stripe_customer_id text);
 		CREATE TABLE usage_events (team_id int, quantity int, created_at timestamptz);
 		CREATE TABLE usage_reports (LIKE usage_events);

@@ -116,6 +116,7 @@ func TestMessagesPage(t *testing.T) {
 
 // After a bad deploy, weir replace and the step that it names bring every message.
 func TestReplaceNamesUncertainMessages(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, uncertain := range []int{2, 21} { // named by their ids, and by a filter
 		var fixed atomic.Bool

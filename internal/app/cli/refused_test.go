@@ -43,6 +43,7 @@ func TestDoctorNamesARefusedOutcome(t *testing.T) {
 //
 // It runs alone: the server creates no slot, for any database, while the lock's transaction is open.
 func TestDoctorNamesWhoHasARowLocked(t *testing.T) {
+	pgtest.Long(t)
 	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'a', 'test', '1', '{}')`,
 		`SET session_replication_role = replica`, `UPDATE weir.deliveries SET next_attempt_at = now() - interval '1 minute'`, `RESET session_replication_role`)

@@ -85,6 +85,7 @@ func TestCommandsAgreeOnUnbilledUsage(t *testing.T) {
 }
 
 func TestUnbilledUsageCoversEveryStage(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	s := troubled(t)
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload)

@@ -22,6 +22,7 @@ func (im importer) lines(name, columns, lines string, flags ...string) *result {
 }
 
 func TestUsageImportUnderOtherSpellings(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 1, 'line 2', '2026-03-01T12:00:00Z', source => 'import/Dec (1).csv.gz')`)
@@ -58,6 +59,7 @@ func TestUsageImportUnderAWrongName(t *testing.T) {
 }
 
 func TestUsageImportOfDroppedIDs(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.lines("f.csv", "value,event_id", "1,01 2,02 x,03").wants(exitFindings, "2 recorded")
@@ -71,6 +73,7 @@ func TestUsageImportOfDroppedIDs(t *testing.T) {
 
 // Release 0.2.0 recorded the first line with the id NULL, and took NULL for text in its other columns.
 func TestUsageImportOfAMarkerAsID(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	for _, source := range []string{"", "NULL"} {
 		im := newImporter(t)
@@ -151,6 +154,7 @@ func TestUsageImportOfACopy(t *testing.T) {
 
 // Once the ids and the rows of an import are gone, weir still knows which times it has covered.
 func TestUsageBackfillOfRemovedEvents(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.lines("f.csv", "value,event_id", "1,a").wants(exitOK, "1 recorded")

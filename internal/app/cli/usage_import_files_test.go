@@ -200,6 +200,7 @@ func TestUsageImportAfterARelease(t *testing.T) {
 }
 
 func TestUsageImportOfRefusedLines(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	first, second := filepath.Join(im.dir, "first.ndjson"), filepath.Join(im.dir, "second.ndjson")

@@ -73,6 +73,7 @@ func TestUsageImportTellsALineFromItsNegative(t *testing.T) {
 
 // The differences to a line with an id are found under any name.
 func TestUsageImportRestatesLinesWithIDs(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.export("mon.csv", "1,1200,a").wants(exitOK)
@@ -120,6 +121,7 @@ func TestUsageImportKnowsRestatedLines(t *testing.T) {
 }
 
 func TestUsageImportKnowsTheLatestVersionOfAnID(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	im := newImporter(t)
 	im.export("mon.csv", "2,5,a 2,-5,a").wants(exitFindings, "1 recorded", "1 already there with")

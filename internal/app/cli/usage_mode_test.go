@@ -5,11 +5,13 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	counted "github.com/weir-relay/weir/internal/app/feature/usage"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // The preview of a new mode shows the rows of all sources that no relay has counted. A preview without
 // any usage confirms none.
 func TestModePreviewShowsUncountedRows(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('calls', 'sum', 'test'), ('idle', 'sum', 'test');

@@ -12,6 +12,7 @@ import (
 
 // A person's role is never judged as a relay's, and a relay's role always is, whatever it has lost.
 func TestWhoseRoleIsJudged(t *testing.T) {
+	pgtest.LongCore(t)
 	t.Parallel()
 	url := pgtest.Installed(t, nil).URL("postgres")
 	granted, err := os.ReadFile("../../../migrations/grants.txt")

@@ -58,6 +58,7 @@ func (a *audited) finds(what, change string, total, lost int64, whole bool) Bala
 }
 
 func TestAuditReadsWhatHasChanged(t *testing.T) {
+	pgtest.Long(t)
 	a := newAudited(t)
 	const late = `UPDATE weir.cursors SET rows = rows + 1; UPDATE weir.windows SET rows = rows + 1, value = value + 5, total = total + 5 WHERE from_at = '2020-02-01Z'`
 	a.finds("a late row", late, 2505, 0, false)

@@ -36,6 +36,7 @@ func host(t *testing.T, rawURL string) string {
 // Of several hosts the primary is taken, wherever it stands, past one that accepts and says nothing;
 // and after a failover the new one.
 func TestPrimaryOfSeveralHosts(t *testing.T) {
+	pgtest.LongCore(t)
 	primary := pgtest.Cluster(t, postgres.Options{})
 	standby, err := primary.Standby(t.Context(), nil)
 	if err != nil {
