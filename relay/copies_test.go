@@ -99,6 +99,7 @@ func testCopies(t *testing.T, bin postgres.Binaries, installed []postgres.Binari
 		}
 		defer pool.Close()
 		eventually(t, pool, states)
+		r.streams(t) // so the original always has a slot, as in production
 		if err := r.stop(); err != nil {
 			t.Fatal(err)
 		}

@@ -117,6 +117,8 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 	copies = append(copies, copied{what: "volume", url: volume.URL("app"), kind: home.Rewound})
 	twin := keep(original.Clone(ctx, nil))
 	copies = append(copies, copied{what: "volume, and a relay at once", url: twin.URL("app"), kind: home.Same, young: true})
+
+	dropSlotForUpgrade(t, original)
 	for _, to := range installed {
 		if to.Major < bin.Major {
 			continue
@@ -133,6 +135,19 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 		t.Fatal(err)
 	}
 	return copies
+}
+
+// dropSlotForUpgrade drops the relay's slot on a server that is shut down, and shuts it down again. The manual asks for
+// this step: from Postgres 17 on, pg_upgrade refuses a slot that has unread WAL.
+func dropSlotForUpgrade(t *testing.T, server *postgres.Cluster) {
+	t.Helper()
+	if err := server.Restart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	execute(t, server.URL("app"), `SELECT pg_drop_replication_slot($1)`, "weir_"+slotName(t))
+	if err := server.ShutDown(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // subscribe copies tables by a subscription, which ends when they are there, as in a cutover.
