@@ -40,7 +40,7 @@ type State struct {
 	// Denied is why the key may not learn periods at all, and Blind why it may not read changes.
 	Denied string `json:"denied,omitempty"`
 	Blind  string `json:"blind,omitempty"`
-	// Error is why rounds fail, and Failing since when.
+	// Error is why rounds fail, and Failing since when they fail or are cut short.
 	Error   string    `json:"error,omitempty"`
 	Failing time.Time `json:"failing,omitzero"`
 	// Meters lists the name of each meter with the provider's id.
@@ -107,10 +107,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	if r.now.Sub(r.state.Woken) >= wakeEvery {
 		r.state.Woken = r.now
 	}
-	next = r.note(r.run(ctx), retry)
-	if r.giveAll(ctx); r.again {
-		next = min(next, time.Second)
-	}
+	next = r.learnAndGive(ctx, retry)
 	text, err := json.Marshal(r.state)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
@@ -118,6 +115,44 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 		_, err = l.DB.Exec(ctx, resultSQL, kind+l.Lane, r.now, r.now.Add(next), string(text))
 	}
 	return next, machine.Wrap("record how far billing periods are learnt", err)
+}
+
+// learnAndGive does the work of a round, notes its outcome in the state, and returns the time until the next round.
+// If the relay is stopped meanwhile, the next round is due at once.
+func (r *round) learnAndGive(ctx context.Context, retry time.Duration) time.Duration {
+	err := r.run(ctx)
+	if err != nil && stopped(ctx) {
+		r.noteStop()
+		return 0
+	}
+	next := r.note(err, retry)
+
+	behind := r.state.Behind
+	r.giveAll(ctx)
+	if stopped(ctx) {
+		r.state.Behind = behind // the other databases aren't at fault
+		return 0
+	}
+	if r.again {
+		return min(next, time.Second)
+	}
+	return next
+}
+
+// stopped reports whether the relay is being stopped. A round that runs out of time isn't stopped: it has failed.
+func stopped(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }
+
+// noteStop records that a round was cut short. That happens in any deploy, so it neither raises a problem nor ends one,
+// unless no round has reached its end for a whole interval.
+func (r *round) noteStop() {
+	s := r.state
+	switch {
+	case s.Denied != "" || s.Error != "": // the known cause stands
+	case s.Failing.IsZero():
+		s.Failing = r.now
+	case r.now.Sub(s.Failing) >= r.Interval:
+		s.Error = "relays are stopped before they finish a round"
+	}
 }
 
 // run reads, and derives the edges from whatever is known then: tenants may have changed customers.
@@ -183,7 +218,9 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 		}
 		return deniedFor * r.Interval
 	}
-	if s.Error, s.Failing = err.Error(), cmp.Or(was.Failing, r.now); was.Error == "" && !errors.Is(err, context.Canceled) {
+	s.Error = err.Error()
+	s.Failing = cmp.Or(was.Failing, r.now)
+	if was.Error == "" {
 		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err,
 			"problem", "periods.failing")
 	}
