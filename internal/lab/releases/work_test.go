@@ -174,6 +174,7 @@ func (s *site) watch(want []string) {
 	pgtest.Eventually(s, 2*time.Minute, func() bool {
 		return s.count(`SELECT count(*) FROM weir.deliveries, weir.drifts WHERE state = 'confirmed'`) > 0
 	})
+	s.awaitPeriods()
 	s.noteJSON("/audit", s.request("POST", "http://"+s.listen+"/audit", ""))
 	s.note("healthcheck", "healthcheck")
 	s.note("slot status", "slot", "status")
@@ -190,6 +191,17 @@ func (s *site) watch(want []string) {
 		s.seen = missing(s.seen, nil)
 		return len(missing(want, s.seen)) == 0 || time.Now().After(deadline), nil
 	}))
+}
+
+// awaitPeriods waits for the end of the relay's first round of billing periods. Releases up to 0.5.0 record a round that
+// is stopped as a failure, so their later commands would show a problem in some runs, and none in others.
+func (s *site) awaitPeriods() {
+	if s.release == first || s.release == second {
+		return
+	}
+	pgtest.Eventually(s, 2*time.Minute, func() bool {
+		return s.count(`SELECT count(*) FROM weir.audits WHERE kind = 'periods/stripe' AND at IS NOT NULL`) > 0
+	})
 }
 
 func (s *site) request(method, address, form string) string {
