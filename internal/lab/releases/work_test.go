@@ -141,6 +141,7 @@ UPDATE weir.deliveries SET state = 'uncertain', from_state = state, lease_owner 
 	surplus := url.Values{"event_name": {"tokens"}, "timestamp": {fmt.Sprint(s.hour.Unix())}, "payload[stripe_customer_id]": {"cus_2"}, "payload[value]": {"3"}}
 	s.request("POST", s.url+"/v1/billing/meter_events", surplus.Encode())
 	s.watch(want)
+	s.failPeriods()
 
 	read("doctor", "list", "reconcile --all", "reconcile --apply")
 	by := []string{"--actor", "ada", "--reason", "looked into it"}
@@ -174,7 +175,6 @@ func (s *site) watch(want []string) {
 	pgtest.Eventually(s, 2*time.Minute, func() bool {
 		return s.count(`SELECT count(*) FROM weir.deliveries, weir.drifts WHERE state = 'confirmed'`) > 0
 	})
-	s.awaitPeriods()
 	s.noteJSON("/audit", s.request("POST", "http://"+s.listen+"/audit", ""))
 	s.note("healthcheck", "healthcheck")
 	s.note("slot status", "slot", "status")
@@ -193,15 +193,17 @@ func (s *site) watch(want []string) {
 	}))
 }
 
-// awaitPeriods waits for the end of the relay's first round of billing periods. Releases up to 0.5.0 record a round that
-// is stopped as a failure, so their later commands would show a problem in some runs, and none in others.
-func (s *site) awaitPeriods() {
+// failPeriods records that the latest round of billing periods has failed, so that commands show this problem's fields in
+// every run. Releases up to 0.5.0 record such a failure by chance, if their relay is stopped during a round.
+func (s *site) failPeriods() {
 	if s.release == first || s.release == second {
 		return
 	}
-	pgtest.Eventually(s, 2*time.Minute, func() bool {
-		return s.count(`SELECT count(*) FROM weir.audits WHERE kind = 'periods/stripe' AND at IS NOT NULL`) > 0
-	})
+	s.db.Exec(s.T, `
+INSERT INTO weir.audits AS a (kind, at, next_at, result)
+VALUES ('periods/stripe', now(), now(), json_build_object('error', 'the provider is down', 'failing', now()))
+    ON CONFLICT (kind) DO UPDATE
+   SET at = now(), result = (coalesce(a.result::jsonb, '{}') || excluded.result::jsonb)::json`)
 }
 
 func (s *site) request(method, address, form string) string {
