@@ -41,8 +41,6 @@
 //
 //   - Add the package's Type() to Types in internal/app/lanes.
 //   - For a billing provider, also add a description in internal/core/provider, and a Billing in internal/app/lanes.
-//   - Say in internal/lab/archtest what the package may import: exporter, machine, and setting, sanitize, secure and
-//     transmit of internal/base. Let internal/app/lanes import it.
 //   - Run go generate ./internal/app/config for the reference, and write a page like those in docs/destinations.
 //
 // Also add the destination to starters in internal/lab/fanout. That test kills relays and restarts brokers, and checks
