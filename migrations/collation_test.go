@@ -111,7 +111,7 @@ func upTo(t *testing.T, db *pgtest.DB, version int64) {
 	db.Exec(t, `CREATE SCHEMA weir`)
 	pool := stdlib.OpenDBFromPool(db.Pool())
 	defer pool.Close()
-	provider, err := goose.NewProvider(goose.DialectPostgres, pool, os.DirFS("."), goose.WithTableName("weir.migrations"))
+	provider, err := goose.NewProvider(goose.DialectPostgres, pool, os.DirFS("history"), goose.WithTableName("weir.migrations"))
 	if err != nil {
 		t.Fatal(err)
 	}

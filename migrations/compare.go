@@ -2,6 +2,7 @@ package migrations
 
 import (
 	"context"
+	"io/fs"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -48,7 +49,7 @@ func Latest() int64 { return slices.Max(numbers()) }
 
 // numbers returns the numbers of this program's migrations.
 func numbers() (all []int64) {
-	entries, err := files.ReadDir(".")
+	entries, err := fs.ReadDir(history(), ".")
 	if err != nil {
 		panic("migrations: " + err.Error()) // they are embedded
 	}

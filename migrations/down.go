@@ -3,6 +3,7 @@ package migrations
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"regexp"
 	"strings"
 
@@ -39,7 +40,7 @@ func Deletes(ctx context.Context, url string, number int64) (filled []string, er
 			if file.Version != number {
 				continue
 			}
-			text, err := files.ReadFile(file.Path)
+			text, err := fs.ReadFile(history(), file.Path)
 			if err != nil {
 				return err
 			}

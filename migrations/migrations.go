@@ -16,6 +16,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"github.com/pressly/goose/v3"
@@ -26,8 +27,17 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
-//go:embed *.sql
-var files embed.FS
+//go:embed history/*.sql
+var embedded embed.FS
+
+// history returns the numbered migrations.
+func history() fs.FS {
+	folder, err := fs.Sub(embedded, "history")
+	if err != nil {
+		panic("migrations: " + err.Error()) // only an invalid path fails
+	}
+	return folder
+}
 
 // Version is one migration and whether the database has it.
 type Version struct {
@@ -162,7 +172,7 @@ func with(ctx context.Context, url string, o *Options, do func(session) error) e
 	if o != nil {
 		options = append(options, goose.WithLocker(&lock{waiting: o.Waiting}))
 	}
-	provider, err := goose.NewProvider(goose.DialectPostgres, db, files, options...)
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, history(), options...)
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}

@@ -58,12 +58,12 @@ type source struct {
 
 // sources returns all migrations, the oldest first.
 func sources() (all []source, _ error) {
-	names, err := fs.Glob(files, "*.sql")
+	names, err := fs.Glob(history(), "*.sql")
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
-		text, err := files.ReadFile(name)
+		text, err := fs.ReadFile(history(), name)
 		if err != nil {
 			return nil, err
 		}

@@ -1,5 +1,6 @@
 // Package schema is the source of weir's schema: one file for each table (with its constraints and indexes), view,
-// function and trigger. weir runs only the migrations. So edit these files and ../grants.txt, and generate one:
+// function and trigger. weir runs only the migrations in ../history, which hold a copy of each version of a function.
+// So read and edit these files and ../grants.txt, and generate a migration:
 //
 //	go run ./internal/lab/migration NAME
 //
@@ -7,6 +8,16 @@
 // says which changes need a migration by hand. A test fails while the files and the migrations differ.
 //
 // Left out are sequences, weir.migrations and the partitions of weir.usage that relays create.
+//
+// # Functions by subject
+//
+//	functions/outbox            enqueueing and checking items, their deliveries, and the inbox
+//	functions/usage             recording and importing usage, its partitions, its windows and its retention
+//	functions/billing           who pays, billing periods, cutovers, and where a window's items go
+//	functions/table_setup       followed tables: from the settings in usage.tables to their triggers
+//	functions/table_rows        followed tables: what a written row bills, and usage that is set aside
+//	functions/table_comparison  followed tables: comparing their rows with what was billed
+//	functions/marks             tables that are attached by a column that marks each row with its transaction
 //
 // # Triggers as checks
 //

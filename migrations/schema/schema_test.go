@@ -1,6 +1,7 @@
 package schema_test
 
 import (
+	"path"
 	"slices"
 	"testing"
 
@@ -29,9 +30,19 @@ func TestFilesAreTheMigratedSchema(t *testing.T) {
 	must(t, err)
 	objects, err := schemafile.Objects(t.Context(), migrated(t).Pool(), "")
 	must(t, err)
-	want := schemafile.NewSource(steps, files).Render(objects...)
+	want := schemafile.Format(steps, files, objects)
 	if paths := schemafile.Differing(files, want); len(paths) > 0 {
 		t.Errorf("%q differ from what the migrations create.\n%s", paths, schemafile.Advice)
+	}
+}
+
+func TestEachFunctionHasASubject(t *testing.T) {
+	_, files, err := schemafile.Read("..")
+	must(t, err)
+	for file := range files {
+		if path.Dir(file) == "functions" {
+			t.Errorf("move %s into the folder of its subject: doc.go lists them", file)
+		}
 	}
 }
 

@@ -61,7 +61,7 @@ func TestEarlierItemsCount(t *testing.T) {
 	if _, err := store.Accept(t.Context(), []machine.Acceptance{{Ref: items[0].Ref()}}); err != nil {
 		t.Fatal(err)
 	}
-	folder := os.DirFS("../../../migrations")
+	folder := os.DirFS("../../../migrations/history")
 	names, err := fs.Glob(folder, "*_combinations.sql")
 	if err != nil || len(names) != 1 {
 		t.Fatalf("found %v, %v", names, err)

@@ -20,7 +20,7 @@ const overwrite = "-overwrite"
 
 // generator works once, since it changes both databases.
 type generator struct {
-	dir             string // of the migrations
+	dir             string // holds the folders history and schema
 	next            int64  // the number of the new one
 	migrated, empty schemafile.DB
 	out             io.Writer
@@ -42,7 +42,7 @@ func (g generator) generate(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	formatted := schemafile.NewSource(history, files).Render(objects...)
+	formatted := schemafile.Format(history, files, objects)
 	if err := checkComments(files, formatted); err != nil && name != overwrite {
 		return err
 	}
@@ -50,7 +50,7 @@ func (g generator) generate(ctx context.Context, name string) error {
 		if name == "" {
 			return errors.New("the files differ from what the migrations create.\n" + schemafile.Advice)
 		}
-		if err := g.write(path, history[path]); err != nil {
+		if err := g.write("history/"+path, history[path]); err != nil {
 			return err
 		}
 	}

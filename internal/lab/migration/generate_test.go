@@ -63,7 +63,7 @@ func (p *project) edit(t *testing.T, source string) {
 	p.dir = t.TempDir()
 	p.db.Exec(t, dropSQL+`CREATE SCHEMA weir;`+base)
 	p.other.Exec(t, dropSQL)
-	must(t, p.write("0001_base.sql", "-- +goose Up\nCREATE SCHEMA weir;"+base))
+	must(t, p.write("history/0001_base.sql", "-- +goose Up\nCREATE SCHEMA weir;"+base))
 	must(t, p.write("schema/all.sql", source))
 }
 
@@ -116,7 +116,7 @@ CREATE TRIGGER note AFTER DELETE ON weir.b EXECUTE FUNCTION weir.note();
 	p.db.Exec(t, dropSQL)
 	db := stdlib.OpenDBFromPool(p.db.Pool())
 	defer db.Close()
-	provider, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS(p.dir))
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS(p.dir+"/history"))
 	must(t, err)
 	_, err = provider.UpByOne(t.Context())
 	must(t, err)
@@ -174,6 +174,18 @@ func TestOverwrite(t *testing.T) {
 	must(t, p.generate(t.Context(), overwrite))
 	if got := p.files(t)["functions/f.sql"]; !strings.Contains(got, "x > 0") {
 		t.Errorf("got %s", got)
+	}
+}
+
+// A function stays in the folder in which its author has put it.
+func TestFunctionKeepsItsFolder(t *testing.T) {
+	p := newProject(t)
+	p.edit(t, base)
+	must(t, p.write("schema/functions/outbox/g.sql", `CREATE FUNCTION weir.g() RETURNS integer RETURN 1;`))
+	must(t, p.generate(t.Context(), "more"))
+	files := p.files(t)
+	if !strings.Contains(files["functions/outbox/g.sql"], "weir.g()") || files["functions/g.sql"] != "" {
+		t.Errorf("the function has moved: %q", files)
 	}
 }
 

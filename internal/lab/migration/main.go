@@ -1,7 +1,7 @@
 // Migration writes the next migration from the edited files of migrations/schema. Run it in the
 // repository's root, with the oldest version of Postgres that weir supports:
 //
-//	go run ./internal/lab/migration NAME        write migrations/NNNN_NAME.sql, if anything has changed
+//	go run ./internal/lab/migration NAME        write migrations/history/NNNN_NAME.sql, if needed
 //	go run ./internal/lab/migration             fail if a migration is needed
 //	go run ./internal/lab/migration -overwrite  discard the edits, and take the files from the migrations
 //

@@ -56,7 +56,7 @@ func newSite(t *testing.T, settings map[string]string) *site {
 	s.exec(`CREATE SCHEMA weir`)
 	db := s.owner.DB()
 	defer db.Close()
-	p, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS("../../../migrations"), goose.WithTableName("weir.migrations"))
+	p, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS("../../../migrations/history"), goose.WithTableName("weir.migrations"))
 	s.must(err)
 	_, err = p.UpTo(t.Context(), released)
 	s.must(err)

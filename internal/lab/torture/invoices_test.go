@@ -57,7 +57,7 @@ func playSeeds(t *testing.T, o invoices.Options, seeds ...uint64) {
 var invoiceMutants = []mutant{
 	{
 		name:   "a level is that of the latest series alone",
-		trim:   []edit{{"migrations/schema/functions/tenant_levels.sql", "sum(level) AS", "sum(level * newest::int) AS"}},
+		trim:   []edit{{"migrations/schema/functions/billing/tenant_levels.sql", "sum(level) AS", "sum(level * newest::int) AS"}},
 		notice: []string{"last"},
 	},
 	{
@@ -76,18 +76,18 @@ var invoiceMutants = []mutant{
 	},
 	{
 		name:   "a price change restarts the period of every meter",
-		trim:   []edit{{"migrations/schema/functions/period.sql", "<> 'price'", "<> ''"}},
+		trim:   []edit{{"migrations/schema/functions/billing/period.sql", "<> 'price'", "<> ''"}},
 		first:  17,
 		notice: []string{"max", "unique"},
 	},
 	{
 		name:   "a window that has sent an item follows the tenant to its new customer",
-		trim:   []edit{{"migrations/schema/functions/address.sql", "ref, mapping_version, configured, coalesce(", "ref, mapping_version, configured, coalesce(configured,"}},
+		trim:   []edit{{"migrations/schema/functions/billing/address.sql", "ref, mapping_version, configured, coalesce(", "ref, mapping_version, configured, coalesce(configured,"}},
 		notice: []string{"sum", "count", "max", "unique"},
 	},
 	{
 		name:   "a cutover goes by when usage is sent",
-		trim:   []edit{{"migrations/schema/functions/address.sql", "coalesce(w.first_at, w.from_at)) END AS cutover", "now()) END AS cutover"}},
+		trim:   []edit{{"migrations/schema/functions/billing/address.sql", "coalesce(w.first_at, w.from_at)) END AS cutover", "now()) END AS cutover"}},
 		notice: []string{"sum", "count"},
 	},
 	{

@@ -53,8 +53,8 @@ var usageMutants = []mutant{
 	{
 		name: "a partition that goes before it is counted",
 		trim: []edit{
-			{"migrations/schema/functions/partitions_below.sql", "WHERE p.hi <= xact", "WHERE p.lo <= pg_snapshot_xmax(pg_current_snapshot())"},
-			{"migrations/schema/functions/compare_partition.sql", "WHERE (f.rows, f.value) <>", "WHERE false AND (f.rows, f.value) <>"},
+			{"migrations/schema/functions/usage/partitions_below.sql", "WHERE p.hi <= xact", "WHERE p.lo <= pg_snapshot_xmax(pg_current_snapshot())"},
+			{"migrations/schema/functions/usage/compare_partition.sql", "WHERE (f.rows, f.value) <>", "WHERE false AND (f.rows, f.value) <>"},
 		},
 		strikes: []string{"trim"},
 		relays:  1,

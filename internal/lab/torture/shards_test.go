@@ -30,7 +30,7 @@ func TestShardSeeds(t *testing.T) {
 var shardMutants = []mutant{
 	{
 		name:   "a window's identity lacks the database's name",
-		trim:   []edit{{"migrations/schema/functions/address.sql", "'@' || nullif(w.origin, '')", "NULL"}},
+		trim:   []edit{{"migrations/schema/functions/billing/address.sql", "'@' || nullif(w.origin, '')", "NULL"}},
 		notice: []string{"wrong bill: sum of ", "wrong bill: count of "},
 	},
 	{

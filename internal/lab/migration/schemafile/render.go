@@ -2,6 +2,7 @@ package schemafile
 
 import (
 	"fmt"
+	"path"
 	"regexp"
 	"strings"
 	"unicode"
@@ -11,6 +12,23 @@ const (
 	width      = 120
 	commentsAt = 76 // the column of comments beside a table's columns
 )
+
+// Format returns the files as they should be for the objects. The catalog doesn't know a function's subject, so
+// each function stays in the folder that has its file. One without a file goes directly into functions.
+func Format(migrations, files map[string]string, objects []Object) map[string]string {
+	formatted := NewSource(migrations, files).Render(objects...)
+	for file := range files {
+		if path.Dir(path.Dir(file)) != "functions" {
+			continue
+		}
+		unsorted := "functions/" + path.Base(file)
+		if text, found := formatted[unsorted]; found {
+			formatted[file] = text
+			delete(formatted, unsorted)
+		}
+	}
+	return formatted
+}
 
 // Render returns the text of each file.
 func (s Source) Render(objects ...Object) map[string]string {

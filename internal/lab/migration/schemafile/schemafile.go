@@ -95,12 +95,12 @@ func Load(ctx context.Context, db DB, files map[string]string) error {
 	return nil
 }
 
-// Read returns the migrations in dir, and the files in its folder schema.
+// Read returns the migrations in the folder history of dir, and the files in its folder schema.
 func Read(dir string) (migrations, files map[string]string, err error) {
-	if migrations, err = read(dir, "*.sql"); err != nil {
+	if migrations, err = read(filepath.Join(dir, "history"), "*.sql"); err != nil {
 		return nil, nil, err
 	}
-	files, err = read(filepath.Join(dir, "schema"), "*.sql", "*/*.sql")
+	files, err = read(filepath.Join(dir, "schema"), "*.sql", "*/*.sql", "functions/*/*.sql")
 	return migrations, files, err
 }
 
