@@ -26,7 +26,7 @@ func Only() {
 		}
 		return dial(ctx, network, address)
 	}
-	if !strings.Contains(os.Getenv("WEIR_TEST_POSTGRES"), "://") && os.Getenv("WEIR_TEST_KAFKA")+os.Getenv("DOCKER_HOST") == "" { // these may name a host
+	if !strings.Contains(os.Getenv("WEIR_TEST_POSTGRES"), "://") && os.Getenv("DOCKER_HOST") == "" { // these may name a host
 		net.DefaultResolver.PreferGo = true
 		net.DefaultResolver.Dial = func(context.Context, string, string) (net.Conn, error) {
 			return nil, errors.New("tests ask no name server")

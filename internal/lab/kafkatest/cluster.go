@@ -1,0 +1,211 @@
+// Package kafkatest gives tests a private cluster of Apache Kafka. It listens on this machine only, and ends with the
+// test.
+//
+//	cluster := kafkatest.Start(t, 1)
+//	cluster.CreateTopic(t, "usage", kafkatest.Topic{Partitions: 3})
+//	// send to cluster.Addresses()
+//	records := cluster.Records(t, "usage")
+//
+// The script .ci/kafka installs the brokers' classes, and the program kafka-java, which must be on the PATH.
+package kafkatest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/postgres"
+)
+
+// java runs Java with Kafka's classes.
+const java = "kafka-java"
+
+// patience is how long a test waits for the brokers, on a busy machine.
+const patience = 5 * time.Minute
+
+// Cluster is a running cluster.
+type Cluster struct {
+	// Brokers are in the order of their ids, which begin at 0. The last one is also the only controller, so harm the
+	// others.
+	Brokers []*Broker
+}
+
+// Broker is one process of a cluster.
+type Broker struct {
+	Address string // host:port
+
+	folder  string
+	process *os.Process
+	ended   chan struct{}
+}
+
+// Start starts so many brokers, and returns when all take requests. Each of the settings is a line for all of them,
+// such as "producer.id.expiration.ms=1000". Without Kafka or with -short, it skips the test.
+func Start(t testing.TB, brokers int, settings ...string) *Cluster {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("needs a broker: make test-all runs it")
+	}
+	if _, err := exec.LookPath(java); err != nil {
+		t.Skip("needs Apache Kafka: run .ci/kafka FOLDER, and put FOLDER/bin on the PATH")
+	}
+	c := new(Cluster)
+	controller := freeAddress(t)
+	for id := range brokers {
+		b := &Broker{Address: freeAddress(t), folder: t.TempDir()}
+		c.Brokers = append(c.Brokers, b)
+		b.format(t, append(b.settings(id, brokers-1, controller), settings...))
+	}
+	for _, b := range c.Brokers {
+		b.launch(t)
+		t.Cleanup(b.Kill)
+	}
+	for _, b := range c.Brokers {
+		b.await(t)
+	}
+	return c
+}
+
+// Addresses returns the host:port of each broker.
+func (c *Cluster) Addresses() []string {
+	var addresses []string
+	for _, b := range c.Brokers {
+		addresses = append(addresses, b.Address)
+	}
+	return addresses
+}
+
+func freeAddress(t testing.TB) string {
+	t.Helper()
+	port, err := postgres.FreePort()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("127.0.0.1:%d", port)
+}
+
+func (b *Broker) settings(id, controllerID int, controller string) []string {
+	roles := "broker"
+	listeners := "PLAINTEXT://" + b.Address
+	if id == controllerID {
+		roles += ",controller"
+		listeners += ",CONTROLLER://" + controller
+	}
+	return []string{
+		fmt.Sprintf("node.id=%d", id),
+		"process.roles=" + roles,
+		"listeners=" + listeners,
+		fmt.Sprintf("controller.quorum.voters=%d@%s", controllerID, controller),
+		"controller.listener.names=CONTROLLER",
+		"log.dirs=" + filepath.Join(b.folder, "data"),
+		"auto.create.topics.enable=false",
+		"offsets.topic.replication.factor=1",
+		"offsets.topic.num.partitions=1",
+		"log.cleaner.dedupe.buffer.size=2097152", // the default is half of the heap
+	}
+}
+
+// command returns a Java process that starts quickly, and needs little memory.
+func (b *Broker) command(arguments ...string) *exec.Cmd {
+	options := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Djava.io.tmpdir=" + b.folder}
+	command := exec.Command(java, append(options, arguments...)...)
+	command.Dir = b.folder
+	dieWithParent(command)
+	return command
+}
+
+// format writes the broker's settings, and prepares its data folder.
+func (b *Broker) format(t testing.TB, settings []string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(b.folder, "settings"), []byte(strings.Join(settings, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	format := b.command("kafka.tools.StorageTool", "format", "--cluster-id", "d2Vpci10ZXN0LWthZmthLg", "--config", "settings")
+	if output, err := format.CombinedOutput(); err != nil {
+		t.Fatalf("format Kafka's storage: %v:\n%s", err, output)
+	}
+}
+
+func (b *Broker) launch(t testing.TB) {
+	t.Helper()
+	output, err := os.Create(filepath.Join(b.folder, "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer output.Close()
+	command := b.command("kafka.Kafka", "settings")
+	command.Stdout = output
+	command.Stderr = output
+	if err := command.Start(); err != nil {
+		t.Fatalf("start Kafka: %v", err)
+	}
+	ended := make(chan struct{})
+	b.process = command.Process
+	b.ended = ended
+	go func() {
+		command.Wait() //nolint:errcheck // the output says more
+		close(ended)
+	}()
+}
+
+// await waits until the broker answers.
+func (b *Broker) await(t testing.TB) {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.Address))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	err = wait.Until(ctx, 100*time.Millisecond, func() (bool, error) {
+		select {
+		case <-b.ended:
+			return false, os.ErrProcessDone
+		default:
+			return client.Ping(ctx) == nil, nil
+		}
+	})
+	if err != nil {
+		output, _ := os.ReadFile(filepath.Join(b.folder, "output"))
+		t.Fatalf("start Kafka: %v:\n%s", err, output)
+	}
+}
+
+// Kill ends the broker at once, as a crash does.
+func (b *Broker) Kill() {
+	b.signal(syscall.SIGKILL)
+	<-b.ended
+}
+
+// Stop shuts the broker down in order: it first hands its partitions to other replicas.
+func (b *Broker) Stop() {
+	b.signal(syscall.SIGTERM)
+	<-b.ended
+}
+
+// Restart starts the broker again after Kill or Stop, and returns when it takes requests.
+func (b *Broker) Restart(t testing.TB) {
+	t.Helper()
+	b.launch(t)
+	b.await(t)
+}
+
+// Freeze halts the broker's process. Its port still takes connections, but nothing answers until thaw is called.
+func (b *Broker) Freeze() (thaw func()) {
+	b.signal(syscall.SIGSTOP)
+	return func() { b.signal(syscall.SIGCONT) }
+}
+
+func (b *Broker) signal(s os.Signal) {
+	b.process.Signal(s) //nolint:errcheck // it only fails if the process has ended
+}
