@@ -2,7 +2,6 @@ package machine
 
 import (
 	"context"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -14,10 +13,19 @@ import (
 const gapsSQL = `coalesce((SELECT CASE WHEN pg_is_in_recovery() THEN gaps WHEN NOT copied AND history = ` + HistorySQL + ` THEN gaps END
                    FROM weir.home), '{(,)}')`
 
+// lostSQL is Home.Lost.
+const lostSQL = `coalesce((SELECT range_agg(g) FROM weir.home, unnest(gaps) g WHERE one AND NOT lower_inf(g)), '{}')`
+
+// These are parts of sql/history.sql, for statements that read the gaps from weir.home.
+var (
+	unseenAttemptSQL = expand("unseen_attempt", variant{gaps: true}, map[string]string{"gaps": gapsSQL, "lost": lostSQL})
+	exposedSQL       = expand("exposed", variant{}, map[string]string{"lost": lostSQL})
+)
+
 // billedSQL are the last columns of a Record. The time of an unseen attempt comes from the claim's own expression, so
 // that a preview and a claim agree.
 var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending', 'quarantined')
-            THEN ` + strings.NewReplacer("$gaps", gapsSQL, "$lost", lostSQL).Replace(unseenAttempt) + ` END AS unseen_attempt_at,
+            THEN ` + unseenAttemptSQL + ` END AS unseen_attempt_at,
        CASE WHEN d.state = 'rejected'
             THEN (SELECT bool_or(` + basisSQL + ` = 'word')
                     FROM weir.operations p
@@ -25,7 +33,7 @@ var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending',
        CASE WHEN d.abandoned_at IS NOT NULL
             THEN (SELECT true FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'replace' AND p.to_state = 'quarantined' LIMIT 1) END IS TRUE AS replaced,
-       CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL(lostSQL) + ` ELSE ` + InDoubtSQL + ` END IS TRUE AS in_doubt`
+       CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL + ` ELSE ` + InDoubtSQL + ` END IS TRUE AS in_doubt`
 
 const unrecordedSQL = `
 SELECT 'item ' || id || ' waits: ' || last_error

@@ -43,7 +43,7 @@ func (s *Store) Running(ctx context.Context) (xmin, next uint64, err error) {
 // Deprecated: use Lookup.
 func (s *Store) Look(ctx context.Context, ids []int64) ([]Sight, error) {
 	return s.statuses(ctx, "look up items",
-		`SELECT id, state, `+dueIn+`, false FROM weir.deliveries WHERE id = ANY ($1::bigint[])`, ids)
+		`SELECT id, state, `+expand("due_in", variant{}, nil)+`, false FROM weir.deliveries WHERE id = ANY ($1::bigint[])`, ids)
 }
 
 // Deprecated: use NextDue.
@@ -70,7 +70,9 @@ func (s *Store) Attention(ctx context.Context, exporters []string) (map[string]i
 // newestSQL names the exporter in an array, so that only the index of open items has its order. The primary key would
 // lead through all settled ones. A comparison of (exporter, id) as a row wouldn't end the scan at the id.
 const newestSQL = `
-SELECT c.id, ` + isDue + ` AND c.xmin IS DISTINCT FROM (SELECT xmin FROM weir.deliveries WHERE id = $3)
+SELECT c.id, (c.state = 'pending' AND c.next_attempt_at <= clock_timestamp()
+              OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())
+             AND c.xmin IS DISTINCT FROM (SELECT xmin FROM weir.deliveries WHERE id = $3)
   FROM weir.deliveries c
  WHERE c.open
    AND c.exporter = ANY (ARRAY[$1::text])

@@ -15,6 +15,9 @@ import (
 //
 // It stays in doubt until it is confirmed: by the provider's sums, or by a person (Vouch).
 
+// perhapsDuplicate begins the provider_ref of an item in doubt, unless it is known that the destination had it.
+const perhapsDuplicate = "duplicate?"
+
 // InDoubtSQL is the condition that d, a row of weir.deliveries, is in doubt. The index of DuplicateSQL has these rows.
 const InDoubtSQL = `(` + DuplicateSQL + ` AND d.state = 'accepted'
         AND (starts_with(d.provider_ref, '` + perhapsDuplicate + `') OR d.first_attempt_at < (SELECT i.inserted_at FROM weir.outbox i WHERE i.id = d.id)))`

@@ -11,7 +11,7 @@ import (
 func TestQuickHistory(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	var quick, full string
-	err := f.pool.QueryRow(t.Context(), `SELECT `+quickHistorySQL+`, `+HistorySQL).Scan(&quick, &full)
+	err := f.pool.QueryRow(t.Context(), `SELECT `+expand("current_history", variant{}, nil)+`, `+HistorySQL).Scan(&quick, &full)
 	if err != nil || quick != full {
 		t.Fatalf("got %q, want %q: %v", quick, full, err)
 	}
@@ -30,8 +30,9 @@ func TestQuickHistory(t *testing.T) {
 func TestClaimsWithoutGaps(t *testing.T) {
 	for gaps, want := range map[string]bool{"": false, "{}": false, "{[2026-01-01,2026-01-02)}": true} {
 		for _, order := range Orders {
-			p := NewStore(nil, DefaultPolicy()).At(Home{Gaps: gaps}).claims(order)
-			if strings.Contains(p.byID, "tstzmultirange") != want || strings.Contains(p.byScan, "tstzmultirange") != want {
+			db := &recorder{}
+			_, _ = NewStore(db, DefaultPolicy()).At(Home{Gaps: gaps}).Sweep(t.Context(), Claimer{Order: order}, 0, 1)
+			if strings.Contains(db.last.sql, "tstzmultirange") != want {
 				t.Errorf("%s, gaps %q: want the expression for gaps: %t", order, gaps, want)
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -77,13 +76,6 @@ func (s *Store) keepMapping(ctx context.Context, exporter string, m *Mapping) er
 		s.mappings.Store(key, true)
 	}
 	return nil
-}
-
-// noting makes a claim statement note the mapping. Lanes without one don't pay for it.
-func (m *Mapping) noting(sql string, args []any) (string, []any) {
-	const anchor = "lease_owner = $2,"
-	const note = " mapping_id = CASE WHEN d.first_attempt_at IS NULL THEN $%d ELSE d.mapping_id END,"
-	return strings.Replace(sql, anchor, anchor+fmt.Sprintf(note, len(args)+1), 1), append(args, m.id)
 }
 
 const featureRulesSQL = `

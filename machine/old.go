@@ -122,7 +122,7 @@ func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {
 
 // distrustSQL counts the items as attempted since they are exposed, so that sending them needs a person who accepts the
 // risk. A token above 0 keeps their place in a line that stops for them. next_attempt_at is the time of the last attempt,
-// as in doubtSQL.
+// as after Doubt.
 var distrustSQL = foundSQL + `
 UPDATE weir.deliveries d
    SET state = 'uncertain',

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -33,24 +34,28 @@ func (o Order) inLine(it Item) bool {
 	return o == StopTheLine || o == PerKey && it.OrderKey != "" || o == PerSource && it.Source != ""
 }
 
-// successorSQL returns the earliest open item of each line from which an item has gone.
-var successorSQL = map[Order]string{
-	PerKey: `
-SELECT (SELECT e.id FROM weir.deliveries e
-         WHERE e.open AND e.exporter = $1 AND e.source = l.source AND e.order_key = l.order_key
-         ORDER BY e.id LIMIT 1)
-  FROM (SELECT DISTINCT source, order_key FROM unnest($2::text[], $3::text[]) AS u (source, order_key)) l
- WHERE l.order_key <> ''`,
+// hasLines reports whether the policy divides a lane into many lines. Claims may then take runs.
+func (o Order) hasLines() bool { return o == PerKey || o == PerSource }
 
-	PerSource: `
-SELECT (SELECT min(e.id) FROM weir.deliveries e
-         WHERE e.open AND e.exporter = $1 AND e.source = l.source AND e.source <> '')
-  FROM (SELECT DISTINCT source FROM unnest($2::text[], $3::text[]) AS u (source, order_key)) l
- WHERE l.source <> ''`,
+// check returns an error unless o is a policy, or "".
+func (o Order) check() error {
+	if o != "" && !slices.Contains(Orders, o) {
+		return fmt.Errorf("there is no order %q: use one of %q", o, Orders)
+	}
+	return nil
+}
 
-	StopTheLine: `
-SELECT ` + headOfLine + `
- WHERE cardinality($2::text[]) + cardinality($3::text[]) > 0`,
+// Runs limits the runs of a claim. A run is the first item of a line and those that follow it without a gap. The
+// claimer must send them in order, and hand back all that come after one that isn't accepted, or that the claim hasn't
+// returned since one of its rows is broken. The zero Runs claims only the first items.
+//
+// Only items without an earlier attempt form a run. So after a failure or a crash each item goes alone, and an item that
+// fails again and again costs those behind it nothing.
+//
+// Only PerKey and PerSource have runs, and only while the claimer has no Others. sql/runs.sql finds them.
+type Runs struct {
+	Length int // the most items in one run
+	Items  int // the most items in all runs: each gets an equal share, and at least its first item
 }
 
 // Successors returns the items that may be next in line after items, which were settled. It returns none if the lane
@@ -59,9 +64,12 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 	if !slices.ContainsFunc(items, c.Order.inLine) {
 		return nil, nil
 	}
-	heads, err := fetch.Values[*int64](ctx, s.db, "successors", successorSQL[c.Order], c.Exporter,
-		column(items, func(it *Item) string { return it.Source }),
-		column(items, func(it *Item) string { return it.OrderKey }))
+	sql, args := statement("successors", variant{order: c.Order}, []parameter{
+		{"exporter", c.Exporter},
+		{"sources", column(items, func(it *Item) string { return it.Source })},
+		{"order_keys", column(items, func(it *Item) string { return it.OrderKey })},
+	})
+	heads, err := fetch.Values[*int64](ctx, s.db, "successors", sql, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -81,14 +89,3 @@ SELECT coalesce((SELECT d.id FROM weir.deliveries d
                   WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0
                   ORDER BY d.id LIMIT 1), 0)`, exporter)
 }
-
-// headOfLine is the item that a lane with StopTheLine sends next: the earliest open replacement, since that takes the
-// place of an item at which the line has stopped, or else the earliest open item.
-const headOfLine = `(
-            SELECT coalesce((SELECT p.item_id
-                               FROM weir.operations p
-                              WHERE p.item_id >= earliest.id AND p.action = 'replace' AND p.to_state = 'pending'
-                                AND (SELECT r.open AND r.exporter = $1 FROM weir.deliveries r WHERE r.id = p.item_id)
-                              ORDER BY p.item_id
-                              LIMIT 1), earliest.id)
-              FROM (SELECT min(e.id) AS id FROM weir.deliveries e WHERE e.open AND e.exporter = $1) earliest)`

@@ -22,17 +22,21 @@ type planned struct {
 	sorts     bool // a sort of what the arguments name is part of it
 }
 
-func statements() []planned {
+func statements(t *testing.T) []planned {
+	sql := map[string]string{}
+	for _, v := range allVariants(t) {
+		sql[v.name] = v.sql
+	}
 	lane := `'stripe', 'w1', 120.0, 82800.0, 1, '1/00000001/1', `
 	laneTypes := `text, text, float8, float8, bigint, text, `
 	gaps, gapTypes := `, '{[2026-01-01,2026-01-02)}', '{}'`, `, tstzmultirange, tstzmultirange`
 	all := []planned{
-		{"accept", acceptSQL, `bigint[], bigint[], text[], text`, `'{1,2}', '{1,1}', '{a,b}', ''`, false},
-		{"retry", retrySQL, `bigint[], bigint[], text[], integer[], boolean[], float8[], integer, float8, text`,
+		{"accept", sql["accept"], `bigint[], bigint[], text[], text`, `'{1,2}', '{1,1}', '{a,b}', ''`, false},
+		{"retry", sql["retry"], `bigint[], bigint[], text[], integer[], boolean[], float8[], integer, float8, text`,
 			`'{1}', '{1}', '{c}', '{0}', '{f}', '{5}', 20, 82800, ''`, false},
-		{"doubt", doubtSQL, `bigint[], bigint[], text[], text`, `'{1}', '{1}', '{c}', ''`, false},
-		{"reject", rejectSQL, `bigint[], bigint[], text[], text`, `'{1}', '{1}', '{c}', ''`, false},
-		{"quarantine", quarantineSQL, `bigint[], bigint[], text[], boolean[], text[], text`, `'{1}', '{1}', '{c}', '{t}', '{r}', ''`, false},
+		{"doubt", sql["doubt"], `bigint[], bigint[], text[], text`, `'{1}', '{1}', '{c}', ''`, false},
+		{"reject", sql["reject"], `bigint[], bigint[], text[], text`, `'{1}', '{1}', '{c}', ''`, false},
+		{"quarantine", sql["quarantine"], `bigint[], bigint[], text[], boolean[], text[], text`, `'{1}', '{1}', '{c}', '{t}', '{r}', ''`, false},
 		{"confirm", confirmSQL, `bigint[], bigint[]`, `'{1,2}', '{1,1}'`, false},
 		{"report", reportSQL, `bytea[], text[], text, text, text`, `'{"\\x01"}', '{c}', 'stripe', '', 'test'`, true},
 		{"recover", recoverSQL, `bigint[], bigint[], bytea[], text[], text[], text, boolean[], text[]`, `'{1}', '{1}', '{null}', '{pending}', '{r}', 'a', '{t}', '{word}'`, true},
@@ -45,21 +49,21 @@ func statements() []planned {
 	}
 	for _, order := range Orders {
 		// The sort is of items that wait for a time: the first of each line, or what a pass of a sweep has left.
-		all = append(all, planned{"next due " + string(order), nextDueSQL[order], `text, integer, float8, bigint`, `'stripe', 100, 1e9, 0`, true})
-		if next, ordered := successorSQL[order]; ordered {
+		all = append(all, planned{"next due " + string(order), sql["next due "+string(order)], `text, integer, float8, bigint`, `'stripe', 100, 1e9, 0`, true})
+		if next, ordered := sql["successors "+string(order)]; ordered {
 			all = append(all, planned{"next " + string(order), next, `text, text[], text[]`, `'stripe', '{s}', '{k1}'`, true})
 		}
 		var runTypes, runs string
-		if order.hasRuns() {
+		if order.hasLines() {
 			runTypes, runs = `, integer, bigint`, `, 100, 120`
 		}
 		all = append(all,
-			planned{"claim " + string(order), claimSQL[order].byID, laneTypes + `bigint[]` + runTypes, lane + `'{1,2,200001}'` + runs, false},
-			planned{"sweep " + string(order), claimSQL[order].byScan, laneTypes + `bigint, bigint` + runTypes, lane + `0, 100` + runs, false},
-			planned{"claim after gaps " + string(order), claimAfterGapsSQL[order].byID, laneTypes + `bigint[]` + gapTypes + runTypes, lane + `'{1,2,200001}'` + gaps + runs, false},
-			planned{"sweep after gaps " + string(order), claimAfterGapsSQL[order].byScan, laneTypes + `bigint, bigint` + gapTypes + runTypes, lane + `0, 100` + gaps + runs, false},
-			planned{"due " + string(order), dueSQL[order].byID, `text, text, bigint[]`, `'stripe', '1/00000001/1', '{1,2,200001}'`, false},
-			planned{"due after " + string(order), dueSQL[order].byScan, `text, text, bigint, bigint`, `'stripe', '1/00000001/1', 0, 100`, false})
+			planned{"claim " + string(order), sql["claim "+string(order)], laneTypes + `bigint[]` + runTypes, lane + `'{1,2,200001}'` + runs, false},
+			planned{"sweep " + string(order), sql["sweep "+string(order)], laneTypes + `bigint, bigint` + runTypes, lane + `0, 100` + runs, false},
+			planned{"claim after gaps " + string(order), sql["claim "+string(order)+" gaps"], laneTypes + `bigint[]` + gapTypes + runTypes, lane + `'{1,2,200001}'` + gaps + runs, false},
+			planned{"sweep after gaps " + string(order), sql["sweep "+string(order)+" gaps"], laneTypes + `bigint, bigint` + gapTypes + runTypes, lane + `0, 100` + gaps + runs, false},
+			planned{"due " + string(order), sql["due "+string(order)], `text, text, bigint[]`, `'stripe', '1/00000001/1', '{1,2,200001}'`, false},
+			planned{"due after " + string(order), sql["due after "+string(order)], `text, text, bigint, bigint`, `'stripe', '1/00000001/1', 0, 100`, false})
 	}
 	return all
 }
@@ -75,7 +79,7 @@ func TestPlansAreByIndex(t *testing.T) {
 	conn := session(f)
 	prepare(t, conn) // while the tables are empty; the connection keeps its plans as long as it can
 	check := func(t *testing.T, run bool) {
-		for i, s := range statements() {
+		for i, s := range statements(t) {
 			t.Run(s.name, func(t *testing.T) {
 				plan := explain(t, conn, fmt.Sprintf("EXECUTE s%d (%s)", i, s.arguments), run)
 				if strings.Contains(plan, "Seq Scan") || strings.Contains(plan, "Bitmap") || strings.Contains(plan, "Hash Join") || strings.Contains(plan, "Merge Join") {
@@ -110,7 +114,7 @@ func TestSweepsReadFirstItems(t *testing.T) {
 	f.db.Exec(t, `VACUUM ANALYZE weir.outbox, weir.deliveries`)
 	conn := session(f)
 	prepare(t, conn)
-	for i, s := range statements() {
+	for i, s := range statements(t) {
 		if s.name != "sweep per_key" && s.name != "sweep per_source" {
 			continue
 		}
@@ -162,7 +166,7 @@ SELECT 'tenant', $1::text || i, 'test', '1', '{}', $1, $1 FROM generate_series(1
 	f.db.Exec(t, insert, "last", 1)
 	conn := session(f)
 	prepare(t, conn)
-	for i, s := range statements() {
+	for i, s := range statements(t) {
 		if s.name == "claim per_key" || s.name == "claim per_source" {
 			arguments := strings.NewReplacer("'1/00000001/1'", "''", "{1,2,200001}", "{1,3002}").Replace(s.arguments)
 			plan := explain(t, conn, fmt.Sprintf("EXECUTE s%d (%s)", i, arguments), true)
@@ -186,7 +190,7 @@ func session(f *fixture) *pgx.Conn {
 
 func prepare(t *testing.T, conn *pgx.Conn) {
 	t.Helper()
-	for i, s := range statements() {
+	for i, s := range statements(t) {
 		sql := fmt.Sprintf("PREPARE s%d (%s) AS %s", i, s.types, s.sql)
 		if _, err := conn.Exec(t.Context(), sql, pgx.QueryExecModeSimpleProtocol); err != nil {
 			t.Fatalf("%s: %v", s.name, err)
@@ -205,7 +209,7 @@ func TestPlansReadOpenItemsOnly(t *testing.T) {
 			f.db.Exec(t, `VACUUM ANALYZE weir.outbox, weir.deliveries`)
 			conn := session(f.with(t))
 			prepare(t, conn)
-			for i, s := range statements() {
+			for i, s := range statements(t) {
 				plan := explain(t, conn, fmt.Sprintf("EXECUTE s%d (%s)", i, s.arguments), false)
 				scans := strings.HasPrefix(s.name, "sweep") || s.name == "next due best_effort"
 				sweep := scans && strings.Contains(plan, "deliveries_pkey on deliveries c")

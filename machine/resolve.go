@@ -133,7 +133,7 @@ WITH named AS MATERIALIZED (
            cleared_at = CASE WHEN n.state = 'pending' AND n.anew THEN clock_timestamp() ELSE d.cleared_at END,
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END,
-           provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL(lostSQL) + `
+           provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL + `
                                THEN '` + perhapsDuplicate + `' END
       FROM named n
      WHERE d.id = n.id

@@ -3,7 +3,6 @@ package machine
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -40,6 +39,7 @@ type Home struct {
 }
 
 func (h Home) hasGaps() bool { return h.Gaps != "" && h.Gaps != "{}" }
+func (h Home) hasLost() bool { return h.Lost != "" && h.Lost != "{}" }
 
 // At returns a store that only works in home: in any other history its claims find nothing, and its settles change
 // nothing.
@@ -58,15 +58,9 @@ func (s *Store) Home() Home { return s.home }
 const HistorySQL = `(SELECT s.system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' || h.oid
           FROM pg_control_system() s, pg_database h WHERE h.datname = current_database())`
 
-// quickHistorySQL has the value of HistorySQL, without a scan to prepare and to run. The database's oid is the name of
-// the folder that has its catalog, in any tablespace.
-const quickHistorySQL = `(SELECT (pg_control_system()).system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' ||
-                 split_part(pg_relation_filepath('pg_catalog.pg_class'), '/', -2))`
-
 // atHome returns the condition that the statement runs in the history that parameter names, or in any if that is "".
-// Postgres evaluates it once for each statement.
 func atHome(parameter string) string {
-	return "(" + parameter + "::text = '' OR " + parameter + " = " + quickHistorySQL + ")"
+	return expand("at_home", variant{}, map[string]string{"history": parameter})
 }
 
 // Equal reports whether both describe the same items.
@@ -83,17 +77,6 @@ func (s Scope) Overlaps(o Scope) bool {
 	return mode && account
 }
 
-// elsewhereSQL excludes items that only another relay can send. Items that nobody can send are claimed, and
-// the exporter says why they can't be sent.
-const elsewhereSQL = `
-       AND (SELECT coalesce(bool_or(s.ours), true)
-              FROM weir.outbox o, jsonb_to_recordset($%d::text::jsonb) AS s (ours boolean, mode text, accounts text[], mappings text[], rules text)
-             WHERE o.id = c.id
-               AND (s.mode IS NULL OR s.mode = o.mode)
-               AND (s.accounts IS NULL OR o.destination_account = ANY (s.accounts))
-               AND (s.mappings IS NULL OR NOT o.payload ? 'feature' OR o.mapping_version = ANY (s.mappings))
-               AND (s.rules IS NULL OR strpos(coalesce(c.last_error, ''), '#' || s.rules) = 0))`
-
 // CodeRefusedBy is the code in last_error of a pending item that some relays can't send, and have left to others.
 const CodeRefusedBy = "left_to_others"
 
@@ -108,8 +91,8 @@ func (it *Item) RefusedBy(s Scope, code string) (c Cause, ok bool) {
 	return Cause{CodeRefusedBy, "relays with the rules " + strings.Join(append(marks, mark), " ") + " can't send it: " + code}, true
 }
 
-// leaving adds elsewhereSQL to a claim statement, and its parameter to the arguments.
-func (c *Claimer) leaving(sql string, args []any) (string, []any, error) {
+// scopes returns the parameter of the part not_for_others.
+func (c *Claimer) scopes() (parameter, error) {
 	type scope struct {
 		Ours bool `json:"ours"`
 		Scope
@@ -119,12 +102,7 @@ func (c *Claimer) leaving(sql string, args []any) (string, []any, error) {
 		scopes = append(scopes, scope{false, other})
 	}
 	text, err := json.Marshal(scopes)
-	if err != nil {
-		return "", nil, err
-	}
-	condition := fmt.Sprintf(elsewhereSQL, len(args)+1)
-	const anchor = "c.exporter = $1"
-	return strings.Replace(sql, anchor, anchor+condition, 1), append(args, string(text)), nil
+	return parameter{"scopes", string(text)}, err
 }
 
 // Unserved returns up to 100 exporters that have open items and aren't in served. Those with the most items come first

@@ -11,16 +11,9 @@ import (
 // Lookup returns the status of items that a claim didn't return. An id that is missing from the result isn't visible
 // yet, or was deleted.
 func (s *Store) Lookup(ctx context.Context, c Claimer, ids []int64) ([]ItemStatus, error) {
-	return s.statuses(ctx, "look up items", lookupSQL[c.Order], c.Exporter, ids)
+	sql, args := statement("lookup", variant{order: c.Order}, []parameter{{"exporter", c.Exporter}, {"ids", ids}})
+	return s.statuses(ctx, "look up items", sql, args...)
 }
-
-var lookupSQL = ofOrders(func(o Order) string {
-	return `
-SELECT c.id, c.state, ` + dueIn + `, c.open AND NOT (true` + isFirst[o] + `)
-  FROM weir.deliveries c
- WHERE c.id = ANY ($2::bigint[])
-   AND c.exporter = $1`
-})
 
 // ItemStatus is the result of Lookup for one item.
 type ItemStatus struct {
@@ -32,11 +25,6 @@ type ItemStatus struct {
 	// Behind reports that the item waits for an earlier one in its line.
 	Behind bool
 }
-
-// dueIn returns seconds, and at most a year: a Duration can't hold every difference of timestamps, and certainly not
-// infinity.
-const dueIn = `extract(epoch FROM least(CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END,
-                                    clock_timestamp() + interval '1 year') - clock_timestamp())::float8`
 
 func (s *Store) statuses(ctx context.Context, step, sql string, args ...any) ([]ItemStatus, error) {
 	return fetch.Fields(fetch.Rows(ctx, s.db, step, sql, args...), func(v *ItemStatus) []any {
@@ -56,82 +44,44 @@ SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id
 	return xmin, next, err
 }
 
-// nextDueSQL has the statement of each ordering policy. Of an ordered lane it reads only the first items of the lines.
-var nextDueSQL = func() map[Order]string {
-	const (
-		when  = `CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END`
-		items = `
-SELECT c.id, state, ` + dueIn + `, false
-  FROM `
-		open = `weir.deliveries c
- WHERE exporter = $1
-   AND open
-   AND id >= $4
-   AND ` + when + ` >= clock_timestamp() - $3 * interval '1 second'`
-		// The same in a form that only the index of open items fits. After an ANALYZE during a backlog, the primary key
-		// looks as cheap, and leads through all settled items.
-		allOpen = `weir.deliveries c
- WHERE (exporter, id) >= ($1, $4)
-   AND exporter <= $1
-   AND open
-   AND ` + when + ` >= clock_timestamp() - $3 * interval '1 second'`
-		soonest = `
- ORDER BY ` + when + `
- LIMIT $2`
-	)
-	all := map[Order]string{
-		"":          items + allOpen + soonest,
-		BestEffort:  items + allOpen + soonest,
-		StopTheLine: items + open + isFirst[StopTheLine] + soonest,
-	}
-	for o, l := range lines {
-		all[o] = "WITH RECURSIVE " + l.heads("0") + items + ofHeads(`SELECT c.* FROM `+open) + soonest
-	}
-	return all
-}()
-
 // NextDue returns up to limit open items, in the order in which they become due. A relay that has just started needs
 // them, since no change in the log will announce them. Items that have been due for longer than since are left out, as
 // are those that wait behind others in their line.
 func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, limit int) ([]ItemStatus, error) {
-	return s.statuses(ctx, "items due next", nextDueSQL[c.Order], c.Exporter, limit, toSeconds(since), c.From)
+	sql, args := statement("next_due", variant{order: c.Order}, []parameter{
+		{"exporter", c.Exporter},
+		{"limit", limit},
+		{"since_seconds", toSeconds(since)},
+		{"from", c.From},
+	})
+	return s.statuses(ctx, "items due next", sql, args...)
 }
-
-// dueShow returns the columns from which an exporter makes an item's key. It leaves out large payloads, since it may
-// return many items.
-const dueShow = `)
-SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version, o.identity, o.inserted_at,
-       CASE WHEN pg_column_size(o.payload) <= 2000 THEN CASE WHEN octet_length(o.payload::text) <= 8192 THEN o.payload END END
-  FROM due
-  JOIN weir.outbox o USING (id)`
-
-// dueSQL has the statements of each ordering policy that show what a claim would take.
-var dueSQL = ofOrders(func(o Order) pair {
-	return pair{dueByID(o, atHome("$2"), "$3") + dueShow, dueByScan(o, atHome("$2"), "$3", "$4") + dueShow}
-})
 
 // Due calls show for each of the items that Claim would claim, in the same order, and changes nothing. Large payloads are
 // missing. The item is valid only during the call.
 func (s *Store) Due(ctx context.Context, c Claimer, ids []int64, show func(*Item)) error {
-	return s.due(ctx, c, dueSQL[c.Order].byID, show, ids)
+	return s.due(ctx, c, "show_due_by_id", show, parameter{"ids", ids})
 }
 
 // DueAfter is like Due, for the items that Sweep would claim.
 func (s *Store) DueAfter(ctx context.Context, c Claimer, after int64, limit int, show func(*Item)) error {
-	return s.due(ctx, c, dueSQL[c.Order].byScan, show, c.after(after), limit)
+	return s.due(ctx, c, "show_due_by_scan", show, parameter{"after", c.after(after)}, parameter{"limit", limit})
 }
 
-func (s *Store) due(ctx context.Context, c Claimer, sql string, show func(*Item), which ...any) error {
-	if sql == "" {
-		return fmt.Errorf("find due items: there is no order %q: use one of %q", c.Order, Orders)
+func (s *Store) due(ctx context.Context, c Claimer, part string, show func(*Item), which ...parameter) error {
+	if err := c.Order.check(); err != nil {
+		return fmt.Errorf("find due items: %w", err)
 	}
-	args := append([]any{c.Exporter, s.home.History}, which...)
-	if len(c.Others) > 0 {
-		var err error
-		if sql, args, err = c.leaving(sql, args); err != nil {
+	v := variant{order: c.Order, others: len(c.Others) > 0}
+	parameters := append([]parameter{{"exporter", c.Exporter}, {"history", s.home.History}}, which...)
+	if v.others {
+		scopes, err := c.scopes()
+		if err != nil {
 			return fmt.Errorf("find due items: %w", err)
 		}
+		parameters = append(parameters, scopes)
 	}
+	sql, args := statement(part, v, parameters)
 	var it Item
 	columns := []any{&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 		&it.MappingVersion, (*identityColumn)(&it.Identity), &it.InsertedAt, (*[]byte)(&it.Payload)}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -103,16 +102,6 @@ func (s *Store) Unlocked() *Store {
 	unlocked := *s
 	unlocked.unlocked = true
 	return &unlocked
-}
-
-// settle returns the statement of a settle, limited to unlocked rows if s skips the others. $1 has the ids.
-func (s *Store) settle(sql string) string {
-	if !s.unlocked {
-		return sql
-	}
-	return strings.Replace(sql, "\nRETURNING", `
-   AND d.id = ANY (ARRAY(SELECT c.id FROM weir.deliveries c WHERE c.id = ANY ($1::bigint[]) ORDER BY c.id FOR UPDATE SKIP LOCKED))
-RETURNING`, 1)
 }
 
 // Lock is an item that couldn't be settled, and the session that has locked its row.

@@ -44,8 +44,11 @@ var mutants = []mutant{
 		notice:  []string{"billed again"},
 	},
 	{
-		name:    "a settle without the fencing token",
-		edits:   []edit{{"machine/settle.go", "   AND d.lease_token = s.token\n", ""}},
+		name: "a settle without the fencing token",
+		edits: []edit{
+			{"machine/sql/accept.sql", "   AND d.lease_token = s.token\n", ""},
+			{"machine/sql/settle.sql", "   AND d.lease_token = s.token\n", ""},
+		},
 		strikes: []string{"freeze-holder"},
 		relays:  2,
 		seeds:   10,

@@ -66,10 +66,9 @@ func TestScenarioHorizon(t *testing.T) {
 }
 
 var endless = mutant{name: "no horizon", edits: []edit{
-	{"machine/settle.go", "NOT s.undo AND clock_timestamp() + s.delay * interval '1 second' > d.first_attempt_at + $8 * interval '1 second'",
-		"$8 * interval '1 second' < interval '0'"},
-	{"machine/claim.go", "+ $4 * interval '1 second' <= clock_timestamp(), false)",
-		"+ $4 * interval '1 second' <= clock_timestamp(), false) AND false"},
+	{"machine/sql/settle.sql", "d.first_attempt_at + :horizon_seconds * interval '1 second'",
+		"d.first_attempt_at + :horizon_seconds * interval '1 second' AND false"},
+	{"machine/sql/claim.sql", "<= clock_timestamp(), false)", "<= clock_timestamp(), false) AND false"},
 	ageless,
 }}
 

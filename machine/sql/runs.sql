@@ -1,0 +1,48 @@
+-- The parts with which a claim takes a run: the first item of a line, and those that follow it without a gap.
+
+-- part: runs when lines
+-- The CTE due has locked the first items. This one reads the items behind each twice: all that are open, and those that
+-- it can lock and claim. The run is the beginning that both lists have in common.
+--
+-- A run holds its line as a single item does: by its earliest open item, which is leased.
+, runs AS MATERIALIZED (
+    SELECT id, first_attempt_at, 0::bigint AS follows FROM due
+     UNION ALL
+    SELECT taken.id, NULL, coalesce(h.ids[taken.place - 1], due.id)
+      FROM due
+     CROSS JOIN LATERAL (
+           SELECT h.source, h.order_key, ARRAY(
+                  SELECT e.id FROM weir.deliveries e
+                   WHERE :behind_in_line
+                   ORDER BY e.id
+                   LIMIT greatest(least(:run_length, :run_items / (SELECT count(*) FROM due)) - 1, 0)) AS ids
+             FROM weir.deliveries h
+            WHERE h.id = due.id AND due.first_attempt_at IS NULL
+           OFFSET 0) h
+     CROSS JOIN LATERAL (
+           SELECT id, row_number() OVER () AS place
+             FROM (SELECT e.id FROM weir.deliveries e
+                    WHERE :behind_in_line
+                      AND e.id <= h.ids[cardinality(h.ids)]
+                      AND e.state = 'pending' AND e.next_attempt_at <= clock_timestamp() AND e.first_attempt_at IS NULL
+                    ORDER BY e.id
+                      FOR UPDATE OF e SKIP LOCKED) locked) taken
+     WHERE taken.id = h.ids[taken.place]
+)
+
+-- part: behind_in_line when per_key
+-- The condition that e is open, and behind the item due in the line of h.
+e.open AND e.exporter = :exporter AND e.source = h.source AND e.order_key = h.order_key AND e.id > due.id
+
+-- part: behind_in_line when per_source
+e.open AND e.exporter = :exporter AND e.source = h.source AND e.source <> '' AND e.id > due.id
+
+-- part: locked_items
+due
+
+-- part: locked_items when lines
+runs due
+
+-- part: follows when lines
+-- Item.Follows.
+, due.follows

@@ -1,0 +1,102 @@
+-- The statements that write the other outcomes of a delivery. They end with the same fence as accept.sql.
+
+-- part: retry
+-- T3, or T4 if :max_attempts or the horizon forbids another attempt. Before that comparison it undoes what doesn't
+-- count: refund reduces the attempts, and undo takes back a first attempt that was never sent.
+UPDATE weir.deliveries d
+   SET state = CASE WHEN :attempts_exhausted OR :horizon_reached THEN 'uncertain' ELSE 'pending' END,
+       from_state = 'leased',
+       attempts = d.attempts - s.refund,
+       first_attempt_at = CASE WHEN s.undo THEN NULL ELSE d.first_attempt_at END,
+       mapping_id = CASE WHEN s.undo THEN NULL ELSE d.mapping_id END,
+       next_attempt_at = clock_timestamp() + s.delay * interval '1 second',
+       lease_owner = NULL,
+       lease_expires_at = NULL,
+       last_error = CASE WHEN :attempts_exhausted THEN 'attempts exhausted: ' || s.cause
+                         WHEN :horizon_reached THEN 'horizon reached: ' || s.cause
+                         ELSE s.cause END
+  FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[], :refunds::integer[], :undos::boolean[], :delays::float8[])
+       AS s (id, token, cause, refund, undo, delay)
+ WHERE d.id = s.id
+   AND d.lease_token = s.token
+   AND d.state = 'leased'
+   AND :at_home
+   :skip_locked
+RETURNING d.id, d.state
+
+-- part: attempts_exhausted
+d.attempts - s.refund >= :max_attempts
+
+-- part: horizon_reached
+NOT s.undo
+AND clock_timestamp() + s.delay * interval '1 second' > d.first_attempt_at + :horizon_seconds * interval '1 second'
+
+-- part: doubt
+-- T4. It keeps the time in next_attempt_at: the provider's records prove nothing until a while after the last attempt.
+UPDATE weir.deliveries d
+   SET state = 'uncertain',
+       from_state = 'leased',
+       next_attempt_at = clock_timestamp(),
+       lease_owner = NULL,
+       lease_expires_at = NULL,
+       last_error = s.cause
+  FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[]) AS s (id, token, cause)
+ WHERE d.id = s.id
+   AND d.lease_token = s.token
+   AND d.state = 'leased'
+   AND :at_home
+   :skip_locked
+RETURNING d.id
+
+-- part: reject
+-- T5.
+UPDATE weir.deliveries d
+   SET state = 'rejected',
+       from_state = 'leased',
+       lease_owner = NULL,
+       lease_expires_at = NULL,
+       last_error = s.cause
+  FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[]) AS s (id, token, cause)
+ WHERE d.id = s.id
+   AND d.lease_token = s.token
+   AND d.state = 'leased'
+   AND :at_home
+   :skip_locked
+RETURNING d.id
+
+-- part: quarantine
+-- T6. It undoes the claim too: nothing was sent, so the attempt doesn't count, nor does the horizon begin.
+UPDATE weir.deliveries d
+   SET state = 'quarantined',
+       from_state = 'leased',
+       attempts = d.attempts - 1,
+       first_attempt_at = CASE WHEN s.first THEN NULL ELSE d.first_attempt_at END,
+       mapping_id = CASE WHEN s.first THEN NULL ELSE d.mapping_id END,
+       lease_owner = NULL,
+       lease_expires_at = NULL,
+       quarantine_reason = s.reason,
+       last_error = s.cause
+  FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[], :firsts::boolean[], :reasons::text[])
+       AS s (id, token, cause, first, reason)
+ WHERE d.id = s.id
+   AND d.lease_token = s.token
+   AND d.state = 'leased'
+   AND :at_home
+   :skip_locked
+RETURNING d.id
+
+-- part: renew
+-- T15.
+UPDATE weir.deliveries d
+   SET from_state = 'leased',
+       lease_expires_at = clock_timestamp() + :lease_seconds * interval '1 second'
+  FROM unnest(:ids::bigint[], :tokens::bigint[]) AS s (id, token)
+ WHERE d.id = s.id
+   AND d.lease_token = s.token
+   AND d.state = 'leased'
+   AND :at_home
+RETURNING d.id
+
+-- part: skip_locked when unlocked
+   AND d.id = ANY (ARRAY(
+       SELECT c.id FROM weir.deliveries c WHERE c.id = ANY (:ids::bigint[]) ORDER BY c.id FOR UPDATE SKIP LOCKED))

@@ -1,0 +1,33 @@
+-- A sweep is the claim of claim.sql, but finds its items itself: at most :limit, from the one after the item :after on.
+
+-- part: sweep
+:due_by_scan
+:lock_and_lease
+
+-- part: due_by_scan
+WITH due AS MATERIALIZED (
+    :due_items
+       :first_in_line
+       AND c.id > :after
+     ORDER BY c.id
+     LIMIT :limit
+
+-- part: due_by_scan when lines
+-- It reads only the first item of each line, since a million others may wait behind it. OFFSET 0 keeps Postgres from
+-- reading all open items and looking for each among the heads.
+WITH RECURSIVE :heads, due AS MATERIALIZED (
+    SELECT c.* FROM heads CROSS JOIN LATERAL (
+    :due_items
+       AND c.id = heads.id OFFSET 0) c
+     LIMIT :limit
+
+-- part: due_items
+    SELECT c.id, c.first_attempt_at
+      FROM weir.deliveries c
+     WHERE c.exporter = :exporter
+       :not_for_others
+       AND c.open
+       AND (c.state = 'pending' AND c.next_attempt_at <= clock_timestamp()
+            OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())
+       AND :at_home
+       AND (SELECT true FROM weir.outbox o WHERE o.id = c.id LIMIT 1) -- or rows with nothing to send would fill the page
