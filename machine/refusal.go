@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -132,4 +133,41 @@ func (e *RowError) explain(ctx context.Context, db DB) error {
 		e.cause, e.fix = "its row is locked, probably by "+open[0].String(), open[0].End
 	}
 	return err
+}
+
+// recordRefusalSQL puts the item's state into the event's kind. Once the item has another state, the refusal is over.
+const recordRefusalSQL = `
+INSERT INTO weir.events (kind, level, lane, item, text, by)
+SELECT 'refused_' || state, 'warn', exporter, id, $2, current_user
+  FROM weir.deliveries
+ WHERE id = $1
+    ON CONFLICT DO NOTHING`
+
+// record adds the first rows to weir.events, if it can. It leaves out locks, which LockedRows finds while they last.
+func (all RowErrors) record(ctx context.Context, db DB) {
+	for _, e := range all[:min(namedMost, len(all))] {
+		if !IsLocked(e) {
+			_ = Try(ctx, db, partPatience, func(db DB) error {
+				_, err := db.Exec(ctx, recordRefusalSQL, e.ID, "The database refused to change "+e.Error())
+				return err
+			})
+		}
+	}
+}
+
+// refusedFor is how long a recorded refusal counts. Retention and the reconciler try again well within it.
+const refusedFor = 3 * time.Hour
+
+const refusedSQL = `
+SELECT DISTINCT ON (e.item) e.text
+  FROM weir.events e
+  JOIN weir.deliveries d ON d.id = e.item AND e.kind = 'refused_' || d.state
+ WHERE e.at > now() - $1 * interval '1 second'
+   AND (d.abandoned_at IS NULL OR d.abandoned_at < e.at)
+ ORDER BY e.item, e.at DESC
+ LIMIT $2`
+
+// Refused describes some items that Apart couldn't change lately, and that haven't changed since.
+func Refused(ctx context.Context, db DB) ([]string, error) {
+	return fetch.Values[string](ctx, db, "read refused items", refusedSQL, toSeconds(refusedFor), namedMost)
 }
