@@ -53,6 +53,10 @@ type Config struct {
 	// OnForeign, if set, is called for each row that is inserted into a table of the publication that isn't weir's. It must
 	// return at once.
 	OnForeign func()
+	// OnInsert, if set, is called like OnForeign, with the table's OID. The stream then also reads the publication
+	// weir_inserts once the slot can, which it notices through DB. While the stream is late, a relay calls OnInsert from
+	// another goroutine with 0, which stands for any table.
+	OnInsert func(table uint32)
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 }
@@ -178,7 +182,8 @@ type Stream struct {
 	running   atomic.Bool
 	sightings chan bool // of SawSlot
 
-	application atomic.Pointer[string] // the latest session's application_name; set before it streams
+	application  atomic.Pointer[string] // the latest session's application_name; set before it streams
+	readsInserts atomic.Bool            // whether that session reads insertsPublication; set before it streams
 
 	// What one session leaves for the next. Only Run's goroutine uses it.
 	source      Source    // the log that was streamed last

@@ -136,6 +136,9 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 		if r.config.OnForeign != nil {
 			r.config.OnForeign()
 		}
+		if r.config.OnInsert != nil {
+			r.config.OnInsert(e.Table)
+		}
 		return nil
 	case pgoutput.ChangeEvent:
 		for i := range e.Changes {

@@ -38,6 +38,11 @@ func (s *Stream) Run(ctx context.Context) error {
 			failures = 0
 			continue
 		}
+		if errors.Is(err, errInsertsReadable) {
+			s.log.Info("replication: connecting again, so that inserts into your tables wake the relay", "publication", insertsPublication)
+			failures = 0
+			continue
+		}
 		if s.permanent(err) {
 			s.state.enter(Stopped, pgerr.Text(err))
 			return err
@@ -120,6 +125,9 @@ func (s *Stream) watchSlot(ctx context.Context) error {
 			err := checkStandbyNames(ctx, s.config.DB, *s.application.Load())
 			if why, ok := errors.AsType[*standbyError](err); ok {
 				return false, why
+			}
+			if s.missesInserts(ctx) {
+				return false, errInsertsReadable
 			}
 		}
 		return false, nil

@@ -136,6 +136,10 @@ func (s *Stream) recreate(ctx context.Context, c *connection, source Source, slo
 
 // stream reads from at until the connection or ctx ends. It never returns nil.
 func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LSN) error {
+	publications, err := s.choosePublications(ctx, c.pg)
+	if err != nil {
+		return err
+	}
 	w, err := c.hijack(ctx)
 	if err != nil {
 		return err
@@ -145,7 +149,7 @@ func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LS
 	defer undo()
 	s.reading = true
 	s.pollsFor = ""
-	if err := w.start(ctx, source.Slot, s.config.Publication, at); err != nil {
+	if err := w.start(ctx, source.Slot, publications, at); err != nil {
 		return fmt.Errorf("start replication at %s: %w", at, err)
 	}
 	s.source, s.streamed = source, time.Now()

@@ -51,6 +51,7 @@ type Event struct {
 	Commit  time.Time     // begin, commit: by the server's clock
 	End     pglogrepl.LSN // commit: where the transaction's record ends
 	Changes []Change      // change: one; several for an announcement
+	Table   uint32        // foreign: the table's OID
 }
 
 // known returns the relation that the next field names, or fails if the server hasn't described it.
@@ -113,8 +114,8 @@ func (d *Decoder) message(c *reader, kind byte) Event {
 	case 'C':
 		return d.commit(c)
 	case 'I':
-		if d.insert(c) {
-			return Event{Kind: ForeignEvent}
+		if foreign := d.insert(c); foreign != nil {
+			return Event{Kind: ForeignEvent, Table: foreign.oid}
 		}
 	case 'U':
 		d.update(c)

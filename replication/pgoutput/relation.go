@@ -58,6 +58,7 @@ func Columns() []string {
 
 // relation describes a table as the latest Relation message does.
 type relation struct {
+	oid      uint32
 	foreign  bool  // not deliveries: its changes tell nothing about items
 	removals bool  // its inserts announce deletions
 	columns  []int // the column at each position of a tuple
@@ -69,7 +70,7 @@ func (c *reader) relation() (oid uint32, r *relation) {
 	oid = c.uint32("relation")
 	name := c.text("schema") + "." + c.text("table")
 	c.uint8("replica identity")
-	r = &relation{foreign: name != Schema+"."+deliveries, removals: name == Schema+"."+removals}
+	r = &relation{oid: oid, foreign: name != Schema+"."+deliveries, removals: name == Schema+"."+removals}
 	for range c.uint16("number of columns") {
 		c.uint8("column flags")
 		column := r.columnOf(c.text("column name"))
@@ -101,8 +102,8 @@ func (r *relation) columnOf(name string) int {
 	return slices.Index(columns, name) // -1 is colOther
 }
 
-// insert reports whether the row is of a table that isn't weir's.
-func (d *Decoder) insert(c *reader) (foreign bool) {
+// insert returns the row's table if that isn't weir's, and otherwise nil.
+func (d *Decoder) insert(c *reader) (foreign *relation) {
 	switch r := d.known(c); {
 	case c.err != nil:
 	case r.removals:
@@ -113,9 +114,9 @@ func (d *Decoder) insert(c *reader) (foreign bool) {
 		complete(c, d.tuple(c, r, d.add(Insert), 0))
 		c.end()
 	default:
-		return true
+		return r
 	}
-	return false
+	return nil
 }
 
 func (d *Decoder) update(c *reader) {
