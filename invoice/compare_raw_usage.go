@@ -3,6 +3,7 @@ package invoice
 import (
 	"cmp"
 	"context"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -130,56 +131,11 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string) (
 // A line that equals the items is still wrong if raw usage was added up across its bounds, or a maximum within other
 // ones. That happens if weir learns of a period late or never, and can't read the rows again.
 
-// crossingSQL returns the windows that don't fit the lines' bounds. An item that
-// is stamped in a bound's minute before the edge may be on either side. So may one at the bound itself, unless the
-// provider cuts exactly there. A row names its meter if the window is about to be divided, or its edge to be learnt.
-const crossingSQL = linesSQL + `, found AS (
-    SELECT b.n, b.at, true AS crosses, w, b.kind
-      FROM bounds b, weir.cursors s,
-           LATERAL (SELECT w FROM weir.windows w
-                     WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter) AND w.from_at > b.at - interval '61 minutes' AND w.from_at <= b.at
-                       AND w.aggregate NOT IN ('max', 'unique')
-                       AND (w.first_at < b.at AND w.last_at >= b.at AND NOT (b.opens AND w.aggregate = 'last') -- a later level is right anyway
-                            -- It may have an item in or after the bound's minute that wasn't taken back.
-                            OR w.aggregate = 'time_weighted' AND w.from_at < b.at AND w.to_at > b.at
-                           AND (w.undivided OR w.billed_at >= b.at OR w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC'))
-                            OR (w.aggregate <> 'last' OR b.kind IS NULL) -- else addLevels knows the right level
-                           AND w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at
-                           AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
-                    OFFSET 0) w
-     UNION ALL
-    SELECT b.n, b.at, true, w, b.kind
-      FROM bounds b,
-           LATERAL (SELECT w FROM weir.windows w
-                     WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate IN ('max', 'unique')
-                       AND b.kind IS DISTINCT FROM 'price' -- they are owed once for the whole period
-                       -- The later period is exact if it was recounted, and the earlier one if the window has gained nothing in the later.
-                       -- Neither is certain if a move has brought other windows, since one of those may have billed this one's usage.
-                       AND (w.first_at < b.at AND w.last_at >= b.at
-                            AND CASE WHEN EXISTS (SELECT FROM weir.windows o
-                                                   WHERE (o.tenant_key, o.meter, o.dimensions) = (w.tenant_key, w.meter, w.dimensions)
-                                                     AND o.aggregate IN ('max', 'unique') AND o.brought IS NOT NULL) THEN true
-                                     WHEN b.opens THEN NOT EXISTS (SELECT FROM weir.edges e WHERE e.tenant_key = b.tenant_key AND e.at = b.at AND e.recounted)
-                                     ELSE w.billed_at >= b.at OR w.next_at IS NOT NULL END
-                            OR w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AND NOT (b.sharp AND coalesce(w.first_at, w.from_at) >= b.at))
-                    OFFSET 0) w
-     UNION ALL
-    SELECT l.n, w.begins, false, w.w, 'period'
-      FROM lines l,
-           LATERAL (SELECT w, p.begins, min(p.begins) OVER (PARTITION BY w.destination) AS first
-                      FROM weir.windows w, weir.period(w.tenant_key, w.meter, greatest(w.first_at, l.begins + interval '1 minute')) p
-                     WHERE (w.tenant_key, w.meter) = (l.tenant_key, l.meter) AND w.aggregate IN ('max', 'unique')
-                       AND w.last_at >= l.begins + interval '1 minute' AND w.first_at < l.ends AND w.total <> 0) w
-     WHERE w.begins > w.first
-)
-SELECT (f.w).tenant_key, a.address, a.mapping_version, f.at, f.n,
-       CASE WHEN (f.w).torn_at IS NOT NULL OR f.kind IS NULL AND f.at > now() - interval '2 hours'
-            THEN (f.w).meter ELSE '' END,
-       f.at, f.crosses, abs((f.w).total)::text AS amount
-  FROM found f, weir.address(f.w) a
- WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
- AND (f.w).total <> 0
- ORDER BY f.n, f.at, amount`
+//go:embed compare_crossing.sql
+var crossingSteps string
+
+// crossingSQL returns the windows that don't fit the lines' bounds.
+var crossingSQL = linesSQL + ",\n" + crossingSteps
 
 // doubt takes back the verdict of a line that equals the items, since it may still be wrong by up to an amount. It then
 // waits for a person, as one that differs does.
@@ -222,76 +178,11 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 // Only the latest of several levels becomes an item, so the items can't show that a line's own level was never sent.
 // The windows can.
 
-// levelsSQL returns the level that a database's windows give a line: the sum of the levels of the tenants that the
-// customer has at its end, less what the period's earlier lines bill. A tenant counts if it has a window in the period,
-// or if the meter repeats its level. What has missed a line that a new price ends is owed by the next line, and what
-// that line has too much is given back, unless the period's last level reaches it. A line between them may then lack it.
-const levelsSQL = linesSQL + `, levelled AS MATERIALIZED (
-    SELECT *, max(at) OVER line AS closes, bool_or(kind = 'price' AND NOT opens) OVER line AS repriced
-      FROM bounds b
-     WHERE begins < ends AND NOT moved -- its new database has all levels
-       AND EXISTS (SELECT FROM weir.windows w
-                    WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate = 'last' OFFSET 0)
-    WINDOW line AS (PARTITION BY n, tenant_key, meter)
-), levels AS MATERIALIZED (
-    SELECT l.*, v.*, (v.w).last_at >= CASE WHEN l.kind = 'price' THEN p.begins ELSE l.at END AS own,
-           (SELECT greatest(l.at, max(at)) FROM weir.edges -- A line may show its whole period.
-             WHERE tenant_key = l.tenant_key AND at < l.ends AND learnt ? l.meter) AS priced,
-           (SELECT sum(level)
-              FROM (SELECT coalesce(min(at), p.ends) AS ends FROM weir.edges -- p also ends with a dropped part
-                     WHERE tenant_key = l.tenant_key AND at > l.closes AND coalesce(kinds ->> l.meter, kind) = 'period'
-                       AND (l.meter = ANY (meters)) IS NOT FALSE) e, weir.last_levels(l.tenant_key, l.meter, e.ends, e.ends)
-             WHERE l.repriced) AS final
-      FROM levelled l, weir.period(l.tenant_key, l.meter, l.at) p, LATERAL (
-           SELECT sum(level) AS level, (array_agg(latest) FILTER (WHERE newest))[1] AS w,
-                  -- Retention may have removed a series' level of that time.
-                  bool_or((latest).written_off IS NOT NULL OR level IS NULL AND series <> '{"": ""}'
-                          AND l.meter IN (SELECT meter FROM weir.past_windows)) AS unknown
-             FROM weir.last_levels(l.tenant_key, l.meter, l.closes, l.closes)) v
-     WHERE l.opens
-), addressed AS MATERIALIZED ( -- A level is repeated for whoever pays at the line's start.
-    SELECT l.*, a.mapping_version, next.first_at < l.closes AS undivided,
-           CASE WHEN own THEN a.address ELSE coalesce(next.destination, a.configured) END AS address
-      FROM levels l
-      LEFT JOIN LATERAL (
-           SELECT * FROM weir.windows
-            WHERE tenant_key = l.tenant_key AND meter = l.meter AND aggregate = 'last'
-              AND from_at > l.closes - interval '1 hour' AND last_at >= l.closes
-            ORDER BY from_at
-            LIMIT 1) next ON true,
-           LATERAL (SELECT CASE WHEN own THEN w ELSE jsonb_populate_record(w, jsonb_build_object('first_at', l.at)) END
-                    OFFSET 0) b (billed),
-           weir.address(billed) a,
-           weir.payer(l.tenant_key, $1, l.meter, least(l.closes, l.ends) - interval '1 second') y
-     WHERE (y.standing NOT IN ('free', 'unknown') AND y.customer = l.customer) IS NOT FALSE
-       AND (own OR next.first_at < l.closes OR coalesce(l.kind <> 'price', l.whole) AND EXISTS (
-            SELECT FROM weir.audits r WHERE r.kind = 'repeat/' || l.meter AND r.next_at < l.ends AND r.at > l.begins))
-), summed AS (
-    SELECT n, meter, address, array_agg(tenant_key ORDER BY tenant_key) AS tenants, max(mapping_version) AS version,
-           max(at) AS opens, max((w).last_at) AS last_at, sum(level) AS level, bool_or(repriced) AS repriced,
-           max(closes) AS closes, max(priced) AS priced, sum(final) AS final
-      FROM addressed
-     WHERE address ->> 'lane' = $1 AND address ->> 'mode' = $2
-     GROUP BY n, meter, address
-    HAVING count(level) > 0 AND bool_or(unknown OR undivided) IS NOT TRUE
-)
-SELECT tenants[1], address, version, greatest(opens, last_at), n, meter, last_at, true,
-       least(greatest(level, final), CASE WHEN repriced THEN weir.billed_level(tenants, meter, address, closes) END)
-       - (SELECT coalesce(max(least(weir.billed_level(tenants, meter, address, e), (
-                 SELECT greatest(sum(v.level), final)
-                   FROM (SELECT tenant_key FROM weir.edges -- Some may have left since.
-                          WHERE at = e AND learnt IS NOT NULL AND learnt ->> meter = address ->> 'customer'
-                          UNION
-                         SELECT unnest(tenants)) t, weir.last_levels(t.tenant_key, meter, e, e) v
-                  WHERE repriced
-                 HAVING count(v.level) > 0))), 0)
-            FROM weir.earlier_lines(tenants, meter, address ->> 'customer', priced), upper(during) e)
-  FROM summed s
- WHERE NOT EXISTS ( -- Without a history of who pays, only its windows show a tenant who has left and never sent the sum.
-       SELECT FROM weir.windows w
-        WHERE hashtext(w.meter || destination::text) = hashtext(s.meter || address::text) AND destination = address
-          AND aggregate || '' = 'last' AND billed_at IS NULL AND w.last_at >= opens AND w.last_at < closes
-          AND w.tenant_key <> ALL (ARRAY(SELECT tenant_key FROM lines l WHERE l.n = s.n)) OFFSET 0)`
+//go:embed compare_levels.sql
+var levelsSteps string
+
+// levelsSQL returns the level that a database's windows give each line.
+var levelsSQL = linesSQL + ",\n" + levelsSteps
 
 // addLevels adds a line's level to its tally if no item has it.
 func (c *comparison) addLevels(ctx context.Context) error {
