@@ -47,7 +47,8 @@ SELECT (to_jsonb(k) || jsonb_build_object('source', $6::text))::text
  WHERE (tenant_key, source, meter, from_at, dimensions) = ($1, $2, $3, $4, $5)`
 	keysInSQL = `INSERT INTO weir.seen SELECT * FROM jsonb_populate_recordset(NULL::weir.seen, $1::text::jsonb) ON CONFLICT DO NOTHING`
 
-	levelsOutSQL = `SELECT to_jsonb(l)::text FROM weir.levels l WHERE tenant_key = $1 ORDER BY at`
+	// The new database adds the expiries itself, since it may have later readings.
+	levelsOutSQL = `SELECT to_jsonb(l)::text FROM weir.levels l WHERE tenant_key = $1 AND expiry IS NULL ORDER BY at`
 	levelsInSQL  = `
 INSERT INTO weir.levels AS l (tenant_key, meter, dimensions, key, at, level, names)
 SELECT tenant_key, meter, dimensions, key, at, level, names FROM jsonb_populate_recordset(NULL::weir.levels, $1::text::jsonb)

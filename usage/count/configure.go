@@ -57,6 +57,9 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 		if m.Aggregate == weighted {
 			rows[len(rows)-1]["unit"] = seconds(m.unit())
 		}
+		if m.ExpireAfter > 0 {
+			rows[len(rows)-1]["expire_after"] = seconds(m.ExpireAfter)
+		}
 		if m.Shadow {
 			rows[len(rows)-1]["shadow"] = true
 		}
@@ -68,7 +71,8 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 // planSQL are the columns of a Plan's rows.
 const planSQL = `(
        meter text, aggregate text, width interval, every interval, grace interval, dimensions text[], max_series int, exporter text,
-       account text, mode text, mapping_version text, payload jsonb, needs_customer bool, shadow bool, unit interval)`
+       account text, mode text, mapping_version text, payload jsonb, needs_customer bool, shadow bool, unit interval,
+       expire_after interval)`
 
 // latestSQL are the settings that hold from now on, or from the next full hour.
 const latestSQL = `SELECT DISTINCT ON (meter) * FROM weir.meters ORDER BY meter, valid_from DESC`
@@ -78,6 +82,7 @@ func settings(row string) string {
 	return strings.ReplaceAll(`jsonb_build_object('aggregate', m.aggregate, 'window', make_interval(secs => extract(epoch FROM m.width)),
            'every', make_interval(secs => extract(epoch FROM m.every)), 'grace', make_interval(secs => extract(epoch FROM m.grace)),
            'unit', make_interval(secs => extract(epoch FROM m.unit)),
+           'expire_after', make_interval(secs => extract(epoch FROM m.expire_after)),
            'dimensions', m.dimensions, 'max_series', m.max_series, 'lane', m.exporter, 'account', m.account, 'mode', m.mode,
            'mapping', m.mapping_version, 'payload', m.payload, 'customers', CASE WHEN m.needs_customer THEN 'table' ELSE 'tenant' END)`, "m.", row+".")
 }
@@ -89,13 +94,15 @@ var configureSQL = `
 WITH latest AS (` + latestSQL + `
 )
 INSERT INTO weir.meters AS m (meter, valid_from, aggregate, width, every, grace, dimensions, max_series, exporter, account, mode,
-                              mapping_version, payload, needs_customer, unit)
+                              mapping_version, payload, needs_customer, unit, expire_after)
 SELECT g.meter,
        CASE WHEN n.meter IS NULL THEN '-infinity'
-            WHEN n.valid_from > now() OR (n.aggregate, n.width, n.dimensions, n.unit) IS NOT DISTINCT FROM (g.aggregate, g.width, g.dimensions, g.unit) THEN n.valid_from
+            WHEN n.valid_from > now()
+              OR (n.aggregate, n.width, n.dimensions, n.unit, n.expire_after) IS NOT DISTINCT FROM
+                 (g.aggregate, g.width, g.dimensions, g.unit, g.expire_after) THEN n.valid_from
             ELSE date_bin('1 hour', now(), '2000-01-01Z') + interval '1 hour' END,
        g.aggregate, g.width, g.every, g.grace, g.dimensions, g.max_series, g.exporter, g.account, g.mode, g.mapping_version, g.payload,
-       g.needs_customer, g.unit
+       g.needs_customer, g.unit, g.expire_after
   FROM jsonb_to_recordset($1::text::jsonb) AS g ` + planSQL + `
   LEFT JOIN latest n ON n.meter = g.meter
  WHERE n.meter IS NULL
@@ -105,9 +112,11 @@ SELECT g.meter,
                     CROSS JOIN LATERAL jsonb_to_recordset(p.meters) AS o ` + planSQL + `
                     WHERE o.meter = g.meter AND ` + settings("o") + ` = ` + settings("n") + `)
     ON CONFLICT (meter, valid_from) DO UPDATE
-   SET (aggregate, width, every, grace, dimensions, max_series, exporter, account, mode, mapping_version, payload, needs_customer, unit)
+   SET (aggregate, width, every, grace, dimensions, max_series, exporter, account, mode, mapping_version, payload, needs_customer, unit,
+        expire_after)
      = (excluded.aggregate, excluded.width, excluded.every, excluded.grace, excluded.dimensions, excluded.max_series, excluded.exporter,
-        excluded.account, excluded.mode, excluded.mapping_version, excluded.payload, excluded.needs_customer, excluded.unit)`
+        excluded.account, excluded.mode, excluded.mapping_version, excluded.payload, excluded.needs_customer, excluded.unit,
+        excluded.expire_after)`
 
 // shadowSQL puts the new meters of $1 into shadow mode that ask for it. For a known meter the setting changes nothing: a
 // line that a deploy adds or loses must neither stop billing, nor bill what another reporter has.
@@ -119,7 +128,7 @@ SELECT g.meter, '', '-infinity'
     ON CONFLICT DO NOTHING`
 
 // Configure writes the settings of meters, from Describe, into weir.meters, and returns how many have changed. Another
-// aggregate, window or list of dimensions holds for usage from the next full hour on, all else at once. Meters that
+// aggregate, window, unit, expiry or list of dimensions holds from the next full hour on, all else at once. Meters that
 // aren't named stay as they are. So do those that one of the others, which are the plans of all other living relays,
 // wants as they are, and those whose mode would change: Differences names them.
 func Configure(ctx context.Context, db DB, meters json.RawMessage, others []Plan) (changed int64, err error) {
@@ -181,7 +190,7 @@ func (d Difference) Mend() string {
 }
 
 var differencesSQL = `
-SELECT p.relay, g.meter, string_agg(format('%s is %s, not %s', s.key, coalesce(f.settings ->> s.key, 'missing'), s.value), '; ' ORDER BY s.key),
+SELECT p.relay, g.meter, string_agg(format('%s is %s, not %s', s.key, coalesce(f.settings ->> s.key, 'missing'), coalesce(s.value, 'missing')), '; ' ORDER BY s.key),
        bool_or(s.key = 'mode'), false, false
   FROM jsonb_to_recordset($1::text::jsonb) AS p (relay text, meters jsonb)
  CROSS JOIN LATERAL jsonb_to_recordset(p.meters) AS g ` + planSQL + `

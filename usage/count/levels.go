@@ -18,6 +18,9 @@ import (
 // series due in weir.accruals. So does the end of a window, while the level isn't 0. The total is then computed whole,
 // so the order in which levels arrive doesn't matter. From there on, the window is like one of a sum.
 //
+// If the meter has expire_after, a trigger of weir.levels follows each reading with a level of 0 at its end, and removes
+// that when a newer reading comes in time. All else takes it for an ordinary level.
+//
 // Invariant: before a series' stale_from, its windows of the last 35 days add up to level × time.
 
 var (

@@ -16,8 +16,9 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// integrals returns what each region owes for each period up to end, as text. It shares nothing with the SQL.
-func integrals(rows []row, edges []time.Time, end time.Time, unit time.Duration) map[string]string {
+// integrals returns what each region owes for each period up to end, as text. It shares nothing with the SQL. Unless
+// expireAfter is 0, a level counts for that long at most.
+func integrals(rows []row, edges []time.Time, end time.Time, unit, expireAfter time.Duration) map[string]string {
 	things := map[[2]string][]row{}
 	for _, r := range rows {
 		thing := [2]string{r.dimensions["region"], r.key}
@@ -36,6 +37,9 @@ func integrals(rows []row, edges []time.Time, end time.Time, unit time.Duration)
 				from, to := []time.Time{r.at, begins}, []time.Time{end}
 				if i+1 < len(rows) {
 					to = append(to, rows[i+1].at)
+				}
+				if expireAfter > 0 {
+					to = append(to, r.at.Add(expireAfter))
 				}
 				if j+1 < len(edges) {
 					to = append(to, edges[j+1])
@@ -70,17 +74,19 @@ SELECT (payload #>> '{dimensions,region}') || ' ' || (SELECT extract(epoch FROM 
 func TestLevelsAgainstModel(t *testing.T) {
 	pgtest.Long(t)
 	for seed := range effort.Pick[uint64](2, 6) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { weighSeed(t, seed) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { weighSeed(t, seed, 0) })
+		t.Run(fmt.Sprint(seed, " expiring"), func(t *testing.T) { weighSeed(t, seed, 3*time.Hour) })
 	}
 }
 
-func weighSeed(t *testing.T, seed uint64) {
+func weighSeed(t *testing.T, seed uint64, expireAfter time.Duration) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	labels := [][]string{{""}, {"a", "b"}}[seed%2]
 	s := newScales(t, labels...)
 	width, unit := pick(r, time.Hour, 20*time.Minute), pick(r, time.Hour, time.Second, 730*time.Hour)
 	for _, s.db = range s.dbs {
 		s.exec(`UPDATE weir.meters SET width = $1, unit = $2, every = $3`, width, unit, pick(r, 7*time.Minute, 24*time.Hour))
+		s.exec(`UPDATE weir.meters SET expire_after = nullif($1, interval '0')`, expireAfter)
 	}
 	start := time.Date(2026, 3, 10, 0, 0, 0, 0, time.UTC)
 	now, home := start, 0
@@ -145,7 +151,7 @@ func weighSeed(t *testing.T, seed uint64) {
 	for key, sum := range sums {
 		billed[key] = sum.String()
 	}
-	if diff := difference(integrals(rows, edges, end, unit), billed); diff != "" || len(billed) == 0 {
+	if diff := difference(integrals(rows, edges, end, unit, expireAfter), billed); diff != "" || len(billed) == 0 {
 		t.Error(diff)
 	}
 	if series := s.misweighed(); series > 0 {

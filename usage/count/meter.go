@@ -19,6 +19,9 @@ type Meter struct {
 	Aggregate string `yaml:"aggregate" oneof:"sum count last max unique time_weighted"`
 	// Unit of time of a time_weighted meter, in whole seconds: a level of 1 for this long bills 1.
 	Unit time.Duration `yaml:"unit"`
+	// How long a level of a time_weighted meter counts, if a job records each key's level again and again. A key without
+	// a newer reading then has the level 0. Choose more than the job's longest pause. 0: a level holds until the next.
+	ExpireAfter time.Duration `yaml:"expire_after"`
 	// Length of a window, from 1m to 1h. It must divide an hour. Each window and series becomes one item.
 	Window time.Duration `yaml:"window"`
 	// How often a window emits what it has gained while it is still open, 1m or more. A window that ends earlier emits
@@ -122,6 +125,9 @@ func (m Meter) validate() error {
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.Unit >= 0 && m.Unit%time.Second == 0, "unit", "%v: need whole seconds, such as 1h", m.Unit)
 	wrong.Check(m.unit() == time.Hour || m.Aggregate == weighted, "unit", "is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
+	wrong.Check(m.ExpireAfter == 0 || m.ExpireAfter >= time.Minute, "expire_after", "%v: need 1m or more", m.ExpireAfter)
+	wrong.Check(m.ExpireAfter == 0 || m.Aggregate == weighted, "expire_after",
+		"is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(!m.Repeat || m.Aggregate == "last" || m.Aggregate == "max", "repeat",
 		"only a level can be repeated: remove it, or use the aggregate last or max")

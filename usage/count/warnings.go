@@ -12,7 +12,9 @@ import (
 
 // Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
 type Warning struct {
-	Kind      string `json:"kind"` // dimension, ended_level, future, max_series, negative_level, no_key, old_level, silent or time_zone
+	// Kind is dimension, ended_level, future, max_series, negative_level, no_key, no_readings, old_level, silent,
+	// stopped_readings or time_zone.
+	Kind      string `json:"kind"`
 	Meter     string `json:"meter"`
 	TenantKey string `json:"tenant_key,omitempty"` // "": it is about the whole meter
 	Problem   string `json:"problem"`
@@ -22,7 +24,7 @@ type Warning struct {
 // ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
 func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 	rows := fetch.Rows(ctx, db, "warnings about usage", statement("warnings", variables{"billing": billingTypes}))
-	all, err := fetch.Collect(rows, func(row pgx.CollectableRow) (w Warning, err error) {
+	found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (w Warning, err error) {
 		var at time.Time
 		var number, omitted int64
 		if err := row.Scan(&w.Kind, &w.Meter, &w.TenantKey, &at, &number, &omitted); err != nil {
@@ -36,6 +38,18 @@ func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	var all []Warning
+	for _, w := range found {
+		if w.Kind != "has_levels" {
+			all = append(all, w)
+			continue
+		}
+		stopped, err := checkReadings(ctx, db, w.Meter)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, stopped...)
 	}
 	shifted, err := readShifted(ctx, db)
 	if err != nil {

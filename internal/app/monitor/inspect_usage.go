@@ -183,10 +183,15 @@ func checkOddUsage(ctx context.Context, in *Inspection) error {
 	warnings, err := count.ReadWarnings(ctx, in.DB)
 	for _, w := range warnings {
 		// A level that is repeated need only be recorded when it changes.
-		if m, configured := in.Settings.Usage.Meters[w.Meter]; configured && !m.Repeat || w.Kind != "silent" {
-			found := in.Add("usage."+w.Kind, health.Warn, w.Fix, "%s", w.Problem)
-			found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
+		if m, configured := in.Settings.Usage.Meters[w.Meter]; w.Kind == "silent" && (!configured || m.Repeat) {
+			continue
 		}
+		level := health.Warn
+		if w.Kind == "stopped_readings" || w.Kind == "no_readings" { // the bill gets worse by the hour
+			level = health.Bad
+		}
+		found := in.Add("usage."+w.Kind, level, w.Fix, "%s", w.Problem)
+		found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
 	}
 	return err
 }

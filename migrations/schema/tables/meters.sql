@@ -16,6 +16,7 @@ CREATE TABLE weir.meters (
     payload         jsonb NOT NULL DEFAULT '{}'::jsonb,                      -- what their payloads hold besides: the provider's meter, or a feature
     needs_customer  boolean NOT NULL DEFAULT false,                          -- true: held until weir.customers names one; false: the tenant_key will do
     unit            interval,                                                -- of time_weighted: a level of 1 for this long bills 1; NULL: an hour
+    expire_after    interval,                                                -- of time_weighted: a level counts for this long at most; NULL: until the next one
 
     CONSTRAINT meters_pkey PRIMARY KEY (meter, valid_from),
     CONSTRAINT meters_account_has_up_to_255_plain_characters CHECK ((account COLLATE "C") ~ '^[!-~]{0,255}$'),

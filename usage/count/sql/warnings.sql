@@ -13,9 +13,9 @@ WITH waiting AS MATERIALIZED (
       FROM weir.windows
      WHERE next_at IS NULL AND to_at > now() - interval '3 hours'
 ), meters AS MATERIALIZED (
-    SELECT DISTINCT ON (meter) meter, aggregate, max_series, exporter FROM weir.meters ORDER BY meter, valid_from DESC
+    SELECT DISTINCT ON (meter) meter, aggregate, max_series, exporter, expire_after FROM weir.meters ORDER BY meter, valid_from DESC
 ), quiet AS MATERIALIZED (
-    SELECT meter FROM meters WHERE aggregate <> 'time_weighted' -- a level is recorded only when it changes
+    SELECT meter FROM meters WHERE aggregate <> 'time_weighted' -- a level may be recorded only when it changes
     EXCEPT
     SELECT meter FROM recent WHERE last_at BETWEEN now() - interval '3 hours' AND now() + interval '1 hour'
 ), active AS ( -- the hours in which a quiet meter is known to have had usage
@@ -67,7 +67,7 @@ WITH waiting AS MATERIALIZED (
      WHERE warned_at > now() - interval '7 days'
      GROUP BY warning, meter, tenant_key
 )
-SELECT kind, meter, tenant_key, at, number, CASE WHEN place = 10 THEN alike - place ELSE 0 END
+(SELECT kind, meter, tenant_key, at, number, CASE WHEN place = 10 THEN alike - place ELSE 0 END
   FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY number DESC, meter, tenant_key) AS place,
                count(*) OVER (PARTITION BY kind) AS alike
           FROM found
@@ -75,4 +75,9 @@ SELECT kind, meter, tenant_key, at, number, CASE WHEN place = 10 THEN alike - pl
                SELECT FROM meters m, weir.payer(found.tenant_key, m.exporter, m.meter, found.at) y
                 WHERE m.meter = found.meter AND y.standing = 'free')) f
  WHERE place <= 10
- ORDER BY kind, place
+ ORDER BY kind, place)
+ UNION ALL -- no finding: readings.go looks at these meters
+SELECT 'has_levels', meter, '', now(), 0, 0
+  FROM meters m
+ WHERE aggregate = 'time_weighted'
+   AND EXISTS (SELECT FROM weir.accruals a WHERE a.meter = m.meter AND (a.next_at IS NOT NULL OR m.expire_after IS NOT NULL))
