@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // These are the relay's audits of the items. weir.audits says whose turn each is.
@@ -25,7 +26,7 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 	if r.config.Replication == nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	counts, found, _ := checkpoint.Live(ctx, r.config.Pool, r.config.Replication.Slot) // after an error, the audit counts
 	if !found {
@@ -44,7 +45,7 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 
 // auditItems continues the paged audit that the relays share, and publishes its result.
 func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	found, err := r.store.Audit(ctx, rest, count)
 	defer r.compared.Store(err == nil)
@@ -115,7 +116,7 @@ func (r *Relay) recount(every time.Duration) job.Job {
 		Failure: "state counts not audited",
 		First:   every,
 		Every:   every,
-		Within:  auditWait + statementTimeout,
+		Within:  auditWait + timeout.Statement,
 		Run: func(ctx context.Context) error {
 			view, ok := r.counter.Checkpoint()
 			if !ok || r.streaming() != nil {

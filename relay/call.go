@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -25,7 +26,7 @@ const lateDelay = time.Second
 // call makes one call of Deliver and returns its outcomes. An item with a key goes alone.
 func (l *lane) call(ctx context.Context, key string, items []machine.Item, on lease) []exporter.Outcome {
 	// If the process was stopped since the claim, another relay may have claimed the items by now.
-	if ctx.Err() != nil || leaseLeft(on.until) < l.limits.Timeout {
+	if ctx.Err() != nil || timeout.Left(on.until) < l.limits.Timeout {
 		l.flow.NotSent(key, on.probe)
 		return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, len(items))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // These are the relay's regular checks of the database: its schema, clock, commits and slots.
@@ -20,7 +21,7 @@ func (r *Relay) compareSchema(ctx context.Context) {
 	if r.config.Missing == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	missing, err := r.config.Missing(ctx)
 	switch {
@@ -37,7 +38,7 @@ func (r *Relay) named(ctx context.Context, err error) error {
 	if !machine.IsLocked(err) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	holders, unknown := machine.Holders(ctx, r.config.Pool)
 	if unknown != nil || len(holders) == 0 {
@@ -98,7 +99,7 @@ func (r *Relay) compareClocks(ahead time.Duration) {
 // lookForSlots finds slots that relays have left behind, and for which the server keeps its log for ever. It logs each
 // once.
 func (r *Relay) lookForSlots(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	slot := ""
 	if r.config.Replication != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -36,7 +37,7 @@ const unwokenLongest = 10 * time.Second
 
 // claim claims up to n items, either by wakes or by a page of a sweep. If there is work for both, they alternate.
 func (l *lane) claim(ctx context.Context, store *machine.Store, n int) (claimed, error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	if woken, _, _ := l.queue.Depth(); woken > 0 || l.queue.Waits() || l.queue.SweepCursor() > 0 { // it isn't just a poll
 		ctx = connect.Patient(ctx, false)
@@ -108,14 +109,14 @@ func (l *lane) claimProbe(ctx context.Context, store *machine.Store) (claimed, e
 	if len(wakes) == 0 {
 		return claimed{more: more}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	return l.claimWoken(ctx, store, wakes)
 }
 
 // lookAhead sorts due items while few or none may be claimed, so that the next claim can choose among all of them.
 func (l *lane) lookAhead(ctx context.Context, store *machine.Store) (more bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	return l.sortDue(ctx, store, l.queue.SweepDue(time.Now()), schedule.MaxClaim)
 }
@@ -186,7 +187,7 @@ func (l *lane) due(ctx context.Context, store *machine.Store, wakes map[int64]sc
 func (l *lane) claimWoken(ctx context.Context, store *machine.Store, wakes []schedule.Wake) (claimed, error) {
 	wakes = slices.DeleteFunc(wakes, func(w schedule.Wake) bool { return l.sifted(w.ID) })
 	c, missing, err := l.take(wakes, func(ids []int64) (items []machine.Item, err error) {
-		err = l.promptly(ctx, store, l.unclaimed.wary(time.Now()), func(ctx context.Context, s *machine.Store) (err error) {
+		err = l.promptly(ctx, store, l.unclaimed.Wary(time.Now()), func(ctx context.Context, s *machine.Store) (err error) {
 			items, err = s.Claim(ctx, l.runClaimer(), ids)
 			return err
 		})
@@ -199,8 +200,8 @@ func (l *lane) claimWoken(ctx context.Context, store *machine.Store, wakes []sch
 		}
 		return c, l.lookUp(ctx, missing, true)
 	case l.rowsFault(ctx, store):
-		l.home.suspect() // the connection may have been lost
-		l.unclaimed.add(slices.Collect(maps.Values(missing)), time.Now())
+		l.home.Suspect() // the connection may have been lost
+		l.unclaimed.Add(slices.Collect(maps.Values(missing)), time.Now())
 		return c, nil
 	}
 	return claimed{}, err
@@ -248,7 +249,7 @@ func (l *lane) lookUp(ctx context.Context, missing map[int64]schedule.Wake, skip
 	}
 	hidden, due := l.queue.Missed(missing, found, time.Now())
 	if due > 0 {
-		l.home.suspect()
+		l.home.Suspect()
 	}
 	l.observers.emit(wakesMissed(hidden + due))
 	return nil
@@ -317,7 +318,7 @@ func (l *lane) claimer() machine.Claimer {
 		c.From = l.floor.Load()
 	}
 	if l.peers != nil {
-		c.Scope, c.Others = l.peers.scopes(l.name)
+		c.Scope, c.Others = l.peers.Scopes(l.name)
 	}
 	return c
 }

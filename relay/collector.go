@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
 )
@@ -194,7 +195,7 @@ func (c *collector) stream(m metric.Scrape, s *replication.Status) {
 	for _, reason := range replication.Reasons() { // zeros too: increase() needs an earlier value
 		recreations(float64(s.Recreations[reason]), reason)
 	}
-	m = m.If(time.Since(s.SlotAt) <= 3*c.relay.checkEvery()+checkTimeout)
+	m = m.If(time.Since(s.SlotAt) <= 3*c.relay.checkEvery()+timeout.Check)
 	m.Value("slot_active", metric.Flag(s.Slot.Active),
 		"1 while somebody streams from the slot, else 0.")
 	m.Value("slot_retained_bytes", float64(s.Slot.RetainedBytes),

@@ -156,11 +156,11 @@ func (c copied) test(t *testing.T, provider *forgetful) {
 			t.Errorf("weir_sending_disabled is %v", got)
 		}
 		provider.bills(t, "settled", "open", "lost")
-		found, err := r.home.looker.Look(t.Context())
+		found, err := r.home.Looker.Look(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := r.home.looker.Adopt(t.Context(), found, machine.Operator{Actor: "ada", Reason: "the original is gone"}); err != nil {
+		if err := r.home.Looker.Adopt(t.Context(), found, machine.Operator{Actor: "ada", Reason: "the original is gone"}); err != nil {
 			t.Fatal(err)
 		}
 	} else if c.kind != home.Same && !strings.Contains(log.String(), "this database "+c.kind.String()) {

@@ -24,7 +24,7 @@ func (l *lane) dispatch(ctx context.Context, c claimed) {
 			l.notSent(*it, c.probe, handedBack(0, "the payloads before it fill the relay's memory"))
 			continue
 		}
-		if o, held := l.old.holds(it); held && !l.unrepeatable(it) {
+		if o, held := l.old.Holds(it); held && !l.unrepeatable(it) {
 			l.notSent(*it, c.probe, o)
 			continue
 		}

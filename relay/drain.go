@@ -25,10 +25,10 @@ import (
 func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error) (PassResult, error) {
 	r.draining.Lock()
 	defer r.draining.Unlock()
-	if _, err := r.home.now(ctx); err != nil {
+	if _, err := r.home.Now(ctx); err != nil {
 		return PassResult{}, err
 	}
-	if err := r.peers.report(ctx, r.lanes); err != nil {
+	if err := r.peers.Report(ctx); err != nil {
 		return PassResult{}, fmt.Errorf("relay: %w", err)
 	}
 	// Until all calls have ended, no other relay may take over.
@@ -36,8 +36,8 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 	var beside, lanes crash.Group
 	defer beside.Wait()
 	defer leave()
-	beside.Go(func() { r.peers.run(present, r.lanes, time.Now().Add(home.PresentEvery)) })
-	beside.Go(func() { job.Run(present, r.log, r.home.job(r.worked())) })
+	beside.Go(func() { r.peers.Run(present, time.Now().Add(home.PresentEvery)) })
+	beside.Go(func() { job.Run(present, r.log, r.homeJob()) })
 
 	errs := []error{r.store.Staging(ctx)}
 	for _, enqueue := range first {
@@ -72,7 +72,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 	d.passing.Lock()
 	defer d.passing.Unlock()
 	clear(d.settled)
-	d.unclaimed.drain() // the sweep finds them again
+	d.unclaimed.Drain() // the sweep finds them again
 	began := time.Now()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -91,7 +91,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 
 // rounds sweeps until a whole sweep finds nothing. It returns an error if the lane stands still then.
 func (d *drain) rounds(ctx, sending context.Context) (err error) {
-	d.clearSharedNow(ctx)
+	d.old.ClearShared(ctx)
 	var old error
 	for before := -1; d.items > before; {
 		before, d.deferred = d.items, 0
@@ -102,7 +102,7 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 			break
 		}
 		var cleared int
-		if cleared, old = d.clearOldNow(ctx); cleared > 0 {
+		if cleared, old = d.old.ClearNow(ctx); cleared > 0 {
 			before = -1
 		}
 		wait(ctx, d.deferred)
@@ -116,8 +116,8 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 	if s.HaltedBy != 0 || s.Paused != "" && d.items > 0 {
 		return errors.New(s.Standstill())
 	}
-	if refused := d.unclaimed.refusals(1); len(refused) > 0 {
-		return refused.Explain(ctx, d.peers.db)
+	if refused := d.unclaimed.Refusals(1); len(refused) > 0 {
+		return refused.Explain(ctx, d.db)
 	}
 	return old
 }
@@ -134,7 +134,7 @@ func (d *drain) round(ctx, sending context.Context) error {
 		// settled. So if the lane is idle here, the claim below sees all wakes.
 		held, _ := d.flow.Held()
 		idle := held == 0 && d.settling.depth() == 0
-		if _, sifting := d.unwritten.size(); sifting {
+		if _, sifting := d.unwritten.Size(); sifting {
 			idle = false
 		}
 		if now := time.Now(); d.flow.Troubled(now) && d.queue.SweepDue(now) { // a probe is chosen among all due items
@@ -190,15 +190,15 @@ func (d *drain) permitted(ctx context.Context) (*machine.Store, error) {
 			return nil, fmt.Errorf("stopped during a pause (%s): %w", why, ctx.Err())
 		}
 	}
-	if why, _ := d.peers.holds(d.name); why != "" {
+	if why, _ := d.peers.Holds(d.name); why != "" {
 		return nil, errors.New(why)
 	}
 	if d.trouble.fails(d.name, StepSettle) {
 		return nil, errors.New("outcomes can't be written: see the log")
 	}
-	store := d.within(d.home.current())
+	store := d.within(d.home.Current())
 	if store == nil {
-		return nil, fmt.Errorf("nothing is sent: %v", d.home.latest())
+		return nil, fmt.Errorf("nothing is sent: %v", d.home.Latest())
 	}
 	return store, nil
 }

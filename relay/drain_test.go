@@ -133,7 +133,7 @@ func TestDrainSaysWhyItemsAreLeft(t *testing.T) {
 		},
 		"correct the settings of one of them": func(t *testing.T, db *pgtest.DB, _ *provider, _ func()) { // relays that would send to different places
 			other := build(t, db.URL(), placed{newProvider(), map[string]string{"url": "there"}}, func(c *Config) { c.Owner = "other" })
-			if err := other.peers.report(t.Context(), other.lanes); err != nil {
+			if err := other.peers.Report(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -65,8 +66,8 @@ func TestStatementsAreBounded(t *testing.T) {
 				l.store = machine.NewStore(db, machine.DefaultPolicy())
 				began := time.Now()
 				err := run(t.Context(), l)
-				if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took > statementTimeout {
-					t.Errorf("ended after %v with %v, want its deadline after %v", took, err, statementTimeout)
+				if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took > timeout.Statement {
+					t.Errorf("ended after %v with %v, want its deadline after %v", took, err, timeout.Statement)
 				}
 				synctest.Wait()
 				if asked, gaveUp := db.asked.Load(), db.gaveUp.Load(); asked == 0 || asked != gaveUp {

@@ -17,6 +17,8 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
+	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -46,7 +48,7 @@ func TestHealth(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := loose(t, &scripted{limits: exporter.Limits{Concurrency: 1, Batch: 1, Timeout: time.Second}})
-				r := &Relay{lanes: []*lane{l}, home: &homeWatch{}, peers: &presence{}, trouble: l.trouble}
+				r := &Relay{lanes: []*lane{l}, home: &homewatch.Watch{}, peers: &presence.Presence{}, trouble: l.trouble}
 				if err := r.Ready(); err == nil {
 					t.Error("want it not ready before the database has answered")
 				}

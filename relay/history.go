@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // This file records a lane's attempts.
@@ -43,7 +44,7 @@ func (l *lane) note(ctx context.Context, store *machine.Store, batch []settlemen
 	if len(attempts) == 0 || time.Now().Before(l.history.resumes) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	err := store.Note(ctx, l.name, attempts)
 	if err != nil && !l.history.failing {

@@ -2,17 +2,11 @@ package relay
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"log/slog"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -25,221 +19,30 @@ type HomeStatus struct {
 	History string `json:"history"`
 }
 
-func (s HomeStatus) String() string {
-	if s.Away {
-		return fmt.Sprintf("this database %s, and the original may be alive: run weir adopt", s.Kind)
-	}
-	return fmt.Sprintf("this database %s", s.Kind)
-}
+func (s HomeStatus) String() string { return homewatch.Status(s).String() }
 
-// homeWatch has the store with which lanes claim and settle, and which is bound to the current history. It checks the
-// history regularly, and whenever somebody suspects a change.
-type homeWatch struct {
-	looker  home.Looker
-	base    *machine.Store
-	log     *slog.Logger
-	trouble *troubles
-	signal  chan struct{} // wakes the job
-
-	suspected atomic.Bool // the next run of the job has to check
-
-	mu       sync.Mutex
-	store    *machine.Store // nil if the relay may not send, or doesn't know yet
-	status   HomeStatus
-	changed  chan struct{} // closed at the next change of store
-	attended time.Time     // the time that this relay last wrote to weir.home
-}
-
-func newHomeWatch(c Config, base *machine.Store) *homeWatch {
-	h := &homeWatch{looker: home.Looker{DB: c.Pool, Name: c.Home, Horizon: c.Policy.Horizon},
-		base: base, log: c.Logger, trouble: &troubles{}, signal: make(chan struct{}, 1), changed: make(chan struct{})}
+func newHomeWatch(c Config, store *machine.Store) *homewatch.Watch {
+	looker := home.Looker{DB: c.Pool, Name: c.Home, Horizon: c.Policy.Horizon}
 	if c.Replication != nil {
 		rc := *c.Replication
-		h.looker.Reason = func(ctx context.Context, since string) (string, error) {
+		looker.Reason = func(ctx context.Context, since string) (string, error) {
 			return replication.TimelineReason(ctx, rc, since)
 		}
 	}
-	return h
+	return homewatch.New(looker, store, c.Logger)
 }
 
-// current returns the store with which to claim and settle, or nil if there is none.
-func (h *homeWatch) current() *machine.Store {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.store
-}
-
-// wait waits until there is a store, and returns it. It returns nil if ctx ends first.
-func (h *homeWatch) wait(ctx context.Context) *machine.Store {
-	for {
-		h.mu.Lock()
-		store, changed := h.store, h.changed
-		h.mu.Unlock()
-		if store != nil {
-			return store
+// homeJob checks the database's history, and reports its failures as troubles.
+func (r *Relay) homeJob() job.Job {
+	return r.home.Job(r.worked(), func(err error) {
+		switch {
+		case err == nil:
+			r.trouble.works(r.log, "", StepHome)
+			r.trouble.works(r.log, "", StepAttend)
+		case r.home.Current() != nil: // the relay continues
+			r.trouble.failed(r.log, "", StepAttend, "weir.home not updated; a restore now would leave more items uncertain", err)
+		default:
+			r.trouble.failed(r.log, "", StepHome, "nothing is sent until the database's history is known", err)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		}
-	}
-}
-
-// latest returns the result of the last check.
-func (h *homeWatch) latest() HomeStatus {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.status
-}
-
-// suspect requests a check, since connections broke, or due rows couldn't be claimed.
-func (h *homeWatch) suspect() {
-	h.suspected.Store(true)
-	select {
-	case h.signal <- struct{}{}:
-	default:
-	}
-}
-
-// These are the pauses between two checks.
-const (
-	homeInterval = time.Minute            // while the relay may send
-	awayInterval = 2 * time.Second        // while it may not, since a person may adopt the database at any time
-	homeLeast    = 100 * time.Millisecond // in any case
-)
-
-// job checks the history. worked reports whether anything was sent since its last call: only then does
-// weir.home need an update.
-func (h *homeWatch) job(worked func() bool) job.Job {
-	var looked time.Time
-	var failed bool
-	every := min(homeInterval, h.base.Policy().Horizon/4)
-	return job.Paced(job.Job{Wake: h.signal, Least: homeLeast}, func(ctx context.Context) time.Duration {
-		awaited := h.suspected.Swap(false) || failed || h.current() == nil // claims may depend on the check
-		if !awaited {
-			ctx = connect.Patient(ctx, true)
-		}
-		if awaited || worked() || time.Since(looked) >= every {
-			looked = time.Now()
-			err := h.check(ctx)
-			failed = err != nil // after a failed check, the database may return as a copy
-			switch {
-			case err == nil:
-				h.trouble.works(h.log, "", StepHome)
-				h.trouble.works(h.log, "", StepAttend)
-			case ctx.Err() != nil:
-			case h.current() != nil: // the relay continues
-				h.trouble.failed(h.log, "", StepAttend, "weir.home not updated; a restore now would leave more items uncertain", err)
-			default:
-				h.trouble.failed(h.log, "", StepHome, "nothing is sent until the database's history is known", err)
-			}
-		}
-		if failed || h.current() == nil {
-			return awayInterval
-		}
-		return homeLeast + attendEvery(h.base.Policy())
 	})
-}
-
-// attend records in weir.home that a relay works here.
-func (h *homeWatch) attend(ctx context.Context, at machine.Home) error {
-	seen, err := h.looker.Attend(ctx, at)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err == nil {
-		h.attended = seen
-	}
-	return err
-}
-
-// attendEvery returns how often weir.home is updated: often enough for a short horizon.
-func attendEvery(p machine.Policy) time.Duration { return min(30*time.Second, p.Horizon/4) }
-
-// check checks the history, and adopts the database if relays may do that by themselves.
-func (h *homeWatch) check(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	looker := h.looker
-	h.mu.Lock()
-	looker.Attended = h.attended
-	h.mu.Unlock()
-	found, err := looker.Look(ctx)
-	if err != nil {
-		return err
-	}
-	if found.Unasked != nil {
-		h.log.Warn("reason for the server's new timeline unknown", "error", found.Unasked)
-	}
-	status := HomeStatus{Kind: found.Kind, Away: !found.Kind.Goes(), History: found.Server.History.String()}
-	if status.Away {
-		h.update(nil, status)
-		return nil
-	}
-	if found.Kind != home.Same {
-		h.suspect() // check again after the adoption
-		err := h.looker.Adopt(ctx, found, machine.Operator{})
-		if errors.Is(err, home.ErrMoved) { // another relay was first
-			return nil
-		} else if err != nil {
-			return err
-		}
-		h.log.Warn("this database "+found.Kind.String()+"; weir continues", "history", status.History,
-			"hint", "items that an earlier copy may have sent too long ago become uncertain: run weir recover")
-		return nil
-	}
-	at := found.Record.Home()
-	if found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
-		// This comes before any item is sent, so that a copy made a moment later shows that a relay worked here.
-		if err := h.attend(ctx, at); errors.Is(err, home.ErrMoved) {
-			h.suspect() // check again
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
-	h.update(h.base.At(at), status)
-	return nil
-}
-
-// now checks until it is known whether the relay may send, and returns the store.
-func (h *homeWatch) now(ctx context.Context) (*machine.Store, error) {
-	for {
-		if err := h.check(ctx); err != nil {
-			return nil, err
-		}
-		if store := h.current(); store != nil {
-			return store, nil
-		}
-		if status := h.latest(); status.Away {
-			return nil, fmt.Errorf("relay: nothing is sent: %v", status)
-		}
-	}
-}
-
-// update stores the result of a check, and logs a change.
-func (h *homeWatch) update(store *machine.Store, status HomeStatus) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if status.Away && h.status != status {
-		h.log.Error("nothing is sent: this database "+status.Kind.String(), "history", status.History, "hint", "the original may be alive: run weir adopt",
-			"problem", "trouble.copy")
-	}
-	if h.store != nil && store != nil && h.store.Home() == store.Home() {
-		store = h.store
-	}
-	if h.store != store {
-		h.store = store
-		close(h.changed)
-		h.changed = make(chan struct{})
-	}
-	h.status = status
-}
-
-// wait waits for d, or until ctx ends.
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
 )
 
 // away is a database that can't be reached at times.
@@ -37,23 +38,23 @@ func TestWhatComesBackIsLookedAt(t *testing.T) {
 	pool := &away{DB: db.Pool()}
 	base := machine.NewStore(pool, machine.DefaultPolicy())
 	h := newHomeWatch(Config{Policy: machine.DefaultPolicy(), Logger: slog.New(slog.DiscardHandler)}, base)
-	h.looker.DB = pool
+	h.Looker.DB = pool
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		job.Run(ctx, h.log, h.job(func() bool { return false }))
+		job.Run(ctx, quiet(), h.Job(func() bool { return false }, func(error) {}))
 	}()
 	defer func() { cancel(); <-done }()
-	if h.wait(ctx) == nil {
+	if h.Wait(ctx) == nil {
 		t.Fatal("no store")
 	}
 	pool.down.Store(true)
-	h.suspect()
+	h.Suspect()
 	pgtest.Eventually(t, patience, func() bool { return pool.asked.Load() > 0 })
 	db.Exec(t, `UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', '1'), seen_at = clock_timestamp()`)
 	pool.down.Store(false)
-	pgtest.Eventually(t, 15*time.Second, func() bool { return h.latest().Away })
+	pgtest.Eventually(t, 15*time.Second, func() bool { return h.Latest().Away })
 }
 
 // A relay that polls notices another history though no connection has broken, and sooner than the check of every minute.
@@ -62,5 +63,5 @@ func TestPollingNoticesAnotherHistory(t *testing.T) {
 	r := start(t, db.URL(), newProvider(), func(c *Config) { c.Replication, c.PollInterval, c.Home = nil, 10*time.Millisecond, "production" })
 	pgtest.Eventually(t, patience, func() bool { return r.Ready() == nil })
 	db.Exec(t, `UPDATE weir.home SET name = 'staging'`)
-	pgtest.Eventually(t, homeInterval-10*time.Second, func() bool { return r.Status().Home.Away })
+	pgtest.Eventually(t, homewatch.Interval-10*time.Second, func() bool { return r.Status().Home.Away })
 }

@@ -34,13 +34,6 @@ type runs struct {
 	stop time.Time               // no run goes on after this
 }
 
-// leaseLeft returns how much is left of a lease that ends at until. Of the monotonic clock and the wall clock, it uses
-// the one that leaves less: only the wall clock goes on while the machine sleeps.
-func leaseLeft(until time.Time) time.Duration {
-	now := time.Now()
-	return min(until.Sub(now), until.Round(0).Sub(now.Round(0)))
-}
-
 // claimedItem is a claimed item that has a key.
 type claimedItem struct {
 	lease

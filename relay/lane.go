@@ -10,6 +10,10 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
+	"github.com/weir-relay/weir/relay/internal/olditems"
+	"github.com/weir-relay/weir/relay/internal/presence"
+	"github.com/weir-relay/weir/relay/internal/sieve"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -33,11 +37,12 @@ type lane struct {
 	runTime time.Duration              // how long a run may keep its slot
 	shared  time.Duration              // see sharedPause
 	store   *machine.Store             // reads, and has the policy
-	home    *homeWatch                 // has the store that claims and settles
-	peers   *presence                  // the other relays; nil in some tests
-	old     *oldItems                  // nil unless the provider bills
+	home    *homewatch.Watch           // has the store that claims and settles
+	peers   *presence.Presence         // the other relays; nil in some tests
+	old     *olditems.Keeper           // nil unless the provider bills
 	trouble *troubles                  // the steps that fail
 	log     *slog.Logger
+	db      machine.DB
 
 	sharedRate *schedule.Rate // that of flow, if the database's relays share it; otherwise nil
 
@@ -53,14 +58,14 @@ type lane struct {
 	settling      settleQueue           // outcomes that wait to be written
 	settled       map[machine.State]int // items by the state that they were settled in; only for settle
 
-	unclaimed     sieve[schedule.Wake] // items whose claims have failed
-	unwritten     sieve[settlement]    // outcomes whose settles have failed
-	telling       sync.Mutex           // held by tellRefused
-	skipped       map[int64]time.Time  // when a claim first skipped an item that was due; only for claims, like the following
-	sweepFailed   time.Time            // when a sweep last failed for its rows
-	partWentLast  bool                 // the last claim was of a part of unclaimed
-	newestClaimed int64                // the highest id so far
-	claimsRefused bool                 // the claim of a newer item is refused
+	unclaimed     *sieve.Sieve[schedule.Wake] // items whose claims have failed
+	unwritten     *sieve.Sieve[settlement]    // outcomes whose settles have failed
+	telling       sync.Mutex                  // held by tellRefused
+	skipped       map[int64]time.Time         // when a claim first skipped an item that was due; only for claims, like the following
+	sweepFailed   time.Time                   // when a sweep last failed for its rows
+	partWentLast  bool                        // the last claim was of a part of unclaimed
+	newestClaimed int64                       // the highest id so far
+	claimsRefused bool                        // the claim of a newer item is refused
 
 	swept  sweptPages  // what sweeps have claimed ahead of the stream
 	news   *news       // for the lookout
@@ -89,7 +94,7 @@ type lane struct {
 // calls have become slow. Like every call, those of a run also end before their lease does.
 const runLongest = time.Second
 
-func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, log *slog.Logger, o *observers) *lane {
+func newLane(c LaneConfig, owner string, store *machine.Store, home *homewatch.Watch, log *slog.Logger, o *observers) *lane {
 	l := &lane{
 		name:      c.Name,
 		order:     c.Order,
@@ -121,8 +126,8 @@ func newLane(c LaneConfig, owner string, store *machine.Store, home *homeWatch, 
 	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
 		l.flow.Stretch()
 	}
-	l.unclaimed.id = func(w schedule.Wake) int64 { return w.ID }
-	l.unwritten.id = func(s settlement) int64 { return s.item.ID }
+	l.unclaimed = sieve.New(func(w schedule.Wake) int64 { return w.ID })
+	l.unwritten = sieve.New(func(s settlement) int64 { return s.item.ID })
 	l.history.keeps = c.History
 	return l
 }

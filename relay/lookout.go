@@ -75,7 +75,7 @@ func (o *lookout) step(ctx context.Context) time.Time {
 		o.wal.Forget()
 		o.finder.Reset()
 	}
-	if history := o.relay.home.latest().History; history != o.history {
+	if history := o.relay.home.Latest().History; history != o.history {
 		o.history = history
 		o.finder.Reset()
 		o.dropFloors()
@@ -190,7 +190,7 @@ func (o *lookout) poll(ctx context.Context) {
 		o.share(polled)
 	}
 	if err != nil || polled.Server != o.latest.Server || polled.Position < o.latest.Position {
-		r.home.suspect()
+		r.home.Suspect()
 	}
 	o.latest = polled
 	for more := polled.Unread; more && err == nil; {

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/sieve"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -49,7 +50,7 @@ func (l *lane) work(ctx context.Context, grace time.Duration, awaited bool, clai
 func (l *lane) claimLoop(ctx, sending context.Context) {
 	var failures int
 	for ctx.Err() == nil {
-		store := l.within(l.home.wait(ctx))
+		store := l.within(l.home.Wait(ctx))
 		if store == nil || !l.turn(ctx) {
 			return
 		}
@@ -85,7 +86,7 @@ func (l *lane) claimLoop(ctx, sending context.Context) {
 		if more {
 			l.claimWorks()
 		} else {
-			l.wait(ctx, l.unclaimed.before(l.queue.Next(time.Now())), true)
+			l.wait(ctx, l.unclaimed.Before(l.queue.Next(time.Now())), true)
 		}
 	}
 }
@@ -108,9 +109,9 @@ func (l *lane) waitForRoom(ctx context.Context, room schedule.Permit) {
 // once.
 func (l *lane) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (items int, more bool, err error) {
 	var claimed claimed
-	var p *part[schedule.Wake]
+	var p *sieve.Part[schedule.Wake]
 	if !l.partWentLast { // parts of the sieve and ordinary claims alternate
-		p = l.unclaimed.next(room.Items, time.Now())
+		p = l.unclaimed.Next(room.Items, time.Now())
 	}
 	switch l.partWentLast = p != nil; {
 	case p != nil:
@@ -120,7 +121,7 @@ func (l *lane) claimAndSend(ctx context.Context, store *machine.Store, room sche
 	default:
 		claimed, err = l.claim(ctx, store, room.Items)
 	}
-	if _, sifting := l.unclaimed.size(); sifting {
+	if _, sifting := l.unclaimed.Size(); sifting {
 		claimed.more = true
 	}
 	claimed.probe = room.Probe
@@ -148,7 +149,7 @@ func (l *lane) claimFailed(ctx context.Context, failures int, err error) {
 	l.flow.ClaimFailed()
 	// The claim's wakes are lost, and the server may be another one now.
 	l.queue.RequestSweep()
-	l.home.suspect()
+	l.home.Suspect()
 	pause := machine.Jitter(min(100*time.Millisecond<<min(failures, 6), 5*time.Second))
 	l.trouble.failed(l.log, l.name, l.claimStep(), "items were not claimed", err)
 	wait(ctx, pause)
@@ -166,21 +167,7 @@ func (l *lane) claimWorks() {
 
 // turn waits until no other relay keeps the lane from claiming. It returns false if ctx ends first.
 func (l *lane) turn(ctx context.Context) bool {
-	for l.peers != nil {
-		why, changed := l.peers.holds(l.name)
-		if why == "" {
-			return true
-		}
-		if l.peers.known() {
-			l.noteProgress() // another relay sends, so this lane isn't stuck
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-changed:
-		}
-	}
-	return true
+	return l.peers == nil || l.peers.Await(ctx, l.name, l.noteProgress) // another relay sends, so this lane isn't stuck
 }
 
 // wait waits until again, or until there is something to do if work is set, and otherwise until there is room. Items
@@ -212,7 +199,7 @@ func (l *lane) wait(ctx context.Context, again time.Time, work bool) {
 
 // room returns how many items may be claimed at now.
 func (l *lane) room(now time.Time) schedule.Permit {
-	if unwritten, _ := l.unwritten.size(); l.settling.full() || unwritten >= unwrittenMost {
+	if unwritten, _ := l.unwritten.Size(); l.settling.full() || unwritten >= unwrittenMost {
 		return schedule.Permit{}
 	}
 	return l.flow.Room(now)

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -98,27 +97,6 @@ func TestOnePlaceAtTheStart(t *testing.T) {
 	if len(used) != 1 {
 		t.Errorf("items by place: %v, want one", used)
 	}
-}
-
-// A relay that couldn't say that it is alive sends as long as it can see that nobody sends elsewhere.
-func TestRowOfTheRelayIsLocked(t *testing.T) {
-	db := pgtest.Migrated(t)
-	r := start(t, db.URL(), newProvider(), nil)
-	r.streams(t)
-	tx, err := db.Pool().Begin(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tx.Rollback(t.Context()) //nolint:errcheck // it only locks
-	if _, err := tx.Exec(t.Context(), `SELECT FROM weir.relays FOR UPDATE`); err != nil {
-		t.Fatal(err)
-	}
-	r.peers.mu.Lock()
-	r.peers.until = time.Now() // the time has passed
-	r.peers.mu.Unlock()
-	r.peers.failed(t.Context(), fmt.Errorf("the row is locked"))
-	enqueue(t, db.Pool(), "x", 10)
-	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 10})
 }
 
 // Any role can take any advisory lock. None keeps a relay from starting, or from streaming.

@@ -78,7 +78,7 @@ func TestWhatAnotherRelayCanSendIsLeftToIt(t *testing.T) {
 	know := func(r *rig) {
 		t.Helper()
 		pgtest.Eventually(t, patience, func() error {
-			if err := r.peers.report(t.Context(), r.lanes); err != nil {
+			if err := r.peers.Report(t.Context()); err != nil {
 				return err
 			}
 			if s := r.Status(); len(s.Relays) != 1 {

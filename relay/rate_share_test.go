@@ -34,7 +34,7 @@ func TestRelaysShareADefaultRate(t *testing.T) {
 			known := r.Status().Relays
 			got := 4 * r.lanes[0].flow.Runs(1, time.Now()).Items // runs may take a quarter of a second's calls
 			if known == nil || len(known) != others || got != want {
-				r.peers.hurry()
+				r.peers.Hurry()
 				return fmt.Errorf("%d calls a second beside %d relays, want %d beside %d", got, len(known), want, others)
 			}
 			return nil

@@ -10,6 +10,9 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
+	"github.com/weir-relay/weir/relay/internal/olditems"
+	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -18,8 +21,8 @@ type Relay struct {
 	config  Config
 	log     *slog.Logger
 	store   *machine.Store
-	home    *homeWatch
-	peers   *presence
+	home    *homewatch.Watch
+	peers   *presence.Presence
 	counter *checkpoint.Counter
 	waker   *waker
 	trouble *troubles
@@ -61,9 +64,8 @@ func New(c Config) (*Relay, error) {
 		counter: checkpoint.NewCounter(c.Pool, c.Logger),
 	}
 	r.home = newHomeWatch(c, r.store)
-	r.peers = newPresence(c, r.store)
+	r.peers = newPresence(r)
 	r.trouble = &troubles{}
-	r.home.trouble, r.peers.trouble = r.trouble, r.trouble
 	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
 	for _, lc := range c.Lanes {
 		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, newObservers(lc, m, c.Hooks, c.Logger))
@@ -73,7 +75,12 @@ func New(c Config) (*Relay, error) {
 		if e, ok := lc.Exporter.(exporter.Recognising); ok {
 			l.recognises = e.ReportsDuplicates()
 		}
-		if l.old, err = newOldItems(lc, l.store.Policy().Horizon, c.reconciling(lc)); err != nil {
+		l.db = c.Pool
+		l.old, err = olditems.New(olditems.Lane{
+			Name: lc.Name, Exporter: lc.Exporter, Store: l.store, Home: r.home, Peers: r.peers, Log: l.log, Redact: c.Redact,
+			Reconcile: c.reconciling(lc), Leaves: lc.LeavesOld, Sweep: l.queue.RequestSweep,
+		})
+		if err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
 		}
 		r.lanes = append(r.lanes, l)

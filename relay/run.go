@@ -32,12 +32,12 @@ func (r *Relay) Run(ctx context.Context) error {
 	lookout := newLookout(r)
 	defer lookout.dropFloors()
 	sweeps := job.Job{Name: "sweep", Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
-	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.home.job(r.worked())}
+	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob()}
 
 	var stream, lanes crash.Group
 	stream.Go(func() { _ = r.counter.Run(streaming) })
 	// Until all calls have ended, no other relay may take over.
-	stream.Go(func() { r.peers.run(streaming, r.lanes, time.Time{}) })
+	stream.Go(func() { r.peers.Run(streaming, time.Time{}) })
 	if r.stream != nil {
 		stream.Go(func() {
 			if err := r.follow(streaming); err != nil {
@@ -54,12 +54,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		l.queue.RequestSweep()
 		lanes.Go(func() { l.run(claiming, r.config.Grace) })
 		jobs = append(jobs, l.rechecking())
-		if l.clearsOld() {
-			lanes.Go(func() { job.Run(claiming, l.log, l.clearing(l.awaitsSums(claiming))) })
-			if l.old.others != nil {
-				jobs = append(jobs, l.clearingOthers())
-			}
-		}
+		lanes.Go(func() { l.old.Run(claiming) })
 	}
 	lanes.Go(func() { job.Run(claiming, r.log, jobs...) })
 	lanes.Go(func() { r.welcome(claiming) })
@@ -182,19 +177,19 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	if n <= 0 {
 		return PassResult{}, fmt.Errorf("relay: pass: the limit is %d: it must be above zero", limit)
 	}
-	store, err := l.home.now(ctx)
+	store, err := l.home.Now(ctx)
 	if err != nil {
 		return PassResult{}, err
 	}
 	store = l.within(store)
-	me, err := l.peers.glance(ctx)
+	me, err := l.peers.Glance(ctx)
 	if err != nil {
 		return PassResult{}, err
 	}
 	if why := me.Lanes[l.name].Aside; why != "" {
 		return PassResult{}, fmt.Errorf("relay: lane %s: %s", l.name, why)
 	}
-	if _, err := l.clearOldNow(ctx); err != nil {
+	if _, err := l.old.ClearNow(ctx); err != nil {
 		l.log.Warn("old items not cleared", "error", err)
 	}
 	c := claimed{lease: l.leased()}

@@ -27,7 +27,7 @@ import (
 // runsAllowed returns how far the next claim may reach into its lines. A row that the database refuses would fail the
 // claim of all before it, so there are no runs while there may be one.
 func (l *lane) runsAllowed(now time.Time) machine.Runs {
-	if !l.ordered() || l.limits.Once || l.sifting(now) || l.unclaimed.wary(now) {
+	if !l.ordered() || l.limits.Once || l.sifting(now) || l.unclaimed.Wary(now) {
 		return machine.Runs{}
 	}
 	return l.flow.Runs(l.depth, now)

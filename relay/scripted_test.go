@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -57,7 +58,7 @@ func unheard(t *testing.T, c LaneConfig) *observers {
 func loose(t *testing.T, e exporter.Exporter) *lane {
 	t.Helper()
 	c := LaneConfig{Name: "x", Exporter: e}
-	return newLane(c, "test", machine.NewStore(nil, machine.DefaultPolicy()), &homeWatch{}, quiet(), unheard(t, c))
+	return newLane(c, "test", machine.NewStore(nil, machine.DefaultPolicy()), &homewatch.Watch{}, quiet(), unheard(t, c))
 }
 
 // settled takes out what the lane would settle.

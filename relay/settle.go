@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // This file writes the outcomes of calls to the table.
@@ -34,7 +35,7 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}, awaited bool) {
 		select {
 		case <-done: // no further outcomes will come
 			if !last {
-				l.unwritten.hurry()
+				l.unwritten.Hurry()
 			}
 			last = true
 		default:
@@ -44,12 +45,12 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}, awaited bool) {
 		if len(batch) > 0 {
 			began = time.Now()
 			left := l.write(ctx, batch)
-			l.unwritten.add(left, time.Now())
+			l.unwritten.Add(left, time.Now())
 			l.observers.emit(settleEnded{batch, left, began})
 			l.flow.Free() // the claim loop may be waiting for room
 		}
 		if ctx.Err() == nil {
-			if p := l.unwritten.next(settleBound, time.Now()); p != nil {
+			if p := l.unwritten.Next(settleBound, time.Now()); p != nil {
 				l.writePart(ctx, p)
 				continue
 			}
@@ -58,14 +59,14 @@ func (l *lane) settle(ctx context.Context, done <-chan struct{}, awaited bool) {
 			continue
 		}
 		if last || ctx.Err() != nil {
-			why := cmp.Or(l.unwritten.refusals(1).Unwrap(), ctx.Err())
-			left := l.unwritten.drain()
+			why := cmp.Or(l.unwritten.Refusals(1).Unwrap(), ctx.Err())
+			left := l.unwritten.Drain()
 			l.abandon(len(left), why)
 			l.observers.emit(settleEnded{left, nil, time.Now()})
 			return
 		}
 		var fires <-chan time.Time
-		if at := l.unwritten.before(time.Time{}); !at.IsZero() {
+		if at := l.unwritten.Before(time.Time{}); !at.IsZero() {
 			fires = time.After(time.Until(at))
 		}
 		select {
@@ -112,7 +113,7 @@ func (l *lane) gather(ctx context.Context, done <-chan struct{}, began time.Time
 // lingers reports whether the outcomes that wait may do so for acceptPause. They may not if a crash would make their
 // items uncertain, or if the sieve waits for its turn.
 func (l *lane) lingers(awaited bool) bool {
-	_, sifting := l.unwritten.size()
+	_, sifting := l.unwritten.Size()
 	return !awaited && !l.limits.Once && !sifting && l.settling.linger()
 }
 
@@ -124,12 +125,12 @@ func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement
 	if len(batch) == 0 {
 		return nil
 	}
-	wary := l.unwritten.wary(time.Now())
+	wary := l.unwritten.Wary(time.Now())
 	promptly := func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
 		return l.promptly(ctx, store, wary, do)
 	}
 	for failures := 0; ; failures++ {
-		if now := l.home.current(); now == nil || now.Home().History != store.Home().History {
+		if now := l.home.Current(); now == nil || now.Home().History != store.Home().History {
 			l.observers.emit(outcomesLost(len(batch)))
 			l.trouble.works(l.log, l.name, StepSettle)
 			return nil
@@ -146,7 +147,7 @@ func (l *lane) write(ctx context.Context, batch []settlement) (left []settlement
 			l.abandon(len(batch), err)
 			return nil
 		}
-		l.home.suspect()
+		l.home.Suspect()
 		l.trouble.failed(l.log, l.name, StepSettle, "outcomes were not written", err)
 		wait(ctx, machine.Jitter(min(50*time.Millisecond<<min(failures, 6), 2*time.Second)))
 	}
@@ -159,7 +160,7 @@ func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settl
 	if failure == nil && changed == len(batch) {
 		return nil, nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	if failure != nil {
 		if _, err := store.Accept(ctx, nil); err != nil {
@@ -182,13 +183,13 @@ func (l *lane) tryWrite(ctx context.Context, store *machine.Store, batch []settl
 	if stale > 0 {
 		l.observers.emit(outcomesLate(stale))
 	}
-	l.home.suspect()
+	l.home.Suspect()
 	return left, cmp.Or(failure, machine.ErrUnchanged), nil
 }
 
 // overtaken returns how many items of a batch were claimed again. That is only a figure, so an error counts as none.
 func (l *lane) overtaken(ctx context.Context, store *machine.Store, batch []settlement) int {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	n, err := store.Overtaken(ctx, claims(batch))
 	if err != nil {
@@ -199,7 +200,7 @@ func (l *lane) overtaken(ctx context.Context, store *machine.Store, batch []sett
 
 // attempt writes a batch, and returns how many items it has changed.
 func (l *lane) attempt(ctx context.Context, batch *settleBatch, run runner) (changed int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	err = batch.run(ctx, run, func(state machine.State, ids []int64) {
 		changed += len(ids)
@@ -236,7 +237,7 @@ func (l *lane) abandon(items int, why error) {
 // ofHome returns the store that settles, and the part of the batch that was claimed in its history. The others were
 // claimed in a history that the database has left. Here, their outdated claims could look current.
 func (l *lane) ofHome(batch []settlement) (*machine.Store, []settlement) {
-	store := l.within(l.home.current())
+	store := l.within(l.home.Current())
 	foreign := func(s settlement) bool { return store == nil || s.item.History != store.Home().History }
 	if !slices.ContainsFunc(batch, foreign) {
 		return store, batch
@@ -264,7 +265,7 @@ func (l *lane) wakeSuccessors(ctx context.Context, batch []settlement) {
 	if !l.ordered() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	items := make([]machine.Item, len(batch))
 	for i := range batch {

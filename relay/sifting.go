@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/sieve"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -19,7 +20,7 @@ const hangsAfter = 3 * time.Second
 // that costs round trips.
 func (l *lane) promptly(ctx context.Context, store *machine.Store, wary bool, do func(context.Context, *machine.Store) error) error {
 	if wary {
-		return store.Try(ctx, machine.Patience{Statement: waryTimeout, Lock: partLock}, func(s *machine.Store) error { return do(ctx, s) })
+		return store.Try(ctx, machine.Patience{Statement: sieve.WaryTimeout, Lock: sieve.LockTimeout}, func(s *machine.Store) error { return do(ctx, s) })
 	}
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
@@ -36,20 +37,20 @@ func (l *lane) promptly(ctx context.Context, store *machine.Store, wary bool, do
 }
 
 // sifted reports whether an item is in one of the lane's sieves.
-func (l *lane) sifted(id int64) bool { return l.unclaimed.holds(id) || l.unwritten.holds(id) }
+func (l *lane) sifted(id int64) bool { return l.unclaimed.Holds(id) || l.unwritten.Holds(id) }
 
 // sifting reports whether claims have to name their items, so as to leave out those in the sieves.
 func (l *lane) sifting(now time.Time) bool {
-	unclaimed, _ := l.unclaimed.size()
-	unwritten, _ := l.unwritten.size()
-	return unclaimed+unwritten > 0 || now.Sub(l.sweepFailed) < waryFor
+	unclaimed, _ := l.unclaimed.Size()
+	unwritten, _ := l.unwritten.Size()
+	return unclaimed+unwritten > 0 || now.Sub(l.sweepFailed) < sieve.WaryFor
 }
 
 // rowsFault reports whether a claim that has failed works for no rows.
 func (l *lane) rowsFault(ctx context.Context, store *machine.Store) bool {
 	if ctx.Err() != nil {
 		l.sweepFailed = time.Now() // perhaps a row hangs, and the statement couldn't be cancelled
-		l.unclaimed.beware(l.sweepFailed)
+		l.unclaimed.Beware(l.sweepFailed)
 		return false
 	}
 	_, err := store.Claim(ctx, l.claimer(), []int64{})
@@ -79,6 +80,6 @@ func (l *lane) siftSkipped(missing map[int64]schedule.Wake, found []machine.Item
 		}
 		return false
 	})
-	l.unclaimed.add(wakes, now)
+	l.unclaimed.Add(wakes, now)
 	return found
 }

@@ -71,7 +71,7 @@ type LaneStatus struct {
 
 // Status returns the state of the relay. It is safe for concurrent use.
 func (r *Relay) Status() Status {
-	s := Status{Owner: r.config.Owner, Home: r.home.latest(), StartedAt: r.peers.self().StartedAt}
+	s := Status{Owner: r.config.Owner, Home: HomeStatus(r.home.Latest()), StartedAt: r.peers.Self().StartedAt}
 	if r.stream != nil {
 		stream := r.stream.Status()
 		s.Stream = &stream
@@ -82,7 +82,7 @@ func (r *Relay) Status() Status {
 	for _, l := range r.lanes {
 		s.Lanes = append(s.Lanes, l.status())
 	}
-	s.Relays, s.Unserved = r.peers.status()
+	s.Relays, s.Unserved = r.peers.Status()
 	s.Troubles = r.trouble.list()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,11 +94,11 @@ func (r *Relay) Status() Status {
 // Relays returns this relay, and then the others on the database, or nil if they aren't known now. It is safe for
 // concurrent use.
 func (r *Relay) Relays() []home.Relay {
-	others, _ := r.peers.status()
+	others, _ := r.peers.Status()
 	if others == nil {
 		return nil
 	}
-	return append([]home.Relay{r.peers.self()}, others...)
+	return append([]home.Relay{r.peers.Self()}, others...)
 }
 
 // Position returns how far the server has written its log, as the stream knows it, or 0 while the relay isn't streaming.
@@ -124,7 +124,7 @@ func (l *lane) status() LaneStatus {
 	s.Activity, s.Limits, s.Policy = l.observers.activity.read(), l.limits, l.store.Policy()
 	s.Window = l.flow.Limit()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)
-	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.old.waits()
+	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.old.Waits()
 	s.Held, _ = l.flow.Held()
 	if seen := l.checked(); seen != nil {
 		age := seen.oldest.Seconds()
@@ -178,7 +178,7 @@ func (s *LaneStatus) Stuck(now time.Time) bool {
 // Health returns an error if the relay makes no progress: what keeps it from sending, or the first lane that has work
 // and gets nowhere. A lane that is idle, or paused because of its provider, is healthy.
 func (r *Relay) Health() error {
-	if s := r.home.latest(); s.Away {
+	if s := r.home.Latest(); s.Away {
 		return fmt.Errorf("nothing is sent: %v", s)
 	}
 	if t, found := r.trouble.hindrance(troubledAfter); found {

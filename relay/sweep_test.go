@@ -4,8 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
+	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -13,7 +16,7 @@ import (
 func overDatabase(t *testing.T, db *pgtest.DB) *lane {
 	t.Helper()
 	c := LaneConfig{Name: "stripe", Exporter: newProvider()}
-	return newLane(c, "test", machine.NewStore(db.Pool(), hasty()), &homeWatch{}, quiet(), unheard(t, c))
+	return newLane(c, "test", machine.NewStore(db.Pool(), hasty()), homewatch.New(home.Looker{}, nil, quiet()), quiet(), unheard(t, c))
 }
 
 func claimN(t *testing.T, l *lane, n, want int) []machine.Item {
@@ -127,7 +130,8 @@ func TestDeletedRowIsForgotten(t *testing.T) {
 func TestLostWakeIsMadeUpFor(t *testing.T) {
 	db := pgtest.Migrated(t)
 	l := overDatabase(t, db)
-	l.home.store, l.peers = l.store, &presence{}
+	l.home.Update(l.store, homewatch.Status{})
+	l.peers = &presence.Presence{}
 	l.taken.Store(time.Now().UnixNano())
 	enqueue(t, db.Pool(), "", 1)
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)

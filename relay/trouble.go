@@ -256,12 +256,5 @@ func (t *troubles) list() []Trouble {
 	return out
 }
 
-// statementTimeout limits the time of a statement, in case the database accepts connections but doesn't respond. A
-// claim that runs into it may have leased items; these are claimed again after their leases have expired.
-const statementTimeout = time.Minute
-
-// checkTimeout limits the time of a check. If the database doesn't respond by then, the status is unknown.
-const checkTimeout = 10 * time.Second
-
 // troubledAfter is how long a step that blocks items may fail before the relay is unhealthy.
 const troubledAfter = 30 * time.Second

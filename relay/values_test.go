@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -122,7 +123,7 @@ func TestMetricValues(t *testing.T) {
 		}, map[string]float64{`lane_claimed_items{exporter="stripe"}`: 0, `stale_writes_total{exporter="stripe"}`: 1}, nil},
 		{"an item whose lane nobody has", func() {
 			insertFor(t, pool, "a", "nobody", "nobody")
-			if err := r.peers.report(t.Context(), r.lanes); err != nil {
+			if err := r.peers.Report(t.Context()); err != nil {
 				t.Error(err)
 			}
 		}, map[string]float64{"unserved_lanes": 1}, nil},
@@ -159,7 +160,7 @@ func TestMetricValues(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, map[string]float64{`trouble{step="look"}`: 0, "streaming": 1, `attention_items{exporter="stripe",state="uncertain"}`: 1}, nil},
-		{"it is a copy of another one", func() { r.home.update(nil, HomeStatus{Kind: home.Dump, Away: true}) }, map[string]float64{"sending_disabled": 1}, nil},
+		{"it is a copy of another one", func() { r.home.Update(nil, homewatch.Status{Kind: home.Dump, Away: true}) }, map[string]float64{"sending_disabled": 1}, nil},
 	} {
 		tt.do()
 		pgtest.Eventually(t, patience, func() error {

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -124,7 +125,7 @@ func (r *Relay) supervise() {
 // checkItems reads which items wait, and compares the clocks. If try is set, or reading or claiming has failed, it also
 // tries a claim.
 func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	names := make([]string, len(r.lanes))
 	for i, l := range r.lanes {
@@ -146,7 +147,7 @@ func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) e
 			}
 		}
 	}
-	until := time.Now().Add(3*every + checkTimeout)
+	until := time.Now().Add(3*every + timeout.Check)
 	for _, l := range r.lanes {
 		check := lastCheck{until: until, oldest: seen.Oldest[l.name], attention: seen.Attention[l.name]}
 		if l.order == machine.StopTheLine {
@@ -180,7 +181,7 @@ const (
 // them either, and the lane claims nothing else, passedOver reports a trouble: no statement has failed, so nothing else
 // would tell.
 func (l *lane) passedOver(ctx context.Context, oldest time.Duration) error {
-	if paused, _ := l.flow.Paused(time.Now()); oldest < overdueAfter || paused != "" || l.home.current() == nil {
+	if paused, _ := l.flow.Paused(time.Now()); oldest < overdueAfter || paused != "" || l.home.Current() == nil {
 		l.trouble.works(l.log, l.name, StepDue)
 		return nil
 	}
@@ -188,12 +189,12 @@ func (l *lane) passedOver(ctx context.Context, oldest time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if isolated, _ := l.flow.Isolated(0, time.Now()); isolated > 0 && l.queue.HasTurn(item) || l.unwritten.holds(item) {
+	if isolated, _ := l.flow.Isolated(0, time.Now()); isolated > 0 && l.queue.HasTurn(item) || l.unwritten.Holds(item) {
 		item = 0 // it waits for a probe of its key, or was sent
 	}
 	if item != 0 {
 		known, sweeping := l.queue.Knows(item)
-		known = known || l.unclaimed.holds(item)
+		known = known || l.unclaimed.Holds(item)
 		if !sweeping && (!known || time.Since(l.combed) > overdueAgain) {
 			l.combed = time.Now()
 			l.queue.RequestSweep()
@@ -202,7 +203,7 @@ func (l *lane) passedOver(ctx context.Context, oldest time.Duration) error {
 			return nil // the next check tells whether the sweep has helped
 		}
 	}
-	_, others := l.peers.scopes(l.name)
+	_, others := l.peers.Scopes(l.name)
 	busy := time.Since(time.Unix(0, l.taken.Load())) < overdueAfter
 	switch {
 	case item == 0 || busy || l.ordered() || len(others) > 0:

@@ -1,4 +1,4 @@
-package relay
+package presence
 
 import (
 	"slices"
@@ -11,7 +11,7 @@ import (
 
 // view is what a relay has last read about the others.
 type view struct {
-	mu         sync.Mutex // also guards the other fields of presence
+	mu         sync.Mutex // also guards the other fields of Presence
 	others     []home.Relay
 	read       time.Time                  // when that reading began
 	scopesSeen map[string][]otherScope    // by lane: the scopes of recent relays that differ from this relay's

@@ -1,0 +1,131 @@
+// Package olditems keeps a billing provider's lane from sending old items (see machine.Age), and has the provider's sums
+// clear them. They stay pending meanwhile, so they keep their places in line, and no other item waits for the provider's
+// answer.
+package olditems
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/relay/internal/homewatch"
+	"github.com/weir-relay/weir/relay/internal/presence"
+)
+
+// Lane is what a Keeper needs of its lane.
+type Lane struct {
+	Name     string
+	Exporter exporter.Exporter
+	Store    *machine.Store // with the lane's horizon
+	Home     *homewatch.Watch
+	Peers    *presence.Presence
+	Log      *slog.Logger
+	// Redact removes secrets from an error. It may be nil.
+	Redact func(string) string
+	// Reconcile says how the provider's sums are read.
+	Reconcile reconcile.Config
+	// Leaves says that another relay clears the lane's old items.
+	Leaves bool
+	// Sweep has the lane look for the items that were cleared.
+	Sweep func()
+}
+
+// Keeper holds back a lane's old items, and clears them. A nil Keeper holds back nothing.
+type Keeper struct {
+	lane    Lane
+	memory  time.Duration          // how long the provider remembers an identifier
+	records reconcile.Records      // nil if the provider's sums can't be read
+	sums    *reconcile.Reconciler  // likewise
+	found   chan struct{}          // has a token if the lane has handed back an old item
+	failure atomic.Pointer[string] // why the provider can't be asked; nil if it can
+	others  *otherDatabases        // nil unless this is the first of several databases
+}
+
+// oldDelay is how long an old item that was handed back isn't claimed again, at most. Clearing makes it due at once.
+const oldDelay = 10 * time.Minute
+
+// New returns nil unless the lane sends to a billing provider.
+func New(lane Lane) (*Keeper, error) {
+	billing, ok := lane.Exporter.(exporter.Billing)
+	if !ok {
+		return nil, nil
+	}
+	horizon := lane.Store.Policy().Horizon
+	k := &Keeper{lane: lane, memory: horizon, found: make(chan struct{}, 1)}
+	if remembers := billing.Remembers(); remembers > 24*time.Hour { // the default horizon is for a day
+		k.memory = max(horizon, remembers-time.Hour)
+	}
+	source, ok := lane.Exporter.(reconcile.Source)
+	if !ok {
+		return k, nil
+	}
+	config := lane.Reconcile
+	config.Records = source.Sums()
+	k.records = source.Sums()
+	k.others = newOtherDatabases(config)
+	var err error
+	k.sums, err = reconcile.New(config)
+	return k, err
+}
+
+// Holds returns the outcome of an item that is too old to be sent. It may change it.FirstAttempt.
+func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
+	// If this database has sent it, and may not repeat that, the item is uncertain in any case.
+	if k == nil || it.PastHorizon && !it.Untried {
+		return exporter.Outcome{}, false
+	}
+	usage := func() (reconcile.Usage, bool) {
+		if k.records == nil {
+			return reconcile.Usage{}, true
+		}
+		return k.records.Usage(it)
+	}
+	age := machine.Age{Memory: k.memory, Absent: it.Absent}
+	if !age.Old(age.Exposed(it, func() time.Time { u, _ := usage(); return u.At }), it.ClaimedAt) {
+		return exporter.Outcome{}, false
+	}
+	if u, sendable := usage(); !sendable || u.Cancels != nil { // the exporter refuses the first, and the second bills nothing
+		return exporter.Outcome{}, false
+	}
+	const why = "another copy of the database may have sent it, and the provider may have forgotten its identifier"
+	if k.sums == nil {
+		return exporter.Outcome{Kind: exporter.Uncertain, Health: exporter.NotCalled, Code: machine.CodeUnverified, Detail: why}, true
+	}
+	select {
+	case k.found <- struct{}{}:
+	default:
+	}
+	it.FirstAttempt = it.Untried // so that the hand-back undoes all of the claim
+	return exporter.Outcome{
+		Kind:   exporter.Retry,
+		Health: exporter.NotCalled,
+		Cost:   machine.Unsent,
+		After:  max(min(oldDelay, k.memory/8), time.Nanosecond),
+		Code:   machine.CodeAwaitingSums,
+		Detail: why,
+	}, true
+}
+
+// Waits returns why old items wait, or "".
+func (k *Keeper) Waits() string {
+	if k != nil {
+		if why := k.failure.Load(); why != nil {
+			return *why
+		}
+		if k.others != nil {
+			if why := k.others.failure.Load(); why != nil {
+				return *why
+			}
+		}
+	}
+	return ""
+}
+
+// awaitTurn waits until the lane may send from this database. It returns false if ctx ends first.
+func (k *Keeper) awaitTurn(ctx context.Context) bool {
+	return k.lane.Home.Wait(ctx) != nil && k.lane.Peers.Await(ctx, k.lane.Name, func() {})
+}
