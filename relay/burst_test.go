@@ -29,18 +29,18 @@ func TestBurstUsesItsLimits(t *testing.T) {
 				}})
 			began := time.Now()
 			for left := n; left > 0; {
-				room := l.room(time.Now())
+				room := l.claimer.room(time.Now())
 				if room.Items == 0 {
 					if room.Rated {
 						room.Again = room.Again.Add(time.Nanosecond) // it is rounded down, and this clock doesn't run by itself
 					}
-					l.wait(t.Context(), room.Again, false)
+					await(t.Context(), room.Again, nil, l.flow.Freed)
 					continue
 				}
-				l.dispatch(t.Context(), claimOf(items(make([]string, min(room.Items, left))...)))
+				l.sender.send(t.Context(), claimOf(items(make([]string, min(room.Items, left))...)))
 				left -= room.Items
 			}
-			l.waitIdle(t.Context())
+			l.sender.awaitIdle(t.Context())
 			if took := time.Since(began); (took - want).Abs() > time.Microsecond {
 				t.Errorf("rate %v: took %v, want %v", rate, took, want)
 			}

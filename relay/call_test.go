@@ -31,8 +31,8 @@ func TestBadExporters(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := loose(t, &scripted{exporter.Limits{Concurrency: 2, Batch: 2, Timeout: time.Second}, tt.deliver})
-				l.dispatch(t.Context(), claimOf(items("a", "b")))
-				l.waitIdle(t.Context())
+				l.sender.send(t.Context(), claimOf(items("a", "b")))
+				l.sender.awaitIdle(t.Context())
 				synctest.Wait()
 				got := settled(l)
 				if len(got) != 2 {
@@ -52,8 +52,8 @@ func TestBadExporters(t *testing.T) {
 func TestKeyThatPanicsIsNone(t *testing.T) {
 	l := loose(t, keyed{&scripted{exporter.Limits{Concurrency: 2, Batch: 1, Timeout: time.Second},
 		func(_ context.Context, items []machine.Item) []exporter.Outcome { return all(exporter.Rejected, items) }}})
-	l.dispatch(t.Context(), claimOf(items("panic")))
-	l.waitIdle(t.Context())
+	l.sender.send(t.Context(), claimOf(items("panic")))
+	l.sender.awaitIdle(t.Context())
 	if got := settled(l); len(got) != 1 || got[0].outcome.Kind != exporter.Rejected {
 		t.Errorf("want what the exporter says of it, got %+v", got)
 	}
@@ -66,8 +66,8 @@ func TestNothingIsSentUnderAnEndingLease(t *testing.T) {
 			func(context.Context, []machine.Item) []exporter.Outcome { t.Error("it was sent"); return nil }})
 		c := claimOf(items("a", "b", "c"))
 		c.until = time.Now().Add(time.Second - 1)
-		l.dispatch(t.Context(), c)
-		l.waitIdle(t.Context())
+		l.sender.send(t.Context(), c)
+		l.sender.awaitIdle(t.Context())
 		synctest.Wait()
 		got := settled(l)
 		if len(got) != 3 {
@@ -88,7 +88,7 @@ func TestExhaustedIsDoubtedNotSent(t *testing.T) {
 	many := items("a", "b")
 	many[0].Attempts = machine.DefaultPolicy().MaxAttempts + 1
 	many[1].PastHorizon = true
-	l.dispatch(t.Context(), claimOf(many))
+	l.sender.send(t.Context(), claimOf(many))
 	for _, s := range settled(l) {
 		if s.outcome.Kind != exporter.Uncertain || s.outcome.Code != "exhausted" {
 			t.Errorf("want it doubted, got %+v", s.outcome)

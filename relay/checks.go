@@ -78,7 +78,7 @@ func (r *Relay) billsPeaks(lane string) bool {
 func (r *Relay) compareClocks(ahead time.Duration) {
 	wrong := &machine.ClockError{Ahead: ahead, Of: "this machine's"}
 	for _, l := range r.lanes {
-		provider, ok := l.export.(exporter.Clocked)
+		provider, ok := l.sender.exporter.(exporter.Clocked)
 		if !ok {
 			continue
 		}

@@ -26,10 +26,11 @@ UPDATE weir.deliveries SET state = 'pending', from_state = state, quarantine_rea
 CREATE FUNCTION public.no_space() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
 CREATE TRIGGER no_space BEFORE UPDATE ON weir.deliveries FOR EACH ROW EXECUTE FUNCTION public.no_space()`)
 	l := r.lanes[0]
+	watcher := newWatcher(r.Relay)
 	l.queue.Wake(schedule.Wake{ID: 1})
 	overdue := func() string {
 		t.Helper()
-		if err := l.passedOver(t.Context(), time.Hour); err != nil || !r.trouble.fails("stripe", StepDue) {
+		if err := watcher.passedOver(t.Context(), l, time.Hour); err != nil || !r.trouble.fails("stripe", StepDue) {
 			t.Fatalf("want the item found overdue, got %v", err)
 		}
 		return fmt.Sprint(r.trouble.open[place{"stripe", StepDue}])

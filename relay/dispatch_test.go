@@ -36,11 +36,11 @@ func TestOneCallInFlightPerKey(t *testing.T) {
 				mu.Unlock()
 				return all(exporter.Accepted, items)
 			}}})
-		l.dispatch(t.Context(), claimOf(items("a", "a", "a", "a", "a", "b")))
-		if n := l.room(time.Now()).Items; n != l.flow.Limit()-2 {
+		l.sender.send(t.Context(), claimOf(items("a", "a", "a", "a", "a", "b")))
+		if n := l.claimer.room(time.Now()).Items; n != l.flow.Limit()-2 {
 			t.Errorf("want a slot taken for each key, got room for %d", n)
 		}
-		l.waitIdle(t.Context())
+		l.sender.awaitIdle(t.Context())
 		synctest.Wait()
 		if most != 1 || len(order) != 6 || len(settled(l)) != 6 {
 			t.Errorf("want 1 in flight per key and 6 sent, got %d, %v", most, order)
@@ -73,17 +73,17 @@ func TestBusyKeyLeavesRoom(t *testing.T) {
 			backlog = append(backlog, machine.Item{ID: int64(i), Attempts: 1, TenantKey: tenant, FirstAttempt: true})
 		}
 		for len(backlog) > 0 {
-			room := l.room(time.Now())
+			room := l.claimer.room(time.Now())
 			if room.Items == 0 {
-				l.wait(t.Context(), room.Again, false)
+				await(t.Context(), room.Again, nil, l.flow.Freed)
 				continue
 			}
 			n := min(room.Items, len(backlog))
-			l.dispatch(t.Context(), claimOf(append([]machine.Item(nil), backlog[:n]...)))
+			l.sender.send(t.Context(), claimOf(append([]machine.Item(nil), backlog[:n]...)))
 			backlog = backlog[n:]
 		}
 		took := time.Since(start)
-		l.waitIdle(t.Context())
+		l.sender.awaitIdle(t.Context())
 		synctest.Wait()
 		if took > time.Second {
 			t.Errorf("want the backlog looked through at once, took %v", took)
@@ -122,16 +122,16 @@ func TestCallsAreBoundedAlsoWhereBatchesAreSmall(t *testing.T) {
 				return all(exporter.Accepted, items)
 			}})
 		for i := range 3 {
-			if n := l.room(time.Now()).Items; n != min(1000*(3-i), schedule.MaxClaim) {
+			if n := l.claimer.room(time.Now()).Items; n != min(1000*(3-i), schedule.MaxClaim) {
 				t.Errorf("%d calls in flight: want room for %d, got %d", i, min(1000*(3-i), schedule.MaxClaim), n)
 			}
-			l.dispatch(t.Context(), claimOf(items("a")))
+			l.sender.send(t.Context(), claimOf(items("a")))
 		}
-		if n := l.room(time.Now()).Items; n != 0 {
+		if n := l.claimer.room(time.Now()).Items; n != 0 {
 			t.Errorf("want no room for a fourth call, got %d", n)
 		}
 		close(block)
-		l.waitIdle(t.Context())
+		l.sender.awaitIdle(t.Context())
 		synctest.Wait()
 		idle(t, l)
 	})
@@ -147,14 +147,14 @@ func TestRateIsKept(t *testing.T) {
 			}}})
 		start := time.Now()
 		for time.Since(start) < 10*time.Second {
-			room := l.room(time.Now())
+			room := l.claimer.room(time.Now())
 			if room.Items == 0 {
-				l.wait(t.Context(), room.Again, false)
+				await(t.Context(), room.Again, nil, l.flow.Freed)
 				continue
 			}
-			l.dispatch(t.Context(), claimOf(items(make([]string, room.Items)...)))
+			l.sender.send(t.Context(), claimOf(items(make([]string, room.Items)...)))
 		}
-		l.waitIdle(t.Context())
+		l.sender.awaitIdle(t.Context())
 		synctest.Wait()
 		if n := len(calls); n < 990 || n > 1010 {
 			t.Errorf("want 1000 calls in 10 seconds, got %d", n)
@@ -174,7 +174,7 @@ func TestProbeIsNeverForgotten(t *testing.T) {
 				o[0].Health = exporter.Unreachable
 				return o
 			}}})
-		l.dispatch(t.Context(), claimOf(items("a", "a", "a", "a", "a")))
+		l.sender.send(t.Context(), claimOf(items("a", "a", "a", "a", "a")))
 		trip(l)
 		time.Sleep(2 * time.Second)
 		for name, c := range map[string]claimed{
@@ -182,22 +182,22 @@ func TestProbeIsNeverForgotten(t *testing.T) {
 			"exhausted":  claimOf([]machine.Item{{PastHorizon: true}}),
 			"too late":   {items: items("b"), lease: lease{until: time.Now()}},
 		} {
-			if !l.room(time.Now()).Probe {
+			if !l.claimer.room(time.Now()).Probe {
 				t.Fatalf("before %s: want a probe", name)
 			}
-			l.dispatch(t.Context(), probe(c))
+			l.sender.send(t.Context(), probe(c))
 			synctest.Wait()
 		}
-		if !l.room(time.Now()).Probe {
+		if !l.claimer.room(time.Now()).Probe {
 			t.Fatal("want a probe")
 		}
-		l.dispatch(t.Context(), probe(claimOf(items("c"))))
+		l.sender.send(t.Context(), probe(claimOf(items("c"))))
 		synctest.Wait()
-		if room := l.room(time.Now()); room.Items != 0 {
+		if room := l.claimer.room(time.Now()); room.Items != 0 {
 			t.Errorf("a probe was sent, and the next may follow at once: %+v", room)
 		}
 		close(block)
-		l.waitIdle(t.Context())
+		l.sender.awaitIdle(t.Context())
 		synctest.Wait()
 		idle(t, l)
 	})
@@ -233,9 +233,9 @@ func TestSlotsNeverLeak(t *testing.T) {
 				l := loose(t, e)
 				sent, got := 0, 0
 				for range 3000 {
-					room := l.room(time.Now())
+					room := l.claimer.room(time.Now())
 					if room.Items == 0 {
-						l.wait(t.Context(), room.Again, false)
+						await(t.Context(), room.Again, nil, l.flow.Freed)
 						continue
 					}
 					tenants := make([]string, 1+rand.IntN(room.Items))
@@ -244,15 +244,15 @@ func TestSlotsNeverLeak(t *testing.T) {
 					}
 					c := claimOf(items(tenants...))
 					c.probe = room.Probe
-					l.dispatch(t.Context(), c)
+					l.sender.send(t.Context(), c)
 					sent += len(tenants)
 					if _, calls := l.flow.Held(); calls > 8 || calls < 0 {
 						t.Fatalf("%d of 8 slots are taken", calls)
 					}
 					got += len(settled(l))
 				}
-				l.handBackWaiting()
-				l.waitIdle(t.Context())
+				l.sender.stop()
+				l.sender.awaitIdle(t.Context())
 				synctest.Wait()
 				if got += len(settled(l)); got != sent {
 					t.Errorf("want an outcome for each of %d items, got %d", sent, got)
@@ -271,11 +271,11 @@ func TestShutdownLeavesACallBehindThatNeverReturns(t *testing.T) {
 				<-release
 				return all(exporter.Accepted, items)
 			}})
-		l.dispatch(t.Context(), claimOf(items("a")))
+		l.sender.send(t.Context(), claimOf(items("a")))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		start := time.Now()
-		l.waitIdle(ctx)
+		l.sender.awaitIdle(ctx)
 		if took := time.Since(start); took != time.Minute {
 			t.Errorf("want it left behind after a minute, took %v", took)
 		}

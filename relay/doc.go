@@ -14,16 +14,16 @@
 // The item's id and lease_token identify a claim. The tables are authoritative for everything. In memory a relay only
 // has ids that may be due, and it may lose them at any moment.
 //
-//	write-ahead log ─▶ replication ─┬─▶ waker ─▶ lane: queue ─▶ claim ─▶ deliver ─▶ settle ─▶ tables
-//	      ▲                         └─▶ checkpoint.Counter                                         │
-//	      └────────────────────────────────────────────────────────────────────────────────────────┘
+//	write-ahead log ─▶ replication ─┬─▶ waker ─▶ lane: claimer ─▶ sender ─▶ settler ─▶ tables
+//	      ▲                         └─▶ checkpoint.Counter                                  │
+//	      └─────────────────────────────────────────────────────────────────────────────────┘
 //
 // While the stream is late or missing, a lookout finds the new items in the table, and wakes the lanes in its place.
 //
 // Metrics, Hooks, the log and Status are all made from the events that a lane emits for its steps.
 //
 // Each exporter has a lane. Several relays share the items by SKIP LOCKED; one streams, and the others poll. An ordered
-// lane claims several items of a key at once: see runs.go.
+// lane claims several items of a key at once: see sender_runs.go.
 //
 // # Invariants
 //
@@ -35,7 +35,7 @@
 //
 // Without the stream, the lanes poll. Without the database, nothing is claimed, and outcomes wait. Without the
 // provider, the lane's breaker opens and lets single items through as probes, so an outage uses up no attempts. A row
-// that the database refuses delays no other: see refused.go.
+// that the database refuses delays no other: see refused_rows.go.
 //
 // If a relay dies, its leases expire, and another relay sends the items again, under the same identifiers. If a relay
 // was frozen for longer than its leases, it sends nothing when it continues, and the fence refuses its late outcomes.

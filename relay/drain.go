@@ -60,27 +60,27 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 // drain is a lane during one call of Drain.
 type drain struct {
 	*lane
-	items  int       // claimed so far
-	paused time.Time // when it last began to wait for the provider
-	probed bool      // it has sent a probe since
-	result PassResult
-	err    error
+	items    int           // claimed so far
+	deferred time.Duration // the longest delay of the items that this round has sent back to wait their turn
+	paused   time.Time     // when it last began to wait for the provider
+	probed   bool          // it has sent a probe since
+	result   PassResult
+	err      error
 }
 
 // run drains the lane, and sets result and err.
 func (d *drain) run(ctx context.Context, grace time.Duration) {
 	d.passing.Lock()
 	defer d.passing.Unlock()
-	clear(d.settled)
-	d.unclaimed.Drain() // the sweep finds them again
+	d.refused.unclaimed.Drain() // the sweep finds them again
 	began := time.Now()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	d.work(ctx, grace, true, func(ctx, sending context.Context) {
+	tally := d.work(ctx, grace, true, func(ctx, sending context.Context) {
 		d.err = d.rounds(ctx, sending)
 		stop()
 	})
-	result, err := d.tally(d.items)
+	result, err := passResult(d.items, tally)
 	if d.err == nil && result.Accepted == 0 && result.Retried > 0 { // too few items to open the breaker
 		if f := d.status().LastFailure; f != nil && f.At.After(began) {
 			d.err = fmt.Errorf("the provider has taken no item (%s): they wait for the next run", f.Code)
@@ -91,7 +91,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 
 // rounds sweeps until a whole sweep finds nothing. It returns an error if the lane stands still then.
 func (d *drain) rounds(ctx, sending context.Context) (err error) {
-	d.old.ClearShared(ctx)
+	d.sender.old.ClearShared(ctx)
 	var old error
 	for before := -1; d.items > before; {
 		before, d.deferred = d.items, 0
@@ -102,7 +102,7 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 			break
 		}
 		var cleared int
-		if cleared, old = d.old.ClearNow(ctx); cleared > 0 {
+		if cleared, old = d.sender.old.ClearNow(ctx); cleared > 0 {
 			before = -1
 		}
 		wait(ctx, d.deferred)
@@ -116,8 +116,8 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 	if s.HaltedBy != 0 || s.Paused != "" && d.items > 0 {
 		return errors.New(s.Standstill())
 	}
-	if refused := d.unclaimed.Refusals(1); len(refused) > 0 {
-		return refused.Explain(ctx, d.db)
+	if refused := d.refused.unclaimed.Refusals(1); len(refused) > 0 {
+		return refused.Explain(ctx, d.config.Pool)
 	}
 	return old
 }
@@ -133,12 +133,12 @@ func (d *drain) round(ctx, sending context.Context) error {
 		// ORDER: an item is among those that settle before it is no longer held, and wakes its successor before it has
 		// settled. So if the lane is idle here, the claim below sees all wakes.
 		held, _ := d.flow.Held()
-		idle := held == 0 && d.settling.depth() == 0
-		if _, sifting := d.unwritten.Size(); sifting {
+		idle := held == 0 && d.settler.outcomes.depth() == 0
+		if _, sifting := d.refused.unwritten.Size(); sifting {
 			idle = false
 		}
 		if now := time.Now(); d.flow.Troubled(now) && d.queue.SweepDue(now) { // a probe is chosen among all due items
-			if _, err := d.lookAhead(sending, store); err != nil {
+			if _, err := d.claimer.lookAhead(sending, store); err != nil {
 				return err
 			}
 			if d.queue.SweepCursor() > 0 {
@@ -147,25 +147,27 @@ func (d *drain) round(ctx, sending context.Context) error {
 		}
 		var room schedule.Permit
 		if paused, _ := d.flow.Paused(time.Now()); paused == "" || held == 0 { // one probe decides whether to go on
-			room = d.room(time.Now())
+			room = d.claimer.room(time.Now())
 		}
 		if room.Items == 0 {
-			d.wait(ctx, time.Now().Add(settlePause), false)
+			await(ctx, time.Now().Add(settlePause), nil, d.flow.Freed)
 			continue
 		}
 		began := time.Now()
-		n, more, err := d.claimAndSend(sending, store, room)
-		if d.items += n; room.Probe && n > 0 {
+		step, err := d.claimer.claimAndSend(sending, store, room)
+		d.items += step.items
+		d.deferred = max(d.deferred, step.deferred)
+		if room.Probe && step.items > 0 {
 			d.paused, d.probed = began, true
 		}
 		switch {
 		case err != nil:
 			return err
-		case more:
+		case step.more:
 		case idle: // items that still wait for their turn have isolated keys
 			return nil
 		default:
-			d.wait(ctx, time.Now().Add(settlePause), true)
+			d.claimer.awaitWork(ctx, time.Now().Add(settlePause))
 		}
 	}
 	return fmt.Errorf("stopped, and items may still be due: %w", ctx.Err())
@@ -196,7 +198,7 @@ func (d *drain) permitted(ctx context.Context) (*machine.Store, error) {
 	if d.trouble.fails(d.name, StepSettle) {
 		return nil, errors.New("outcomes can't be written: see the log")
 	}
-	store := d.within(d.home.Current())
+	store := d.withHorizon(d.home.Current())
 	if store == nil {
 		return nil, fmt.Errorf("nothing is sent: %v", d.home.Latest())
 	}

@@ -39,23 +39,23 @@ func TestStatementsAreBounded(t *testing.T) {
 	for name, run := range map[string]func(ctx context.Context, l *lane) error{
 		"claim by wake": func(ctx context.Context, l *lane) error {
 			l.queue.Wake(schedule.Wake{ID: 1})
-			_, err := l.claim(ctx, l.store, 1)
+			_, err := l.claimer.claim(ctx, l.store, 1)
 			return err
 		},
 		"claim by sweep": func(ctx context.Context, l *lane) error {
 			l.queue.RequestSweep()
-			_, err := l.claim(ctx, l.store, 1)
+			_, err := l.claimer.claim(ctx, l.store, 1)
 			return err
 		},
 		"settle": func(ctx context.Context, l *lane) error {
-			_, err := l.attempt(ctx, byKind([]settlement{accepted}, l.store.Policy()), func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
-				return l.promptly(ctx, l.store, false, do)
+			_, err := l.settler.writeBatch(ctx, byKind([]settlement{accepted}, l.store.Policy()), func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
+				return l.hangs.run(ctx, l.store, false, do)
 			})
 			return err
 		},
 		"look for who is next in line": func(ctx context.Context, l *lane) error {
 			l.order = machine.PerKey
-			l.wakeSuccessors(ctx, []settlement{accepted})
+			l.settler.wakeSuccessors(ctx, []settlement{accepted})
 			return context.DeadlineExceeded // it returns by a sweep
 		},
 	} {

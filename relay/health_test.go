@@ -34,14 +34,14 @@ func TestHealth(t *testing.T) {
 		"sweep owed":              {func(l *lane) { l.queue.RequestSweep() }, false},
 		"waiting for its time":    {func(l *lane) { l.queue.WakeAt(1, time.Now().Add(time.Hour)) }, true},
 		"held":                    {func(l *lane) { l.flow.Claimed(items("a")) }, false},
-		"unsettled":               {func(l *lane) { l.settling.add(items("a"), make([]exporter.Outcome, 1)) }, false},
+		"unsettled":               {func(l *lane) { l.settler.outcomes.add(items("a"), make([]exporter.Outcome, 1)) }, false},
 		"paused":                  {func(l *lane) { l.queue.Wake(schedule.Wake{ID: 1}); trip(l) }, true},
-		"paused and unsettled":    {func(l *lane) { l.settling.add(items("a"), make([]exporter.Outcome, 1)); trip(l) }, false},
-		"being written for long":  {func(l *lane) { l.settling.writing, l.settling.since = 1, time.Now(); l.progressSoon() }, false},
+		"paused and unsettled":    {func(l *lane) { l.settler.outcomes.add(items("a"), make([]exporter.Outcome, 1)); trip(l) }, false},
+		"being written for long":  {func(l *lane) { l.settler.outcomes.writing, l.settler.outcomes.since = 1, time.Now(); l.progressSoon() }, false},
 		"busy and gets somewhere": {func(l *lane) { l.queue.Wake(schedule.Wake{ID: 1}); l.progressSoon() }, true},
 		"one slow call, nothing else": {func(l *lane) {
 			l.flow.Claimed(items("a"))
-			l.progress.Store(time.Now().Add(2 * time.Second).UnixNano())
+			l.progress.advanced.set(time.Now().Add(2 * time.Second))
 		}, true},
 	}
 	for name, tt := range tests {
@@ -52,7 +52,7 @@ func TestHealth(t *testing.T) {
 				if err := r.Ready(); err == nil {
 					t.Error("want it not ready before the database has answered")
 				}
-				l.noteProgress()
+				l.progress.advance()
 				if err := r.Ready(); err != nil {
 					t.Errorf("want it ready, got %v", err)
 				}
@@ -67,7 +67,7 @@ func TestHealth(t *testing.T) {
 }
 
 // progressSoon makes the lane get somewhere just before the test looks.
-func (l *lane) progressSoon() { l.progress.Store(time.Now().Add(stuckAfter).UnixNano()) }
+func (l *lane) progressSoon() { l.progress.advanced.set(time.Now().Add(stuckAfter)) }
 
 // A settle that waits for a row that somebody else has locked is seen as outcomes that wait.
 func TestBlockedSettleIsSeen(t *testing.T) {
@@ -299,7 +299,7 @@ func TestSweepsAndWakesShareTheLane(t *testing.T) {
 		l.queue.Wake(schedule.Wake{ID: id})
 	}
 	for i, want := range [][2]int{{10, 0}, {0, 10}, {10, 0}, {0, 10}, {10, 0}} {
-		c, err := l.claim(t.Context(), l.store, 10)
+		c, err := l.claimer.claim(t.Context(), l.store, 10)
 		if got := [2]int{c.woken, c.swept}; err != nil || got != want {
 			t.Fatalf("claim %d: want %v woken and swept, got %v, %v", i+1, want, got, err)
 		}

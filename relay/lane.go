@@ -2,134 +2,115 @@ package relay
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/internal/olditems"
 	"github.com/weir-relay/weir/relay/internal/presence"
-	"github.com/weir-relay/weir/relay/internal/sieve"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// lane delivers one exporter's items:
+// lane delivers one exporter's items. It joins three parts, and starts and stops them:
 //
-//	queue ─▶ claim ─▶ dispatch ─▶ call (a goroutine each) ─▶ settle
+//	wakeQueue ──▶ claimer ──send──▶ sender ──add──▶ settler
+//	              one goroutine     a goroutine     one goroutine
+//	                                for each call
 //
 // ORDER: free slots and rate-limit tokens, the claim, the call, the settle. Wakes that arrive during a claim form the
 // next claim, and outcomes that arrive during a settle the next settle. So batches grow with the load, and nothing
 // waits for a batch to fill.
 type lane struct {
-	name    string
-	order   machine.Order
-	owner   string
-	mark    string // of its claims and settles, to find those that hang
-	export  exporter.Exporter
-	key     func(*machine.Item) string // nil if items may be in flight together
-	redact  func(string) string        // may be nil
-	limits  exporter.Limits            // with Batch 1 if items have keys
-	depth   int                        // the most items of one run in a call
-	runTime time.Duration              // how long a run may keep its slot
-	shared  time.Duration              // see sharedPause
-	store   *machine.Store             // reads, and has the policy
-	home    *homewatch.Watch           // has the store that claims and settles
-	peers   *presence.Presence         // the other relays; nil in some tests
-	old     *olditems.Keeper           // nil unless the provider bills
-	trouble *troubles                  // the steps that fail
-	log     *slog.Logger
-	db      machine.DB
+	*laneShared
+	claimer *claimer
+	sender  *sender
+	settler *settler
 
-	sharedRate *schedule.Rate // that of flow, if the database's relays share it; otherwise nil
-
-	recognises bool // see exporter.Recognising
-
-	observers *observers // of its events
-
-	queue         *schedule.Queue       // which items to claim
-	wakesWentLast bool                  // the last claim was by wakes, not by a sweep; only for claimLoop
-	deferred      time.Duration         // the longest delay of items that went back only to wait their turn; only for claims
-	flow          *schedule.Flow        // how many items to claim
-	waiting       keyQueues             // claimed items that wait for others with their keys
-	settling      settleQueue           // outcomes that wait to be written
-	settled       map[machine.State]int // items by the state that they were settled in; only for settle
-
-	unclaimed     *sieve.Sieve[schedule.Wake] // items whose claims have failed
-	unwritten     *sieve.Sieve[settlement]    // outcomes whose settles have failed
-	telling       sync.Mutex                  // held by tellRefused
-	skipped       map[int64]time.Time         // when a claim first skipped an item that was due; only for claims, like the following
-	sweepFailed   time.Time                   // when a sweep last failed for its rows
-	partWentLast  bool                        // the last claim was of a part of unclaimed
-	newestClaimed int64                       // the highest id so far
-	claimsRefused bool                        // the claim of a newer item is refused
-
-	swept  sweptPages  // what sweeps have claimed ahead of the stream
-	news   *news       // for the lookout
-	paging atomic.Bool // a sweep has more pages to read
-	// floor is where sweeps begin without a stream, so that they pass over what an old snapshot keeps of settled items.
-	// Polls raise it. Whoever sees an open item below it lowers it, at the latest the relay's next check.
-	floor atomic.Int64
-
-	history history
-	seen    atomic.Pointer[lastCheck] // the last check; nil if it failed
-	combed  time.Time                 // when an overdue item last caused a sweep; only for watch
-
-	streaming atomic.Bool   // the stream sends wakes
-	polls     atomic.Bool   // Run has no stream, and another poll follows within a second
-	stopping  atomic.Bool   // it claims no more
-	begun     sync.Once     // closes reached
-	reached   chan struct{} // closed once the database has responded
-	unsettled atomic.Int64  // items that a stop left leased
-	taken     atomic.Int64  // when a claim last returned items, in Unix nanoseconds
-	sent      atomic.Int64  // when the last call with outcomes began, in Unix nanoseconds
-	progress  atomic.Int64  // when run began, or the lane last made progress, in Unix nanoseconds
-	passing   sync.Mutex    // held by Pass and Drain
+	sharedRate *schedule.Rate            // that of flow, if the database's relays share it; otherwise nil
+	lastCheck  atomic.Pointer[laneCheck] // set by the relay's checks; nil if the last one failed
+	passing    sync.Mutex                // held by Pass and Drain
 }
 
-// runLongest is how long a run may keep its slot. Runs are claimed for a quarter of that, so this ends only those whose
-// calls have become slow. Like every call, those of a run also end before their lease does.
-const runLongest = time.Second
+// laneShared is what all parts of a lane use. No field changes after newLane, and each is safe for concurrent use.
+type laneShared struct {
+	*relayShared
+	name   string
+	order  machine.Order
+	limits exporter.Limits // with Batch 1 if items have keys
+	store  *machine.Store  // reads, and has the lane's policy; claims and settles use the store of home
+	log    *slog.Logger
 
-func newLane(c LaneConfig, owner string, store *machine.Store, home *homewatch.Watch, log *slog.Logger, o *observers) *lane {
-	l := &lane{
-		name:      c.Name,
-		order:     c.Order,
-		owner:     owner,
-		runTime:   runLongest,
-		mark:      rand.Text(),
-		export:    c.Exporter,
-		limits:    currentLimits(c.Exporter.Limits()),
-		store:     store.Within(cmp.Or(c.Horizon, store.Policy().Horizon)),
-		home:      home,
-		log:       log.With("lane", c.Name),
-		observers: o,
-		trouble:   &troubles{},
-		news:      newNews(),
-		settling:  settleQueue{added: make(chan struct{}, 1)},
-		settled:   map[machine.State]int{},
-		reached:   make(chan struct{}),
+	queue     *wakeQueue     // which items to claim
+	flow      *schedule.Flow // how many items may be claimed and sent, and whether the lane is paused
+	refused   *refusedRows   // items that the database refuses to claim or settle
+	hangs     hangGuard      // ends claims and settles that hang
+	progress  *laneProgress
+	observers *observers // make metrics, hooks, the log and the status from the lane's events
+}
+
+// relayShared is what a lane gets from its relay.
+type relayShared struct {
+	config  Config
+	home    *homewatch.Watch   // says which copy of the database this is, and has the store for it
+	peers   *presence.Presence // the other relays; nil in some tests
+	trouble *troubles          // the steps that fail
+	news    *news              // for the lookout
+}
+
+func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observers) (*lane, error) {
+	limits := currentLimits(c.Exporter.Limits())
+	if _, keyed := c.Exporter.(exporter.Keyed); keyed {
+		limits.Batch = 1
 	}
-	if keyed, ok := c.Exporter.(exporter.Keyed); ok {
-		l.key, l.limits.Batch = keyed.Key, 1
-	}
-	l.depth = 1
-	if ordered, ok := c.Exporter.(exporter.Ordered); ok && ordered.KeepsOrder(c.Exporter) {
-		l.depth = l.limits.Batch
-	}
-	l.queue = schedule.NewQueue(schedule.QueueBound)
-	l.sharedRate = newSharedRate(c)
-	l.flow = schedule.NewSharedFlow(l.limits, cmp.Or(c.Rate, l.sharedRate, schedule.NewRate(l.limits.Rate)))
+	sharedRate := newSharedRate(c)
+	flow := schedule.NewSharedFlow(limits, cmp.Or(c.Rate, sharedRate, schedule.NewRate(limits.Rate)))
 	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
-		l.flow.Stretch()
+		flow.Stretch()
 	}
-	l.unclaimed = sieve.New(func(w schedule.Wake) int64 { return w.ID })
-	l.unwritten = sieve.New(func(s settlement) int64 { return s.item.ID })
-	l.history.keeps = c.History
-	return l
+	log := relay.config.Logger.With("lane", c.Name)
+	shared := &laneShared{
+		relayShared: relay,
+		name:        c.Name,
+		order:       c.Order,
+		limits:      limits,
+		store:       store.Within(cmp.Or(c.Horizon, store.Policy().Horizon)),
+		log:         log,
+		queue:       newWakeQueue(),
+		flow:        flow,
+		refused:     newRefusedRows(),
+		hangs:       hangGuard{mark: rand.Text(), log: log},
+		progress:    newLaneProgress(),
+		observers:   o,
+	}
+	old, err := olditems.New(olditems.Lane{
+		Name:      c.Name,
+		Exporter:  c.Exporter,
+		Store:     shared.store,
+		Home:      relay.home,
+		Peers:     relay.peers,
+		Log:       log,
+		Redact:    relay.config.Redact,
+		Reconcile: relay.config.reconciling(c),
+		Leaves:    c.LeavesOld,
+		Sweep:     shared.queue.RequestSweep,
+	})
+	if err != nil {
+		return nil, err
+	}
+	l := &lane{laneShared: shared, sharedRate: sharedRate}
+	l.settler = newSettler(shared, c)
+	l.sender = newSender(shared, c.Exporter, old, l.settler)
+	l.claimer = newClaimer(shared, l.sender, l.settler)
+	return l, nil
 }
 
 // newSharedRate returns the rate of a lane that shares it with the other relays of its database, or nil if it doesn't.
@@ -142,54 +123,63 @@ func newSharedRate(c LaneConfig) *schedule.Rate {
 	return schedule.NewRate(c.Exporter.Limits().Rate)
 }
 
-// ordered reports whether items may wait for others.
-func (l *lane) ordered() bool { return l.order != "" && l.order != machine.BestEffort }
+// run delivers until ctx ends. Then it hands back unsent items, waits for calls in flight, at most for grace, and writes
+// their outcomes.
+func (l *lane) run(ctx context.Context, grace time.Duration) settleTally {
+	return l.work(ctx, grace, false, l.claimer.run)
+}
 
-// within returns the store of the current history with the lane's horizon, or nil if there is none.
-func (l *lane) within(store *machine.Store) *machine.Store {
+// work is run with any loop of claims. ctx must have ended when that loop returns. awaited says that the loop waits for
+// its settles.
+func (l *lane) work(ctx context.Context, grace time.Duration, awaited bool, claims func(ctx, sending context.Context)) settleTally {
+	l.progress.begin()
+	// Claims and calls may outlive ctx by grace, and settles by twice that. A claim that is cancelled could have leased
+	// items that no relay knows about.
+	sending, stopSending := context.WithCancelCause(context.WithoutCancel(ctx))
+	settling, stopSettling := context.WithCancel(connect.Patient(context.WithoutCancel(ctx), false))
+	noMoreOutcomes := make(chan struct{})
+	settled := make(chan settleTally, 1)
+	var goroutines crash.Group
+	goroutines.Go(func() { settled <- l.settler.run(settling, noMoreOutcomes, awaited) })
+	goroutines.Go(func() {
+		<-ctx.Done()
+		wait(settling, grace)
+		stopSending(errors.New("the relay is shutting down"))
+		wait(settling, grace)
+		stopSettling()
+	})
+
+	l.sender.start()
+	claims(ctx, sending)
+	l.sender.stop()
+	inFlight := l.sender.awaitIdle(settling)
+	close(noMoreOutcomes)
+	tally := <-settled
+	tally.givenUp += inFlight
+	stopSettling()
+	goroutines.Wait()
+	return tally
+}
+
+// ordered reports whether items may wait for others.
+func (l *laneShared) ordered() bool { return l.order != "" && l.order != machine.BestEffort }
+
+// withHorizon returns a store of home with the lane's horizon, or nil for nil.
+func (l *laneShared) withHorizon(store *machine.Store) *machine.Store {
 	if store == nil {
 		return nil
 	}
 	return store.Within(l.store.Policy().Horizon)
 }
 
-func (l *lane) noteProgress() {
-	l.begun.Do(func() { close(l.reached) })
-	l.progress.Store(time.Now().UnixNano())
-}
-
-// finish passes outcomes on to settle.
-func (l *lane) finish(items []machine.Item, outcomes []exporter.Outcome) {
-	l.settling.add(items, outcomes)
-	l.flow.Done(items)
-}
-
-// lastCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until.
-type lastCheck struct {
-	until     time.Time
-	oldest    time.Duration           // age of the oldest open item; 0 if there is none
-	attention map[machine.State]int64 // items that wait for a person
-	halts     int64                   // the item behind which a stopped line waits, or 0
-}
-
-// checked returns the last check, or nil if there is no valid one.
-func (l *lane) checked() *lastCheck {
-	if s := l.seen.Load(); s != nil && time.Now().Before(s.until) {
-		return s
+// claimant describes this relay and lane to the store.
+func (l *laneShared) claimant() machine.Claimer {
+	c := machine.Claimer{Exporter: l.name, Owner: l.config.Owner, Order: l.order, Bytes: l.flow.PayloadsLeft()}
+	if !l.queue.streaming.Load() {
+		c.From = l.queue.floor.Load()
 	}
-	return nil
-}
-
-// keyOf returns the exporter's key of an item. If the exporter panics, it returns "", and sending the item will show
-// the panic.
-func (l *lane) keyOf(it *machine.Item) (key string) {
-	if l.key == nil {
-		return ""
+	if l.peers != nil {
+		c.Scope, c.Others = l.peers.Scopes(l.name)
 	}
-	defer func() {
-		if recover() != nil {
-			key = ""
-		}
-	}()
-	return l.key(it)
+	return c
 }

@@ -13,7 +13,7 @@ import (
 // A few accepted items wait longer for their settle than anything else, unless something waits for that settle.
 func TestOnlyAcceptedItemsLinger(t *testing.T) {
 	add := func(l *lane, n int, kind exporter.Kind) {
-		l.settling.add(make([]machine.Item, n), slices.Repeat([]exporter.Outcome{{Kind: kind}}, n))
+		l.settler.outcomes.add(make([]machine.Item, n), slices.Repeat([]exporter.Outcome{{Kind: kind}}, n))
 	}
 	const later = (settlePause + acceptPause) / 2
 	for name, test := range map[string]struct {
@@ -33,7 +33,8 @@ func TestOnlyAcceptedItemsLinger(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, done := &lane{settling: settleQueue{added: make(chan struct{}, 1)}}, make(chan struct{})
+				l := loose(t, newProvider())
+				done := make(chan struct{})
 				add(l, 1, exporter.Accepted)
 				if test.before != nil {
 					test.before(l)
@@ -42,16 +43,16 @@ func TestOnlyAcceptedItemsLinger(t *testing.T) {
 					time.AfterFunc(later, func() { test.later(l, done) })
 				}
 				began := time.Now()
-				l.gather(t.Context(), done, began, test.awaited)
+				l.settler.gather(t.Context(), done, began, test.awaited)
 				if got := time.Since(began); got != test.want {
 					t.Errorf("waited %v, want %v", got, test.want)
 				}
-				l.settling.take()
+				l.settler.outcomes.take()
 				select {
-				case <-l.settling.added:
+				case <-l.settler.outcomes.added:
 				default:
 				}
-				if add(l, 1, exporter.Accepted); len(l.settling.added) == 0 {
+				if add(l, 1, exporter.Accepted); len(l.settler.outcomes.added) == 0 {
 					t.Error("the next outcome doesn't wake the writer")
 				}
 			})

@@ -80,7 +80,7 @@ func (o *lookout) step(ctx context.Context) time.Time {
 		o.finder.Reset()
 		o.dropFloors()
 	}
-	if o.relay.lanes[0].streaming.Load() {
+	if o.relay.lanes[0].queue.streaming.Load() {
 		return o.besideStream(ctx)
 	}
 	every := o.relay.config.PollInterval
@@ -89,7 +89,7 @@ func (o *lookout) step(ctx context.Context) time.Time {
 		o.poll(ctx)
 	}
 	next := o.polled.Add(every)
-	if slices.ContainsFunc(o.relay.lanes, func(l *lane) bool { return l.paging.Load() }) {
+	if slices.ContainsFunc(o.relay.lanes, func(l *lane) bool { return l.queue.paging.Load() }) {
 		return earliest(next, o.look(ctx))
 	}
 	return next
@@ -165,8 +165,8 @@ func (o *lookout) wake(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	for i, l := range o.relay.lanes {
-		l.lowerFloor(found[i].Lowest)
-		o.news.found(found[i].Due, l.streaming.Load())
+		l.queue.lowerFloor(found[i].Lowest)
+		o.news.found(found[i].Due, l.queue.streaming.Load())
 		for _, id := range found[i].Due {
 			l.queue.Wake(schedule.Wake{ID: id, Swept: true})
 		}
@@ -225,31 +225,18 @@ func (o *lookout) raiseFloors(ctx context.Context) (arrivals.Polled, error) {
 	defer cancel()
 	floors := make([]int64, len(o.relay.lanes))
 	for i, l := range o.relay.lanes {
-		floors[i] = l.floor.Load()
+		floors[i] = l.queue.floor.Load()
 	}
 	polled, err := o.finder.Poll(ctx, floors)
 	for i, floor := range polled.Floors {
-		o.relay.lanes[i].floor.CompareAndSwap(floors[i], floor) // unless a check has lowered it meanwhile
+		o.relay.lanes[i].queue.floor.CompareAndSwap(floors[i], floor) // unless a check has lowered it meanwhile
 	}
 	return polled, err
 }
 
 func (o *lookout) dropFloors() {
 	for _, l := range o.relay.lanes {
-		l.floor.Store(0)
-	}
-}
-
-// lowerFloor records that an item is open, and reports whether it was below the floor. An id of 0 is none.
-func (l *lane) lowerFloor(id int64) bool {
-	for {
-		floor := l.floor.Load()
-		if id == 0 || id >= floor {
-			return false
-		}
-		if l.floor.CompareAndSwap(floor, id) {
-			return true
-		}
+		l.queue.floor.Store(0)
 	}
 }
 

@@ -163,7 +163,7 @@ func TestPollPassesOverSettledItems(t *testing.T) {
 	for range 4 {
 		o.poll(t.Context())
 		claimN(t, l, 10, 0)
-		if _, err := l.store.NextDue(t.Context(), l.claimer(), always, 10); err != nil {
+		if _, err := l.store.NextDue(t.Context(), l.claimant(), always, 10); err != nil {
 			t.Fatal(err)
 		}
 		var read int
@@ -187,8 +187,8 @@ func TestCheckLowersTheFloor(t *testing.T) {
 	enqueue(t, db.Pool(), "", 1)
 	r := build(t, db.URL(), newProvider(), nil)
 	l := r.lanes[0]
-	l.floor.Store(100)
-	if err := r.checkItems(t.Context(), time.Second, false); err != nil {
+	l.queue.floor.Store(100)
+	if err := newWatcher(r.Relay).checkItems(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 	claimN(t, l, 10, 1)

@@ -60,7 +60,7 @@ func TestPayloadsThatDontFitGoBack(t *testing.T) {
 	l := overDatabase(t, db)
 	large(t, db, 40)
 	l.queue.RequestSweep()
-	c, err := l.claim(t.Context(), l.store, 100)
+	c, err := l.claimer.claim(t.Context(), l.store, 100)
 	if err != nil || len(c.items) != 40 {
 		t.Fatalf("want all claimed, got %d, %v", len(c.items), err)
 	}

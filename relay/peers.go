@@ -41,7 +41,7 @@ func (h presenceHost) Describe(name string, lane home.Lane) home.Lane {
 	lane.Waits = l.waits()
 	lane.Elsewhere = l.observers.notices.sentElsewhere()
 	lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()
-	if placed, ok := l.export.(exporter.Placed); ok {
+	if placed, ok := l.sender.exporter.(exporter.Placed); ok {
 		lane.Place = placed.Place()
 	}
 	return lane
@@ -92,7 +92,7 @@ func (l *lane) waits() string {
 	if len(why) > 0 {
 		return strings.Join(why, "; and it ")
 	}
-	if why := l.old.Waits(); why != "" {
+	if why := l.sender.old.Waits(); why != "" {
 		return why
 	}
 	s := l.status()

@@ -15,40 +15,40 @@ const recheckEvery = 15 * time.Second
 
 // rechecking ends a pause that no item can end. A lane probes its provider with the items that wait. But after a fix,
 // another relay may send them all, and this one would report the pause until it next gets an item.
-func (l *lane) rechecking() job.Job {
+func (s *sender) rechecking() job.Job {
 	return job.Job{First: recheckEvery, Every: recheckEvery, Run: job.Infallible(func(ctx context.Context) {
-		if time.Since(time.Unix(0, l.sent.Load())) >= recheckEvery {
-			l.recheck(ctx)
+		if time.Since(s.progress.sent.get()) >= recheckEvery {
+			s.recheck(ctx)
 		}
 	})}
 }
 
 // recheck resumes a paused lane if its provider passes a check.
-func (l *lane) recheck(ctx context.Context) {
+func (s *sender) recheck(ctx context.Context) {
 	now := time.Now()
-	reason, next := l.flow.Paused(now)
-	_, calls := l.flow.Held()
+	reason, next := s.flow.Paused(now)
+	_, calls := s.flow.Held()
 	if reason == "" || next.After(now) || calls > 0 {
 		return
 	}
-	if err := l.probeProvider(ctx); err != nil {
-		l.log.Debug("the lane stays paused", "error", err)
+	if err := s.probeProvider(ctx); err != nil {
+		s.log.Debug("the lane stays paused", "error", err)
 		return
 	}
-	l.flow.Resume()
-	l.observers.emit(laneResumed(reason))
+	s.flow.Resume()
+	s.observers.emit(laneResumed(reason))
 }
 
 // probeProvider returns nil if the provider would take items. It sends none.
-func (l *lane) probeProvider(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, l.limits.Timeout)
+func (s *sender) probeProvider(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.limits.Timeout)
 	defer cancel()
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("the exporter panicked: %v", p)
 		}
 	}()
-	switch e := l.export.(type) {
+	switch e := s.exporter.(type) {
 	case exporter.Probed:
 		return e.Probe(ctx)
 	case exporter.Checked:

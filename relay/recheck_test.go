@@ -24,7 +24,7 @@ func TestPauseEndsWithoutItems(t *testing.T) {
 	refused := []exporter.Outcome{{Kind: exporter.Retry, Health: exporter.Unauthorized}}
 	l.flow.Learn(schedule.Call{}, refused, time.Now().Add(-time.Hour))
 	for _, want := range []string{schedule.Unauthorized, ""} {
-		l.recheck(t.Context())
+		l.sender.recheck(t.Context())
 		if got, _ := l.flow.Paused(time.Now()); got != want {
 			t.Errorf("after a check with the error %v: paused is %q, want %q", p.err, got, want)
 		}

@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/internal/homewatch"
-	"github.com/weir-relay/weir/relay/internal/olditems"
 	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/replication"
 )
@@ -67,19 +65,9 @@ func New(c Config) (*Relay, error) {
 	r.peers = newPresence(r)
 	r.trouble = &troubles{}
 	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
+	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, news: r.waker.news}
 	for _, lc := range c.Lanes {
-		l := newLane(lc, c.Owner, r.store, r.home, c.Logger, newObservers(lc, m, c.Hooks, c.Logger))
-		l.news = r.waker.news
-		l.shared = sharedPause(c.Databases, c.Policy.Lease)
-		l.peers, l.trouble, l.redact = r.peers, r.trouble, c.Redact
-		if e, ok := lc.Exporter.(exporter.Recognising); ok {
-			l.recognises = e.ReportsDuplicates()
-		}
-		l.db = c.Pool
-		l.old, err = olditems.New(olditems.Lane{
-			Name: lc.Name, Exporter: lc.Exporter, Store: l.store, Home: r.home, Peers: r.peers, Log: l.log, Redact: c.Redact,
-			Reconcile: c.reconciling(lc), Leaves: lc.LeavesOld, Sweep: l.queue.RequestSweep,
-		})
+		l, err := newLane(lc, shared, r.store, newObservers(lc, m, c.Hooks, c.Logger))
 		if err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
 		}

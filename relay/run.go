@@ -3,14 +3,13 @@ package relay
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Run delivers items until ctx ends, and then stops in order. It returns nil after an orderly stop, and an
@@ -35,6 +34,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob()}
 
 	var stream, lanes crash.Group
+	var givenUp atomic.Int64 // outcomes
 	stream.Go(func() { _ = r.counter.Run(streaming) })
 	// Until all calls have ended, no other relay may take over.
 	stream.Go(func() { r.peers.Run(streaming, time.Time{}) })
@@ -49,12 +49,12 @@ func (r *Relay) Run(ctx context.Context) error {
 		r.log.Warn("not streaming; polling instead", "every", r.config.PollInterval)
 	}
 	for _, l := range r.lanes {
-		l.polls.Store(r.stream == nil && r.config.PollInterval <= time.Second)
-		defer l.polls.Store(false)
+		l.queue.polls.Store(r.stream == nil && r.config.PollInterval <= time.Second)
+		defer l.queue.polls.Store(false)
 		l.queue.RequestSweep()
-		lanes.Go(func() { l.run(claiming, r.config.Grace) })
-		jobs = append(jobs, l.rechecking())
-		lanes.Go(func() { l.old.Run(claiming) })
+		lanes.Go(func() { givenUp.Add(int64(l.run(claiming, r.config.Grace).givenUp)) })
+		jobs = append(jobs, l.sender.rechecking())
+		lanes.Go(func() { l.sender.old.Run(claiming) })
 	}
 	lanes.Go(func() { job.Run(claiming, r.log, jobs...) })
 	lanes.Go(func() { r.welcome(claiming) })
@@ -64,10 +64,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	lanes.Wait()
 	stopStream()
 	stream.Wait()
-	var left int64
-	for _, l := range r.lanes {
-		left += l.unsettled.Load()
-	}
+	left := givenUp.Load()
 	if left == 0 && r.config.OnShutdown != nil {
 		r.config.OnShutdown()
 	}
@@ -86,7 +83,7 @@ func (r *Relay) welcome(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.reached:
+		case <-l.progress.reached:
 		}
 	}
 	if r.config.OnReady != nil {
@@ -131,93 +128,8 @@ func refused(err error) bool { return pgerr.Is(err, "28", "3D000") }
 // sweepAll requests a sweep of the whole table, in case a wake was lost.
 func (r *Relay) sweepAll(context.Context) error {
 	for _, l := range r.lanes {
-		l.floor.Store(0)
+		l.queue.floor.Store(0)
 		l.queue.RequestSweep()
 	}
 	return nil
-}
-
-// PassResult has the numbers of items that Pass or Drain has handled. An item counts once for each claim.
-type PassResult struct {
-	Claimed     int
-	Accepted    int
-	Retried     int // due again later
-	Uncertain   int
-	Rejected    int
-	Quarantined int
-	Stale       int // claimed again or settled by somebody else meanwhile
-}
-
-func (p *PassResult) add(o PassResult) {
-	p.Claimed += o.Claimed
-	p.Accepted += o.Accepted
-	p.Retried += o.Retried
-	p.Uncertain += o.Uncertain
-	p.Rejected += o.Rejected
-	p.Quarantined += o.Quarantined
-	p.Stale += o.Stale
-}
-
-// Pass claims up to limit items of a lane, sends them once, and returns when all outcomes are written. It needs neither
-// Run nor a stream, so tests and programs that embed weir can deliver step by step. Don't call it while Run is running.
-// It hands old items back (see machine.Age); the next call has the provider's sums clear them first.
-func (r *Relay) Pass(ctx context.Context, lane string, limit int) (PassResult, error) {
-	for _, l := range r.lanes {
-		if l.name == lane {
-			return l.pass(ctx, limit)
-		}
-	}
-	return PassResult{}, fmt.Errorf("relay: there is no lane %q", lane)
-}
-
-func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
-	l.passing.Lock()
-	defer l.passing.Unlock()
-	n := min(limit, l.limits.Concurrency*l.limits.Batch, schedule.MaxClaim)
-	if n <= 0 {
-		return PassResult{}, fmt.Errorf("relay: pass: the limit is %d: it must be above zero", limit)
-	}
-	store, err := l.home.Now(ctx)
-	if err != nil {
-		return PassResult{}, err
-	}
-	store = l.within(store)
-	me, err := l.peers.Glance(ctx)
-	if err != nil {
-		return PassResult{}, err
-	}
-	if why := me.Lanes[l.name].Aside; why != "" {
-		return PassResult{}, fmt.Errorf("relay: lane %s: %s", l.name, why)
-	}
-	if _, err := l.old.ClearNow(ctx); err != nil {
-		l.log.Warn("old items not cleared", "error", err)
-	}
-	c := claimed{lease: l.leased()}
-	c.pass = true
-	if c.items, err = store.SweepApart(ctx, l.claimer(), n); err != nil {
-		return PassResult{}, err
-	}
-	l.dispatch(ctx, c)
-	// The items may have been sent, so their outcomes are written even if ctx has ended.
-	ctx = context.WithoutCancel(ctx)
-	l.waitIdle(ctx)
-	ctx, cancel := context.WithTimeout(ctx, l.store.Policy().Lease)
-	defer cancel()
-	idle := make(chan struct{})
-	close(idle)
-	clear(l.settled)
-	l.settle(ctx, idle, true)
-	return l.tally(len(c.items))
-}
-
-// tally returns what became of so many claimed items, after settle has ended.
-func (l *lane) tally(claimed int) (PassResult, error) {
-	p := PassResult{Claimed: claimed}
-	p.Accepted, p.Retried, p.Uncertain, p.Rejected, p.Quarantined =
-		l.settled[machine.Accepted], l.settled[machine.Pending], l.settled[machine.Uncertain], l.settled[machine.Rejected], l.settled[machine.Quarantined]
-	if left := l.unsettled.Swap(0); left > 0 {
-		return p, &UnsettledError{left}
-	}
-	p.Stale = p.Claimed - p.Accepted - p.Retried - p.Uncertain - p.Rejected - p.Quarantined
-	return p, nil
 }

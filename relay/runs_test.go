@@ -44,8 +44,8 @@ func runOf(tenants ...string) []machine.Item {
 // handed back, w for a retry that doesn't count, and F for all else.
 func outcomesOf(t *testing.T, l *lane, c claimed) string {
 	t.Helper()
-	l.dispatch(t.Context(), c)
-	l.waitIdle(t.Context())
+	l.sender.send(t.Context(), c)
+	l.sender.awaitIdle(t.Context())
 	all := settled(l)
 	if len(all) > 0 && all[len(all)-1].item.Followed {
 		t.Error("the last settle wakes no successor")
@@ -86,7 +86,7 @@ func TestRunEndsAtItsFirstFailure(t *testing.T) {
 						calls = append(calls, call)
 						return outcomes
 					}}))
-				l.runTime = time.Hour
+				l.sender.runTime = time.Hour
 				if got := outcomesOf(t, l, claimOf(runOf("a", "b", "b", "a", "c", "a"))); got != "AAFbbb" {
 					t.Errorf("got %s", got)
 				}
@@ -109,8 +109,8 @@ func TestRunIsCut(t *testing.T) {
 		want   string
 	}{
 		"not at all":          {func(*lane, *claimed) {}, "AAAA"},
-		"its time is over":    {func(l *lane, _ *claimed) { l.runTime = -1 }, "Abbb"},
-		"the relay stops":     {func(l *lane, _ *claimed) { l.stopping.Store(true) }, "Abbb"},
+		"its time is over":    {func(l *lane, _ *claimed) { l.sender.runTime = -1 }, "Abbb"},
+		"the relay stops":     {func(l *lane, _ *claimed) { l.sender.stopping.Store(true) }, "Abbb"},
 		"its lease ends":      {func(_ *lane, c *claimed) { c.until = time.Now() }, "bbbb"},
 		"a payload is unread": {func(_ *lane, c *claimed) { c.items[2].Unread = true }, "AAbb"},
 		"an item is missing":  {func(_ *lane, c *claimed) { c.items = slices.Delete(c.items, 1, 2) }, "Abb"},
@@ -120,7 +120,7 @@ func TestRunIsCut(t *testing.T) {
 			t.Run(way+" "+name, func(t *testing.T) {
 				l := loose(t, ways[way](&scripted{exporter.Limits{Concurrency: 4, Batch: 4, Timeout: time.Second},
 					func(_ context.Context, batch []machine.Item) []exporter.Outcome { return all(exporter.Accepted, batch) }}))
-				l.runTime = time.Hour
+				l.sender.runTime = time.Hour
 				c := claimOf(runOf("a", "a", "b", "a"))
 				tt.change(l, &c)
 				if got := outcomesOf(t, l, c); got != tt.want {
@@ -222,7 +222,7 @@ func TestNoRunsWithoutRepeats(t *testing.T) {
 	for _, once := range []bool{false, true} {
 		l := loose(t, &scripted{exporter.Limits{Concurrency: 4, Batch: 4, Timeout: time.Minute, Once: once}, nil})
 		l.order = machine.PerKey
-		if runs := l.runsAllowed(time.Now()); (runs == machine.Runs{}) != once {
+		if runs := l.claimer.claimantWithRuns().Runs; (runs == machine.Runs{}) != once {
 			t.Errorf("Once is %v, and the runs are %+v", once, runs)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -58,15 +59,31 @@ func unheard(t *testing.T, c LaneConfig) *observers {
 func loose(t *testing.T, e exporter.Exporter) *lane {
 	t.Helper()
 	c := LaneConfig{Name: "x", Exporter: e}
-	return newLane(c, "test", machine.NewStore(nil, machine.DefaultPolicy()), &homewatch.Watch{}, quiet(), unheard(t, c))
+	return laneAlone(t, c, machine.NewStore(nil, machine.DefaultPolicy()))
+}
+
+// laneAlone is a lane without a relay around it.
+func laneAlone(t *testing.T, c LaneConfig, store *machine.Store) *lane {
+	t.Helper()
+	shared := &relayShared{
+		config:  Config{Owner: "test", Logger: quiet()},
+		home:    homewatch.New(home.Looker{}, store, quiet()),
+		trouble: &troubles{},
+		news:    newNews(),
+	}
+	l, err := newLane(c, shared, store, unheard(t, c))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }
 
 // settled takes out what the lane would settle.
 func settled(l *lane) []settlement {
-	l.settling.mu.Lock()
-	defer l.settling.mu.Unlock()
-	out := l.settling.waiting
-	l.settling.waiting = nil
+	l.settler.outcomes.mu.Lock()
+	defer l.settler.outcomes.mu.Unlock()
+	out := l.settler.outcomes.waiting
+	l.settler.outcomes.waiting = nil
 	return out
 }
 
@@ -79,7 +96,7 @@ func items(tenants ...string) []machine.Item {
 }
 
 func claimOf(items []machine.Item) claimed {
-	return claimed{items: items, lease: lease{until: time.Now().Add(machine.DefaultPolicy().Lease)}}
+	return claimed{items: items, lease: lease{began: time.Now(), until: time.Now().Add(machine.DefaultPolicy().Lease)}}
 }
 
 // trip opens a lane's breaker.
@@ -91,7 +108,7 @@ func trip(l *lane) {
 
 func idle(t *testing.T, l *lane) {
 	t.Helper()
-	if items, calls := l.flow.Held(); items != 0 || calls != 0 || len(l.waiting.keys) != 0 {
-		t.Errorf("want nothing held, got %d items, %d slots, %d queues", items, calls, len(l.waiting.keys))
+	if items, calls := l.flow.Held(); items != 0 || calls != 0 || len(l.sender.keys.keys) != 0 {
+		t.Errorf("want nothing held, got %d items, %d slots, %d queues", items, calls, len(l.sender.keys.keys))
 	}
 }

@@ -120,11 +120,11 @@ func (l *lane) status() LaneStatus {
 		s.Order = machine.BestEffort
 	}
 	s.Ready, s.Later, s.Sweeping = l.queue.Depth()
-	s.Unsettled = l.settling.depth()
+	s.Unsettled = l.settler.outcomes.depth()
 	s.Activity, s.Limits, s.Policy = l.observers.activity.read(), l.limits, l.store.Policy()
 	s.Window = l.flow.Limit()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)
-	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.old.Waits()
+	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.sender.old.Waits()
 	s.Held, _ = l.flow.Held()
 	if seen := l.checked(); seen != nil {
 		age := seen.oldest.Seconds()
@@ -155,11 +155,8 @@ func (s *LaneStatus) Standstill() string {
 // progressed returns when the lane last made progress. While outcomes are being written, it returns at most the time
 // when that began.
 func (l *lane) progressed() time.Time {
-	var at time.Time
-	if n := l.progress.Load(); n != 0 {
-		at = time.Unix(0, n)
-	}
-	if since := l.settling.writingSince(); !since.IsZero() && since.Before(at) {
+	at := l.progress.advanced.get()
+	if since := l.settler.outcomes.writingSince(); !since.IsZero() && since.Before(at) {
 		at = since
 	}
 	return at
@@ -200,7 +197,7 @@ func (r *Relay) Ready() error {
 	}
 	for _, l := range r.lanes {
 		select {
-		case <-l.reached:
+		case <-l.progress.reached:
 		default:
 			return fmt.Errorf("lane %s has not reached the database yet", l.name)
 		}
@@ -210,14 +207,15 @@ func (r *Relay) Ready() error {
 
 // worked returns a function that reports whether any lane has sent items since its last call.
 func (r *Relay) worked() func() bool {
-	var last int64
+	var last time.Time
 	return func() bool {
-		at := last
+		before := last
 		for _, l := range r.lanes {
-			at = max(at, l.sent.Load())
+			if sent := l.progress.sent.get(); sent.After(last) {
+				last = sent
+			}
 		}
-		defer func() { last = at }()
-		return at > last
+		return last.After(before)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/internal/homewatch"
@@ -16,12 +15,12 @@ import (
 func overDatabase(t *testing.T, db *pgtest.DB) *lane {
 	t.Helper()
 	c := LaneConfig{Name: "stripe", Exporter: newProvider()}
-	return newLane(c, "test", machine.NewStore(db.Pool(), hasty()), homewatch.New(home.Looker{}, nil, quiet()), quiet(), unheard(t, c))
+	return laneAlone(t, c, machine.NewStore(db.Pool(), hasty()))
 }
 
 func claimN(t *testing.T, l *lane, n, want int) []machine.Item {
 	t.Helper()
-	c, err := l.claim(t.Context(), l.store, n)
+	c, err := l.claimer.claim(t.Context(), l.store, n)
 	if err != nil || len(c.items) != want {
 		t.Fatalf("want %d claimed, got %d, %v", want, len(c.items), err)
 	}
@@ -85,7 +84,7 @@ func TestLockedRowIsLookedAtAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	pgtest.Eventually(t, patience, func() bool {
-		c, err := l.claim(t.Context(), l.store, 1)
+		c, err := l.claimer.claim(t.Context(), l.store, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,11 +131,11 @@ func TestLostWakeIsMadeUpFor(t *testing.T) {
 	l := overDatabase(t, db)
 	l.home.Update(l.store, homewatch.Status{})
 	l.peers = &presence.Presence{}
-	l.taken.Store(time.Now().UnixNano())
+	l.progress.claimed.set(time.Now())
 	enqueue(t, db.Pool(), "", 1)
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)
 	db.Exec(t, `UPDATE weir.deliveries SET next_attempt_at = clock_timestamp() - interval '1 minute'`)
-	if err := l.passedOver(t.Context(), time.Minute); err != nil {
+	if err := newWatcher(&Relay{}).passedOver(t.Context(), l, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	claimN(t, l, 10, 1)

@@ -12,3 +12,19 @@ func wait(ctx context.Context, d time.Duration) {
 	case <-time.After(d):
 	}
 }
+
+// await waits until a time, a signal on either channel, or the end of ctx. The zero time and a nil channel never come.
+func await(ctx context.Context, until time.Time, one, other <-chan struct{}) {
+	var fires <-chan time.Time
+	if !until.IsZero() {
+		timer := time.NewTimer(time.Until(until))
+		defer timer.Stop()
+		fires = timer.C
+	}
+	select {
+	case <-ctx.Done():
+	case <-one:
+	case <-other:
+	case <-fires:
+	}
+}

@@ -26,7 +26,7 @@ type waker struct {
 func (d *waker) started() {
 	d.streamedOnce.Store(true)
 	for _, l := range d.lanes {
-		l.streaming.Store(true)
+		l.queue.streaming.Store(true)
 		l.queue.RequestSweep()
 	}
 	d.news.restart()
@@ -35,8 +35,8 @@ func (d *waker) started() {
 // stopped makes the lookout poll.
 func (d *waker) stopped() {
 	for _, l := range d.lanes {
-		l.floor.Store(0)
-		l.streaming.Store(false)
+		l.queue.floor.Store(0)
+		l.queue.streaming.Store(false)
 	}
 	d.news.notify()
 }
@@ -84,7 +84,7 @@ func (d *waker) change(c *pgoutput.Change) {
 		delay := c.NextAttemptAt.Sub(d.commit)
 		if c.Kind == pgoutput.Insert || delay <= 0 {
 			l.observers.emit(itemWoken(wakeSource(c.Kind)))
-			if early || c.Kind == pgoutput.Insert && l.swept.has(c.ID, d.commit) {
+			if early || c.Kind == pgoutput.Insert && l.queue.claimedAhead.has(c.ID, d.commit) {
 				return
 			}
 			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})

@@ -68,11 +68,11 @@ func TestWaker(t *testing.T) {
 func TestWakerStartsAndStops(t *testing.T) {
 	d, l := ringing(t)
 	d.started()
-	if _, _, owed := l.queue.Depth(); !owed || !l.streaming.Load() {
+	if _, _, owed := l.queue.Depth(); !owed || !l.queue.streaming.Load() {
 		t.Error("want a sweep and no polling once the stream begins")
 	}
 	d.stopped()
-	if l.streaming.Load() {
+	if l.queue.streaming.Load() {
 		t.Error("want polling once the stream has ended")
 	}
 }

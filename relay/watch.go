@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -40,7 +39,7 @@ const (
 // watch checks regularly which items wait, and whether the relay could claim: an idle relay would find out only with
 // the next item.
 func (r *Relay) watch() job.Job {
-	w := &watcher{Relay: r, every: r.checkEvery()}
+	w := newWatcher(r)
 	return job.Job{
 		Name:    "audit/items",
 		Code:    job.OverdueCode,
@@ -58,6 +57,12 @@ type watcher struct {
 	began    time.Time // the latest check
 	rested   time.Time // from then on the dear checks may run again
 	schemaAt time.Time // when the schema was last compared
+
+	sweptForOverdue map[string]time.Time // by lane: when an overdue item last caused a sweep
+}
+
+func newWatcher(r *Relay) *watcher {
+	return &watcher{Relay: r, every: r.checkEvery(), sweptForOverdue: map[string]time.Time{}}
 }
 
 // check makes the checks that are due, whose failures are troubles. It returns the result of the audit of items.
@@ -73,13 +78,13 @@ func (w *watcher) check(ctx context.Context) error {
 		w.lookForSlots(ctx)
 	}
 	audit := job.ErrNotDue
-	switch err := w.checkItems(ctx, w.every, people); {
+	switch err := w.checkItems(ctx, people); {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil && !errors.Is(err, machine.ErrUnstaged):
 		w.trouble.failed(w.log, "", StepLook, "the relay can't read or claim items", w.named(ctx, err))
 		for _, l := range w.lanes {
-			l.seen.Store(nil)
+			l.lastCheck.Store(nil)
 		}
 	default:
 		w.trouble.works(w.log, "", StepLook)
@@ -122,9 +127,26 @@ func (r *Relay) supervise() {
 	}
 }
 
+// laneCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until.
+type laneCheck struct {
+	until     time.Time
+	oldest    time.Duration           // age of the oldest open item; 0 if there is none
+	attention map[machine.State]int64 // items that wait for a person
+	halts     int64                   // the item behind which a stopped line waits, or 0
+}
+
+// checked returns the last check, or nil if there is no valid one.
+func (l *lane) checked() *laneCheck {
+	if check := l.lastCheck.Load(); check != nil && time.Now().Before(check.until) {
+		return check
+	}
+	return nil
+}
+
 // checkItems reads which items wait, and compares the clocks. If try is set, or reading or claiming has failed, it also
 // tries a claim.
-func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) error {
+func (w *watcher) checkItems(ctx context.Context, try bool) error {
+	r := w.Relay
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	names := make([]string, len(r.lanes))
@@ -142,75 +164,31 @@ func (r *Relay) checkItems(ctx context.Context, every time.Duration, try bool) e
 			// A claim of no items fails if the role may not claim. It takes the connection that the next item will
 			// get, which then has the plan. With several databases, that is the only one.
 			claiming := connect.Patient(ctx, r.config.Databases > 1)
-			if _, err := r.store.Claim(claiming, l.claimer(), []int64{}); err != nil {
+			if _, err := r.store.Claim(claiming, l.claimant(), []int64{}); err != nil {
 				return err
 			}
 		}
 	}
-	until := time.Now().Add(3*every + timeout.Check)
+	until := time.Now().Add(3*w.every + timeout.Check)
 	for _, l := range r.lanes {
-		check := lastCheck{until: until, oldest: seen.Oldest[l.name], attention: seen.Attention[l.name]}
+		check := laneCheck{until: until, oldest: seen.Oldest[l.name], attention: seen.Attention[l.name]}
 		if l.order == machine.StopTheLine {
 			if check.halts, err = r.store.Halts(ctx, l.name); err != nil {
 				return err
 			}
 		}
-		l.seen.Store(&check)
+		l.lastCheck.Store(&check)
 		l.flow.ForgetFailures(asked.Add(-check.oldest), asked)
-		if l.lowerFloor(seen.First[l.name]) && !l.streaming.Load() {
+		if l.queue.lowerFloor(seen.First[l.name]) && !l.queue.streaming.Load() {
 			l.queue.RequestSweep()
 		}
-		if err := l.passedOver(ctx, seen.Oldest[l.name]); err != nil {
+		if err := w.passedOver(ctx, l, seen.Oldest[l.name]); err != nil {
 			return err
 		}
 	}
 	r.compareClocks(seen.Ahead)
 	if !seen.Staged {
 		return machine.ErrUnstaged
-	}
-	return nil
-}
-
-// An item is overdue after overdueAfter. Overdue items cause a sweep at most once in overdueAgain.
-const (
-	overdueAfter = 20 * time.Second
-	overdueAgain = time.Minute
-)
-
-// passedOver checks for items that are overdue. If their wakes were lost, a sweep finds them. If a sweep can't claim
-// them either, and the lane claims nothing else, passedOver reports a trouble: no statement has failed, so nothing else
-// would tell.
-func (l *lane) passedOver(ctx context.Context, oldest time.Duration) error {
-	if paused, _ := l.flow.Paused(time.Now()); oldest < overdueAfter || paused != "" || l.home.Current() == nil {
-		l.trouble.works(l.log, l.name, StepDue)
-		return nil
-	}
-	item, err := l.store.Overdue(ctx, l.name, overdueAfter)
-	if err != nil {
-		return err
-	}
-	if isolated, _ := l.flow.Isolated(0, time.Now()); isolated > 0 && l.queue.HasTurn(item) || l.unwritten.Holds(item) {
-		item = 0 // it waits for a probe of its key, or was sent
-	}
-	if item != 0 {
-		known, sweeping := l.queue.Knows(item)
-		known = known || l.unclaimed.Holds(item)
-		if !sweeping && (!known || time.Since(l.combed) > overdueAgain) {
-			l.combed = time.Now()
-			l.queue.RequestSweep()
-		}
-		if !known {
-			return nil // the next check tells whether the sweep has helped
-		}
-	}
-	_, others := l.peers.Scopes(l.name)
-	busy := time.Since(time.Unix(0, l.taken.Load())) < overdueAfter
-	switch {
-	case item == 0 || busy || l.ordered() || len(others) > 0:
-		l.trouble.works(l.log, l.name, StepDue)
-	case l.trouble.fails("", StepCommit): // this is the cause
-	default:
-		l.trouble.failed(l.log, l.name, StepDue, "due items can't be claimed", fmt.Errorf("item %d is due, but no claim gets it: %w", item, l.trouble.cause(l.name, overdueAfter)))
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func TestDeliveryNeedsNoHistory(t *testing.T) {
 }
 
 func TestUnsentItemsInHistory(t *testing.T) {
-	h := history{keeps: machine.AllAttempts}
+	h := attemptLog{keeps: machine.AllAttempts}
 	if h.records(&settlement{outcome: handedBack(0, "")}) {
 		t.Error("an item that was handed back has an attempt")
 	}

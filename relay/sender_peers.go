@@ -12,22 +12,22 @@ import (
 
 // heedPeers completes the outcomes of a call, before they are settled. An item is quarantined only if every relay that
 // might send it has refused it, by a reading of the relays from after its claim.
-func (l *lane) heedPeers(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease) {
-	if l.peers == nil {
+func (s *sender) heedPeers(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease) {
+	if s.peers == nil {
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
-	current := sync.OnceValue(func() bool { return l.peers.UnalteredSince(ctx, on.until.Add(-l.store.Policy().Lease)) })
+	current := sync.OnceValue(func() bool { return s.peers.UnalteredSince(ctx, on.began) })
 	for i := range outcomes {
 		switch o := &outcomes[i]; {
 		case o.Kind == exporter.Accepted && items[i].Mode == "live":
-			l.peers.RecordDestination(ctx, l.name)
+			s.peers.RecordDestination(ctx, s.name)
 		case o.Kind != exporter.Quarantined:
 		case !current():
 			*o = handedBack(peerDelay, "another relay may be able to send it")
 		default:
-			ours, others := l.peers.Scopes(l.name)
-			rival := slices.ContainsFunc(others, func(s machine.Scope) bool { return s.Rules != ours.Rules && s.Overlaps(ours) })
+			ours, others := s.peers.Scopes(s.name)
+			rival := slices.ContainsFunc(others, func(other machine.Scope) bool { return other.Rules != ours.Rules && other.Overlaps(ours) })
 			if cause, first := items[i].RefusedBy(ours, o.Code); rival && first {
 				*o = handedBack(0, cause.Detail)
 				o.Code = cause.Code

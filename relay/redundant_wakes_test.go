@@ -31,7 +31,7 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 			l := loose(t, newProvider())
 			sweep := func() {
 				for range 2 * sweptMost {
-					l.swept.add(&page, l.queue)
+					l.queue.claimedAhead.add(&page, l.queue.Queue)
 				}
 			}
 			if sweepsFirst {
@@ -45,8 +45,8 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 			if !sweepsFirst {
 				sweep()
 			}
-			if got := l.queue.Take(10, time.Now()); len(got) != test.wakes || len(l.swept.pages) > sweptMost {
-				t.Errorf("%s, sweep first %t: got %v and %d pages, want %d wakes", name, sweepsFirst, got, len(l.swept.pages), test.wakes)
+			if got := l.queue.Take(10, time.Now()); len(got) != test.wakes || len(l.queue.claimedAhead.pages) > sweptMost {
+				t.Errorf("%s, sweep first %t: got %v and %d pages, want %d wakes", name, sweepsFirst, got, len(l.queue.claimedAhead.pages), test.wakes)
 			}
 		}
 	}

@@ -24,31 +24,40 @@ var errOvertaken = errors.New("no response, while later calls had theirs")
 const lateDelay = time.Second
 
 // call makes one call of Deliver and returns its outcomes. An item with a key goes alone.
-func (l *lane) call(ctx context.Context, key string, items []machine.Item, on lease) []exporter.Outcome {
+func (s *sender) call(ctx context.Context, key string, items []machine.Item, on lease) []exporter.Outcome {
 	// If the process was stopped since the claim, another relay may have claimed the items by now.
-	if ctx.Err() != nil || timeout.Left(on.until) < l.limits.Timeout {
-		l.flow.NotSent(key, on.probe)
+	if ctx.Err() != nil || timeout.Left(on.until) < s.limits.Timeout {
+		s.flow.NotSent(key, on.probe)
 		return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, len(items))
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.limits.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.limits.Timeout)
 	defer cancel()
 	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe}
 	start := time.Now()
 	var outcomes []exporter.Outcome
-	if l.key == nil || on.pass || !on.probe && l.flow.Holds(key) { // an isolated key may only be slow
-		outcomes = l.deliver(ctx, items)
+	if !s.keyed() || on.pass || !on.probe && s.flow.Holds(key) { // an isolated key may only be slow
+		outcomes = s.deliver(ctx, items)
 	} else {
-		outcomes, ended.Hung = l.deliverKeyed(ctx, items, start)
+		outcomes, ended.Hung = s.deliverKeyed(ctx, items, start)
 	}
 	ended.Took = time.Since(start)
-	l.heedPeers(ctx, items, outcomes, on)
-	timed(items, ended.Took)
-	l.sent.Store(start.UnixNano())
-	e := callEnded{items, outcomes, Interval{start, start.Add(ended.Took)}, l.claimedAt(on), time.Now(), on.probe}
-	l.observers.emit(e)
+	s.heedPeers(ctx, items, outcomes, on)
+	for i := range items {
+		items[i].Took = ended.Took
+	}
+	s.progress.sent.set(start)
+	e := callEnded{
+		items:    items,
+		outcomes: outcomes,
+		during:   Interval{start, start.Add(ended.Took)},
+		claimed:  on.began,
+		at:       time.Now(),
+		probe:    on.probe,
+	}
+	s.observers.emit(e)
 	if !on.pass {
-		l.tried(key, items, outcomes)
-		l.observers.emit(callJudged{e, l.flow.Learn(ended, outcomes, e.at)})
+		s.tried(key, items, outcomes)
+		s.observers.emit(callJudged{e, s.flow.Learn(ended, outcomes, e.at)})
 	}
 	return outcomes
 }
@@ -62,23 +71,23 @@ func failed(o *exporter.Outcome) bool {
 }
 
 // tried tells the queue for whom a call has worked.
-func (l *lane) tried(key string, items []machine.Item, outcomes []exporter.Outcome) {
+func (s *sender) tried(key string, items []machine.Item, outcomes []exporter.Outcome) {
 	for i := range items {
 		// A batch often has runs of one tenant. Only the last of each counts.
 		if i+1 == len(items) || items[i+1].TenantKey != items[i].TenantKey {
-			l.queue.Tried(turnOf(key, &items[i]), failed(&outcomes[i]))
+			s.queue.Tried(turnOf(key, &items[i]), failed(&outcomes[i]))
 		}
 	}
 }
 
 // deliverKeyed is deliver, but gives up if the provider hangs for this key while it responds to others.
-func (l *lane) deliverKeyed(ctx context.Context, items []machine.Item, start time.Time) (outcomes []exporter.Outcome, hung bool) {
+func (s *sender) deliverKeyed(ctx context.Context, items []machine.Item, start time.Time) (outcomes []exporter.Outcome, hung bool) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	f := l.flow.CallBegan(start, func() { giveUp(errOvertaken) })
-	outcomes = l.deliver(ctx, items)
+	f := s.flow.CallBegan(start, func() { giveUp(errOvertaken) })
+	outcomes = s.deliver(ctx, items)
 	o := &outcomes[0]
-	l.flow.CallEnded(f, o.Health == exporter.Healthy || o.Health == exporter.Busy, time.Now())
+	s.flow.CallEnded(f, o.Health == exporter.Healthy || o.Health == exporter.Busy, time.Now())
 	hung = context.Cause(ctx) == errOvertaken && o.Kind == exporter.Retry && (o.Health == exporter.NotCalled || o.Health == exporter.Unreachable)
 	if hung {
 		o.Code, o.Detail, o.After = codeTimeout, errOvertaken.Error(), schedule.FirstPause
@@ -91,17 +100,17 @@ func (l *lane) deliverKeyed(ctx context.Context, items []machine.Item, start tim
 
 // deliver calls the exporter. If the exporter panics, or returns too few outcomes, nobody knows whether the items have
 // arrived. They are retried, which is safe within the horizon, since the identifier stays the same.
-func (l *lane) deliver(ctx context.Context, items []machine.Item) (outcomes []exporter.Outcome) {
+func (s *sender) deliver(ctx context.Context, items []machine.Item) (outcomes []exporter.Outcome) {
 	unknown := func(code, detail string) []exporter.Outcome {
 		return slices.Repeat([]exporter.Outcome{{Kind: exporter.Retry, Health: exporter.Unreachable, Code: code, Detail: detail}}, len(items))
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			l.log.Error("the exporter panicked; its items are retried", "panic", p, "stack", string(debug.Stack()))
+			s.log.Error("the exporter panicked; its items are retried", "panic", p, "stack", string(debug.Stack()))
 			outcomes = unknown("exporter_panic", fmt.Sprint(p))
 		}
 	}()
-	outcomes = currentOutcomes(l.export.Deliver(ctx, items))
+	outcomes = currentOutcomes(s.exporter.Deliver(ctx, items))
 	if len(outcomes) != len(items) {
 		return unknown("exporter_answer", fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
 	}
@@ -109,8 +118,8 @@ func (l *lane) deliver(ctx context.Context, items []machine.Item) (outcomes []ex
 		if k := outcomes[i].Kind; k == 0 || k > exporter.Quarantined {
 			outcomes[i] = unknown("exporter_answer", fmt.Sprintf("outcome of kind %d", k))[0]
 		}
-		if o := &outcomes[i]; o.Detail != "" && l.redact != nil {
-			o.Detail = l.redact(o.Detail)
+		if o := &outcomes[i]; o.Detail != "" && s.config.Redact != nil {
+			o.Detail = s.config.Redact(o.Detail)
 		}
 	}
 	return outcomes

@@ -20,26 +20,6 @@ const (
 	queuedMost = 4 * schedule.MaxClaim
 )
 
-// lease limits the time in which claimed items may be sent.
-type lease struct {
-	until time.Time // it holds at least until then
-	probe bool      // the item is a probe of the breaker
-	pass  bool      // Pass has claimed them: all are sent, and the lane learns nothing from it
-	runs            // the items that follow others
-}
-
-// runs are those of one claim. They don't change once a call has begun.
-type runs struct {
-	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
-	stop time.Time               // no run goes on after this
-}
-
-// claimedItem is a claimed item that has a key.
-type claimedItem struct {
-	lease
-	item machine.Item
-}
-
 // keyQueues holds the items that wait for another item with their key, by key.
 type keyQueues struct {
 	mu    sync.Mutex

@@ -24,13 +24,14 @@ import (
 //     sent.
 //   - If an earlier item commits late, or is released, a run may go on beside that item for up to a second.
 
-// runsAllowed returns how far the next claim may reach into its lines. A row that the database refuses would fail the
-// claim of all before it, so there are no runs while there may be one.
-func (l *lane) runsAllowed(now time.Time) machine.Runs {
-	if !l.ordered() || l.limits.Once || l.sifting(now) || l.unclaimed.Wary(now) {
-		return machine.Runs{}
-	}
-	return l.flow.Runs(l.depth, now)
+// runLongest is how long a run may keep its slot. Runs are claimed for a quarter of that, so this ends only those whose
+// calls have become slow. Like every call, those of a run also end before their lease does.
+const runLongest = time.Second
+
+// runs are those of one claim. They don't change once a call has begun.
+type runs struct {
+	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
+	stop time.Time               // no run goes on after this
 }
 
 // firsts returns how many items of a claim follow no other. They come before the rest.
@@ -38,14 +39,14 @@ func firsts(items []machine.Item) int {
 	return sort.Search(len(items), func(i int) bool { return items[i].Follows != 0 })
 }
 
-// link returns the items that follow no other, and the runs that they begin. It hands back what follows an item that
+// linkRuns returns the items that follow no other, and the runs that they begin. It hands back what follows an item that
 // isn't among ready.
-func (l *lane) link(ready []machine.Item, now time.Time) (_ []machine.Item, r runs) {
+func (s *sender) linkRuns(ready []machine.Item, now time.Time) (_ []machine.Item, r runs) {
 	n := firsts(ready)
 	if n == len(ready) {
 		return ready, runs{}
 	}
-	r = runs{next: make(map[int64]*machine.Item, len(ready)-n), stop: now.Add(l.runTime)}
+	r = runs{next: make(map[int64]*machine.Item, len(ready)-n), stop: now.Add(s.runTime)}
 	linked := make(map[int64]*machine.Item, len(ready))
 	var loose []machine.Item
 	for i := range ready {
@@ -58,17 +59,17 @@ func (l *lane) link(ready []machine.Item, now time.Time) (_ []machine.Item, r ru
 		}
 		linked[it.ID] = it
 	}
-	l.handBackBehind(loose, "an item before it in its line can't be sent now")
+	s.handBackBehind(loose, "an item before it in its line can't be sent now")
 	return ready[:n], r
 }
 
-// deepen returns the batch of a call: items, and as many of those that follow them as the exporter keeps in order.
-func (l *lane) deepen(items []machine.Item, r runs) []machine.Item {
+// withFollowers returns the batch of a call: items, and as many of those that follow them as the exporter keeps in order.
+func (s *sender) withFollowers(items []machine.Item, r runs) []machine.Item {
 	if r.next == nil {
 		return items
 	}
 	items = items[:len(items):len(items)]
-	for i := 0; i < len(items) && len(items) < l.depth; i++ {
+	for i := 0; i < len(items) && len(items) < s.runDepth; i++ {
 		if next := r.next[items[i].ID]; next != nil {
 			items = append(items, *next)
 		}
@@ -76,12 +77,8 @@ func (l *lane) deepen(items []machine.Item, r runs) []machine.Item {
 	return items
 }
 
-// conclude passes the outcomes of a call on to settle, and returns the items that are next in their runs.
-func (l *lane) conclude(items []machine.Item, outcomes []exporter.Outcome, r runs) (next []machine.Item) {
-	if r.next == nil {
-		l.finish(items, outcomes)
-		return nil
-	}
+// concludeRuns is conclude for a claim that has runs.
+func (s *sender) concludeRuns(items []machine.Item, outcomes []exporter.Outcome, r runs) (next []machine.Item) {
 	unbroken := make(map[int64]bool, len(items)) // it is accepted, like all before it
 	for i := range items {
 		before, together := unbroken[items[i].Follows]
@@ -91,8 +88,8 @@ func (l *lane) conclude(items []machine.Item, outcomes []exporter.Outcome, r run
 		unbroken[items[i].ID] = outcomes[i].Kind == exporter.Accepted && (before || !together)
 	}
 	now := time.Now()
-	paused, _ := l.flow.Paused(now)
-	yields := paused != "" || l.stopping.Load() || now.After(r.stop)
+	paused, _ := s.flow.Paused(now)
+	yields := paused != "" || s.stopping.Load() || now.After(r.stop)
 	var broken, cut []machine.Item
 	for i := range items {
 		follower := r.next[items[i].ID]
@@ -109,9 +106,9 @@ func (l *lane) conclude(items []machine.Item, outcomes []exporter.Outcome, r run
 			next = append(next, *follower)
 		}
 	}
-	l.finish(items, outcomes)
-	l.handBackBehind(broken, whyBroken)
-	l.handBackBehind(cut, "its run has had its time, or the lane is paused or stopping")
+	s.finish(items, outcomes)
+	s.handBackBehind(broken, whyBroken)
+	s.handBackBehind(cut, "its run has had its time, or the lane is paused or stopping")
 	return next
 }
 
@@ -138,7 +135,7 @@ func (r runs) appendBehind(items []machine.Item, it *machine.Item) []machine.Ite
 }
 
 // handBackBehind undoes the claims of items whose turn in their runs hasn't come.
-func (l *lane) handBackBehind(items []machine.Item, why string) {
+func (s *sender) handBackBehind(items []machine.Item, why string) {
 	if len(items) == 0 {
 		return
 	}
@@ -147,5 +144,5 @@ func (l *lane) handBackBehind(items []machine.Item, why string) {
 		// The next claim finds again what another copy of the database may have attempted.
 		items[i].FirstAttempt, outcomes[i] = items[i].Untried, handedBack(0, why)
 	}
-	l.finish(items, outcomes)
+	s.finish(items, outcomes)
 }

@@ -15,43 +15,44 @@ import (
 // settle would wait.
 const lockedHistoryPause = time.Minute
 
-// timed notes how long the call for the items took.
-func timed(items []machine.Item, took time.Duration) {
-	for i := range items {
-		items[i].Took = took
-	}
+// attemptLog is how a settler records attempts in weir.attempts.
+type attemptLog struct {
+	keeps   machine.History
+	failing bool      // the relay's log has said so
+	resumes time.Time // when to try again, if the table was locked
 }
 
 // records reports whether the outcome gets a row. To hand an item back is no attempt.
-func (h *history) records(s *settlement) bool {
+func (a *attemptLog) records(s *settlement) bool {
 	switch {
-	case h.keeps == machine.NoAttempts:
+	case a.keeps == machine.NoAttempts:
 		return false
 	case s.outcome.Kind == exporter.Accepted:
-		return h.keeps == machine.AllAttempts || !s.item.FirstAttempt
+		return a.keeps == machine.AllAttempts || !s.item.FirstAttempt
 	}
 	return s.outcome.Code != codeHandedBack
 }
 
-// note records the attempts of a batch. If that fails, the items are settled all the same.
-func (l *lane) note(ctx context.Context, store *machine.Store, batch []settlement) {
+// recordAttempts records the attempts of a batch. If that fails, the items are settled all the same.
+func (s *settler) recordAttempts(ctx context.Context, store *machine.Store, batch []settlement) {
 	var attempts []machine.Attempt
 	for i := range batch {
-		if l.history.records(&batch[i]) {
-			attempts = append(attempts, batch[i].attempt(l.owner))
+		if s.attempts.records(&batch[i]) {
+			attempts = append(attempts, batch[i].attempt(s.config.Owner))
 		}
 	}
-	if len(attempts) == 0 || time.Now().Before(l.history.resumes) {
+	if len(attempts) == 0 || time.Now().Before(s.attempts.resumes) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
-	err := store.Note(ctx, l.name, attempts)
-	if err != nil && !l.history.failing {
-		l.log.Warn("attempts not recorded", "error", err, "hint", "items are delivered all the same, but weir show may lack attempts; run weir doctor")
+	err := store.Note(ctx, s.name, attempts)
+	if err != nil && !s.attempts.failing {
+		s.log.Warn("attempts not recorded", "error", err, "hint", "items are delivered all the same, but weir show may lack attempts; run weir doctor")
 	}
-	if l.history.failing = err != nil; machine.IsLocked(err) {
-		l.history.resumes = time.Now().Add(lockedHistoryPause)
+	s.attempts.failing = err != nil
+	if machine.IsLocked(err) {
+		s.attempts.resumes = time.Now().Add(lockedHistoryPause)
 	}
 }
 

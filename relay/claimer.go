@@ -1,0 +1,322 @@
+package relay
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/timeout"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// claimer is the first part of a lane. It waits until the lane may send, claims items that are due, and passes them to
+// the sender. This file has the usual way, by the ids of wakes. The files beside it have sweeps, turns among keys, and
+// rows that the database refuses.
+//
+// One goroutine runs a claimer, and no other touches its own fields.
+type claimer struct {
+	*laneShared
+	sender  *sender  // gets the claimed items, and knows which keys are in flight
+	settler *settler // is only asked whether it has room
+
+	lastSource claimSource // of the latest ordinary claim
+	sieving    claimSieving
+}
+
+func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
+	return &claimer{laneShared: shared, sender: sender, settler: settler}
+}
+
+// claimed is the result of a claim, on its way to the sender.
+type claimed struct {
+	lease
+	items  []machine.Item
+	commit map[int64]time.Time // when woken items committed, by the server's clock
+	more   bool                // there may be more to do at once
+
+	woken int // how many of the items wakes have found
+	swept int // how many of them sweeps have found
+}
+
+// run claims and sends items until ctx ends. Claims and calls use the context sending, which lasts longer.
+func (c *claimer) run(ctx, sending context.Context) {
+	failures := 0
+	for {
+		store := c.awaitPermission(ctx)
+		if store == nil {
+			return
+		}
+		var err error
+		if room := c.room(time.Now()); room.Items == 0 {
+			err = c.awaitRoom(ctx, sending, store, room)
+		} else {
+			var step claimStep
+			step, err = c.claimAndSend(sending, store, room)
+			if err == nil {
+				failures = 0
+				c.afterClaim(ctx, step)
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			failures++
+			c.afterFailure(ctx, failures, err)
+		}
+	}
+}
+
+// awaitPermission waits until nothing in the relay or its database forbids claims, and returns the store with which to
+// claim. It returns nil if ctx ends first. A pause for the destination's sake is decided by room.
+func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
+	for ctx.Err() == nil {
+		store := c.withHorizon(c.home.Wait(ctx))
+		if store == nil {
+			return nil
+		}
+		// While another relay sends in this lane, the lane isn't stuck.
+		if c.peers != nil && !c.peers.Await(ctx, c.name, c.progress.advance) {
+			return nil
+		}
+		if !c.trouble.fails("", StepCommit) {
+			return store
+		}
+		wait(ctx, time.Second) // a claim would count as an attempt, but never return its items
+	}
+	return nil
+}
+
+// room returns how many items may be claimed at now: none while too many outcomes wait, and otherwise what the limits,
+// the rate and the breaker allow.
+func (c *claimer) room(now time.Time) schedule.Permit {
+	if c.settler.full() || c.settler.keepsTooMany() {
+		return schedule.Permit{}
+	}
+	return c.flow.Room(now)
+}
+
+// claimStep says what one call of claimAndSend has done.
+type claimStep struct {
+	items    int           // how many it has claimed
+	more     bool          // there may be more to do at once
+	deferred time.Duration // the longest delay of items that went back only to wait for their key's turn
+}
+
+// claimAndSend claims as many items as room allows, and passes them to the sender.
+func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (claimStep, error) {
+	var got claimed
+	var err error
+	switch part := c.nextPart(room.Items); {
+	case part != nil:
+		got, err = c.claimPart(ctx, store, part)
+	case room.Probe:
+		got, err = c.claimProbe(ctx, store)
+	default:
+		got, err = c.claim(ctx, store, room.Items)
+	}
+	got.probe = room.Probe
+	if len(got.items) > 0 {
+		c.progress.claimed.set(time.Now())
+		c.sieving.claimed(got.items)
+	} else if room.Probe {
+		c.flow.CancelProbe()
+	}
+	c.queue.claimedAhead.add(&got, c.queue.Queue)
+	_, sifting := c.refused.unclaimed.Size()
+	step := claimStep{items: len(got.items), more: got.more || sifting}
+	step.deferred = c.sender.send(ctx, got)
+	return step, err
+}
+
+// claim claims up to n items, either by wakes or by a page of a sweep.
+func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claimed, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
+	defer cancel()
+	if woken, _, _ := c.queue.Depth(); woken > 0 || c.queue.Waits() || c.queue.SweepCursor() > 0 { // it isn't just a poll
+		ctx = connect.Patient(ctx, false)
+	}
+	now := time.Now()
+	sweepDue := c.queue.SweepDue(now)
+	if c.keysTakeTurns(n, sweepDue, now) {
+		return c.claimInTurn(ctx, store, n, sweepDue)
+	}
+	if c.nextSource(true, sweepDue) == fromWakes {
+		if wakes := c.queue.Take(n, now); len(wakes) > 0 {
+			c.lastSource = fromWakes
+			return c.claimWoken(ctx, store, wakes)
+		}
+	}
+	c.lastSource = fromSweep
+	if !sweepDue {
+		return claimed{}, nil
+	}
+	return c.claimPage(ctx, store, n)
+}
+
+// claimSource is how a claim finds its items.
+type claimSource int
+
+const (
+	fromSweep claimSource = iota
+	fromWakes
+)
+
+// nextSource returns where to look for items next. If there is work for both sources, they alternate.
+func (c *claimer) nextSource(hasWakes, sweepDue bool) claimSource {
+	switch {
+	case !sweepDue:
+		return fromWakes
+	case hasWakes && c.lastSource == fromSweep:
+		return fromWakes
+	}
+	return fromSweep
+}
+
+// claimWoken claims those of the woken items that are due. A wake decides nothing.
+func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []schedule.Wake) (claimed, error) {
+	wakes = slices.DeleteFunc(wakes, func(w schedule.Wake) bool { return c.refused.holds(w.ID) })
+	got, missing, err := c.take(wakes, func(ids []int64) (items []machine.Item, err error) {
+		wary := c.refused.unclaimed.Wary(time.Now())
+		err = c.hangs.run(ctx, store, wary, func(ctx context.Context, s *machine.Store) (err error) {
+			items, err = s.Claim(ctx, c.claimantWithRuns(), ids)
+			return err
+		})
+		return items, err
+	})
+	switch {
+	case err == nil:
+		if !c.ordered() { // there most of them wait for another item
+			c.observers.emit(wakesMissed(c.queue.Again(missing, time.Now())))
+		}
+		return got, c.lookUp(ctx, missing, true)
+	case c.rowsAreAtFault(ctx, store):
+		c.home.Suspect() // the connection may have been lost
+		c.refused.unclaimed.Add(slices.Collect(maps.Values(missing)), time.Now())
+		return got, nil
+	}
+	return claimed{}, err
+}
+
+// take calls claim with the ids of wakes, and returns its items and the wakes that it has missed.
+func (c *claimer) take(wakes []schedule.Wake, claim func(ids []int64) ([]machine.Item, error)) (claimed, map[int64]schedule.Wake, error) {
+	got := claimed{lease: c.newLease(), more: true, commit: make(map[int64]time.Time, len(wakes))}
+	missing := make(map[int64]schedule.Wake, len(wakes))
+	ids := make([]int64, len(wakes))
+	for i, w := range wakes {
+		ids[i] = w.ID
+		missing[w.ID] = w
+		got.commit[w.ID] = w.Commit
+	}
+	items, err := claim(ids)
+	if err != nil {
+		return got, missing, err
+	}
+	got.items = items
+	for i := range items {
+		if missing[items[i].ID].Swept {
+			got.swept++
+		}
+		delete(missing, items[i].ID)
+		delete(c.sieving.skippedSince, items[i].ID)
+	}
+	got.woken = len(items) - got.swept
+	return got, missing, nil
+}
+
+// lookUp reads the status of items that are missing from a result, and puts them back into the queue if they are still
+// open. skipped reports that the result was an ordinary claim's.
+func (c *claimer) lookUp(ctx context.Context, missing map[int64]schedule.Wake, skipped bool) error {
+	if len(missing) == 0 {
+		return nil
+	}
+	c.queue.LookupBegan()
+	defer c.queue.LookedUp()
+	found, err := c.store.Lookup(ctx, c.claimant(), slices.Collect(maps.Keys(missing)))
+	if err != nil {
+		return err
+	}
+	c.sweepAgainBehind(len(found))
+	if skipped {
+		found = c.siftSkipped(missing, found, time.Now())
+	}
+	hidden, due := c.queue.Missed(missing, found, time.Now())
+	if due > 0 {
+		c.home.Suspect()
+	}
+	c.observers.emit(wakesMissed(hidden + due))
+	return nil
+}
+
+// claimantWithRuns is claimant for a claim that may take runs. A row that the database refuses would fail the claim of
+// all before it, so there are no runs while there may be one.
+func (c *claimer) claimantWithRuns() machine.Claimer {
+	claimant := c.claimant()
+	now := time.Now()
+	if c.ordered() && !c.limits.Once && !c.mustNameItems(now) && !c.refused.unclaimed.Wary(now) {
+		claimant.Runs = c.flow.Runs(c.sender.runDepth, now)
+	}
+	return claimant
+}
+
+// newLease returns a lease that begins now.
+func (c *claimer) newLease() lease {
+	now := time.Now()
+	return lease{began: now, until: now.Add(c.store.Policy().Lease)}
+}
+
+// afterClaim reports that claims work, or waits for the next wake if there is nothing more to do.
+func (c *claimer) afterClaim(ctx context.Context, step claimStep) {
+	c.progress.advance()
+	if !step.more {
+		c.awaitWork(ctx, c.refused.unclaimed.Before(c.queue.Next(time.Now())))
+		return
+	}
+	if c.lastSource == fromSweep {
+		c.trouble.works(c.log, c.name, StepSweep)
+	}
+	if !c.sieving.newestIsRefused { // a sweep finds the items of a failed claim too
+		c.trouble.works(c.log, c.name, StepClaim)
+	}
+}
+
+// afterFailure reports a failed claim, and waits before the next one.
+func (c *claimer) afterFailure(ctx context.Context, failures int, err error) {
+	c.flow.ClaimFailed()
+	// The claim's wakes are lost, and the server may be another one now.
+	c.queue.RequestSweep()
+	c.home.Suspect()
+	step := StepSweep
+	if c.lastSource == fromWakes {
+		step = StepClaim
+	}
+	c.trouble.failed(c.log, c.name, step, "items were not claimed", err)
+	wait(ctx, machine.Jitter(min(100*time.Millisecond<<min(failures, 6), 5*time.Second)))
+}
+
+// awaitRoom waits until the lane may be able to claim again. While calls fail or hang, it sorts due items first.
+func (c *claimer) awaitRoom(ctx, sending context.Context, store *machine.Store, room schedule.Permit) error {
+	if c.looksAhead(time.Now()) {
+		if more, err := c.lookAhead(sending, store); more || err != nil {
+			return err
+		}
+	}
+	began := time.Now()
+	await(ctx, room.Again, nil, c.flow.Freed)
+	if room.Rated {
+		c.observers.emit(rateWaited(time.Since(began)))
+	}
+	return nil
+}
+
+// awaitWork waits for a wake, or until a time. Items that wait for the turn of their key wait for room too.
+func (c *claimer) awaitWork(ctx context.Context, until time.Time) {
+	if !c.queue.Waits() {
+		await(ctx, until, c.queue.Signal, nil)
+		return
+	}
+	if soon := time.Now().Add(schedule.ProbeEvery); soon.Before(until) {
+		until = soon // nothing signals the end of an isolated key's pause
+	}
+	await(ctx, until, c.queue.Signal, c.flow.Freed)
+}

@@ -1,0 +1,123 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/sieve"
+	"github.com/weir-relay/weir/relay/internal/timeout"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// This file decides when the items of a claim belong in the sieve (see refusedRows), and claims them from there.
+
+// claimSieving is what a claimer remembers about rows that the database may refuse.
+type claimSieving struct {
+	skippedSince    map[int64]time.Time // when a claim first skipped an item that was due
+	sweepFailed     time.Time           // when a sweep last failed for its rows
+	lastWasPart     bool                // the latest claim was of a part of the sieve
+	newestClaimed   int64               // the highest id so far
+	newestIsRefused bool                // the claim of an item with a higher id is refused
+}
+
+// claimed records a claim that has returned items.
+func (s *claimSieving) claimed(items []machine.Item) {
+	s.newestClaimed = max(s.newestClaimed, items[len(items)-1].ID)
+	s.newestIsRefused = false
+}
+
+// mustNameItems reports whether claims have to name their items, so as to leave out those that are refused.
+func (c *claimer) mustNameItems(now time.Time) bool {
+	return c.refused.any() || now.Sub(c.sieving.sweepFailed) < sieve.WaryFor
+}
+
+// rowsAreAtFault reports whether a claim that has failed works for no rows.
+func (c *claimer) rowsAreAtFault(ctx context.Context, store *machine.Store) bool {
+	if ctx.Err() != nil { // perhaps a row hangs, and the statement couldn't be cancelled
+		c.sieving.sweepFailed = time.Now()
+		c.refused.unclaimed.Beware(c.sieving.sweepFailed)
+		return false
+	}
+	_, err := store.Claim(ctx, c.claimant(), []int64{})
+	return err == nil
+}
+
+// skippedFor is how long claims may skip an item that is due before it goes into the sieve.
+const skippedFor = time.Second
+
+// siftSkipped moves the items that claims keep skipping from missing to the sieve. found has their status.
+func (c *claimer) siftSkipped(missing map[int64]schedule.Wake, found []machine.ItemStatus, now time.Time) []machine.ItemStatus {
+	if c.sieving.skippedSince == nil || len(c.sieving.skippedSince) > 2*schedule.QueueBound {
+		c.sieving.skippedSince = map[int64]time.Time{}
+	}
+	skippedSince := c.sieving.skippedSince
+	var wakes []schedule.Wake
+	found = slices.DeleteFunc(found, func(s machine.ItemStatus) bool {
+		first, known := skippedSince[s.ID]
+		switch {
+		case !s.State.Open() || s.Behind || s.DueIn > 0:
+		case !known:
+			skippedSince[s.ID] = now
+		case now.Sub(first) >= skippedFor:
+			wakes = append(wakes, missing[s.ID])
+			delete(missing, s.ID)
+			delete(skippedSince, s.ID)
+			return true
+		}
+		return false
+	})
+	c.refused.unclaimed.Add(wakes, now)
+	return found
+}
+
+// nextPart returns the part of the sieve to claim now, of at most n items, or nil. Parts and ordinary claims alternate.
+func (c *claimer) nextPart(n int) *sieve.Part[schedule.Wake] {
+	var part *sieve.Part[schedule.Wake]
+	if !c.sieving.lastWasPart {
+		part = c.refused.unclaimed.Next(n, time.Now())
+	}
+	c.sieving.lastWasPart = part != nil
+	return part
+}
+
+// claimPart claims a part of the sieve.
+func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sieve.Part[schedule.Wake]) (claimed, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
+	defer cancel()
+	began := time.Now()
+	got, missing, failure := c.take(part.Rows, func(ids []int64) (items []machine.Item, err error) {
+		err = store.Try(ctx, part.Patience(), func(s *machine.Store) (err error) {
+			items, err = s.Claim(ctx, c.claimant(), ids)
+			return err
+		})
+		return items, err
+	})
+	if failure == nil {
+		failure = machine.ErrUnchanged
+	}
+	var left []schedule.Wake
+	err := c.readDue(ctx, store, missing, func(_ *machine.Item, w schedule.Wake) { left = append(left, w) })
+	if err != nil { // the sweep after a failed claim finds them
+		left = nil
+	}
+	unclaimed := c.refused.unclaimed
+	unclaimed.Tried(part, left, machine.Wrap("it can't be sent", failure), began, time.Now())
+	if c.peers != nil && unclaimed.Explain(ctx, c.config.Pool, time.Now()) {
+		c.reportRefused()
+	}
+	if err != nil {
+		return got, err
+	}
+	failedAgain := len(left) > 0 && part.Tries > 1 && !errors.Is(failure, machine.ErrUnchanged)
+	switch {
+	case failedAgain && left[0].ID > c.sieving.newestClaimed: // nothing shows that the claim of any other item would work
+		c.sieving.newestIsRefused = true
+		c.trouble.failed(c.log, c.name, StepClaim, "items were not claimed", failure)
+	case unclaimed.Story() == nil:
+		c.sieving.newestIsRefused = false
+	}
+	return got, c.lookUp(ctx, missing, false)
+}

@@ -1,0 +1,97 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// PassResult has the numbers of items that Pass or Drain has handled. An item counts once for each claim.
+type PassResult struct {
+	Claimed     int
+	Accepted    int
+	Retried     int // due again later
+	Uncertain   int
+	Rejected    int
+	Quarantined int
+	Stale       int // claimed again or settled by somebody else meanwhile
+}
+
+func (p *PassResult) add(o PassResult) {
+	p.Claimed += o.Claimed
+	p.Accepted += o.Accepted
+	p.Retried += o.Retried
+	p.Uncertain += o.Uncertain
+	p.Rejected += o.Rejected
+	p.Quarantined += o.Quarantined
+	p.Stale += o.Stale
+}
+
+// Pass claims up to limit items of a lane, sends them once, and returns when all outcomes are written. It needs neither
+// Run nor a stream, so tests and programs that embed weir can deliver step by step. Don't call it while Run is running.
+// It hands old items back (see machine.Age); the next call has the provider's sums clear them first.
+func (r *Relay) Pass(ctx context.Context, lane string, limit int) (PassResult, error) {
+	for _, l := range r.lanes {
+		if l.name == lane {
+			return l.pass(ctx, limit)
+		}
+	}
+	return PassResult{}, fmt.Errorf("relay: there is no lane %q", lane)
+}
+
+func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
+	l.passing.Lock()
+	defer l.passing.Unlock()
+	n := min(limit, l.limits.Concurrency*l.limits.Batch, schedule.MaxClaim)
+	if n <= 0 {
+		return PassResult{}, fmt.Errorf("relay: pass: the limit is %d: it must be above zero", limit)
+	}
+	store, err := l.home.Now(ctx)
+	if err != nil {
+		return PassResult{}, err
+	}
+	store = l.withHorizon(store)
+	me, err := l.peers.Glance(ctx)
+	if err != nil {
+		return PassResult{}, err
+	}
+	if why := me.Lanes[l.name].Aside; why != "" {
+		return PassResult{}, fmt.Errorf("relay: lane %s: %s", l.name, why)
+	}
+	if _, err := l.sender.old.ClearNow(ctx); err != nil {
+		l.log.Warn("old items not cleared", "error", err)
+	}
+	c := claimed{lease: l.claimer.newLease()}
+	c.pass = true
+	if c.items, err = store.SweepApart(ctx, l.claimant(), n); err != nil {
+		return PassResult{}, err
+	}
+	l.sender.send(ctx, c)
+	// The items may have been sent, so their outcomes are written even if ctx has ended.
+	ctx = context.WithoutCancel(ctx)
+	l.sender.awaitIdle(ctx)
+	ctx, cancel := context.WithTimeout(ctx, l.store.Policy().Lease)
+	defer cancel()
+	noMoreOutcomes := make(chan struct{})
+	close(noMoreOutcomes)
+	return passResult(len(c.items), l.settler.run(ctx, noMoreOutcomes, true))
+}
+
+// passResult returns what became of so many claimed items.
+func passResult(claimed int, tally settleTally) (PassResult, error) {
+	p := PassResult{
+		Claimed:     claimed,
+		Accepted:    tally.written[machine.Accepted],
+		Retried:     tally.written[machine.Pending],
+		Uncertain:   tally.written[machine.Uncertain],
+		Rejected:    tally.written[machine.Rejected],
+		Quarantined: tally.written[machine.Quarantined],
+	}
+	if tally.givenUp > 0 {
+		return p, &UnsettledError{Items: int64(tally.givenUp)}
+	}
+	p.Stale = p.Claimed - p.Accepted - p.Retried - p.Uncertain - p.Rejected - p.Quarantined
+	return p, nil
+}

@@ -1,0 +1,55 @@
+package relay
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/weir-relay/weir/relay/internal/sieve"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// refusedRows keeps rows that the database refuses from stopping a lane. The rows of a claim or settle that has failed go
+// into a sieve, and no ordinary claim takes an item that is in one. It is safe for concurrent use.
+//
+// The cause may be a constraint, a trigger or a lock. A statement that hangs for 3 to 5 seconds counts as failed. Only
+// this item waits, and weir doctor names it with the cause. The relay keeps a refused outcome in memory and renews the
+// item's lease. If it stops, the item is sent once more with the same identifier. With unwrittenMost refused outcomes,
+// the lane stops claiming.
+type refusedRows struct {
+	unclaimed *sieve.Sieve[schedule.Wake] // items whose claims have failed; the claimer works it
+	unwritten *sieve.Sieve[settlement]    // outcomes whose settles have failed; the settler works it
+	reporting sync.Mutex                  // held by reportRefused
+}
+
+func newRefusedRows() *refusedRows {
+	return &refusedRows{
+		unclaimed: sieve.New(func(w schedule.Wake) int64 { return w.ID }),
+		unwritten: sieve.New(func(s settlement) int64 { return s.item.ID }),
+	}
+}
+
+// holds reports whether an item is in one of the sieves.
+func (r *refusedRows) holds(id int64) bool { return r.unclaimed.Holds(id) || r.unwritten.Holds(id) }
+
+// any reports whether a sieve has items.
+func (r *refusedRows) any() bool {
+	unclaimed, _ := r.unclaimed.Size()
+	unwritten, _ := r.unwritten.Size()
+	return unclaimed+unwritten > 0
+}
+
+// reportRefused reports the rows that the database refuses: as a trouble, and to weir.relays, where weir doctor reads it.
+func (l *laneShared) reportRefused() {
+	l.refused.reporting.Lock()
+	defer l.refused.reporting.Unlock()
+	before := l.trouble.fails(l.name, StepRow)
+	err := errors.Join(l.refused.unwritten.Story(), l.refused.unclaimed.Story())
+	if err != nil {
+		l.trouble.failed(l.log, l.name, StepRow, "the database refuses to change some items", err)
+	} else {
+		l.trouble.works(l.log, l.name, StepRow)
+	}
+	if before != (err != nil) {
+		l.peers.Hurry()
+	}
+}

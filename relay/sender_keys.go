@@ -1,0 +1,144 @@
+package relay
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Some providers take one call at a time for each key, such as a customer. This file sends the items of a key one after
+// the other.
+
+// keyed reports whether the exporter gives items keys.
+func (s *sender) keyed() bool { return s.key != nil }
+
+// keyOf returns the exporter's key of an item. If the exporter panics, it returns "", and sending the item will show
+// the panic.
+func (s *sender) keyOf(it *machine.Item) (key string) {
+	if !s.keyed() {
+		return ""
+	}
+	defer func() {
+		if recover() != nil {
+			key = ""
+		}
+	}()
+	return s.key(it)
+}
+
+// claimedItem is a single item and its lease.
+type claimedItem struct {
+	lease
+	item machine.Item
+}
+
+// keyedItem is an item whose turn it is, and its key.
+type keyedItem struct {
+	key string
+	claimedItem
+}
+
+// sendByKey sends each item, unless another one with its key is in flight. Then it waits for that one, or is handed back.
+// sendByKey returns the longest delay of those that went back to wait for their turn.
+func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease) (deferred time.Duration) {
+	for _, it := range items {
+		h := claimedItem{lease: on, item: it}
+		key, first, delay := s.lineUp(ctx, h)
+		deferred = max(deferred, delay)
+		if first {
+			s.flow.TakeSlot()
+			crash.Go(func() { s.sendKey(ctx, keyedItem{key: key, claimedItem: h}) })
+		}
+	}
+	return deferred
+}
+
+// lineUp reports whether the caller is to send an item. If not, it waits for another with its key, or was handed back.
+// deferred is its delay if it went back since its key's queue is full.
+func (s *sender) lineUp(ctx context.Context, h claimedItem) (key string, first bool, deferred time.Duration) {
+	key = s.keyOf(&h.item)
+	if !s.admits(key, &h) {
+		return key, false, 0
+	}
+	first = true
+	if key != "" {
+		first, deferred = s.keys.join(key, h, s.flow.Usual())
+	}
+	if deferred == 0 {
+		s.awaitToken(ctx)
+		return key, first, 0
+	}
+	if h.item.Follows != 0 {
+		deferred = 0 // its next claim finds its delay
+	}
+	s.handBack(h, deferred, "others with its key are in flight")
+	return key, false, deferred
+}
+
+// sendKey sends an item, and one after the other those that get their turn by that: the next of its key, and the next
+// of its run. They use only one slot, so a busy key leaves the others to other keys. After a failure, or if the lane is
+// paused, the waiting items are handed back.
+func (s *sender) sendKey(ctx context.Context, first keyedItem) {
+	defer s.flow.FreeSlot()
+	for turns := append(make([]keyedItem, 0, 2), first); len(turns) > 0; turns = slices.Delete(turns, 0, 1) {
+		sent := turns[0]
+		began := time.Now()
+		items := []machine.Item{sent.item}
+		outcomes := s.call(ctx, sent.key, items, sent.lease)
+		followers := s.conclude(items, outcomes, sent.runs)
+		if sent.key != "" {
+			paused, _ := s.flow.Paused(time.Now())
+			yields := !sent.pass && (paused != "" || failed(&outcomes[0]))
+			if next, more := s.nextOfKey(sent.key, time.Since(began), yields); more {
+				turns = append(turns, keyedItem{key: sent.key, claimedItem: next})
+			}
+		}
+		for _, it := range followers {
+			h := claimedItem{lease: sent.lease, item: it}
+			if key, first, _ := s.lineUp(ctx, h); first {
+				turns = append(turns, keyedItem{key: key, claimedItem: h})
+			}
+		}
+	}
+}
+
+// nextOfKey returns the next item of a key that may be sent, after a call that took so long. If the key yields, it hands
+// back all that wait.
+func (s *sender) nextOfKey(key string, took time.Duration, yields bool) (_ claimedItem, more bool) {
+	for {
+		next, more := s.keys.next(key, took)
+		switch {
+		case !more:
+			return claimedItem{}, false
+		case yields:
+			s.handBack(next, 0, "the call before it has failed, or the lane is paused")
+		case s.admits(key, &next):
+			return next, true
+		}
+	}
+}
+
+// admits reports whether an item of key may be sent now. If the provider fails for the key, it hands the item back.
+func (s *sender) admits(key string, h *claimedItem) bool {
+	if h.pass {
+		return true
+	}
+	admit := s.flow.Admit
+	if h.probe {
+		admit = s.flow.Asked
+	}
+	delay := admit(key, time.Now())
+	if delay > 0 {
+		s.handBack(*h, delay, "the provider fails for its key")
+	}
+	return delay == 0
+}
+
+// handBack undoes the claim of an item that wasn't sent, and of the rest of its run.
+func (s *sender) handBack(h claimedItem, delay time.Duration, why string) {
+	s.finishUnsent(h.item, h.probe, handedBack(delay, why))
+	s.handBackBehind(h.appendBehind(nil, &h.item), why)
+}

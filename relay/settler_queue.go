@@ -1,0 +1,85 @@
+package relay
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+)
+
+// settleBound is the largest number of items in one settle.
+const settleBound = 1000
+
+// settleEnough is the number of items that are worth a settle.
+const settleEnough = 64
+
+// settleQueue has the outcomes that wait to be written. Those that arrive during a settle form the next one.
+type settleQueue struct {
+	added chan struct{} // has a token if outcomes were added, unless they may linger
+
+	mu      sync.Mutex
+	waiting []settlement
+	taken   []settlement // the memory of what take returned last, to use again
+	writing int          // outcomes that are being written
+	since   time.Time    // when that began; zero if there are none
+	urgent  bool         // an outcome that waits isn't accepted, or there are enough
+	quiet   bool         // from linger until take: only what is urgent wakes the writer
+}
+
+// add adds outcomes. It never waits.
+func (q *settleQueue) add(items []machine.Item, outcomes []exporter.Outcome) {
+	q.mu.Lock()
+	for i := range items {
+		q.waiting = append(q.waiting, settlement{items[i], outcomes[i]})
+		q.waiting[len(q.waiting)-1].item.Payload = nil
+		q.urgent = q.urgent || outcomes[i].Kind != exporter.Accepted || len(q.waiting) >= settleEnough
+	}
+	quiet := q.quiet && !q.urgent
+	q.mu.Unlock()
+	if quiet {
+		return
+	}
+	select {
+	case q.added <- struct{}{}:
+	default:
+	}
+}
+
+// linger reports whether nothing is urgent. The caller must call take before it waits for any other outcome.
+func (q *settleQueue) linger() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.quiet = true
+	return !q.urgent
+}
+
+// take removes and returns the outcomes to write next. It overwrites those that it returned before.
+func (q *settleQueue) take() []settlement {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := min(len(q.waiting), settleBound)
+	clear(q.taken)
+	batch, rest := q.waiting[:n:n], append(q.taken[:0], q.waiting[n:]...)
+	q.taken, q.waiting = q.waiting, rest
+	q.writing, q.since = n, time.Time{}
+	q.urgent, q.quiet = len(rest) > 0, false
+	if n > 0 {
+		q.since = time.Now()
+	}
+	return batch
+}
+
+// depth returns how many outcomes aren't written yet.
+func (q *settleQueue) depth() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiting) + q.writing
+}
+
+// writingSince returns when the current settle began, or the zero time if there is none.
+func (q *settleQueue) writingSince() time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.since
+}

@@ -1,0 +1,93 @@
+package relay
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/sieve"
+	"github.com/weir-relay/weir/relay/internal/timeout"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// This file writes the outcomes that are in the sieve (see refusedRows).
+
+// unwrittenMost is how many outcomes the database may refuse before the lane stops: it keeps them in memory.
+const unwrittenMost = 50_000
+
+// keepsTooMany reports whether the database refuses so many outcomes that the lane may claim no more.
+func (s *settler) keepsTooMany() bool {
+	unwritten, _ := s.refused.unwritten.Size()
+	return unwritten >= unwrittenMost
+}
+
+// writeNextPart settles a part of the sieve, and reports whether one was due.
+func (s *settler) writeNextPart(ctx context.Context) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	unwritten := s.refused.unwritten
+	part := unwritten.Next(settleBound, time.Now())
+	if part == nil {
+		return false
+	}
+	began := time.Now()
+	store, batch := s.ofThisHistory(part.Rows)
+	left, failure := s.tryPart(ctx, store, batch, part.Patience())
+	unwritten.Tried(part, left, machine.Wrap("its outcome can't be written", failure), began, time.Now())
+	s.observers.emit(settleEnded{batch: part.Rows, waiting: left, began: began})
+	if len(left) < len(part.Rows) {
+		for _, one := range part.Rows {
+			if !unwritten.Holds(one.item.ID) { // claims have dropped its wakes meanwhile
+				s.queue.Wake(schedule.Wake{ID: one.item.ID})
+			}
+		}
+		s.wakeSuccessors(ctx, batch)
+		s.flow.Free()
+	}
+	if len(left) > 0 && len(part.Rows) == 1 && time.Since(part.Renewed) > s.store.Policy().Lease/4 {
+		part.Renewed = time.Now()
+		s.renewLeases(ctx, store, left)
+	}
+	if s.peers != nil && unwritten.Explain(ctx, s.config.Pool, time.Now()) {
+		s.reportRefused()
+	}
+	return true
+}
+
+// tryPart writes a part of the sieve once, and returns the outcomes that still wait, and why.
+func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []settlement, patience machine.Patience) (left []settlement, failure error) {
+	if len(batch) == 0 {
+		return nil, nil
+	}
+	left, failure, err := s.tryWrite(ctx, store, batch, false, func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
+		return store.Try(ctx, patience, func(inTransaction *machine.Store) error { return do(ctx, inTransaction) })
+	})
+	if err != nil {
+		wait(ctx, sieve.FirstPause)
+		return batch, err
+	}
+	return left, failure
+}
+
+// renewLeases keeps the leases of items whose outcomes are refused, so that no relay sends them again.
+func (s *settler) renewLeases(ctx context.Context, store *machine.Store, refused []settlement) {
+	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
+	defer cancel()
+	patience := machine.Patience{Statement: sieve.PartTimeout, Lock: sieve.LockTimeout}
+	// If this is refused too, so is most likely another relay's claim.
+	_ = store.Try(ctx, patience, func(inTransaction *machine.Store) error {
+		return inTransaction.Renew(ctx, claims(refused), s.store.Policy().Lease+2*sieve.LongestPause)
+	})
+}
+
+// giveUpRefused gives up the outcomes that are still in the sieve when the settler ends.
+func (s *settler) giveUpRefused(ctx context.Context) {
+	why := s.refused.unwritten.Refusals(1).Unwrap()
+	if why == nil {
+		why = ctx.Err()
+	}
+	left := s.refused.unwritten.Drain()
+	s.giveUp(len(left), why)
+	s.observers.emit(settleEnded{batch: left, began: time.Now()})
+}
