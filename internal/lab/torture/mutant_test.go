@@ -30,8 +30,8 @@ type edit struct{ file, old, new string }
 // A relay finds an item whose wake is lost in other ways, so a mutant that loses wakes must lack those too.
 var (
 	noLookout      = edit{"relay/lookout.go", "return time.Until(o.step(ctx))", "return time.Hour"}
-	noOverdueSweep = edit{"relay/watch.go", "if !sweeping && (", "if false && !sweeping && ("}
-	noPeersSweep   = edit{"relay/peers.go", "p.alteredAfter(swept) {", "false && p.alteredAfter(swept) {"}
+	noOverdueSweep = edit{"relay/overdue.go", "if !sweeping && (", "if false && !sweeping && ("}
+	noPeersSweep   = edit{"relay/internal/presence/report.go", "p.alteredAfter(swept) {", "false && p.alteredAfter(swept) {"}
 	noRepeatedPass = edit{"relay/schedule/sweep.go", "s.complete = xmin >= s.xidBarrier", "s.complete = true"}
 )
 
@@ -56,7 +56,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "a run goes on after a failure",
-		edits:   []edit{{"relay/runs.go", "outcomes[i].Kind == exporter.Accepted && (before || !together)", "true"}},
+		edits:   []edit{{"relay/sender_runs.go", "outcomes[i].Kind == exporter.Accepted && (before || !together)", "true"}},
 		strikes: []string{"outage"},
 		seeds:   6,
 		notice:  []string{"was sent in the run of"},
@@ -83,7 +83,7 @@ var mutants = []mutant{
 		name: "positions confirmed as soon as they are read, and no sweep at a start",
 		edits: []edit{
 			{"replication/receiver.go", "max(r.confirmed, min(r.positions.Confirmed(), r.received))", "max(r.confirmed, r.received)"},
-			{"relay/waker.go", "		l.streaming.Store(true)\n		l.queue.RequestSweep()\n", "		l.streaming.Store(true)\n"},
+			{"relay/waker.go", "		l.queue.streaming.Store(true)\n		l.queue.RequestSweep()\n", "		l.queue.streaming.Store(true)\n"},
 		},
 		strikes: []string{"kill"},
 		relays:  1,
@@ -92,7 +92,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "no sweep when the stream starts again",
-		edits:   []edit{noLookout, noOverdueSweep, {"relay/waker.go", "		l.streaming.Store(true)\n		l.queue.RequestSweep()\n", "		l.streaming.Store(true)\n"}, {"relay/run.go", "		l.queue.RequestSweep()\n		lanes.Go(", "		lanes.Go("}},
+		edits:   []edit{noLookout, noOverdueSweep, {"relay/waker.go", "		l.queue.streaming.Store(true)\n		l.queue.RequestSweep()\n", "		l.queue.streaming.Store(true)\n"}, {"relay/run.go", "		l.queue.RequestSweep()\n		lanes.Go(", "		lanes.Go("}},
 		strikes: []string{"drop-slot", "lose-slot", "kill", "kill-after-claim"},
 		relays:  1,
 		seeds:   12,
