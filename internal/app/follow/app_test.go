@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -20,7 +21,8 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 type app struct {
 	*testing.T
 	db       *pgtest.DB
-	owner    *connect.Pool
+	owner    *connect.Pool // for what a command does
+	relay    *connect.Pool // for what a relay does
 	session  *pgx.Conn
 	settings Settings
 }
@@ -40,6 +42,7 @@ func newApp(t *testing.T, tables string) *app {
 	t.Parallel()
 	a := &app{T: t, db: pgtest.Migrated(t), settings: Settings{Meters: map[string]count.Meter{}}}
 	a.owner = pgtest.Open(t, a.db.URL(), nil)
+	a.relay = relaytest.Pool(t, a.db)
 	a.session = a.connect()
 	for name := range strings.FieldsSeq("sum count max last unique time_weighted") {
 		a.settings.Meters[name] = count.Meter{Aggregate: name}
@@ -88,7 +91,7 @@ func (a *app) follow(entry string) {
 
 func (a *app) upkeep() {
 	a.Helper()
-	a.must((&Upkeep{DB: a.owner}).Run(a.Context()))
+	a.must((&Upkeep{DB: a.relay}).Run(a.Context()))
 }
 
 // trim leaves the raw usage as usage.keep does: counted, and gone.
@@ -118,7 +121,7 @@ SELECT concat_ws(' ', tenant, nullif(nullif(meter, 'sum'), 'time_weighted'), rou
 func (a *app) bills(want string) {
 	a.Helper()
 	bill, codes, _ := strings.Cut(want, "!")
-	problems, err := a.settings.Problems(a.Context(), a.owner)
+	problems, err := a.settings.Problems(a.Context(), a.relay)
 	a.must(err)
 	var got []string
 	for _, p := range problems {

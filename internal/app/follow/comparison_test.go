@@ -10,12 +10,12 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-func (a *app) comparer() *Comparer { return &Comparer{DB: a.owner, Config: DefaultComparison()} }
+func (a *app) comparer() *Comparer { return &Comparer{DB: a.relay, Config: DefaultComparison()} }
 
 // compare does what weir run --once does.
 func (a *app) compare() {
 	a.Helper()
-	a.must((&Upkeep{DB: a.owner}).Once(a.Context()))
+	a.must((&Upkeep{DB: a.relay}).Once(a.Context()))
 	a.must(a.comparer().Once(a.Context()))
 	a.is(`SELECT failure FROM weir.comparisons WHERE failure IS NOT NULL`, "")
 	a.is(`SELECT key FROM weir.compared_rows UNION ALL SELECT key FROM weir.row_differences`, "")
@@ -41,9 +41,9 @@ func (a *app) decide(reason string, bill bool) {
 // reports checks the cases of all problems, including those of the comparison.
 func (a *app) reports(want string) {
 	a.Helper()
-	waiting, err := a.settings.Problems(a.Context(), a.owner)
+	waiting, err := a.settings.Problems(a.Context(), a.relay)
 	a.must(err)
-	found, err := ComparisonProblems(a.Context(), a.owner, DefaultComparison())
+	found, err := ComparisonProblems(a.Context(), a.relay, DefaultComparison())
 	a.must(err)
 	var got []string
 	for _, p := range slices.Concat(waiting, found) {

@@ -130,7 +130,7 @@ func (m *model) write(r *rand.Rand, base int) string {
 
 func (a *app) cut(source string) {
 	a.Helper()
-	_, err := (&count.Cutter{DB: a.owner, Source: source}).Cut(a.Context())
+	_, err := (&count.Cutter{DB: a.relay, Source: source}).Cut(a.Context())
 	a.must(err)
 }
 
@@ -200,7 +200,7 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 				case 4:
 					a.cut("")
 				case 5, 6:
-					a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
+					a.must((&Upkeep{DB: a.relay}).Run(t.Context()))
 				case 7, 8:
 					a.must(a.comparer().All(t.Context()))
 					a.is(findingsSQL, "")

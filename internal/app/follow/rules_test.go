@@ -466,7 +466,7 @@ func (s script) play(t *testing.T) {
 			entry = cmp.Or(rest, entry)
 			a.follow(entry)
 		case "upkeep":
-			a.must((&Upkeep{DB: a.owner}).Once(t.Context()))
+			a.must((&Upkeep{DB: a.relay}).Once(t.Context()))
 		case "pause":
 			a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min'`)
 			a.upkeep()
@@ -507,7 +507,7 @@ func TestUnrelatedUpdateMakesNoLookup(t *testing.T) {
 
 	a.follow(strings.Replace(lookup, "value: n", `value: "to_jsonb(jobs) ->> chr(110)"`, 1))
 	a.exec(`UPDATE jobs SET n = n + 1`)
-	a.must((&Upkeep{DB: a.owner}).Run(t.Context()))
+	a.must((&Upkeep{DB: a.relay}).Run(t.Context()))
 	a.bills("b 8")
 }
 

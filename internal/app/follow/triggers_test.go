@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -131,6 +132,7 @@ func TestVirtualColumn(t *testing.T) {
 	a := &app{T: t, settings: Settings{Meters: map[string]count.Meter{"sum": {Aggregate: "sum"}}}}
 	a.must(migrations.Up(t.Context(), url))
 	a.owner = pgtest.Open(t, url, nil)
+	a.relay = relaytest.Open(t, url)
 	a.session = a.connectTo(url)
 	a.exec(plain + `ALTER TABLE jobs ADD total int GENERATED ALWAYS AS (n * 10);
 		INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('sum', 'sum', 'test')`)

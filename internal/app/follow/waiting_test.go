@@ -10,7 +10,7 @@ import (
 // waits checks the reason, cause, example row and quantity of all that isn't billed.
 func (a *app) waits(want ...string) {
 	a.Helper()
-	backlogs, err := a.settings.Backlogs(a.Context(), a.owner)
+	backlogs, err := a.settings.Backlogs(a.Context(), a.relay)
 	a.must(err)
 	var got []string
 	for _, b := range backlogs {

@@ -1,6 +1,8 @@
 -- Reads about size more pages of a followed table, the newest first, and reports whether any are left.
 --
 -- EACH CALL NEEDS A SHORT TRANSACTION OF ITS OWN: once an ALTER TABLE waits for a reader, all writers wait too.
+--
+-- The application's lookups may need a hash join or a GIN index, which a relay's connection doesn't allow by itself.
 CREATE OR REPLACE FUNCTION weir.continue_comparison(pass_id uuid, size integer)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -11,6 +13,11 @@ CREATE OR REPLACE FUNCTION weir.continue_comparison(pass_id uuid, size integer)
  SET "DateStyle" TO 'ISO'
  SET standard_conforming_strings TO 'on'
  SET enable_seqscan TO 'off'
+ SET enable_hashjoin TO 'on'
+ SET enable_bitmapscan TO 'on'
+ SET seq_page_cost TO '1'
+ SET random_page_cost TO '4'
+ SET cpu_index_tuple_cost TO '0.005'
  SET max_parallel_workers_per_gather TO '0'
  SET jit TO 'off'
 AS $function$

@@ -1,7 +1,8 @@
 -- Compares the rows that a pass has read with what they were billed, acts on the differences, and stores the result.
 -- It reads no table of the application's. If the pass is void, it fails with serialization_failure.
 --
--- The scratch tables have no useful statistics, so nested loops are off.
+-- The scratch tables have no useful statistics, so all joins are hash joins, whose work grows with the rows whatever the
+-- planner expects. A relay's connection allows only nested loops over indexes, so each of its settings is undone here.
 CREATE OR REPLACE FUNCTION weir.finish_comparison(pass_id uuid)
  RETURNS void
  LANGUAGE plpgsql
@@ -9,7 +10,13 @@ CREATE OR REPLACE FUNCTION weir.finish_comparison(pass_id uuid)
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET "TimeZone" TO 'UTC'
  SET enable_nestloop TO 'off'
+ SET enable_mergejoin TO 'off'
+ SET enable_hashjoin TO 'on'
  SET enable_seqscan TO 'on'
+ SET enable_bitmapscan TO 'on'
+ SET seq_page_cost TO '1'
+ SET random_page_cost TO '4'
+ SET cpu_index_tuple_cost TO '0.005'
  SET plan_cache_mode TO 'force_custom_plan'
  SET max_parallel_workers_per_gather TO '0'
  SET work_mem TO '32MB'

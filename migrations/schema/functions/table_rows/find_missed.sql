@@ -5,6 +5,7 @@ CREATE OR REPLACE FUNCTION weir.find_missed(m weir.followed_meters, times tstzra
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_nestloop TO 'on'
+ SET enable_hashjoin TO 'on'
  SET plan_cache_mode TO 'force_custom_plan'
  SET jit TO 'off'
 AS $function$

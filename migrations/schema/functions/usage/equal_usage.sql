@@ -6,6 +6,7 @@ CREATE OR REPLACE FUNCTION weir.equal_usage(contents bigint[], earliest timestam
  STABLE SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_nestloop TO 'off'
+ SET enable_hashjoin TO 'on'
  SET jit TO 'off'
 AS $function$
 SELECT u.content, count(*)
