@@ -81,7 +81,7 @@ func (r *rig) hasBooks(want books) {
 	r.Helper()
 	got := ok(fetch.Structs[books](r.Context(), r.db.Pool(), "read settlements", `
 		SELECT coalesce(sum(free), 0), coalesce(sum(written_off - coalesce(free, 0)), 0), 0, 0 FROM weir.settlements`))[0]
-	lines := ok(invoice.List(r.Context(), r.db.Pool(), invoice.Filter{Unsettled: true}))
+	lines := ok(invoice.List(r.Context(), r.relay, invoice.Filter{Unsettled: true}))
 	for _, l := range lines {
 		if l.Settling {
 			got.Waiting += l.Open().IntPart()

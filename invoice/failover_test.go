@@ -29,7 +29,7 @@ func TestLineAfterAFailoversCorrection(t *testing.T) {
 			var owed decimal.Decimal
 			r.sandbox.Advance(2 * hour)
 			c := ok(reconcile.New(reconcile.Config{
-				DB: r.db.Pool(), Exporter: "stripe", Records: r.exporter.Records(), Grace: time.Millisecond,
+				DB: r.relay, Exporter: "stripe", Records: r.exporter.Records(), Grace: time.Millisecond,
 				Correct: func(_ context.Context, _ pgx.Tx, _ []int64, surplus decimal.Decimal) (bool, error) {
 					owed = surplus.Neg()
 					return true, nil

@@ -51,7 +51,7 @@ func (r *rig) due() { r.db.Exec(r, `UPDATE weir.reconcilers SET invoices_next_at
 // unsettled checks the lines that wait for a person, oldest first, and returns them.
 func (r *rig) unsettled(want ...string) []invoice.Stored {
 	r.Helper()
-	lines := ok(invoice.List(r.Context(), r.db.Pool(), invoice.Filter{Unsettled: true}))
+	lines := ok(invoice.List(r.Context(), r.relay, invoice.Filter{Unsettled: true}))
 	slices.SortFunc(lines, func(a, b invoice.Stored) int { return a.Start.Compare(b.Start) })
 	var got []string
 	for _, l := range lines {
@@ -69,7 +69,7 @@ func (r *rig) unsettled(want ...string) []invoice.Stored {
 
 func (r *rig) planCarry(s *invoice.Stored) *invoice.Settlement {
 	records := r.exporter.Records()
-	return ok(invoice.PlanCarry(r.Context(), invoice.Config{DB: r.db.Pool(), Lane: "stripe", Records: records, Provider: records.Invoices()}, s, &invoice.Budget{Max: 20}))
+	return ok(invoice.PlanCarry(r.Context(), invoice.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, s, &invoice.Budget{Max: 20}))
 }
 
 func (r *rig) apply(s *invoice.Settlement) error {
@@ -100,7 +100,7 @@ func TestKeeperFollowsInvoices(t *testing.T) {
 	k := r.keeper("sk_test_weir", 0)
 	k.Interval = hour
 	_, first := r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3 || s.ComparedAt == nil || s.Problem != "" {
+	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.ComparedAt == nil || s.Problem != "" {
 		t.Fatalf("%+v", s)
 	}
 	if out, reads := r.round(k); out.Ran || reads != 0 {
@@ -133,7 +133,7 @@ func TestKeeperFollowsDrafts(t *testing.T) {
 	r.post(present, "/v1/invoices/"+id+"/finalize", "")
 	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = jsonb_set(invoices_progress, ARRAY['position', 'drafts', $1, 'due'], to_jsonb(now()))`, id)
 	r.round(k)
-	if got := ok(invoice.List(t.Context(), r.db.Pool(), invoice.Filter{})); len(got) != 1 || got[0].Invoice != id || got[0].Status != invoice.Equal {
+	if got := ok(invoice.List(t.Context(), r.relay, invoice.Filter{})); len(got) != 1 || got[0].Invoice != id || got[0].Status != invoice.Equal {
 		t.Errorf("%+v", got)
 	}
 }
@@ -148,12 +148,12 @@ func TestKeeperSaysWhyItCannot(t *testing.T) {
 		want      string
 	}{{"rk_test_meters", 0, "invoice_read"}, {"sk_test_weir", 2, "read_allowance"}, {"rk_test_invoices", 0, "plan_read"}, {"rk_test_prices", 0, "subscription_read"}} {
 		r.round(r.keeper(tt.key, tt.allowance))
-		if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; !strings.Contains(s.Problem, tt.want) || s.ComparedAt != nil {
+		if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; !strings.Contains(s.Problem, tt.want) || s.ComparedAt != nil {
 			t.Errorf("want %s: %+v", tt.want, s)
 		}
 	}
 	r.round(r.keeper("sk_test_weir", 0))
-	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3 || s.Problem != "" {
+	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.Problem != "" {
 		t.Errorf("%+v", s)
 	}
 }
@@ -342,7 +342,7 @@ func TestALineArrivesForItsUsage(t *testing.T) {
 	r.rewrite.Store(nil)
 	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = NULL`)
 	r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3 || s.Unsettled != 0 {
+	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.Unsettled != 0 {
 		t.Errorf("%+v", s)
 	}
 }

@@ -17,7 +17,7 @@ func (r *rig) countAndSend(value int, used, at time.Duration) {
 	r.Helper()
 	r.db.Exec(r, `INSERT INTO weir.usage (tenant_key, meter, value, key, at) VALUES ('t', $1, $2::int, $2::int, $3)`,
 		r.meter, value, r.zero.Add(used))
-	cutter := &count.Cutter{DB: r.db.Pool()}
+	cutter := &count.Cutter{DB: r.relay}
 	ok(cutter.Cut(r.Context()))
 	r.db.Exec(r, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
 	ok(cutter.Cut(r.Context()))
@@ -82,7 +82,7 @@ func TestMergingChangesNoBill(t *testing.T) {
 						if when != now {
 							return
 						}
-						if n := ok(retention.Merge(t.Context(), r.db.Pool(), "stripe", 0)); n < least || n > tt.merged {
+						if n := ok(retention.Merge(t.Context(), r.relay, "stripe", 0)); n < least || n > tt.merged {
 							t.Errorf("merged %d items, want %d to %d", n, least, tt.merged)
 						}
 					}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -86,7 +87,7 @@ func (r *contracted) sendItem(id int64, at time.Duration) {
 
 func (r *contracted) config() invoice.Config {
 	r.clock.Store(time.Now().Unix())
-	return invoice.Config{DB: r.db.Pool(), Lane: "stripe", Records: r.exporter.Records(), Provider: r.exporter.Records().InvoiceFeed()}
+	return invoice.Config{DB: r.relay, Lane: "stripe", Records: r.exporter.Records(), Provider: r.exporter.Records().InvoiceFeed()}
 }
 
 func (r *contracted) keeper(allowance int, carry ...string) *invoice.Keeper {
@@ -218,8 +219,8 @@ func TestRegeneratedInvoiceBillsOnce(t *testing.T) {
 					total += *in.Items[0].Quantity
 				}
 			}
-			s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]
-			if lines := ok(invoice.List(t.Context(), r.db.Pool(), invoice.Filter{Customer: r.customer})); total != 105 || s.Equal != 1 || s.NotCompared != 0 || len(lines) != 2 {
+			s := ok(invoice.Summarize(t.Context(), r.relay))[0]
+			if lines := ok(invoice.List(t.Context(), r.relay, invoice.Filter{Customer: r.customer})); total != 105 || s.Equal != 1 || s.NotCompared != 0 || len(lines) != 2 {
 				t.Errorf("%v is billed: %+v, %+v", total, s, lines)
 			}
 		})
@@ -277,7 +278,7 @@ func TestKeeperVisitsCustomers(t *testing.T) {
 	}
 	k := r.keeper(0)
 	r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3 || s.NotCompared+s.Unsettled != 0 || s.Problem != "" {
+	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.NotCompared+s.Unsettled != 0 || s.Problem != "" {
 		t.Errorf("%+v", s)
 	}
 	k.Interval = hour
@@ -302,7 +303,7 @@ func TestMetronomeUsageWithoutALine(t *testing.T) {
 	r.carried("5")
 	r.round(r.keeper(0))
 	r.unsettled()
-	if lines := ok(invoice.List(t.Context(), r.db.Pool(), invoice.Filter{Customer: "nobody"})); len(lines) != 1 || !strings.Contains(lines[0].Why, "no subscription") {
+	if lines := ok(invoice.List(t.Context(), r.relay, invoice.Filter{Customer: "nobody"})); len(lines) != 1 || !strings.Contains(lines[0].Why, "no subscription") {
 		t.Errorf("%+v", lines)
 	}
 }
@@ -313,7 +314,7 @@ func TestMetronomeWithSeveralDatabases(t *testing.T) {
 	id, first, second := r.contract(sandbox.Contract{}, nil, sandbox.Product{}), r.db, pgtest.Migrated(t)
 	r.send(r.customer, "100", "a", hour, hour)
 	k := r.keeper(0)
-	k.Databases = []invoice.Database{{Label: "eu", DB: first.Pool()}, {Label: "us", DB: second.Pool()}}
+	k.Databases = []invoice.Database{{Label: "eu", DB: relaytest.Pool(t, first)}, {Label: "us", DB: relaytest.Pool(t, second)}}
 	r.useDatabase(second)
 	r.send(id, "20", "a", hour, hour)
 	r.contract(sandbox.Contract{}, nil, sandbox.Product{})
@@ -336,7 +337,7 @@ func TestMetronomeWindowAtABound(t *testing.T) {
 		INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, emitted, revision, first_at, last_at, billed_at)
 		VALUES ('usage', $1, 'tokens', $2, '{}', $3, 'sum', 1, 2, 2, 2, 1, $2, $2, $2)`, r.customer, r.zero.Add(week), r.zero.Add(week+hour))
 	r.round(r.keeper(0))
-	if r.unsettled(); ok(invoice.Summarize(t.Context(), r.db.Pool()))[0].Equal != 1 {
+	if r.unsettled(); ok(invoice.Summarize(t.Context(), r.relay))[0].Equal != 1 {
 		t.Error("the line isn't equal")
 	}
 }

@@ -55,7 +55,7 @@ func (all *transcript) add(name, text string) {
 
 // differences returns the customer's lines that differ or were decided on, oldest first.
 func (r *rig) differences() []invoice.Stored {
-	lines := ok(invoice.List(r.Context(), r.db.Pool(), invoice.Filter{Customer: r.customer}))
+	lines := ok(invoice.List(r.Context(), r.relay, invoice.Filter{Customer: r.customer}))
 	slices.SortFunc(lines, func(a, b invoice.Stored) int { return a.Start.Compare(b.Start) })
 	return slices.DeleteFunc(lines, func(l invoice.Stored) bool { return !l.Unsettled && !l.Settled })
 }

@@ -14,7 +14,7 @@ import (
 func (r *rig) sendCounted(at time.Duration) {
 	for range 2 {
 		r.db.Exec(r, `UPDATE weir.windows SET next_at = now()`)
-		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(r.Context()))
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(r.Context()))
 	}
 	const pending = `SELECT id FROM weir.deliveries WHERE state = 'pending' ORDER BY id`
 	for _, id := range ok(fetch.Values[int64](r.Context(), r.db.Pool(), "read", pending)) {

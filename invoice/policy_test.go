@@ -33,14 +33,14 @@ func (r *rig) policyDoes(k *invoice.Keeper, want string) {
 			r.Error(out.Problem)
 		}
 		var carried, writtenOff decimal.Decimal
-		for _, m := range ok(invoice.Months(r.Context(), r.db.Pool(), invoice.Filter{})) {
+		for _, m := range ok(invoice.Months(r.Context(), r.relay, invoice.Filter{})) {
 			carried = carried.Add(m.Carried)
 			writtenOff = writtenOff.Add(m.WrittenOff)
 			if m.ByPolicy != m.Decisions {
 				r.Errorf("a decision isn't recorded as the policy's: %+v", m)
 			}
 		}
-		s := ok(invoice.Summarize(r.Context(), r.db.Pool()))[0]
+		s := ok(invoice.Summarize(r.Context(), r.relay))[0]
 		got := fmt.Sprintf("carried %s, off %s, policy %d, person %d", carried, writtenOff, s.Settling, s.Unsettled)
 		if got != want {
 			r.Fatalf("got %q, want %q", got, want)
@@ -318,9 +318,9 @@ func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
 		UPDATE weir.payers SET subscribed = '{"tokens": "{}"}';
 		INSERT INTO weir.usage (tenant_key, meter, value, at)
 		SELECT tenant_key, 'tokens', 90000, now() - interval '1 day' FROM weir.customers`)
-	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
 	r.round(r.keeper("sk_test_weir", 0))
-	got := ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unpriced(t.Context()))
+	got := ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unpriced(t.Context()))
 	if len(got) != 1 || got[0].Customer != r.customer || got[0].Amount.String() != "90000" {
 		t.Errorf("got %+v", got)
 	}

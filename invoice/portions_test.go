@@ -103,7 +103,7 @@ func TestInterruptedRoundsGoOn(t *testing.T) {
 			finish := func() invoice.Summary {
 				for rounds := 1; rounds < 30; rounds++ {
 					run(r, k)
-					if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.ComparedAt != nil {
+					if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.ComparedAt != nil {
 						if rounds == 1 {
 							t.Fatal("the round wasn't interrupted")
 						}
@@ -165,7 +165,7 @@ func TestRoundsFetchWhatIsNew(t *testing.T) {
 	r.accept(r.claim(r.enqueue("100", hour), hour), hour) // the lane sends nothing so old
 	r.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+r.price("tokens", plain))
 	use := func(from, to time.Duration) {
-		tx := ok(r.db.Pool().Begin(t.Context()))
+		tx := ok(r.relay.Begin(t.Context()))
 		ok(tx.Exec(t.Context(), `SET LOCAL session_replication_role = replica`))
 		ok(tx.Exec(t.Context(), busySQL, r.customer, r.zero.Add(from), r.zero.Add(to)))
 		ok(0, tx.Commit(t.Context()))
@@ -182,7 +182,7 @@ func TestRoundsFetchWhatIsNew(t *testing.T) {
 	k.Interval = hour
 	r.round(k)
 	r.unsettled("100 no_line")
-	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 1 {
+	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 1 {
 		t.Fatalf("%+v", s)
 	}
 	first := fetched.Swap(0)
@@ -228,7 +228,7 @@ func TestRenewalHoldsAPortion(t *testing.T) {
 		r.round(k)
 	}
 	t.Logf("the heap has grown by %d KiB", (max(high, low)-low)>>10)
-	if s := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; s.Equal != 3**renewing || most > 600 {
+	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3**renewing || most > 600 {
 		t.Errorf("%d lines were stored without a request in between: %+v", most, s)
 	}
 }
@@ -243,7 +243,7 @@ func liveHeap() uint64 {
 // flood adds an accepted item of 0 for each second of some time.
 func (r *rig) flood(customer string, from, to time.Duration) {
 	dense := strings.NewReplacer("'5 minutes'", "'1 second'", "'2'", "'0'").Replace(busySQL)
-	tx := ok(r.db.Pool().Begin(r.Context()))
+	tx := ok(r.relay.Begin(r.Context()))
 	ok(tx.Exec(r.Context(), `SET LOCAL session_replication_role = replica`))
 	ok(tx.Exec(r.Context(), dense, customer, r.zero.Add(from), r.zero.Add(to)))
 	ok(0, tx.Commit(r.Context()))

@@ -25,12 +25,12 @@ func TestCarryIntoIncludedUnitsShowsWhatIsForgone(t *testing.T) {
 			r.use("38700", today+2*hour)
 			carry(r)
 			r.sendCarries()
-			if early := ok(invoice.CarryProceeds(t.Context(), r.db.Pool(), invoice.Filter{})); len(early) > 0 {
+			if early := ok(invoice.CarryProceeds(t.Context(), r.relay, invoice.Filter{})); len(early) > 0 {
 				t.Errorf("before the invoice: %+v", early)
 			}
 			r.pays(3800)
 			r.round(r.withPolicy())
-			got := ok(invoice.CarryProceeds(t.Context(), r.db.Pool(), invoice.Filter{Customer: r.customer}))
+			got := ok(invoice.CarryProceeds(t.Context(), r.relay, invoice.Filter{Customer: r.customer}))
 			if len(got) != 1 || got[0].Billed.String() != "3800" || got[0].Forgone.String() != "11300" {
 				t.Errorf("got %+v, want 3800 billed and 11300 forgone", got)
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
 )
@@ -79,7 +80,7 @@ func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 // useDatabase makes a database the one that gets the items.
 func (r *rig) useDatabase(db *pgtest.DB) {
 	r.db = db
-	r.relay = pgtest.Open(r, db.URL(), machine.SessionParameters())
+	r.relay = relaytest.Open(r, db.URL())
 	r.store = machine.NewStore(r.relay, machine.DefaultPolicy())
 	db.Exec(r, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`) // so that send can set the times
 }
@@ -199,7 +200,7 @@ func (r *rig) compare(key stripe.Key, q invoice.Query) *invoice.Report {
 	if q.MaxRequests == 0 {
 		q.MaxRequests = 100
 	}
-	return ok(invoice.Compare(r.Context(), invoice.Config{DB: r.db.Pool(), Lane: "stripe", Records: records, Provider: records.Invoices()}, q))
+	return ok(invoice.Compare(r.Context(), invoice.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, q))
 }
 
 // wants compares the customer's lines, oldest first, with texts that they must contain.

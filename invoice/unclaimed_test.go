@@ -44,17 +44,17 @@ func TestSweepFindsFreeSubscribers(t *testing.T) {
 		  FROM weir.customers WHERE tenant_key NOT IN ('idle', 'host')`)
 	k := r.keeper("sk_test_weir", 0)
 	learner := periods.Learner{
-		DB: r.db.Pool(), Lane: "stripe", Meters: []periods.Meter{{Name: "used", Event: "tokens"}}, Interval: hour,
+		DB: r.relay, Lane: "stripe", Meters: []periods.Meter{{Name: "used", Event: "tokens"}}, Interval: hour,
 		Provider: r.exporter.Records().Subscriptions(), Allowance: k.Reads, Logger: slog.New(slog.DiscardHandler),
 	}
 	reports := func(want string) {
 		t.Helper()
 		r.db.Exec(t, `UPDATE weir.audits SET next_at = now(), result = result::jsonb - 'listed' WHERE kind ~ '^periods'`)
 		ok(learner.RunIfDue(t.Context()))
-		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
 		r.round(k)
 		got := ""
-		for _, u := range ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unclaimed(t.Context())) {
+		for _, u := range ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unclaimed(t.Context())) {
 			got += fmt.Sprintf("%s %s;", u.Tenant, u.Amount)
 		}
 		if got != want {
@@ -78,19 +78,19 @@ func (r *rig) reportsFree(learner periods.Learner, sweep func(), want string) {
 	r.Helper()
 	r.db.Exec(r, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, false)
 		ON CONFLICT (tenant_key, exporter) DO UPDATE SET paying = false`, r.customer)
-	learner.DB = r.db.Pool()
+	learner.DB = r.relay
 	learner.Lane = "stripe"
 	learner.Meters = []periods.Meter{{Name: "used", Event: r.meter}}
 	learner.Interval = hour
 	learner.Logger = slog.New(slog.DiscardHandler)
 	ok(learner.RunIfDue(r.Context()))
 	for range 2 {
-		ok(0, count.RepeatLevels(r.Context(), r.db.Pool(), "used"))
-		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(r.Context()))
+		ok(0, count.RepeatLevels(r.Context(), r.relay, "used"))
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(r.Context()))
 	}
 	sweep()
 	got := ""
-	for _, u := range ok(ledger.Part{DB: r.db.Pool(), Lane: "stripe"}.Unclaimed(r.Context())) {
+	for _, u := range ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unclaimed(r.Context())) {
 		got += u.Amount.String()
 	}
 	if got != want {
@@ -128,11 +128,11 @@ func TestSentLevelOfATenantThatTurnsFreeIsNoProblem(t *testing.T) {
 	r.db.Exec(t, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, true)`, r.customer)
 	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'last', 'test', '0');
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 12, now() - interval '3 days')`)
-	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
 	k := r.keeper(fullKey, 0)
 	r.reportsFree(periods.Learner{Provider: r.exporter.Records().Subscriptions(), Allowance: k.Reads}, func() {
 		r.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE rows = 0`)
-		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.db.Pool()}}).Once(t.Context()))
+		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
 		r.db.Exec(t, `UPDATE weir.windows SET first_at = first_at - interval '2 days' WHERE rows = 0`)
 		r.round(k)
 	}, "")

@@ -113,7 +113,7 @@ func TestSummaryReadsNoOldLines(t *testing.T) {
 	wants := func(equal, unsettled, settled, uncompared int) {
 		t.Helper()
 		want := invoice.Summary{Lane: "other", Equal: equal, Unsettled: unsettled, Settled: settled, NotCompared: uncompared}
-		if got := ok(invoice.Summarize(t.Context(), r.db.Pool()))[0]; got != want {
+		if got := ok(invoice.Summarize(t.Context(), r.relay))[0]; got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
@@ -132,7 +132,7 @@ func TestSummaryReadsNoOldLines(t *testing.T) {
 	wants(10808, 1, 1, 1201)
 	r.round(k)
 	r.db.Exec(t, `DELETE FROM weir.invoice_lines`)
-	if got := ok(invoice.Summarize(t.Context(), r.db.Pool())); len(got) != 1 || got[0].Lane != "stripe" {
+	if got := ok(invoice.Summarize(t.Context(), r.relay)); len(got) != 1 || got[0].Lane != "stripe" {
 		t.Errorf("without lines: %+v", got)
 	}
 }

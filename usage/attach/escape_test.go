@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -50,7 +51,7 @@ func (a app) exec(sql string) {
 func (a app) shows(billed, drift string) {
 	a.Helper()
 	for _, source := range []string{"calls", count.Own} {
-		if _, err := (&count.Cutter{DB: a.db.Pool(), Source: source}).Cut(a.Context()); err != nil && (drift == "" || !strings.Contains(err.Error(), drift)) {
+		if _, err := (&count.Cutter{DB: relaytest.Pool(a.T, a.db), Source: source}).Cut(a.Context()); err != nil && (drift == "" || !strings.Contains(err.Error(), drift)) {
 			a.Fatal(err)
 		}
 	}
@@ -213,7 +214,7 @@ func TestIDsGoBackwards(t *testing.T) {
 	a := attached(t, plain, Options{})
 	a.exec(`UPDATE weir.cursors SET written_at = now(), snapshot = format('%1$s:%1$s:', pg_current_xact_id()::text::bigint + 5000)::pg_snapshot`)
 	a.exec(`INSERT INTO calls (value) VALUES (5), (6)`)
-	own, other := &count.Cutter{DB: a.db.Pool()}, &count.Cutter{DB: a.db.Pool(), Source: "calls"}
+	own, other := &count.Cutter{DB: relaytest.Pool(a.T, a.db)}, &count.Cutter{DB: relaytest.Pool(a.T, a.db), Source: "calls"}
 	for _, c := range []*count.Cutter{own, other} {
 		if _, err := c.Cut(t.Context()); err == nil || !strings.Contains(err.Error(), "went backwards") {
 			t.Errorf("got %v", err)

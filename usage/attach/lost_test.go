@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -218,7 +219,7 @@ func TestNothingIsLostUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	for c := (count.Cutter{DB: a.db.Pool(), Source: "calls"}); left.Load() > 0 && !t.Failed(); {
+	for c := (count.Cutter{DB: relaytest.Pool(a.T, a.db), Source: "calls"}); left.Load() > 0 && !t.Failed(); {
 		if _, err := c.Cut(t.Context()); err != nil && !errors.Is(err, count.ErrBusy) {
 			t.Error(err)
 		}

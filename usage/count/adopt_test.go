@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // After a dump each row is counted once: those that the original counted before, others here.
@@ -57,7 +58,7 @@ func TestAdopt(t *testing.T) {
 	if got := text(t, db.Pool(), `SELECT total::text FROM weir.windows`); got != "127" {
 		t.Errorf("want each row counted once, 127 in all, got %s", got)
 	}
-	audits, err := ReadAudit(t.Context(), db.Pool())
+	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 1 || audits[0].Drift() || audits[0].Rows != 7 {
 		t.Errorf("got %+v, %v", audits, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // Whichever statement of a cut the database refuses for one tenant, the others are billed, the cause is named, and the
@@ -48,7 +49,7 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			if got := text(t, db.Pool(), billedSQL); got != "t0 2, t1 2, t2 2, t4 2" {
 				t.Errorf("while t3 is refused: %s", got)
 			}
-			p, err := ReadProgress(t.Context(), db.Pool())
+			p, err := ReadProgress(t.Context(), relaytest.Pool(t, db))
 			if said := fmt.Sprint(p); err != nil || strings.Contains(said, "not_t3") != strings.Contains(tt.add, "not_t3") || !strings.Contains(said, tt.named) {
 				t.Errorf("want the error and %s named, got %s, %v", tt.named, said, err)
 			}
@@ -59,10 +60,10 @@ func TestRefusedTenantWaitsAlone(t *testing.T) {
 			if got := text(t, db.Pool(), billedSQL); got != "t0 2, t1 2, t2 2, t3 2, t4 2" {
 				t.Errorf("afterwards: %s", got)
 			}
-			if p, err := ReadProgress(t.Context(), db.Pool()); err != nil || p.Sources[0].Problem != "" || len(p.Waiting) > 0 {
+			if p, err := ReadProgress(t.Context(), relaytest.Pool(t, db)); err != nil || p.Sources[0].Problem != "" || len(p.Waiting) > 0 {
 				t.Errorf("afterwards: %+v, %v", p, err)
 			}
-			if audits, err := ReadAudit(t.Context(), db.Pool()); err != nil || len(audits) != 1 || audits[0].Drift() {
+			if audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db)); err != nil || len(audits) != 1 || audits[0].Drift() {
 				t.Errorf("audit: %+v, %v", audits, err)
 			}
 		})

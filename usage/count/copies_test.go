@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // copyCursor writes the cursor as a dump or a subscription does.
@@ -34,7 +35,7 @@ func TestCopiedCursor(t *testing.T) {
 			db := pgtest.Migrated(t)
 			own := text(t, db.Pool(), `SELECT history FROM weir.cursors`)
 			db.Exec(t, tt.change)
-			p, err := ReadProgress(t.Context(), db.Pool())
+			p, err := ReadProgress(t.Context(), relaytest.Pool(t, db))
 			if err != nil || (p.Sources[0].Problem != "") != tt.copied {
 				t.Errorf("got %+v, %v", p, err)
 			}

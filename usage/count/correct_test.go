@@ -7,6 +7,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // What the provider lacks is emitted once, in the window to which it belongs; where that isn't clear, nothing is.
@@ -56,7 +57,7 @@ func TestCorrect(t *testing.T) {
 			if got := emitted(t, db, c, ""); got != tt.want {
 				t.Errorf("want\n%s\ngot\n%s", tt.want, got)
 			}
-			audits, err := ReadAudit(t.Context(), db.Pool())
+			audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 			if err != nil || len(audits) != 1 || audits[0].Drift() || audits[0].Total != audits[0].Emitted {
 				t.Errorf("got %+v, %v", audits, err)
 			}

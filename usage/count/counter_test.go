@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // asked counts the transactions of a DB.
@@ -114,7 +115,7 @@ func TestCounterTellsErrors(t *testing.T) {
 
 func TestHeldWindowsAreKnownOnlyIfRead(t *testing.T) {
 	db := pgtest.Migrated(t)
-	c := &Counter{Cutter: Cutter{DB: db.Pool()}}
+	c := &Counter{Cutter: Cutter{DB: relaytest.Pool(t, db)}}
 	if c.survey(t.Context()); !c.Status().Known {
 		t.Error("not known after a look")
 	}

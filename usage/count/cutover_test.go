@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 const allInShadow = everyAggregate + `; INSERT INTO weir.cutovers (meter, tenant_key, at) SELECT meter, '', '-infinity' FROM weir.meters`
@@ -99,7 +100,7 @@ func TestCutovers(t *testing.T) {
 			db.Exec(t, allInShadow)
 			scene(t, db)
 			db.Exec(t, `DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM weir.windows WHERE held IS NOT NULL); END $$`)
-			audits, err := ReadAudit(t.Context(), db.Pool())
+			audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 			for _, a := range audits {
 				if a.Drift() || a.Meter != "last" && a.ItemsValue != a.Emitted {
 					t.Errorf("audit: %+v", a)
@@ -124,10 +125,10 @@ func TestShadowSetting(t *testing.T) {
 			meters[name] = m
 		}
 		plan := Describe(meters, map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
-		if _, err := Configure(t.Context(), db.Pool(), plan, nil); err != nil {
+		if _, err := Configure(t.Context(), relaytest.Pool(t, db), plan, nil); err != nil {
 			t.Fatal(err)
 		}
-		found, err := Differences(t.Context(), db.Pool(), []Plan{{"r", plan}})
+		found, err := Differences(t.Context(), relaytest.Pool(t, db), []Plan{{"r", plan}})
 		if err != nil || len(found) != len(want) {
 			t.Fatalf("got %+v, %v", found, err)
 		}

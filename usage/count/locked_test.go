@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // Somebody has written a window's item and left the transaction open: that window waits, and all others are billed.
@@ -84,7 +85,7 @@ func TestLockedWindowWaitsAlone(t *testing.T) {
 			if got, want := text(t, db.Pool(), state), "t1 1 "+one+" 1, t2 2 "+both+" 2"; got != want {
 				t.Errorf("while t1 is locked: want %s, got %s", want, got)
 			}
-			p, err := ReadProgress(t.Context(), db.Pool())
+			p, err := ReadProgress(t.Context(), relaytest.Pool(t, db))
 			if err != nil || len(p.Waiting) == 0 || p.Waiting[len(p.Waiting)-1].Held != "window_locked" {
 				t.Errorf("want a locked window named, got %+v, %v", p.Waiting, err)
 			}
@@ -97,7 +98,7 @@ func TestLockedWindowWaitsAlone(t *testing.T) {
 			if got, want := text(t, db.Pool(), state), "t1 2 "+both+" 2, t2 2 "+both+" 2"; got != want {
 				t.Errorf("afterwards: want %s, got %s", want, got)
 			}
-			if audits, err := ReadAudit(t.Context(), db.Pool()); err != nil || len(audits) != 1 || audits[0].Drift() {
+			if audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db)); err != nil || len(audits) != 1 || audits[0].Drift() {
 				t.Errorf("audit: %+v, %v", audits, err)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -78,7 +79,7 @@ func TestRepeatedMaximumAfterADroppedPart(t *testing.T) {
 		"t max 12 2026-03-02T12:00:00Z\nt max 10 2026-03-02T12:00:00Z", "= t max 03 12", settle,
 		`INSERT INTO weir.edges (tenant_key, at, kind, learnt, kinds)
 		 VALUES ('t', '2026-03-10Z', 'price', '{"max": "t"}', '{"max": "dropped"}')`)
-	if err := RepeatLevels(t.Context(), db.Pool(), "max"); err != nil {
+	if err := RepeatLevels(t.Context(), relaytest.Pool(t, db), "max"); err != nil {
 		t.Fatal(err)
 	}
 	emitted(t, db, cutter(t, db.URL()), "")
@@ -111,7 +112,7 @@ func TestLowerAnAbandonedMaximum(t *testing.T) {
 		play(t, db, everyAggregate, "t max 50 2026-03-11T12:00:00Z", "= t max 03 50",
 			`SET LOCAL session_replication_role = replica;
 			 UPDATE weir.deliveries SET state = 'quarantined', from_state = 'pending', quarantine_reason = 'wrong'`)
-		store := machine.NewStore(db.Pool(), machine.DefaultPolicy())
+		store := machine.NewStore(relaytest.Pool(t, db), machine.DefaultPolicy())
 		if err := store.Abandon(t.Context(), 1, machine.Quarantined, machine.Operator{Actor: actor, Reason: "wrong"}); err != nil {
 			t.Fatal(err)
 		}

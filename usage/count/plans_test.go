@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // plan is what a relay says that has one meter, with a key of mode.
@@ -33,13 +34,13 @@ func TestRelaysLeaveEachOthersMeters(t *testing.T) {
 		{"other settings, when the old ones are needed no more", changed, []Plan{test}, `live 00:01:00 {"meter": "calls"}`,
 			`test api: grace is 00:01:00, not 00:02:00; mode is live, not test; payload is {"meter": "calls"}, not {}`},
 	} {
-		if _, err := Configure(t.Context(), db.Pool(), step.me.Meters, step.others); err != nil {
+		if _, err := Configure(t.Context(), relaytest.Pool(t, db), step.me.Meters, step.others); err != nil {
 			t.Fatal(err)
 		}
 		if got := text(t, db.Pool(), `SELECT string_agg(concat_ws(' ', mode, grace, payload), ', ') FROM weir.meters`); got != step.want {
 			t.Errorf("%s: want %s, got %s", step.what, step.want, got)
 		}
-		found, err := Differences(t.Context(), db.Pool(), append([]Plan{step.me}, step.others...))
+		found, err := Differences(t.Context(), relaytest.Pool(t, db), append([]Plan{step.me}, step.others...))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 func writeOff(t *testing.T, db *pgtest.DB, f HeldFilter) (off []WrittenOff) {
@@ -69,7 +70,7 @@ func TestWriteOff(t *testing.T) {
 	if got := text(t, db.Pool(), `SELECT string_agg(tenant_key, ' ') FROM weir.windows WHERE held IS NOT NULL`); got != "u" {
 		t.Errorf("want only the other tenant held, got %s", got)
 	}
-	audits, err := ReadAudit(t.Context(), db.Pool())
+	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 4 {
 		t.Fatalf("got %+v, %v", audits, err)
 	}

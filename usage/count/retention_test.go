@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -74,7 +75,7 @@ func TestRetention(t *testing.T) {
 	}
 	rows()
 	cutAll(t, c)
-	audits, err := ReadAudit(t.Context(), db.Pool())
+	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 2 || audits[0].Drift() || audits[1].Drift() || audits[0].Rows != 6 || audits[0].Value != "10.5" {
 		t.Errorf("got %+v, %v", audits, err)
 	}
@@ -164,7 +165,7 @@ func TestWindowsRetention(t *testing.T) {
 		}
 	}
 	trimmed("0", "0", "held new old old") // no item is settled
-	store := machine.NewStore(db.Pool(), machine.DefaultPolicy())
+	store := machine.NewStore(relaytest.Pool(t, db), machine.DefaultPolicy())
 	items, err := store.Sweep(t.Context(), machine.Claimer{Exporter: "other", Owner: "test"}, 0, 10)
 	if err != nil || len(items) != 4 {
 		t.Fatalf("claimed %d, %v", len(items), err)
@@ -184,7 +185,7 @@ func TestWindowsRetention(t *testing.T) {
 	if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.seen`); got != "0" {
 		t.Errorf("%s keys are left", got)
 	}
-	audits, err := ReadAudit(t.Context(), db.Pool())
+	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 2 || audits[0].Drift() || audits[1].Drift() || audits[0].Total != "7.5" || audits[0].Emitted != "7.5" {
 		t.Errorf("got %+v, %v", audits, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // A restart stops nothing, unless the server has since given out ids that the cursor has passed. Moving the cursor ahead
@@ -29,7 +30,7 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 		}
 		exec(`INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
 		exec(`DO $$ BEGIN FOR i IN 1..200 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`)
-		return (&Cutter{DB: pgtest.Open(t, url, nil)}).Cut(t.Context())
+		return (&Cutter{DB: relaytest.Open(t, url)}).Cut(t.Context())
 	}
 	for range 2 {
 		if done, err := restart(); err != nil || done.Rows != 1 {
@@ -42,7 +43,7 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	exec(`SELECT weir.adopt_usage(pg_postmaster_start_time())`)
-	if done, err := (&Cutter{DB: pgtest.Open(t, url, nil)}).Cut(t.Context()); err != nil || done.Rows != 1 {
+	if done, err := (&Cutter{DB: relaytest.Open(t, url)}).Cut(t.Context()); err != nil || done.Rows != 1 {
 		t.Errorf("after the adoption: got %+v, %v", done, err)
 	}
 }
@@ -51,7 +52,7 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 func TestClockThatIsSetBackStopsNothing(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `UPDATE weir.cursors SET written_at = now(); ALTER TABLE weir.cursors ALTER copied DROP EXPRESSION`)
-	cutter := &Cutter{DB: db.Pool()}
+	cutter := &Cutter{DB: relaytest.Pool(t, db)}
 	for range 3 {
 		db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
 		if done, err := cutter.Cut(t.Context()); err != nil || done.Rows != 1 {

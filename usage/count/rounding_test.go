@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // A published row keeps its decimals, and everything that reads it rounds it.
@@ -18,7 +19,7 @@ func TestPublishedUsageIsRounded(t *testing.T) {
 		if got := text(t, db.Pool(), sql); got != want {
 			t.Errorf("want %s, got %s: %s", want, got, sql)
 		}
-		audits, err := ReadAudit(t.Context(), db.Pool())
+		audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
 		for _, a := range audits {
 			if a.Drift() {
 				t.Errorf("audit: %+v", a)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // around gives the tenant t a period that began 10 days ago and lasts for 20 more, and one of 20 days before it.
@@ -127,14 +128,14 @@ func TestBadThresholdsStopNothing(t *testing.T) {
 	} {
 		db := pgtest.Migrated(t)
 		fire(t, db, everyAggregate, around, trigger, limited("", "sum", 100), used("sum", 80, 0), others, "= u1:80%/100 u2:80%/100 u3:80%/100")
-		if got, err := ReadUnjudged(t.Context(), db.Pool()); err != nil || len(got) != 1 || got[0] != (Unjudged{"sum", 1, "t", problem}) {
+		if got, err := ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) != 1 || got[0] != (Unjudged{"sum", 1, "t", problem}) {
 			t.Errorf("want the problem %q, got %+v, %v", problem, got, err)
 		}
 		if done, err := cutter(t, db.URL()).Cut(t.Context()); err != nil || done.More || done.Next.IsZero() || time.Until(done.Next) > time.Minute {
 			t.Errorf("want a try within a minute, got %+v, %v", done, err)
 		}
 		fire(t, db, `DROP TRIGGER refuse ON weir.outbox`, `UPDATE weir.gauges SET due_at = now() WHERE problem IS NOT NULL`, "= 80%/100")
-		if got, err := ReadUnjudged(t.Context(), db.Pool()); err != nil || len(got) > 0 {
+		if got, err := ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) > 0 {
 			t.Errorf("want no problem, got %+v, %v", got, err)
 		}
 	}

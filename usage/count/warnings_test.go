@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // Usage that looks wrong is named with its meter and tenant, and ordinary usage isn't.
@@ -29,7 +30,7 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 't', 'nightly', now() - n 
 	check := func(want string) {
 		t.Helper()
 		cutAll(t, c)
-		warnings, err := ReadWarnings(t.Context(), db.Pool())
+		warnings, err := ReadWarnings(t.Context(), relaytest.Pool(t, db))
 		if err != nil {
 			t.Fatal(err)
 		}

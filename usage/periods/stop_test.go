@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -64,7 +65,7 @@ func newStoppable(t *testing.T) *stoppable {
 // round makes a round if one is due, and returns the stored state.
 func (s *stoppable) round(t *testing.T) periods.State {
 	ok(s.learner.RunIfDue(t.Context()))
-	return ok(periods.States(t.Context(), s.db.Pool()))[0]
+	return ok(periods.States(t.Context(), relaytest.Pool(t, s.db)))[0]
 }
 
 // stoppedRound begins a round, stops it at its first request, and returns the stored state.
@@ -78,7 +79,7 @@ func (s *stoppable) stoppedRound(t *testing.T) periods.State {
 	if ctx.Err() == nil {
 		t.Fatal("the round has sent no request")
 	}
-	return ok(periods.States(t.Context(), s.db.Pool()))[0]
+	return ok(periods.States(t.Context(), relaytest.Pool(t, s.db)))[0]
 }
 
 // A deploy stops one relay after the other. That raises no problem, and the next relay makes the round at once.

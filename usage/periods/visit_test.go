@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -62,7 +63,7 @@ func TestContractsGiveEdges(t *testing.T) {
 		t.Helper()
 		eu.Exec(t, `UPDATE weir.audits SET next_at = now() WHERE kind = 'periods/billing'`)
 		_, failed := l.RunIfDue(t.Context())
-		states, err := periods.States(t.Context(), eu.Pool())
+		states, err := periods.States(t.Context(), relaytest.Pool(t, eu))
 		if failed != nil || err != nil || states[0].Error != "" || states[0].Behind != nil {
 			t.Fatal(failed, err, states)
 		}

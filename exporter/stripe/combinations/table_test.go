@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,7 +20,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 func reserve(t *testing.T, db *pgtest.DB, model string, limit int) bool {
 	t.Helper()
 	ev := &payload.Event{Meter: "m", Usage: payload.Usage{Customer: "cus_1", Dimensions: map[string]string{"model": model, "az": "ä<"}}}
-	ok, err := (&Table{DB: db.Pool()}).Reserve(t.Context(), payload.Test, ev, limit)
+	ok, err := (&Table{DB: relaytest.Pool(t, db)}).Reserve(t.Context(), payload.Test, ev, limit)
 	if err != nil {
 		t.Error(err)
 	}
@@ -53,7 +54,7 @@ func TestEarlierItemsCount(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `SELECT weir.enqueue('t', 'r', 'test', '1', jsonb_build_object('customer', 'cus_1', 'meter', 'm', 'value', 1,
 		'timestamp', extract(epoch FROM now())::bigint, 'dimensions', '{"model": "old", "az": "ä<"}'::jsonb))`)
-	store := machine.NewStore(db.Pool(), machine.DefaultPolicy())
+	store := machine.NewStore(relaytest.Pool(t, db), machine.DefaultPolicy())
 	items, err := store.Claim(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{1})
 	if err != nil || len(items) != 1 {
 		t.Fatalf("claim: %v, %v", items, err)

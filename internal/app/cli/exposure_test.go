@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -159,7 +160,7 @@ func (h *hosted) closed(view string, want int64) {
 	}
 	h.denied("@anon", `SELECT customer FROM `+view)
 	h.denied("@app", `SELECT customer FROM `+view)
-	relay := pgtest.Open(h.t, h.url("@relay"), nil)
+	relay := relaytest.Open(h.t, h.url("@relay"))
 	defer relay.Close()
 	mirror := payers.Mirror{DB: relay, View: view, Lanes: []string{"stripe"}}
 	if err := mirror.Copy(h.t.Context()); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/subscription"
 )
 
@@ -24,7 +25,7 @@ CREATE VIEW weir.subscription_lost AS SELECT;
 SELECT weir.subscribe('good'), weir.subscribe('lost');
 INSERT INTO public.t VALUES (1)`)
 	var said strings.Builder
-	s := newSubscriptions(map[string]subscription.Config{"good": {}, "unknown": {}}, db.Pool(), slog.New(slog.NewTextHandler(&said, nil)))
+	s := newSubscriptions(map[string]subscription.Config{"good": {}, "unknown": {}}, relaytest.Pool(t, db), slog.New(slog.NewTextHandler(&said, nil)))
 	for name, f := range s.followers {
 		if err := f.Drain(t.Context()); (err == nil) != (name == "good") {
 			t.Errorf("%s: %v", name, err)

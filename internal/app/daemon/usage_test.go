@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -20,7 +21,7 @@ func TestUncountedUsage(t *testing.T) {
 	db := pgtest.Migrated(t)
 	var said strings.Builder
 	var others []count.Plan
-	u := &uncounted{db: db.Pool(), plans: func() []count.Plan { return others }, log: slog.New(slog.NewTextHandler(&said, nil))}
+	u := &uncounted{db: relaytest.Pool(t, db), plans: func() []count.Plan { return others }, log: slog.New(slog.NewTextHandler(&said, nil))}
 	check := func(when string, want bool) {
 		t.Helper()
 		if u.look(t.Context()); u.found.Load() != want {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // The relay "old" started five hours ago, and was last seen an hour ago.
@@ -20,7 +21,7 @@ func TestDeadRelayIsMissedUntilItIsReplaced(t *testing.T) {
 INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
 VALUES ('old', '1', now() - interval '5 hours', now() - interval '1 hour', '{}'),
        ('other', '1', now() - $1::text::interval, now(), '{}')`, otherStarted)
-		if f, err := ReadFleet(t.Context(), db.Pool()); err != nil || len(f.Dead) != want {
+		if f, err := ReadFleet(t.Context(), relaytest.Pool(t, db)); err != nil || len(f.Dead) != want {
 			t.Errorf("the other started %s ago: got %v, %v; want %d", otherStarted, f.Dead, err, want)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 func TestOverdueThresholdsNameWhoLocksThem(t *testing.T) {
@@ -31,7 +32,7 @@ VALUES ('t', 'm', now(), now() + interval '1 day', now() - interval '2 hours')`)
 		if _, err := tx.Exec(t.Context(), step.sql); err != nil {
 			t.Fatal(err)
 		}
-		in := Inspection{DB: db.Pool(), Settings: &config.Config{}}
+		in := Inspection{DB: relaytest.Pool(t, db), Settings: &config.Config{}}
 		got := in.run(t.Context(), []Check{{Of: "Thresholds", Run: checkThresholds}})
 		if len(got) != 1 || got[0].Code != "thresholds.overdue" || strings.Contains(got[0].Fix, end) != step.named {
 			t.Errorf("after %s: got %+v", step.sql, got)

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -17,7 +18,7 @@ func TestInspectionFindsCustomersOfNoLane(t *testing.T) {
 	c.Usage.Meters = map[string]count.Meter{"tokens": {Lane: "billing"}, "seats": {Lane: "billing"}}
 	after := func(sql string) []health.Problem {
 		db.Exec(t, sql)
-		return Inspection{DB: db.Pool(), Settings: c}.MeterProblems(t.Context())
+		return Inspection{DB: relaytest.Pool(t, db), Settings: c}.MeterProblems(t.Context())
 	}
 	if f := after(`INSERT INTO weir.customers VALUES ('a', 'hooks', 'A'), ('b', 'stripe', 'B'), ('b', 'billing', 'B')`); len(f) != 0 {
 		t.Errorf("got %+v", f)

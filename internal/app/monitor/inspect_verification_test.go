@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/invoice"
 )
 
@@ -31,7 +32,7 @@ func TestVerificationBehind(t *testing.T) {
 		{update: `invoice_lines SET prove_at = now() - interval '2 days'`, want: "confirmation_behind"},
 	} {
 		db.Exec(t, `UPDATE weir.`+step.update)
-		in := &Inspection{DB: db.Pool(), Settings: settings}
+		in := &Inspection{DB: relaytest.Pool(t, db), Settings: settings}
 		got := ""
 		for _, p := range in.run(t.Context(), []Check{{Of: "Verification", Run: checkVerification}}) {
 			got += p.Case()

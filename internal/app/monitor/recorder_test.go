@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -185,7 +186,7 @@ INSERT INTO weir.rollups (minutes, at, lane, sent) SELECT m, now() - d * interva
 INSERT INTO weir.events (at, kind, text, by) SELECT now() - d * interval '1 day', 'k', 't', 'a' FROM unnest('{89,91}'::int[]) d;
 INSERT INTO weir.reports SELECT to_timestamp(n), 'a', now() - interval '2 days', '{}' FROM generate_series(1, 2) n;
 INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('a', '1', to_timestamp(1), '{}')`)
-	if n, err := Prune(t.Context(), db.Pool()); n != 5 || err != nil {
+	if n, err := Prune(t.Context(), relaytest.Pool(t, db)); n != 5 || err != nil {
 		t.Errorf("want 3 rollups, an event and a report removed, got %d, %v", n, err)
 	}
 	if minutes, quarters := total(t, db, time.Minute).Sent, total(t, db, 15*time.Minute).Sent; minutes != 1 || quarters != 4 {

@@ -6,12 +6,13 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/usage/count"
 )
 
 // A meter that isn't stored is a difference only once its relay has had time to store it.
 func TestStartingRelayHasTimeToStoreItsMeters(t *testing.T) {
-	in := Inspection{DB: pgtest.Migrated(t).Pool()}
+	in := Inspection{DB: relaytest.Pool(t, pgtest.Migrated(t))}
 	meters := count.Describe(
 		map[string]count.Meter{"tokens": {Lane: "stripe", Aggregate: "sum"}},
 		map[string]count.Address{"stripe": {Mode: "test", MappingVersion: "1"}})

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -36,7 +37,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 		{"hasn't saved its WAL position", health.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
 		{"", health.Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
 	} {
-		r, began := &Recorder{DB: db.Pool(), Redact: strings.Clone}, time.Unix(1e9, 0)
+		r, began := &Recorder{DB: relaytest.Pool(t, db), Redact: strings.Clone}, time.Unix(1e9, 0)
 		at := func(d time.Duration, set func(*relay.Status)) *sample {
 			s := &sample{at: began.Add(d), Status: relay.Status{Owner: "a", Stream: &replication.Status{Mode: replication.Streaming}, Lanes: []relay.LaneStatus{{Name: "stripe"}}}}
 			set(&s.Status)

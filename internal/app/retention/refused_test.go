@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -27,7 +28,7 @@ func TestRefusedItemStaysAlone(t *testing.T) {
 			if n, err := remove(t, l); n != 1 || err != nil {
 				t.Errorf("want item 2 removed, got %d, %v", n, err)
 			}
-			if refused, err := machine.Refused(t.Context(), db.Pool()); len(refused) > 0 || err != nil {
+			if refused, err := machine.Refused(t.Context(), relaytest.Pool(t, db)); len(refused) > 0 || err != nil {
 				t.Errorf("weir doctor would still find %q, %v", refused, err)
 			}
 		})

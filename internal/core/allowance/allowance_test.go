@@ -6,12 +6,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // All readers spend one allowance. Sums run out first, then invoices, and periods last.
 func TestReserves(t *testing.T) {
 	ctx := t.Context()
-	a := allowance.Allowance{DB: pgtest.Migrated(t).Pool(), Lane: "a", Total: 100, PerHour: 12}
+	a := allowance.Allowance{DB: relaytest.Pool(t, pgtest.Migrated(t)), Lane: "a", Total: 100, PerHour: 12}
 	for i, step := range []struct{ periods, lent, burst, round, spend int }{
 		{periods: 100, lent: 80, burst: 70, round: 3, spend: 73},
 		{periods: 27, lent: 7, round: 2, spend: 2},
@@ -53,7 +54,7 @@ func TestAllotment(t *testing.T) {
 	} {
 		db.Exec(t, `UPDATE weir.reconcilers SET reads = 0, reads_at = now() - interval '1 hour', allotment = $1,
 			invoices_at = CASE WHEN $2 THEN now() END`, tt.payments*allowance.PerPayment, tt.invoices)
-		a := allowance.Allowance{DB: db.Pool(), Lane: "a", Total: tt.total, PerHour: allowance.LeastPerHour}
+		a := allowance.Allowance{DB: relaytest.Pool(t, db), Lane: "a", Total: tt.total, PerHour: allowance.LeastPerHour}
 		if left, err := a.Lender().ForPeriods().Left(ctx); err != nil || left != tt.limit {
 			t.Errorf("%+v: the limit is %d, %v", tt, left, err)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -70,7 +71,7 @@ func TestSharedJob(t *testing.T) {
 	db := pgtest.Migrated(t)
 	relay := func() (*Runner, func(result error, want string)) {
 		j := &running{Job: Job{Name: "round", Failure: "it", Code: OverdueCode, Bills: true, Shared: true}, log: slog.New(slog.DiscardHandler)}
-		r := &Runner{DB: db.Pool(), jobs: []*running{j}}
+		r := &Runner{DB: relaytest.Pool(t, db), jobs: []*running{j}}
 		return r, func(result error, want string) {
 			t.Helper()
 			j.Run = func(context.Context) error { return result }

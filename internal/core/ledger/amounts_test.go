@@ -8,11 +8,12 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 // Amounts go to Postgres and back without losing a digit, however pgx sends its statements.
 func TestAmountsStayExact(t *testing.T) {
-	pool := pgtest.Migrated(t).Pool()
+	pool := relaytest.Pool(t, pgtest.Migrated(t))
 	for _, mode := range []pgx.QueryExecMode{
 		pgx.QueryExecModeCacheStatement, pgx.QueryExecModeCacheDescribe,
 		pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,

@@ -12,6 +12,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -50,7 +51,7 @@ type database struct {
 }
 
 func newDatabase(t *testing.T, label string) database {
-	pool := pgtest.Migrated(t).Pool()
+	pool := relaytest.Pool(t, pgtest.Migrated(t))
 	part := Part{DB: pool, Label: label, Lane: "stripe", Records: records{}}
 	return database{Part: part, t: t, store: machine.NewStore(pool, machine.DefaultPolicy())}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
 func take(t *testing.T, when string, task turn.Task, want bool) turn.Turn {
@@ -35,7 +36,7 @@ func TestTurns(t *testing.T) {
 		"scan": turn.Scan, "periods": turn.Periods, "sums": turn.Sums, "old": turn.OldItems, "invoices": turn.Invoices,
 	} {
 		t.Run(key, func(t *testing.T) {
-			task := turn.Task{DB: db.Pool(), Column: column, Key: key, Lease: 24 * time.Hour}
+			task := turn.Task{DB: relaytest.Pool(t, db), Column: column, Key: key, Lease: 24 * time.Hour}
 			var relays sync.WaitGroup
 			var winners atomic.Int64
 			for range 8 {
@@ -94,7 +95,7 @@ func TestProgress(t *testing.T) {
 
 func TestScanWithAnOldResultHasALongLease(t *testing.T) {
 	db := pgtest.Migrated(t)
-	task := turn.Task{DB: db.Pool(), Column: turn.Scan, Key: "a", Lease: time.Minute}
+	task := turn.Task{DB: relaytest.Pool(t, db), Column: turn.Scan, Key: "a", Lease: time.Minute}
 	for _, want := range []time.Duration{time.Minute, time.Hour} {
 		if got := take(t, "due", task, true).Wait; got != want {
 			t.Errorf("want %s, got %s", want, got)

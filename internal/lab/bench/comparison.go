@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/machine"
 )
 
 // ComparisonCost is the backend's CPU time for comparing one meter of a followed table with its usage.
@@ -19,7 +20,7 @@ type ComparisonCost struct {
 
 // measureComparisons grows the followed table to each size, with recent rows, and takes the median of three passes.
 func (r *rig) measureComparisons(ctx context.Context, sizes ...int) (all []ComparisonCost, _ error) {
-	conn, err := r.connect(ctx, nil)
+	conn, err := r.connect(ctx, machine.SessionParameters())
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/usage/attach"
@@ -77,7 +78,7 @@ func newHost(t *testing.T) *host {
 	config, err := pgxpool.ParseConfig(url)
 	must(t, err)
 	config.MaxConns = producers
-	h := &host{ctx: ctx, relay: pgtest.Open(t, url, nil)}
+	h := &host{ctx: ctx, relay: relaytest.Open(t, url)}
 	h.app, err = pgxpool.NewWithConfig(ctx, config)
 	must(t, err)
 	t.Cleanup(h.app.Close)
