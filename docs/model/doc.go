@@ -10,6 +10,9 @@
 // In the runs with failovers, a copy of the rows from any moment becomes the database at any later one. Calls of the
 // lost timeline (a history) continue, and their outcomes arrive.
 //
+// In the run with takeovers, a lease may end at any moment, also while its owner lives and goes on by its own clock. So no
+// property depends on the verdict that a relay has died.
+//
 // The model has no order between items. To each item, the claim of a run is an ordinary claim, and going back is a
 // retry that wasn't sent. The tests of machine and relay, and make torture, check order.
 //
@@ -23,7 +26,7 @@
 // # Assumptions and remaining risks
 //
 // The first group of runs holds under the assumptions below. A limit is a run without one of them, and each limit
-// breaks P1:
+// breaks P1, or P5 where it says so:
 //
 //   - The limit "frozen" drops this assumption: Nothing stops a relay between the check of its lease and the request's
 //     departure until that lease has ended. What it takes to bill twice: An earlier attempt was taken and its answer
@@ -40,6 +43,8 @@
 //   - The limit "forgotten-call" drops this assumption: The same after a failover, where the row knows nothing of a
 //     claim that was lost. What it takes to bill twice: A worker that claimed in the lost history sends after the
 //     operator has looked. No evidence is good before a lease has passed since the failover.
+//   - The limit "taken-for-dead" drops the same assumption after a takeover, and breaks P5: a relay that lives without a
+//     connection sends after the operator has looked. No evidence is good before a lease has passed since the takeover.
 //   - The limit "repeat" drops this assumption: Nobody enqueues again what the database has lost, unless it is sent
 //     before the provider forgets. What it takes to bill twice: It was sent before the failover, its producer enqueues
 //     it again, and weir sends it a day later. To weir it is new.
@@ -66,7 +71,7 @@
 //
 // # The runs
 //
-// All nine runs hold. Each mutant removes one safeguard, and each limit one assumption; run.sh lists them all, and
+// All ten runs hold. Each mutant removes one safeguard, and each limit one assumption; run.sh lists them all, and
 // checks that each breaks the expected property.
 //
 // The runs have two or three workers, one or two items, and up to two failovers. With a horizon of one tick, an expired

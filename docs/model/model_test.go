@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestModel runs the main check, one with failovers that lose commits, and one with two copies of the database. A mutant
-// of each shows that the check can fail: without the fence, a late settle overwrites another worker's claim;
+// TestModel runs the main check, one with failovers that lose commits, one with two copies, and one with takeovers. A
+// mutant of each shows that the check can fail: without the fence, a late settle overwrites another worker's claim;
 // with a counter as its token, it settles another item after a failover; if age doesn't matter, a copy bills again.
 func TestModel(t *testing.T) {
 	for _, tool := range []string{"spin", "gcc"} {
@@ -35,6 +35,7 @@ func TestModel(t *testing.T) {
 	}
 	for run, want := range map[string]string{
 		"one item": "holds", "two failovers": "holds", "two copies": "holds", "fence": "FENCE", "counter": "BILLED", "age": "ONCE",
+		"takeover": "holds", "takeover-unsent": "TRUE",
 	} {
 		if found[run] != want {
 			t.Errorf("run %s found %q, want %q", run, found[run], want)

@@ -2,7 +2,7 @@
 # Checks the model: the runs that must hold, and the mutants and limits that must break the property they name.
 #
 #   run.sh              everything, as a table
-#   run.sh quick        what the Go test runs: one item, also with failovers and with a copy, and a mutant of each that shows that the check can fail
+#   run.sh quick        what the Go test runs: one item, also with failovers, a copy and a takeover, and a mutant of each that shows that the check can fail
 #   run.sh trail NAME   the shortest counterexample found to the mutant or limit NAME, step by step
 #
 # It needs spin and a C compiler; as root on Debian, it installs them if they are missing.
@@ -38,6 +38,7 @@ trap 'exit 130' INT TERM
 #   first-attempt        the same for FirstAttempt only: a refusal is believed though the lost history had sent the item
 #   decision             discarding an operator's decision when a failover replaces the history in which its evidence
 #                        was seen
+#   takeover-unsent      treating the items of a dead relay as ones that may have been sent
 #   age                  the rule for old items: a copy sends whatever its row says is unsent
 #   late-clearance       the time of a clearance: it counts from the update of the row, not from the beginning of the
 #                        reading
@@ -56,6 +57,7 @@ runs() {
 	lost decisions  |holds |$failover -DOPERATORS=2
 	failover, rest  |holds |$failover -DOPERATORS=0 -DLIVE -DFAULTS=2
 	two copies      |holds |-DCOPIES
+	takeover        |holds |-DTAKEOVER -DWORKERS=2
 
 	fence           |FENCE |-DMUTANT_FENCE
 	fence-billed    |ONCE  |-DMUTANT_FENCE
@@ -75,6 +77,7 @@ runs() {
 	restored-horizon|ONCE  |$failover -DOPERATORS=0 -DMUTANT_RESTORED_HORIZON
 	first-attempt   |TRUE  |$failover -DOPERATORS=0 -DMUTANT_FIRST_ATTEMPT
 	decision        |TRUE  |$failover -DOPERATORS=2 -DMUTANT_DECISION
+	takeover-unsent |TRUE  |-DTAKEOVER -DWORKERS=2 -DMUTANT_TAKEOVER_UNSENT
 	age             |ONCE  |-DCOPIES -DMUTANT_AGE
 	late-clearance  |ONCE  |-DCOPIES -DMUTANT_LATE_CLEARANCE
 	cleared-for-good|ONCE  |-DCOPIES -DMUTANT_CLEARED_FOR_GOOD
@@ -84,6 +87,7 @@ runs() {
 	short-window    |ONCE  |-DWINDOW=HORIZON
 	hasty           |ONCE  |-DLIMIT_HASTY
 	forgotten-call  |ONCE  |$failover -DLIMIT_FORGOTTEN_CALL
+	taken-for-dead  |TRUE  |-DTAKEOVER -DWORKERS=2 -DLIMIT_FORGOTTEN_CALL
 	repeat          |ONCE  |$failover -DOPERATORS=0 -DLIMIT_REPEAT
 	unnoticed       |ONCE  |$failover -DOPERATORS=0 -DMUTANT_HISTORY -DMUTANT_RESTORED_HORIZON
 	slow-sums       |ONCE  |-DCOPIES -DLAG=WINDOW
@@ -176,7 +180,7 @@ trail() {
 tools
 case ${1:-all} in
 all) table ;;
-quick) table '^one item \|^two failovers \|^two copies \|^fence \|^counter \|^age ' ;;
+quick) table '^one item \|^two failovers \|^two copies \|^takeover\|^fence \|^counter \|^age ' ;;
 trail) trail "${2:?run.sh: trail needs the name of a run}" ;;
 *) die "there is no $1: use nothing, quick, or trail NAME" ;;
 esac

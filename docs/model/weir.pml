@@ -4,7 +4,7 @@
  * A claim is identified by item, lease_token and the history of the database in which it was made. The rows are
  * authoritative; what a worker holds in hand may be old. Time passes in ticks, and only ages and rests of time are kept, so that runs are endless and states finite.
  * Every step that one SQL statement makes is one atomic step here; between two steps anybody may do anything,
- * a worker may stand still for any time, and the clock may run. Labels and comments name the rows T0 to T11 of
+ * a worker may stand still for any time, and the clock may run. Labels and comments name the rows T0 to T16 of
  * machine/state.go. README.md has the properties, and doc.go the assumptions.
  *
  * What is abstracted, and why that is allowed:
@@ -529,6 +529,26 @@ end:
 	od
 }
 
+#ifdef TAKEOVER
+/*
+ * T16: somebody takes the owner of a lease for dead, rightly or not, and ends the lease. The owner isn't told: if it
+ * lives, it goes on by its own clock.
+ */
+active proctype takeover() {
+end:
+	do
+	:: d_step {
+		row[0].state == leased && row[0].lease > 0;
+		printf("T16 end lease i0\n");
+#ifdef MUTANT_TAKEOVER_UNSENT
+		row[0].first = 0;
+#endif
+		row[0].lease = 0
+	}
+	od
+}
+#endif
+
 #if ITEMS == 1
 #define vacant (row[0].state == 0)
 #else
@@ -580,8 +600,10 @@ end:
 	od
 }
 
-/* A worker whose lease holds may still call. Of an item that is at rest that is so only after a failover. */
-#if FAILOVERS == 0
+/* A worker whose lease holds may still call. Of an item that is at rest that is so only after a failover or a takeover. */
+#if defined(TAKEOVER) && !defined(LIMIT_FORGOTTEN_CALL)
+#define idle(w, i) (!((hand[w].calling || hand[w].left > 0) && hand[w].item == i))
+#elif FAILOVERS == 0
 #define idle(w, i) (!(hand[w].calling && hand[w].item == i))
 #elif defined(LIMIT_FORGOTTEN_CALL)
 #define idle(w, i) (!(hand[w].calling && hand[w].item == i && !hand[w].lost))
@@ -609,10 +631,17 @@ end:
 #define unchanged(o) sight[o].current
 #endif
 
+/* The processes between the workers and the operators. */
+#ifdef TAKEOVER
+#define OTHERS 5
+#else
+#define OTHERS 4
+#endif
+
 /* An operator: looks at an item and at the provider's books, thinks for any time, and acts. */
 active [OPERATORS] proctype operator() {
 	byte me, i;
-	d_step { me = _pid - (WORKERS + 4) };
+	d_step { me = _pid - (WORKERS + OTHERS) };
 look:
 	atomic {
 		if
