@@ -44,7 +44,19 @@ type Lane struct {
 	// ElsewhereItem is the id of the latest of them, and ElsewhereKind its subject_kind.
 	ElsewhereItem int64  `json:"sent_elsewhere_item,omitempty"`
 	ElsewhereKind string `json:"sent_elsewhere_kind,omitempty"`
+	// Takeover is zero if the lane's items wait for the end of their leases when the relay dies.
+	Takeover Takeover `json:"takeover,omitzero"`
 	machine.Scope
+}
+
+// Takeover tells other relays how to take over a lane's items within seconds after its relay has died.
+type Takeover struct {
+	// Lock is the objid in pg_locks of an advisory lock that the relay's sessions hold.
+	Lock int32 `json:"lock"`
+	// DelaySeconds is how long the items still wait after the relay was found dead.
+	DelaySeconds float64 `json:"delay_seconds,omitempty"`
+	// Done reports that another relay has found this one dead, and has ended its leases.
+	Done bool `json:"done,omitempty"`
 }
 
 const (
@@ -142,12 +154,13 @@ func Leave(ctx context.Context, db machine.DB, me Relay) error {
 	return machine.Wrap("home: relays", err)
 }
 
-// Relays returns the relays that are alive.
+// Relays returns the relays that are alive: they have reported lately, and no other relay has found them dead since.
 func Relays(ctx context.Context, db machine.DB) ([]Relay, error) {
 	rows := fetch.Rows(ctx, db, "home: relays", `
 SELECT owner, version, started_at, seen_at, lanes, meters::text
   FROM weir.relays
  WHERE seen_at > clock_timestamp() - $1 * interval '1 second'
+   AND NOT lanes @? '$.*.takeover.done'
  ORDER BY owner`, PresentFor.Seconds())
 	return fetch.Fields(rows, func(r *Relay) []any {
 		return []any{&r.Owner, &r.Version, &r.StartedAt, &r.SeenAt, &r.Lanes, (*[]byte)(&r.Meters)}

@@ -43,9 +43,9 @@
 //
 // # Failure
 //
-// If a relay dies, its items stay leased until their leases expire. If the reply to a settle is lost, it may be
-// repeated: it finds its row settled and changes nothing. If a statement fails, its items stay as they were.
-// A relay may renew the lease of an item whose outcome the database refuses.
+// If a relay dies, its items stay leased until their leases expire, or another relay ends them. If the reply to a settle
+// is lost, it may be repeated: it finds its row settled and changes nothing. If a statement fails, its items stay as
+// they were. A relay may renew the lease of an item whose outcome the database refuses.
 //
 // history.go says what weir.attempts records of an item.
 package machine

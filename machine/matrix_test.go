@@ -123,6 +123,16 @@ func deeds() []deed {
 			err := f.Renew(ctx, []Ref{item}, time.Hour)
 			return f.row(item.ID).whole != before, err
 		}},
+		{EndLease, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
+			var leases Leases
+			err := f.db.Pool().QueryRow(ctx, `SELECT exporter, coalesce(lease_owner, '') FROM weir.deliveries WHERE id = $1`, item.ID).
+				Scan(&leases.Exporter, &leases.Owner)
+			if err != nil {
+				return false, err
+			}
+			ids, err := f.EndLeases(ctx, leases, -time.Hour)
+			return slices.Contains(ids, item.ID), err
+		}},
 		{Clear, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
 			return one(f.Clear(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour)}))
 		}},

@@ -68,6 +68,7 @@ const (
 	Abandon       Event = "abandon"        // a person records that it will never be sent
 	Withhold      Event = "hold"           // a person keeps it back, or the schema does if it can't be sent
 	Renew         Event = "renew"          // the relay keeps its lease, since the database refuses the outcome
+	EndLease      Event = "end-lease"      // a relay ends the lease early, since nobody will write the outcome
 	Clear         Event = "clear"          // it is old, and the provider's sums lack it
 	Distrust      Event = "distrust"       // it is old, and the provider's sums contain it or can't tell
 )
@@ -77,7 +78,7 @@ const None State = ""
 
 // Transition is one row of the machine.
 type Transition struct {
-	Row       string // T0 to T15
+	Row       string // T0 to T16
 	From      State
 	Event     Event
 	To        State
@@ -109,6 +110,7 @@ var Table = []Transition{
 	{"T13", Pending, Clear, Pending, "state; older than the sums", "its id is left out"},
 	{"T14", Pending, Distrust, Uncertain, "state; older than the sums", "its id is left out"},
 	{"T15", Leased, Renew, Leased, "lease_token, state", "nothing; not an error"},
+	{"T16", Leased, EndLease, Leased, "lease_owner, state", "nothing; not an error"},
 }
 
 // Next returns the state to which event leads from from. If there is no such transition, the error is a

@@ -13,8 +13,8 @@ import (
 )
 
 // claimer is the first part of a lane. It waits until the lane may send, claims items that are due, and passes them to
-// the sender. This file has the usual way, by the ids of wakes. The files beside it have sweeps, turns among keys, and
-// rows that the database refuses.
+// the sender. This file has the usual way, by the ids of wakes. The files beside it have sweeps, turns among keys, rows
+// that the database refuses, and claims whose replies were lost.
 //
 // One goroutine runs a claimer, and no other touches its own fields.
 type claimer struct {
@@ -24,6 +24,7 @@ type claimer struct {
 
 	lastSource claimSource // of the latest ordinary claim
 	sieving    claimSieving
+	lost       lostClaims
 }
 
 func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
@@ -105,6 +106,12 @@ type claimStep struct {
 
 // claimAndSend claims as many items as room allows, and passes them to the sender.
 func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (claimStep, error) {
+	if err := c.freeLostClaims(ctx, store); err != nil {
+		if room.Probe {
+			c.flow.CancelProbe()
+		}
+		return claimStep{}, err
+	}
 	var got claimed
 	var err error
 	switch part := c.nextPart(room.Items); {
@@ -209,6 +216,7 @@ func (c *claimer) take(wakes []schedule.Wake, claim func(ids []int64) ([]machine
 		got.commit[w.ID] = w.Commit
 	}
 	items, err := claim(ids)
+	c.lost.note(items, err)
 	if err != nil {
 		return got, missing, err
 	}

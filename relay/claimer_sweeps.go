@@ -20,6 +20,7 @@ func (c *claimer) claimPage(ctx context.Context, store *machine.Store, n int) (c
 			got.items, err = s.Sweep(ctx, c.claimantWithRuns(), after, n)
 			return err
 		})
+		c.lost.note(got.items, err)
 		rowsAtFault = err != nil && c.rowsAreAtFault(ctx, store)
 		got.swept = len(got.items)
 		found = firsts(got.items)

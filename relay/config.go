@@ -47,7 +47,7 @@ type Config struct {
 	// LeaderLag returns how far the relay that streams is behind, so that the others can say how old its counts are. If
 	// it fails, they count the table. If it is nil, they assume that the other relay is current.
 	LeaderLag func(ctx context.Context) (time.Duration, error)
-	// Owner is the relay's name in lease_owner, for people. Defaults to host:pid.
+	// Owner is the relay's name in lease_owner. It gets a number if a running relay has the same. Defaults to host:pid.
 	Owner string
 	// PollInterval is the time between polls without a stream. Defaults to 1 second.
 	PollInterval time.Duration
@@ -117,10 +117,14 @@ type DB interface {
 
 // NewPool returns a pool for a relay with so many lanes. It has at most size connections, or as many as such a relay
 // needs, if that is more. They lead to the primary, even if url lists several hosts, and after a failover. url may lead
-// to a pooler.
+// to a pooler. By the end of the pool's sessions, other relays notice within seconds that this one has died.
 func NewPool(ctx context.Context, url string, lanes, size int) (*connect.Pool, error) {
 	pool, err := connect.Open(ctx, url, max(size, 2*lanes+2), machine.SessionParameters())
-	return pool, machine.Wrap("relay: database URL", err)
+	if err != nil {
+		return nil, fmt.Errorf("relay: database URL: %w", err)
+	}
+	pool.HoldLifeLock()
+	return pool, nil
 }
 
 func (c Config) withDefaults() Config {

@@ -27,7 +27,7 @@
 //
 // # Invariants
 //
-//   - An item is sent only under a claim whose lease outlasts the call.
+//   - An item is sent only under a claim whose lease outlasts the call, unless the relay has lost all its connections.
 //   - Every outcome is written under its claim's token, or not at all.
 //   - No wake is lost, and memory is bounded, whatever the backlog: see package schedule.
 //
@@ -37,13 +37,14 @@
 // provider, the lane's breaker opens and lets single items through as probes, so an outage uses up no attempts. A row
 // that the database refuses delays no other: see refused_rows.go.
 //
-// If a relay dies, its leases expire, and another relay sends the items again, under the same identifiers. If a relay
-// was frozen for longer than its leases, it sends nothing when it continues, and the fence refuses its late outcomes.
+// If a relay dies, another one ends its leases within seconds, and sends the items again, under the same identifiers. If
+// a relay was frozen for longer than its leases, it sends nothing when it continues, and the fence refuses its late
+// outcomes.
 //
 // # Relays with different configurations
 //
 // Until a lane has sent a live item, the relay that started first decides the destination. A relay with another one
-// takes over within seconds after the first has stopped, or within two minutes after its crash. A relay that stands
+// takes over within seconds after the first has stopped or died. A relay that stands
 // aside reports the step place, but /readyz stays ok, so a rolling deploy continues.
 //
 // If relays differ in mapping or program version, an item is quarantined only after each has refused it. Until then it
@@ -55,8 +56,8 @@
 // items are saved together, up to half a second later.
 //
 // A lane's rate is the limit for all relays together. Each database brings an equal share, and the relays on it divide
-// that. Within a relay, any database may use all of that relay's share. A relay that has died keeps its share for two
-// minutes. concurrency applies to each database. But while a relay's other databases have that many calls in flight,
+// that. Within a relay, any database may use all of that relay's share. A lane's
+// concurrency applies to each database. But while a relay's other databases have that many calls in flight,
 // one with a backlog waits for its turn, for half a second at most.
 //
 // The relays of further groups check Stripe's meters less often, so that together they read as much as one more group

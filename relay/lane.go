@@ -179,6 +179,7 @@ func (l *laneShared) claimant() machine.Claimer {
 		c.From = l.queue.floor.Load()
 	}
 	if l.peers != nil {
+		c.Owner = l.peers.Self().Owner // no other relay has that name
 		c.Scope, c.Others = l.peers.Scopes(l.name)
 	}
 	return c

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay/internal/arrivals"
@@ -76,6 +77,9 @@ func (o *lookout) step(ctx context.Context) time.Time {
 		o.finder.Reset()
 	}
 	if history := o.relay.home.Latest().History; history != o.history {
+		if o.history != "" { // the next claim frees this relay's leases of the old history
+			_ = o.relay.sweepAll(ctx)
+		}
 		o.history = history
 		o.finder.Reset()
 		o.dropFloors()
@@ -191,6 +195,9 @@ func (o *lookout) poll(ctx context.Context) {
 	}
 	if err != nil || polled.Server != o.latest.Server || polled.Position < o.latest.Position {
 		r.home.Suspect()
+	}
+	if err != nil && !pgerr.Refused(err) {
+		r.takeover.ConnectionLost()
 	}
 	o.latest = polled
 	for more := polled.Unread; more && err == nil; {

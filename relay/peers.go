@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/relay/internal/presence"
+	"github.com/weir-relay/weir/relay/internal/takeover"
 )
 
 // This file joins a relay to its presence: what it tells the other relays, and what it does about theirs.
@@ -36,15 +38,19 @@ func newPresence(r *Relay) *presence.Presence {
 // presenceHost is a relay as a presence.Host.
 type presenceHost struct{ relay *Relay }
 
-func (h presenceHost) Describe(name string, lane home.Lane) home.Lane {
-	l := h.relay.waker.lanes[name]
-	lane.Waits = l.waits()
-	lane.Elsewhere = l.observers.notices.sentElsewhere()
-	lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()
-	if placed, ok := l.sender.exporter.(exporter.Placed); ok {
-		lane.Place = placed.Place()
+func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) {
+	lock := h.relay.lifeline.Lock(ctx)
+	for _, l := range h.relay.lanes {
+		lane := lanes[l.name]
+		lane.Takeover = takeover.Offer(lock, l.takeoverDelay())
+		lane.Waits = l.waits()
+		lane.Elsewhere = l.observers.notices.sentElsewhere()
+		lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()
+		if placed, ok := l.sender.exporter.(exporter.Placed); ok {
+			lane.Place = placed.Place()
+		}
+		lanes[l.name] = lane
 	}
-	return lane
 }
 
 func (h presenceHost) Saw(me home.Relay, others []home.Relay) {

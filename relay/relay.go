@@ -11,21 +11,24 @@ import (
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/internal/presence"
+	"github.com/weir-relay/weir/relay/internal/takeover"
 	"github.com/weir-relay/weir/replication"
 )
 
 // Relay delivers a database's items.
 type Relay struct {
-	config  Config
-	log     *slog.Logger
-	store   *machine.Store
-	home    *homewatch.Watch
-	peers   *presence.Presence
-	counter *checkpoint.Counter
-	waker   *waker
-	trouble *troubles
-	stream  *replication.Stream // nil if the relay polls
-	lanes   []*lane
+	config   Config
+	log      *slog.Logger
+	store    *machine.Store
+	home     *homewatch.Watch
+	peers    *presence.Presence
+	lifeline *takeover.Lifeline // shows the others that this relay lives
+	takeover *takeover.Watch    // finds out if they do
+	counter  *checkpoint.Counter
+	waker    *waker
+	trouble  *troubles
+	stream   *replication.Stream // nil if the relay polls
+	lanes    []*lane
 
 	draining sync.Mutex  // held by Drain
 	stopping atomic.Bool // Run claims no more
@@ -63,6 +66,8 @@ func New(c Config) (*Relay, error) {
 	}
 	r.home = newHomeWatch(c, r.store)
 	r.peers = newPresence(r)
+	r.lifeline = newLifeline(c)
+	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}
 	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, news: r.waker.news}

@@ -31,13 +31,14 @@ func (r *Relay) Run(ctx context.Context) error {
 	lookout := newLookout(r)
 	defer lookout.dropFloors()
 	sweeps := job.Job{Name: "sweep", Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
-	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob()}
+	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob(), r.takeover.Job()}
 
 	var stream, lanes crash.Group
 	var givenUp atomic.Int64 // outcomes
 	stream.Go(func() { _ = r.counter.Run(streaming) })
 	// Until all calls have ended, no other relay may take over.
 	stream.Go(func() { r.peers.Run(streaming, time.Time{}) })
+	stream.Go(func() { r.lifeline.Run(streaming, r.peers.Hurry) })
 	if r.stream != nil {
 		stream.Go(func() {
 			if err := r.follow(streaming); err != nil {

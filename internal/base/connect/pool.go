@@ -37,7 +37,7 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 	sign(config.ConnConfig)
 	config.ConnConfig.Tracer = tracer
 	config.BeforeConnect = s.adapt
-	config.AfterConnect = readableTimes
+	config.AfterConnect = s.afterConnect
 	config.MaxConns = int32(size)
 	// By default the pool pings a connection that was idle for a second: before each claim of a single item, and each
 	// check of the slot. A caller that finds the connection dead tries again anyway.

@@ -27,6 +27,7 @@ type server struct {
 	stale  func()            // called when a connection finds that its server is a standby now, or has shut down
 
 	pingAfter time.Duration // a pool checks a connection that was idle for longer
+	life      poolLock
 }
 
 // ErrStandby is returned for a server that can't be written to; of several hosts, the next one is tried. Test with

@@ -124,14 +124,13 @@ type Demo struct {
 	before   int // items that were billed before the producer began
 }
 
-// yaml returns the relay's configuration. Its times are short, so that the items of the killed relay are soon free
-// again.
+// yaml returns the relay's configuration. Retries, windows and comparisons come sooner than by default, so that the demo is
+// short. The killed relay's items are taken over as with any settings.
 func (d *Demo) yaml() string {
-	return fmt.Sprintf(`# A lane to the stand-in, with short times so that the demo is.
+	return fmt.Sprintf(`# A lane to the sandbox, with short pauses.
 database:
   url: %s
 policy:
-  lease: 4s
   backoff_base: 200ms
   backoff_max: 5s
 usage:

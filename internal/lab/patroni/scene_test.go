@@ -43,7 +43,7 @@ func newScene(c *cluster, program string, copied bool) *scene {
 	t := c.t
 	s := &scene{cluster: c, copied: copied, program: program, config: filepath.Join(t.TempDir(), "weir.yaml"),
 		stripe: sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "sales"}}})}
-	check(t, os.WriteFile(s.config, []byte(documented(t, "policy:")+hurry), 0o600))
+	check(t, os.WriteFile(s.config, []byte(hurry), 0o600))
 	server := httptest.NewServer(s.stripe.Handler())
 	t.Cleanup(server.Close)
 	t.Cleanup(s.stripe.Close)

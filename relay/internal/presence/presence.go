@@ -5,6 +5,7 @@ package presence
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -43,8 +44,8 @@ type DB interface {
 
 // Host is the relay that a Presence speaks for. Run and Report call it.
 type Host interface {
-	// Describe brings what the others know of a lane up to date.
-	Describe(name string, lane home.Lane) home.Lane
+	// Describe brings what the others know of the lanes up to date.
+	Describe(ctx context.Context, lanes map[string]home.Lane)
 	// Saw gets the relays that a report has found, before a lane may claim by that report.
 	Saw(me home.Relay, others []home.Relay)
 	// Reported gets the result of each report of Run.
@@ -86,8 +87,8 @@ func (p *Presence) Glance(ctx context.Context) (home.Relay, error) {
 	return me, err
 }
 
-// sends reports whether every lane may send.
-func (p *Presence) sends() bool {
+// Sends reports whether every lane may send.
+func (p *Presence) Sends() bool {
 	for name := range p.Self().Lanes {
 		if why, _ := p.Holds(name); why != "" {
 			return false
@@ -133,6 +134,19 @@ func (p *Presence) Status() (others []home.Relay, unserved []string) {
 		return nil, nil
 	}
 	return append([]home.Relay{}, p.others...), append([]string{}, p.unserved...)
+}
+
+// Expect makes the next report come soon, unless the last one has found the relays with these start times, this one among
+// them. So a relay that has come or gone changes the shares at once, and one that others took for dead joins again.
+func (p *Presence) Expect(started []time.Time) {
+	p.mu.Lock()
+	known := append([]home.Relay{p.me}, p.others...)
+	joined := p.joined
+	p.mu.Unlock()
+	isGone := func(r home.Relay) bool { return !slices.ContainsFunc(started, r.StartedAt.Equal) }
+	if joined && (len(started) != len(known) || slices.ContainsFunc(known, isGone)) {
+		p.Hurry()
+	}
 }
 
 // Await waits until no other relay keeps a lane from claiming. It returns false if ctx ends first. While it is known that

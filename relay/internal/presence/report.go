@@ -48,7 +48,7 @@ func (p *Presence) Run(ctx context.Context, next time.Time) {
 			p.host.ScopesChanged()
 			swept = now
 		}
-		if !p.sends() {
+		if !p.Sends() {
 			return glanceEvery
 		}
 		return time.Until(p.nextReading(next))
@@ -75,9 +75,7 @@ func (p *Presence) Report(ctx context.Context) error {
 	began := time.Now()
 	me := p.Self()
 	me.Lanes = maps.Clone(me.Lanes)
-	for name, lane := range me.Lanes {
-		me.Lanes[name] = p.host.Describe(name, lane)
-	}
+	p.host.Describe(ctx, me.Lanes)
 	me, others, err := p.record(ctx, me)
 	if err != nil {
 		return err

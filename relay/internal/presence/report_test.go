@@ -1,6 +1,7 @@
 package presence
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 	"time"
@@ -13,10 +14,10 @@ import (
 // idleHost is a relay that has nothing to tell.
 type idleHost struct{}
 
-func (idleHost) Describe(_ string, lane home.Lane) home.Lane { return lane }
-func (idleHost) Saw(home.Relay, []home.Relay)                {}
-func (idleHost) Reported(error)                              {}
-func (idleHost) ScopesChanged()                              {}
+func (idleHost) Describe(context.Context, map[string]home.Lane) {}
+func (idleHost) Saw(home.Relay, []home.Relay)                   {}
+func (idleHost) Reported(error)                                 {}
+func (idleHost) ScopesChanged()                                 {}
 
 // A relay that couldn't say that it is alive sends as long as it can see that nobody sends elsewhere.
 func TestRowOfTheRelayIsLocked(t *testing.T) {

@@ -1,0 +1,52 @@
+package takeover
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// otherRelay is a row of weir.relays, as a check has found it.
+type otherRelay struct {
+	owner      string
+	startedAt  time.Time // identifies the process
+	lockIsFree bool      // it has a life lock, and no session holds it
+	lanes      map[string]home.Lane
+}
+
+// relaysSQL returns the relays that nobody has found dead yet. To test a lock, it tries to take it until the end of the
+// statement, which waits for nobody. That says nothing about the relay's own lock, which this session holds.
+const relaysSQL = `
+SELECT owner, started_at,
+       CASE WHEN started_at = $1 THEN false
+            ELSE coalesce(pg_try_advisory_xact_lock($2::int, jsonb_path_query_first(lanes, '$.*.takeover.lock')::int), false)
+       END,
+       lanes
+  FROM weir.relays
+ WHERE seen_at > clock_timestamp() - $3::interval
+   AND NOT lanes @? '$.*.takeover.done'`
+
+func readRelays(ctx context.Context, db machine.DB, myStart time.Time) ([]otherRelay, error) {
+	rows := fetch.Rows(ctx, db, "check the relays", relaysSQL, myStart, connect.LifeLockClass, home.PresentFor)
+	return fetch.Fields(rows, func(r *otherRelay) []any { return []any{&r.owner, &r.startedAt, &r.lockIsFree, &r.lanes} })
+}
+
+// markSQL keeps the row, by which weir status knows of a relay that has died and wasn't replaced. The mark stands in lanes,
+// so that a relay of any release removes it with its next report.
+const markSQL = `
+UPDATE weir.relays
+   SET lanes = (SELECT jsonb_object_agg(name, jsonb_set(lane, '{takeover,done}', 'true'))
+                  FROM jsonb_each(lanes) AS l (name, lane))
+ WHERE owner = $1
+   AND started_at = $2
+   AND NOT lanes @? '$.*.takeover.done'`
+
+// markTakenOver marks the row of a dead relay. It returns false if another relay was first.
+func markTakenOver(ctx context.Context, db machine.DB, dead otherRelay) (marked bool, err error) {
+	done, err := db.Exec(ctx, markSQL, dead.owner, dead.startedAt)
+	return done.RowsAffected() == 1, machine.Wrap("mark a dead relay", err)
+}
