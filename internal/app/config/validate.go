@@ -18,8 +18,9 @@ import (
 func (c *Config) validate() (errs []error) {
 	var wrong setting.Problems
 	for _, l := range c.settings {
-		// A meter's every is 0 by default, and the meter checks it.
-		optional := strings.HasPrefix(l.path, "usage.meters.") && strings.HasSuffix(l.path, ".every")
+		// A meter's every and expire_after are 0 by default, and the meter checks them.
+		optional := strings.HasPrefix(l.path, "usage.meters.") &&
+			(strings.HasSuffix(l.path, ".every") || strings.HasSuffix(l.path, ".expire_after"))
 		if d, ok := l.value.Interface().(time.Duration); ok && !optional && l.path != "usage.merge_after" {
 			wrong.Positive(setting.Path(l.path), d)
 		}
