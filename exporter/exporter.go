@@ -114,6 +114,10 @@ type Limits struct {
 	Concurrency int
 	// Deprecated: set Concurrency. The relay reads Calls only if Concurrency is 0, and weir's exporters leave it 0.
 	Calls int
+	// Initial is for a receiver that may be too small for Concurrency. Until a response shows how fast the receiver is,
+	// and again after a quiet time, the lane makes only so many calls at once. It also makes fewer calls if the receiver
+	// refuses some as full. 0 means Concurrency.
+	Initial int
 	// Batch bounds the items of one call. At least 1.
 	Batch int
 	// Rate bounds the calls of Deliver a second. 0 means no bound.

@@ -36,6 +36,10 @@ const (
 	keepIdle  = 4 * time.Second
 	dialTime  = 5 * time.Second
 	maxHeader = 64 << 10 // of a response
+
+	// Unless the settings say how many calls the receiver takes, a lane begins with few: it may have a single worker.
+	initialCalls       = 4
+	defaultConcurrency = 32
 )
 
 // New returns an Exporter. It connects to nothing.
@@ -58,7 +62,18 @@ func New(s Settings) (*Exporter, error) {
 
 // Limits implements exporter.Exporter.
 func (e *Exporter) Limits() exporter.Limits {
-	return exporter.Limits{Concurrency: cmp.Or(e.settings.Concurrency, 32), Batch: 1, Rate: e.settings.Rate, Timeout: e.settings.Timeout, Once: !e.settings.Repeat}
+	limits := exporter.Limits{
+		Concurrency: e.settings.Concurrency,
+		Batch:       1,
+		Rate:        e.settings.Rate,
+		Timeout:     e.settings.Timeout,
+		Once:        !e.settings.Repeat,
+	}
+	if limits.Concurrency == 0 {
+		limits.Concurrency = defaultConcurrency
+		limits.Initial = initialCalls
+	}
+	return limits
 }
 
 // Stretches implements exporter.Elastic.

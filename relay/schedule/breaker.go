@@ -9,7 +9,8 @@ import (
 )
 
 // breaker stops a lane's claims while no call works, so that an outage uses up no attempts. While it is open, it lets
-// one item through every ProbeEvery, as a probe, whether or not earlier probes have ended. The queue chooses the item.
+// one item through every ProbeEvery, as a probe. The queue chooses the item. While earlier calls have no response,
+// Flow.Room asks less often.
 type breaker struct {
 	mu          sync.Mutex
 	reason      string              // why the lane is paused; "" if it isn't
@@ -61,7 +62,7 @@ const ProbeReach = 100
 // Permit says how many items may be claimed.
 type Permit struct {
 	Items int
-	Probe bool      // the breaker is open, and the one item is its probe
+	Probe bool      // the one item is a probe: the breaker is open, or no call in flight gets a response
 	Again time.Time // if Items is 0: when to ask again; zero: when something has changed
 	Rated bool      // the lane's own rate limit allows none
 }

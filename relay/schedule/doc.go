@@ -28,6 +28,12 @@
 // of each customer in a bulk, and not for the bulk: that is short behind ten customers, and 10 seconds behind 10,000 at
 // Stripe's rate. In an ordered lane it may wait for several items of each key.
 //
+// # When the provider is slow
+//
+// A lane has no more calls in flight than its provider answers in a fifth of the timeout, so that they don't time out in
+// the provider's queue: see capacity. While no call gets a response, further ones begin at growing intervals: see
+// silence.go. After a batch has timed out, batches are half as large.
+//
 // # When the provider fails
 //
 // When calls fail, weir can't know whether the provider is down or fails for some customers, so it treats both alike.

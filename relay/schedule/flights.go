@@ -16,13 +16,9 @@ const (
 	hangsMore  = 250 * time.Millisecond
 	// Hanging calls may keep one in hangingPart of the slots.
 	hangingPart = 4
-	// If all slots are taken, a call without a response for silentUsual usual durations, at least for silent, is given
-	// up every ProbeEvery, to find out whether another gets one. One in silentPart of the calls stays: if it is an
-	// outage, their timeouts will tell. Before the first response, the wait is a part of the timeout, up to silentFirst.
-	silentFirst = 2500 * time.Millisecond
-	silent      = time.Second
-	silentUsual = 8
-	silentPart  = 2
+	// If all slots are taken and the provider is silent, calls are given up one by one, to find out whether another gets
+	// a response. One in silentPart of the calls stays: if it is an outage, their timeouts will tell.
+	silentPart = 2
 )
 
 // flights are the calls of a Keyed exporter that are in flight. If the provider hangs for some customers, their calls would take
@@ -30,9 +26,10 @@ const (
 // slots; the others are given up if all slots are taken. That is safe at any time, since the item is sent again under
 // the same identifier.
 type flights struct {
-	mu    sync.Mutex
-	open  map[*flight]struct{}
-	ended time.Time // when a call last ended, or was given up
+	mu        sync.Mutex
+	open      map[*flight]struct{}
+	ended     time.Time // when a call last ended, or was given up
+	responded time.Time // when a call last got a response
 }
 
 // flight is one call.
@@ -64,6 +61,7 @@ func (f *flights) CallEnded(c *flight, responded bool, now time.Time) {
 	if !responded {
 		return
 	}
+	f.responded = now
 	for other := range f.open {
 		if other.overtaken.IsZero() && other.began.Before(c.began) {
 			other.overtaken = now
@@ -71,28 +69,17 @@ func (f *flights) CallEnded(c *flight, responded bool, now time.Time) {
 	}
 }
 
-// giveUp gives up calls that hang. It is called if all slots are taken. usual is how long a response usually takes, or
-// 0 if none has come yet. It returns when to call it again, unless a call ends before.
-func (f *flights) giveUp(slots int, usual, timeout time.Duration, now time.Time) (again time.Time) {
+// giveUpOvertaken gives up the calls that hang while others get responses, except for a part of the slots. usual is how
+// long a response usually takes. It returns when to call it again, unless a call ends before; zero if there is no need.
+func (f *flights) giveUpOvertaken(slots int, usual time.Duration, now time.Time) (again time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	later := func(at time.Time) {
-		if again.IsZero() || at.Before(again) {
-			again = at
-		}
-	}
-	var all, hanging []*flight
-	for c := range f.open {
-		if !c.gaveUp {
-			all = append(all, c)
-		}
-	}
-	slices.SortFunc(all, func(a, b *flight) int { return a.began.Compare(b.began) })
-	for _, c := range all {
+	var hanging []*flight
+	for _, c := range f.awaited() {
 		switch at := c.overtaken.Add(hangsUsual*usual + hangsMore); {
 		case c.overtaken.IsZero():
 		case now.Before(at):
-			later(at)
+			again = earliest(again, at)
 		default:
 			hanging = append(hanging, c)
 		}
@@ -101,21 +88,40 @@ func (f *flights) giveUp(slots int, usual, timeout time.Duration, now time.Time)
 		f.drop(hanging[:n], now)
 		return now.Add(hangsMore)
 	}
-	silence := max(silent, silentUsual*usual)
-	if usual == 0 {
-		silence = min(max(silent, timeout/silentUsual), silentFirst)
-	}
-	later(now.Add(silence)) // some calls may not have begun yet
+	return again
+}
+
+// giveUp is giveUpOvertaken for a lane that may make no further call at all. So it also gives up a call if the provider
+// is silent. usual is 0 if no response has come yet.
+func (f *flights) giveUp(slots int, usual, timeout time.Duration, now time.Time) (again time.Time) {
+	again = f.giveUpOvertaken(slots, usual, now)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	silence := silentAfter(usual, timeout)
+	again = earliest(again, now.Add(silence)) // some calls may not have begun yet
+	all := f.awaited()
 	keep := max(1, len(all)/silentPart)
 	if len(all) <= keep {
 		return again
 	}
-	if at := latest(all[keep].began.Add(silence), f.ended.Add(ProbeEvery)); now.Before(at) {
-		later(at)
-		return again
+	gap := silenceGap(f.ended.Sub(latest(all[0].began, f.responded))/2, usual)
+	if at := latest(all[keep].began.Add(silence), f.ended.Add(gap)); now.Before(at) {
+		return earliest(again, at)
 	}
 	f.drop(all[keep:keep+1], now)
 	return now.Add(ProbeEvery)
+}
+
+// awaited returns the calls that weren't given up, oldest first. mu must be held.
+func (f *flights) awaited() []*flight {
+	var all []*flight
+	for c := range f.open {
+		if !c.gaveUp {
+			all = append(all, c)
+		}
+	}
+	slices.SortFunc(all, func(a, b *flight) int { return a.began.Compare(b.began) })
+	return all
 }
 
 // drop cancels calls. mu must be held.
@@ -125,4 +131,12 @@ func (f *flights) drop(calls []*flight, now time.Time) {
 		c.gaveUp = true
 		c.cancel()
 	}
+}
+
+// earliest returns the earlier of two times, where zero is never.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }

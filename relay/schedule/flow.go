@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,6 +32,7 @@ type Flow struct {
 	rate   *rate.Limiter // of calls; nil: no bound
 	shared *Rate
 	*limiter
+	capacity *capacity
 	breaker
 	isolation
 	flights
@@ -45,6 +47,11 @@ type Flow struct {
 	free   int       // slots that the latest claim could fill
 	asked  time.Time // when it began
 	filled time.Time // the same if it filled them all, so the lane has a backlog; otherwise zero
+
+	lastSent   time.Time // when the claim of the latest call began
+	sentBefore time.Time // lastSent before that call, in case it isn't made after all
+	busySince  time.Time // lastSent of the latest call that found none in flight, unless timedOut
+	timedOut   bool      // the latest call that ended got no response in time
 }
 
 // NewFlow returns the flow of a lane whose exporter has these limits.
@@ -53,7 +60,14 @@ func NewFlow(limits exporter.Limits) *Flow { return NewSharedFlow(limits, NewRat
 // NewSharedFlow is NewFlow with a rate that other flows use too. It takes the place of limits.Rate.
 func NewSharedFlow(limits exporter.Limits, shared *Rate) *Flow {
 	shared = cmp.Or(shared, &Rate{})
-	return &Flow{limits: limits, rate: shared.tokens, shared: shared, limiter: newLimiter(limits.Concurrency), Freed: make(chan struct{}, 1)}
+	return &Flow{
+		limits:   limits,
+		rate:     shared.tokens,
+		shared:   shared,
+		limiter:  newLimiter(limits.Concurrency),
+		capacity: newCapacity(limits),
+		Freed:    make(chan struct{}, 1),
+	}
 }
 
 // Stretch lets the calls in flight exceed Limits.Concurrency, as far as the rate needs it. Call it before the first call.
@@ -62,14 +76,28 @@ func (f *Flow) Stretch() {
 	f.limiter.slowStart = true
 }
 
+// Limit returns how many calls may be in flight.
+func (f *Flow) Limit() int { return min(f.limiter.Limit(), f.capacity.calls()) }
+
 // Room returns how many items may be claimed at now.
 func (f *Flow) Room(now time.Time) Permit {
-	limit := f.limiter.Limit()
+	f.capacity.expire(now)
+	limit := f.Limit()
 	f.isolation.share(min(f.limits.Concurrency/probePart, limit/hangingPart))
 	_, inFlight := f.Held()
 	calls := limit - inFlight
-	if calls <= 0 {
-		return Permit{Again: f.flights.giveUp(limit, f.limiter.Usual(), f.limits.Timeout, now)}
+	if f.breaker.isOpen() {
+		if at := f.refusedProbeAt(); now.Before(at) {
+			return Permit{Again: at}
+		}
+		calls = 1 - inFlight
+	}
+	full := calls <= 0
+	if full {
+		if at := f.extraCallAt(limit, inFlight, now); now.Before(at) {
+			return Permit{Again: at}
+		}
+		calls = 1
 	}
 	if at := f.turn(calls, limit, now); now.Before(at) {
 		return Permit{Again: at}
@@ -83,10 +111,17 @@ func (f *Flow) Room(now time.Time) Permit {
 		calls = min(calls, int(tokens))
 	}
 	n := min(calls*f.limits.Batch, MaxClaim, f.fit())
+	if batch := f.capacity.batchSize(); batch < f.limits.Batch {
+		n = min(n, batch) // the lane would join the items of several calls
+	}
 	if n == 0 {
 		return Permit{}
 	}
-	return f.breaker.allow(n, now)
+	permit := f.breaker.allow(n, now)
+	if full && permit.Items > 0 {
+		return Permit{Items: 1, Probe: true}
+	}
+	return permit
 }
 
 // turnLongest is how long a backlog waits for those of other databases.
@@ -126,6 +161,9 @@ func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
 	r := machine.Runs{Length: min(calls*depth, MaxClaim), Items: min(MaxClaim, f.fit())}
 	if f.Troubled(now) {
 		r.Length = min(r.Length, runTroubled)
+	}
+	if batch := f.capacity.batchSize(); batch < f.limits.Batch {
+		r.Items = min(r.Items, batch)
 	}
 	if f.rate != nil {
 		r.Items = int(min(float64(r.Items), max(1, float64(f.rate.Limit())*runSpan.Seconds())*float64(depth)))
@@ -200,6 +238,11 @@ func (f *Flow) Held() (items, calls int) {
 func (f *Flow) TakeSlot() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.sentBefore = f.lastSent
+	f.lastSent = f.asked
+	if f.calls == 0 && !f.timedOut {
+		f.busySince = f.asked
+	}
 	f.calls++
 	f.shared.calls.Add(1)
 }
@@ -232,9 +275,17 @@ func (f *Flow) Free() {
 // NotSent records that an admitted item of key wasn't sent. probe reports whether it was the breaker's probe.
 func (f *Flow) NotSent(key string, probe bool) {
 	if probe {
-		f.breaker.CancelProbe()
+		f.undoProbe()
 	}
 	f.isolation.cancelProbe(key)
+}
+
+// undoProbe records that a probe has taken a slot, but hasn't reached the provider. The next one may pass at once.
+func (f *Flow) undoProbe() {
+	f.breaker.CancelProbe()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lastSent = f.sentBefore
 }
 
 // Suspect reports whether an item's key has to wait.
@@ -266,7 +317,7 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 		f.isolation.pauseKey(c.Key, n.Cause, now)
 	}
 	ofAll, ofKey := f.attribute(c, n.Cause, now)
-	f.limiter.record(ofAll.Health, c.Took, inFlight, now)
+	f.learnLimits(c, outcomes, ofAll.Health, inFlight, now)
 	if f.isolation.Holds(c.Key) {
 		for i := range outcomes {
 			waive(&outcomes[i])
@@ -278,7 +329,7 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 		n.Isolated = f.isolation.record(c.Key, &ofKey, f.breaker.Succeeded(), now)
 	}
 	if c.Probe && n.Cause.Health == exporter.NotCalled && !c.Hung {
-		f.breaker.CancelProbe()
+		f.undoProbe()
 	}
 	n.Was = f.breaker.paused()
 	f.breaker.record(c.Domain, &ofAll, outcomes, c.Probe, now)
@@ -287,11 +338,36 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 		if n.Was == Unreachable {
 			f.limiter.restart(inFlight)
 		}
+		if n.Was == Unreachable && c.Probe {
+			f.capacity.restart()
+		}
 		f.isolation.probeNow(now)
 		f.Free()
 	}
 	return n
 }
+
+// learnLimits adjusts the number and the size of calls. health is what the outcomes say about the provider.
+func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.Health, inFlight int, now time.Time) {
+	o := strongest(outcomes)
+	items := len(outcomes)
+	limit := f.Limit()
+	switch {
+	case health == exporter.Healthy && slices.ContainsFunc(outcomes, isHealthy):
+		f.capacity.responded(c.Took, items, inFlight, now)
+	case health == exporter.Unreachable && f.capacity.ranOutOfTime(o, c.Took, now):
+		f.capacity.timedOut(c.Took, items, inFlight, limit)
+	case health == exporter.RateLimited, health == exporter.Unreachable && o.Code == codeUnavailable:
+		f.capacity.refused(c.Took, inFlight, limit)
+	}
+	f.limiter.record(health, c.Took, inFlight, now)
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.timedOut = c.Hung || c.Took >= f.limits.Timeout*9/10
+}
+
+func isHealthy(o exporter.Outcome) bool { return o.Health == exporter.Healthy }
 
 // attribute splits an outcome into what it says about the provider, and what about the item's key.
 func (f *Flow) attribute(c Call, o *exporter.Outcome, now time.Time) (ofAll, ofKey exporter.Outcome) {

@@ -35,6 +35,8 @@ type turn struct {
 	low   int    // the key is short of ids if it has no more than this
 	room  int    // how many more ids may be chosen from this key
 	asked uint64 // the take for which room is valid
+
+	probed bool // one of its ids was chosen as a probe, which may still hang
 }
 
 func (t *turn) len() int { return len(t.again) + len(t.wakes) }
@@ -167,7 +169,8 @@ func (s *turns) choose(n int, probe bool, room func(key string) int) (out []Wake
 		if t == nil {
 			break
 		}
-		w := t.pop(s.takesNewest(t.key))
+		w := t.pop(s.takesNewest(t.key) || probe && t.probed && IsUnkeyed(t.key))
+		t.probed = t.probed || probe
 		out = append(out, w.wake())
 		delete(s.has, w.id)
 		t.room--

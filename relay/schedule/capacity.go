@@ -1,0 +1,255 @@
+package schedule
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+)
+
+const (
+	// A call should take one in aimPart of its deadline at most. The rest is for other relays, and for bad luck.
+	aimPart = 5
+	// If a provider needs longer than that even without a queue, its calls grow by slowGrowth in each round trip, until
+	// they take about a fifth longer than at best.
+	slowGrowth = 1.5
+	// recentResponses is about how many responses tell how long a call takes now.
+	recentResponses = 4
+	// After n responses since the last overload, each raises the ceiling by n/regrowth. So the first further call takes
+	// about 45 responses, and 30 further calls take about 250.
+	regrowth = 1024
+	// Calls that have timed out keep the provider busy, so later ones time out too. That doesn't lower the ceiling below
+	// provenPart of the calls that the provider has managed at once within provenFor timeouts.
+	provenPart = 0.6
+	provenFor  = 4
+	// shortestDeadline is the least time after which a failure looks like the timeout of a proxy.
+	shortestDeadline = time.Second
+	// codeUnavailable is how an HTTP server refuses a call for which it has no room.
+	codeUnavailable = "http_503"
+
+	unlimited = math.MaxInt32
+)
+
+// capacity keeps a lane from sending more than its provider can finish in time. A provider usually goes on working for a
+// call that has timed out, so such calls would take all its time, and each of their items would come again.
+//
+// The window follows the responses. If 10 calls were answered during one that took 2 s, the provider manages at least 15
+// in 3 s, a fifth of a timeout of 15 s. For a fast provider the window is far above the limiter's limit.
+//
+// The ceiling follows the failures that responses don't announce: each call that times out, or is refused for lack of
+// room, lowers it by one. It rises slowly at first, since each try costs a failed call.
+//
+// Invariant: window >= 1, ceiling >= 1, and 1 <= batch <= Limits.Batch.
+type capacity struct {
+	limits exporter.Limits
+
+	mu       sync.Mutex
+	window   int
+	ceiling  float64
+	streak   int           // responses since the ceiling was last lowered
+	refusing bool          // a call was refused since the last response
+	batch    int           // the most items of a call
+	deadline time.Duration // after which calls fail: the timeout, or that of a proxy
+
+	responses []response    // the latest ones, oldest first
+	mean      time.Duration // of the recent ones
+	fastest   time.Duration // how long a call takes without a queue
+	proven    int           // the most calls that were answered during one, lately
+	provenAt  time.Time
+	newest    time.Time // when the latest call began that got a response
+	reordered time.Time // when a call last got its response after it was overtaken
+}
+
+// response is the end of a call that the provider has dealt with.
+type response struct {
+	at   time.Time
+	took time.Duration
+}
+
+func newCapacity(limits exporter.Limits) *capacity {
+	return &capacity{
+		limits:   limits,
+		window:   cmp.Or(limits.Initial, unlimited),
+		ceiling:  unlimited,
+		batch:    limits.Batch,
+		deadline: limits.Timeout,
+	}
+}
+
+// calls returns how many calls may be in flight.
+func (c *capacity) calls() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return min(c.window, int(c.ceiling))
+}
+
+// batchSize returns how many items a call may have.
+func (c *capacity) batchSize() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.batch
+}
+
+// latency returns how long the recent calls took.
+func (c *capacity) latency() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mean
+}
+
+// isRefusing reports whether the provider has had no room for a call, and has taken none since.
+func (c *capacity) isRefusing() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refusing
+}
+
+// expire forgets the window if no response has come for a timeout: the provider may have changed since.
+func (c *capacity) expire(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := len(c.responses); n > 0 && now.Sub(c.responses[n-1].at) > c.limits.Timeout {
+		c.responses = nil
+		c.window = cmp.Or(c.limits.Initial, unlimited)
+	}
+}
+
+// restart lets the ceiling double in each round trip after an outage, whose failures said nothing about the provider's
+// size. If the provider is slow, it may have been overloaded rather than down.
+func (c *capacity) restart() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mean < c.deadline/aimPart/2 {
+		c.streak = regrowth
+	}
+}
+
+// responded learns from a call with so many items that the provider has dealt with. inFlight includes that call.
+func (c *capacity) responded(took time.Duration, items, inFlight int, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	took = max(took, time.Microsecond)
+	c.remember(took, now)
+	if took > c.deadline {
+		c.deadline = c.limits.Timeout
+	}
+	answered := len(c.since(now.Add(-took)))
+	alone := answered == 1 && inFlight <= 1
+	if c.fastest == 0 || took < c.fastest || alone {
+		c.fastest = took
+	}
+	window := math.Round(float64(answered) * c.growth(took, now))
+	c.window = max(c.leastWindow(now), int(min(window, unlimited)))
+	if answered >= c.proven || now.Sub(c.provenAt) > provenFor*c.limits.Timeout {
+		c.proven = answered
+		c.provenAt = now
+	}
+
+	c.refusing = false
+	c.streak++
+	c.ceiling = min(c.ceiling+min(1, float64(c.streak)/regrowth), unlimited)
+	fitting := float64(items) * float64(c.deadline/aimPart) / float64(took)
+	c.batch = max(c.batch, int(min(fitting, float64(c.limits.Batch))))
+}
+
+// leastWindow returns how few calls slow responses may leave. If the calls of a large provider overtake each other,
+// only one of its servers may be slow. mu must be held.
+func (c *capacity) leastWindow(now time.Time) int {
+	if c.limits.Initial > 0 || now.Sub(c.reordered) > provenFor*c.limits.Timeout {
+		return 1
+	}
+	return limiterLeast
+}
+
+// remember adds a response. mu must be held.
+func (c *capacity) remember(took time.Duration, now time.Time) {
+	if c.overtaken(took, now) {
+		c.reordered = now
+	}
+	c.newest = latest(c.newest, now.Add(-took))
+	if n := len(c.responses); n == 2*stretchMost {
+		c.responses = slices.Delete(c.responses, 0, n-stretchMost)
+	}
+	c.responses = append(c.responses, response{at: now, took: took})
+	c.mean += (took - c.mean) / time.Duration(min(len(c.responses), recentResponses))
+}
+
+// since returns the responses that came after a time. mu must be held.
+func (c *capacity) since(at time.Time) []response {
+	first := sort.Search(len(c.responses), func(i int) bool { return c.responses[i].at.After(at) })
+	return c.responses[first:]
+}
+
+// growth returns by which factor the calls in flight may grow, or must shrink, after a call that took so long. mu must be
+// held.
+func (c *capacity) growth(took time.Duration, now time.Time) float64 {
+	byAim := float64(c.deadline/aimPart) / float64(max(took, c.mean))
+	if byAim >= slowGrowth {
+		return byAim
+	}
+	// If calls overtake each other, they differ by themselves. A queue would delay even the quickest.
+	quickest := took
+	if began := now.Add(-took); c.reordered.After(began) {
+		for _, r := range c.since(began) {
+			quickest = min(quickest, r.took)
+		}
+	}
+	unqueued := min(1, float64(max(c.fastest, c.deadline/aimPart))/float64(quickest))
+	return max(byAim, slowGrowth*unqueued*unqueued)
+}
+
+// ranOutOfTime reports whether a call may have failed because it waited in the provider's queue.
+func (c *capacity) ranOutOfTime(o *exporter.Outcome, took time.Duration, now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	late := took >= min(max(shortestDeadline, c.fastest), c.limits.Timeout)
+	return o.Cost != machine.Unsent && late && !c.overtaken(took, now)
+}
+
+// overtaken reports whether a call that began clearly later than one that ends now has had its response. mu must be held.
+func (c *capacity) overtaken(took time.Duration, now time.Time) bool {
+	return c.newest.After(now.Add(-took).Add(took / 8))
+}
+
+// timedOut learns from a call that ran out of time, while inFlight of limit calls were in flight.
+func (c *capacity) timedOut(took time.Duration, items, inFlight, limit int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if items > 1 {
+		c.batch = min(c.batch, items/2)
+	}
+	if c.lowerCeiling(inFlight, limit) {
+		c.deadline = min(took, c.limits.Timeout)
+		c.ceiling = max(c.ceiling, provenPart*float64(c.proven))
+	}
+}
+
+// refused learns from a call for which the provider may have had no room. A full provider says so at once. A large one
+// refuses calls for their rate rather than their number, which is the limiter's concern.
+func (c *capacity) refused(took time.Duration, inFlight, limit int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.limits.Initial == 0 || c.mean > 0 && took > c.mean/2 {
+		return
+	}
+	if c.refusing { // a single refusal may be chance; a full provider refuses the next call too
+		c.lowerCeiling(inFlight, limit)
+	}
+	c.refusing = true
+}
+
+// lowerCeiling allows one call less, and reports whether it did. If most of the limit isn't used, the failure says nothing
+// about it. mu must be held.
+func (c *capacity) lowerCeiling(inFlight, limit int) bool {
+	if 2*inFlight <= limit {
+		return false
+	}
+	c.ceiling = max(1, min(c.ceiling, float64(limit))-1)
+	c.streak = 0
+	return true
+}

@@ -1,0 +1,139 @@
+package schedule
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+)
+
+const (
+	ms     = time.Millisecond
+	second = time.Second
+	many   = 1 << 20 // workers
+)
+
+// With default settings, a slow receiver accepts all items within twice its own time, and at most a tenth come twice.
+// One that refuses what it has no room for works on nothing twice, and refuses few calls.
+func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		receiver
+		limits exporter.Limits // defaults to a webhook's
+		items  int             // defaults to 250
+		keys   int
+		own    time.Duration // defaults to the time in which the workers do the items
+	}{
+		{name: "5 workers, 2 s", receiver: receiver{workers: 5, service: 2 * second}},
+		{name: "5 workers, 2 s, 60 items", receiver: receiver{workers: 5, service: 2 * second}, items: 60},
+		{name: "5 workers, 2 s, 20 minutes of work", receiver: receiver{workers: 5, service: 2 * second}, items: 3000},
+		{name: "5 workers, 2 s, 50 keys", receiver: receiver{workers: 5, service: 2 * second}, keys: 50},
+		{name: "5 workers, 0 to 4 s", receiver: receiver{workers: 5, service: 2 * second, spread: 1}},
+		{name: "2 workers, 3 s", receiver: receiver{workers: 2, service: 3 * second}, items: 100},
+		{name: "3 workers, 5 s", receiver: receiver{workers: 3, service: 5 * second}, items: 100},
+		{name: "20 workers, 5 s", receiver: receiver{workers: 20, service: 5 * second}, items: 500},
+		{name: "1 worker, 0.5 s", receiver: receiver{workers: 1, service: 500 * ms}},
+		{name: "1 worker, 1 s", receiver: receiver{workers: 1, service: second}, items: 60},
+		{name: "1 worker, 2 s", receiver: receiver{workers: 1, service: 2 * second}, items: 100},
+		{name: "1 worker, 2 s, 20 keys", receiver: receiver{workers: 1, service: 2 * second}, keys: 20},
+		{name: "1 worker, 5 s", receiver: receiver{workers: 1, service: 5 * second}},
+		{name: "5 workers, 8 s", receiver: receiver{workers: 5, service: 8 * second}},
+		{name: "5 workers, 12 s", receiver: receiver{workers: 5, service: 12 * second}},
+		{name: "10 workers, 10 s", receiver: receiver{workers: 10, service: 10 * second}},
+		{name: "20 workers, 14 s", receiver: receiver{workers: 20, service: 14 * second}, items: 500},
+		{name: "64 workers, 12 s", receiver: receiver{workers: 64, service: 12 * second}, items: 500},
+		{name: "64 workers, 4 to 12 s", receiver: receiver{workers: 64, service: 8 * second, spread: 0.5}, items: 1000},
+		{name: "shared processor", receiver: receiver{workers: 1, service: 400 * ms, shares: true}},
+		{name: "shared processors, 2 s", receiver: receiver{workers: 4, service: 2 * second, shares: true}},
+		{name: "503 above 15", receiver: receiver{workers: 5, service: 2 * second, holds: 15, refusal: unavailable}},
+		{name: "503 above 5", receiver: receiver{workers: 5, service: 2 * second, holds: 5, refusal: unavailable}},
+		{name: "503 above 4, 0.2 s", receiver: receiver{workers: 2, service: 200 * ms, holds: 4, refusal: unavailable}, items: 1000},
+		{name: "429 above 10", receiver: receiver{workers: 5, service: 2 * second, holds: 10, refusal: tooMany}},
+		{name: "429 above 5", receiver: receiver{workers: 5, service: 2 * second, holds: 5, refusal: tooMany}},
+		{name: "504 after 10 s", receiver: receiver{workers: 5, service: 2 * second, proxy: 10 * second}},
+		{name: "504 after 5 s", receiver: receiver{workers: 5, service: 2 * second, proxy: 5 * second}},
+		{name: "504 after 3 s", receiver: receiver{workers: 5, service: second, proxy: 3 * second}},
+		{
+			name:     "slow for 100 s",
+			receiver: receiver{workers: 5, service: 100 * ms, slow: 2 * second, slowFrom: 5 * second, slowUntil: 105 * second},
+			items:    750, own: 110 * second,
+		},
+		{
+			name:     "a shared processor, slow for 100 s",
+			receiver: receiver{workers: 5, shares: true, service: 100 * ms, slow: 2 * second, slowFrom: 5 * second, slowUntil: 105 * second},
+			items:    1500, own: 125 * second,
+		},
+		{name: "batches", receiver: receiver{workers: 2, service: 50 * ms}, limits: batchLimits, items: 20_000},
+		{name: "batches that take too long", receiver: receiver{workers: 4, service: 400 * ms}, limits: batchLimits, items: 20_000},
+		{name: "Kafka's batches", receiver: receiver{workers: 1, service: 10 * ms}, limits: kafkaLimits, items: 50_000},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			for relays := 1; relays <= 2; relays++ {
+				items := cmp.Or(tt.items, 250)
+				limits := cmp.Or(tt.limits, webhookLimits)
+				workers := min(tt.workers, relays*limits.Concurrency)
+				own := cmp.Or(tt.own, time.Duration(items)*tt.service/time.Duration(workers))
+				s := newSimulation(limits, relays, tt.receiver)
+				s.enqueue(0, items, tt.keys)
+				s.run(3 * own)
+				t.Logf("%d relays: %.2f of its own %v, %.1f%% twice, %.1f%% refused, paused for %v", relays,
+					float64(s.at)/float64(own), own, 100*float64(s.repeats())/float64(items), 100*float64(s.refused)/float64(items), s.paused)
+				if s.at > 2*own || s.repeats() > items/10 || s.refused > items*15/100 {
+					t.Fail()
+				}
+			}
+		})
+	}
+}
+
+// A receiver that is far away, or slow whatever its load, gets as many calls as the limits allow.
+func TestDistantReceiversKeepTheirThroughput(t *testing.T) {
+	oneInTen := func(o *exporter.Outcome) func(int, time.Duration) *exporter.Outcome {
+		random := rand.New(rand.NewPCG(1, 2))
+		failed := map[int]bool{}
+		return func(item int, _ time.Duration) *exporter.Outcome {
+			if random.IntN(10) != 0 || failed[item] {
+				return nil
+			}
+			failed[item] = true
+			return o
+		}
+	}
+	for _, tt := range []struct {
+		name string
+		receiver
+		limits exporter.Limits
+		want   float64 // items a second, of two relays
+	}{
+		{"webhook", receiver{distance: 250 * ms}, webhookLimits, 64 / 0.3},
+		{"webhook, 1 s", receiver{distance: 950 * ms}, webhookLimits, 64},
+		{"webhook, times vary", receiver{service: 300 * ms, spread: 1, distance: 100 * ms}, webhookLimits, 64 / 0.425},
+		{"webhook, some 503", receiver{distance: 250 * ms, fault: oneInTen(&unavailable)}, webhookLimits, 0.9 * 64 / 0.3},
+		// Two such refusals in a row look like a full receiver, which costs up to another tenth.
+		{"webhook, some 503 at once", receiver{service: 300 * ms, spread: 0.5, fault: oneInTen(&unavailable)}, webhookLimits, 0.8 * 64 / 0.325},
+		{"webhook, some 500", receiver{distance: 250 * ms, fault: oneInTen(&crashed)}, webhookLimits, 0.9 * 64 / 0.3},
+		{"Stripe", receiver{distance: 250 * ms}, stripeLimits, 950},
+		{"Kafka", receiver{distance: 950 * ms}, kafkaLimits, 4000},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			const span = 30 * second
+			tt.workers = many
+			s := newSimulation(tt.limits, 2, tt.receiver)
+			s.enqueue(0, int(1.1*tt.want*span.Seconds()), 0)
+			s.run(span)
+			accepted := 0
+			for _, it := range s.items {
+				if it.accepted > 0 {
+					accepted++
+				}
+			}
+			got := float64(accepted) / span.Seconds()
+			t.Logf("%.0f items a second, of %.0f", got, tt.want)
+			if got < 0.9*tt.want || s.repeats() > 0 {
+				t.Errorf("that is too few, or %d have come twice", s.repeats())
+			}
+		})
+	}
+}
