@@ -69,6 +69,10 @@ func (a *activity) on(e event) {
 		}
 	case callJudged:
 		a.called(e)
+	case lanePaused:
+		a.mu.Lock()
+		a.calls.Pause = &Pause{Since: time.Now(), Causes: a.failed}
+		a.mu.Unlock()
 	case outcomesLate:
 		a.stale.Add(int64(e))
 	case outcomesLost:

@@ -62,6 +62,7 @@ type (
 	sweepEnded   struct{}      // a sweep has read its last page
 	rateWaited   time.Duration // the lane has waited so long for its own rate limit
 	laneResumed  string        // a check of the provider has ended the pause that had this reason
+	lanePaused   string        // the provider has failed a check, with this error
 	laneChecked  time.Time     // the relay has made its periodic check
 )
 
@@ -78,6 +79,7 @@ func (wakesMissed) isEvent()  {}
 func (sweepEnded) isEvent()   {}
 func (rateWaited) isEvent()   {}
 func (laneResumed) isEvent()  {}
+func (lanePaused) isEvent()   {}
 func (laneChecked) isEvent()  {}
 
 // Interval is when a step began and ended, by the relay's clock.

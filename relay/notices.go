@@ -27,6 +27,10 @@ type notices struct {
 
 	elsewhereItem int64  // the latest of those items
 	elsewhereKind string // its subject_kind
+
+	failureCode string               // of the latest call that has failed
+	failures    map[string]time.Time // when a failed call was last logged, by its code as in the metrics
+	stuck       time.Time            // when an item that keeps failing was last logged
 }
 
 func (n *notices) on(e event) {
@@ -39,7 +43,10 @@ func (n *notices) on(e event) {
 				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent",
 				"problem", "delayed.failing")
 		}
+		n.failure(e)
 		n.pause(e.News, e.probe, e.at)
+	case lanePaused:
+		n.failedCheck(string(e))
 	case itemsSettled:
 		if e.state != machine.Accepted && e.state != machine.Pending { // they wait for a person
 			for _, id := range e.ids {
@@ -109,6 +116,39 @@ func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
 	s.told, s.items = now, 0
 }
 
+// failure logs why calls fail while the lane isn't paused: each cause once in sayAgain, and items that keep failing once in
+// setbackEvery.
+func (n *notices) failure(e callJudged) {
+	cause := e.Cause
+	if cause.Health != exporter.Unreachable && cause.Health != exporter.Blocked && cause.Health != exporter.Busy && !e.Stuck {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.failureCode = cause.Code
+	code := n.labels.of(cause.Code)
+	switch {
+	case e.Paused != "" || e.Isolated: // that has a message of its own
+	case e.Stuck && e.at.Sub(n.stuck) >= setbackEvery:
+		n.stuck = e.at
+		n.log.Warn("the provider keeps failing for an item", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail,
+			"hint", "weir keeps trying; attempts count only while the provider takes other items", "problem", "delayed.failing")
+	case e.at.Sub(n.failures[code]) >= sayAgain:
+		if n.failures == nil {
+			n.failures = map[string]time.Time{}
+		}
+		n.failures[code] = e.at
+		n.log.Info("a call has failed", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail)
+	}
+}
+
+// failedCheck logs a pause that a check of the provider has begun.
+func (n *notices) failedCheck(detail string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.logPause(schedule.Unreachable, n.failureCode, detail, time.Now())
+}
+
 // pause logs the lane's pauses. If the provider refuses some items and takes others, pauses come and go every second.
 // So short ones are logged at most once in sayAgain, and only those that outlast a probe always.
 func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
@@ -124,11 +164,18 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 		return
 	case after.Was == after.Paused && (n.paused || !probe), known && now.Sub(last) < sayAgain && !probe:
 		return
-	case n.pauses == nil:
+	}
+	n.logPause(after.Paused, after.Cause.Code, after.Cause.Detail, now)
+}
+
+// logPause logs that a pause has begun. mu must be held.
+func (n *notices) logPause(reason, code, detail string, now time.Time) {
+	if n.pauses == nil {
 		n.pauses = map[string]time.Time{}
 	}
-	n.pauses[after.Paused], n.paused = now, true
-	n.log.Warn("lane paused", "reason", after.Paused, "code", after.Cause.Code, "detail", after.Cause.Detail, "hint", "its items wait and keep their attempts",
+	n.pauses[reason] = now
+	n.paused = true
+	n.log.Warn("lane paused", "reason", reason, "code", code, "detail", detail, "hint", "its items wait and keep their attempts",
 		"problem", "paused.lane")
 }
 

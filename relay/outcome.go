@@ -30,3 +30,15 @@ func exhausted(why string) exporter.Outcome {
 		Detail: "no further attempt is allowed (" + why + "), and nobody knows whether it arrived",
 	}
 }
+
+// retryDelay returns how long an item waits for its next attempt. A failure that says nothing about the item has the
+// shortest backoff, so that the item is sent soon after an outage, whatever happened to it before.
+func retryDelay(item *machine.Item, o *exporter.Outcome, policy machine.Policy) time.Duration {
+	switch {
+	case o.After != 0:
+		return o.After
+	case o.Health == exporter.Unreachable && o.Cost != machine.Counted:
+		return policy.Backoff(1)
+	}
+	return policy.Backoff(item.Attempts)
+}

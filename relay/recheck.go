@@ -10,17 +10,47 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 )
 
-// recheckEvery is how often a paused lane without items asks its provider.
-const recheckEvery = 15 * time.Second
+const (
+	// recheckEvery is how often a paused lane without items asks its provider.
+	recheckEvery = 15 * time.Second
+	// outageCheckEvery is the least time between two checks of a provider that fails for the lane's few items.
+	outageCheckEvery = time.Minute
+)
 
-// rechecking ends a pause that no item can end. A lane probes its provider with the items that wait. But after a fix,
-// another relay may send them all, and this one would report the pause until it next gets an item.
+// errNoCheck is the result of a check for an exporter that has none.
+var errNoCheck = errors.New("the exporter has no check, so only an item can end the pause")
+
+// rechecking asks the provider what the lane's items can't tell.
+//
+// It begins a pause if too few items wait to tell an outage from their own fault. And it ends a pause that no item can end:
+// after a fix, another relay may send all items, and this one would report the pause until it next gets one.
 func (s *sender) rechecking() job.Job {
+	var checked time.Time
 	return job.Job{First: recheckEvery, Every: recheckEvery, Run: job.Infallible(func(ctx context.Context) {
-		if time.Since(s.progress.sent.get()) >= recheckEvery {
+		switch {
+		case s.flow.MayBeDown() && time.Since(checked) >= outageCheckEvery:
+			checked = time.Now()
+			s.checkForOutage(ctx)
+		case time.Since(s.progress.sent.get()) >= recheckEvery:
 			s.recheck(ctx)
 		}
 	})}
+}
+
+// checkForOutage pauses the lane if its provider fails a check.
+func (s *sender) checkForOutage(ctx context.Context) {
+	err := s.probeProvider(ctx)
+	if err == nil || errors.Is(err, errNoCheck) || ctx.Err() != nil {
+		return
+	}
+	if !s.flow.Pause(time.Now()) {
+		return
+	}
+	detail := err.Error()
+	if s.config.Redact != nil {
+		detail = s.config.Redact(detail)
+	}
+	s.observers.emit(lanePaused(detail))
 }
 
 // recheck resumes a paused lane if its provider passes a check.
@@ -59,5 +89,5 @@ func (s *sender) probeProvider(ctx context.Context) (err error) {
 		}
 		return nil
 	}
-	return errors.New("the exporter has no check, so only an item can end the pause")
+	return errNoCheck
 }

@@ -41,6 +41,9 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 		outcomes, ended.Hung = s.deliverKeyed(ctx, items, start)
 	}
 	ended.Took = time.Since(start)
+	if s.mayExcuse(&outcomes[0]) {
+		ended.Enqueued = on.began.Add(items[0].InsertedAt.Sub(items[0].ClaimedAt))
+	}
 	s.heedPeers(ctx, items, outcomes, on)
 	for i := range items {
 		items[i].Took = ended.Took
@@ -62,8 +65,18 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	return outcomes
 }
 
-// codeTimeout is the code of a call without a response in time.
-const codeTimeout = "timeout"
+// These are the codes of outcomes that the relay gives a call itself.
+const (
+	codeTimeout   = "timeout" // there was no response in time
+	codePanic     = "exporter_panic"
+	codeBadAnswer = "exporter_answer"
+)
+
+// mayExcuse reports whether a failure may use no attempt just because the provider might be down. A bug of the exporter is
+// no outage, and whoever allows only one attempt wants no second one on a guess.
+func (s *sender) mayExcuse(o *exporter.Outcome) bool {
+	return o.Code != codePanic && o.Code != codeBadAnswer && s.store.Policy().MaxAttempts > 1
+}
 
 // failed reports whether the provider was asked, and didn't deal with the item.
 func failed(o *exporter.Outcome) bool {
@@ -107,16 +120,16 @@ func (s *sender) deliver(ctx context.Context, items []machine.Item) (outcomes []
 	defer func() {
 		if p := recover(); p != nil {
 			s.log.Error("the exporter panicked; its items are retried", "panic", p, "stack", string(debug.Stack()))
-			outcomes = unknown("exporter_panic", fmt.Sprint(p))
+			outcomes = unknown(codePanic, fmt.Sprint(p))
 		}
 	}()
 	outcomes = currentOutcomes(s.exporter.Deliver(ctx, items))
 	if len(outcomes) != len(items) {
-		return unknown("exporter_answer", fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
+		return unknown(codeBadAnswer, fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
 	}
 	for i := range outcomes {
 		if k := outcomes[i].Kind; k == 0 || k > exporter.Quarantined {
-			outcomes[i] = unknown("exporter_answer", fmt.Sprintf("outcome of kind %d", k))[0]
+			outcomes[i] = unknown(codeBadAnswer, fmt.Sprintf("outcome of kind %d", k))[0]
 		}
 		if o := &outcomes[i]; o.Detail != "" && s.config.Redact != nil {
 			o.Detail = s.config.Redact(o.Detail)

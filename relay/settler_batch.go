@@ -33,10 +33,7 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 		case exporter.Accepted:
 			s.accept = append(s.accept, machine.Acceptance{Ref: ref, ProviderRef: storable(o.Ref), Duplicate: o.Code == exporter.Duplicate})
 		case exporter.Retry:
-			delay := o.After
-			if delay == 0 {
-				delay = policy.Backoff(item.Attempts)
-			}
+			delay := retryDelay(item, o, policy)
 			s.delays[item.ID] = delay
 			s.retry = append(s.retry, machine.Postponement{Ref: ref, Cause: cause, Delay: delay, Cost: o.Cost, First: item.FirstAttempt})
 		case exporter.Rejected:

@@ -12,8 +12,8 @@ import (
 // tolerance is how far the clocks of sender and receiver may differ before receivers refuse signatures.
 const tolerance = 5 * time.Minute
 
-// Check implements exporter.Checked. It makes a HEAD request, which changes nothing at the receiver, and to which any response is
-// good: most receivers only know POST.
+// Check implements exporter.Checked. It makes a HEAD request, which changes nothing at the receiver, and to which nearly any
+// response is good: most receivers only know POST. Only 502, 503 and 504 say that the receiver itself is missing.
 func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
@@ -27,6 +27,11 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 			"the receiver can't be reached: %v", err)
 	}
 	response.Body.Close()
+	switch response.StatusCode {
+	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return risk.Failed("check the receiver, and any proxy in front of it",
+			"the receiver is down: %s responds with %d", r.URL.Host, response.StatusCode)
+	}
 	date, err := http.ParseTime(response.Header.Get("Date"))
 	if ahead := e.now().Sub(date).Round(time.Second); err == nil && ahead.Abs() > tolerance {
 		return risk.Failed("synchronise the clocks of both",

@@ -40,7 +40,8 @@
 // Customers that haven't failed go first, the newest of them first. One that has failed waits until every other waiting
 // customer was tried. For destinations without customers, the tenant counts as the customer. The types breaker,
 // isolation and limiter pause the lane, hold back single customers, and set the number of calls. If all calls in flight
-// hang, a lane with a concurrency of 3 or more gives up some of them to make room.
+// hang, a lane with a concurrency of 3 or more gives up some of them to make room. quiet_outage.go says how a lane with
+// few items tells an outage from an item that fails by itself.
 //
 // If new failing customers arrive in more than about two transactions a second, and no other calls succeed, a good
 // customer among them may have to wait for its turn.

@@ -300,12 +300,16 @@ type Call struct {
 	Took   time.Duration
 	Probe  bool // it was the breaker's probe
 	Hung   bool // it was given up
+	// Enqueued is when its first item was enqueued, by the relay's clock. If it is zero, a failure uses an attempt
+	// even if the provider has taken nothing since.
+	Enqueued time.Time
 }
 
 // News is what has changed after a call, for the log.
 type News struct {
 	Cause       *exporter.Outcome // the strongest one
 	Isolated    bool              // the key has just been isolated
+	Stuck       bool              // the same for an item without a key
 	Was, Paused string            // why the lane was paused before, and why it is now; "" if it isn't
 }
 
@@ -318,14 +322,17 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 	}
 	ofAll, ofKey := f.attribute(c, n.Cause, now)
 	f.learnLimits(c, outcomes, ofAll.Health, inFlight, now)
-	if f.isolation.Holds(c.Key) {
+	if f.isolation.Holds(c.Key) || !f.blamesItems(c, outcomes) {
 		for i := range outcomes {
 			waive(&outcomes[i])
 		}
 	}
-	if ofKey.Health != exporter.Healthy && f.breaker.isOpen() { // while nothing works, a failure says nothing about its key
+	switch {
+	case ofKey.Health != exporter.Healthy && f.breaker.isOpen(): // while nothing works, a failure says nothing about its key
 		f.isolation.cancelProbe(c.Key)
-	} else {
+	case c.Key == "":
+		n.Stuck = f.recordItem(c, &ofAll, &ofKey, now)
+	default:
 		n.Isolated = f.isolation.record(c.Key, &ofKey, f.breaker.Succeeded(), now)
 	}
 	if c.Probe && n.Cause.Health == exporter.NotCalled && !c.Hung {
@@ -333,6 +340,9 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 	}
 	n.Was = f.breaker.paused()
 	f.breaker.record(c.Domain, &ofAll, outcomes, c.Probe, now)
+	if n.Stuck && f.unexplained(isolateAfter) >= quietThreshold {
+		f.breaker.openNow(now)
+	}
 	n.Paused = f.breaker.paused()
 	if n.Was != "" && n.Paused == "" {
 		if n.Was == Unreachable {
@@ -403,8 +413,9 @@ func strongest(outcomes []exporter.Outcome) *exporter.Outcome {
 	return telling
 }
 
-// Isolated returns for how many keys the provider fails at now, and up to most of those for which it has failed longest.
-// An open breaker lets too few calls pass to isolate many keys. Those count then that failed while other keys worked.
+// Isolated returns for how many keys, or items without one, the provider fails at now, and up to most of those for which
+// it has failed longest. An open breaker lets too few calls pass to isolate many keys. Those count then that failed while
+// other keys worked.
 func (f *Flow) Isolated(most int, now time.Time) (n int, longest []Isolated) {
 	if !f.isOpen() {
 		return f.isolation.Isolated(most, now)

@@ -258,7 +258,7 @@ func (s *isolation) ForgetFailures(oldestOpen, now time.Time) {
 	}
 }
 
-// Isolated is a key whose items wait, since the provider fails for them.
+// Isolated is a key whose items wait, since the provider fails for them. For an item without a key, Key is its identifier.
 type Isolated struct {
 	Key      string    `json:"key"`
 	Failures int       `json:"failures"` // in a row
@@ -277,10 +277,7 @@ func (s *isolation) failingSince(before time.Time, most int, now time.Time) (n i
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, k := range s.keys {
-		probe := latest(k.retryAt, k.pausedUntil)
-		if probe.IsZero() {
-			probe = now
-		}
+		probe := latest(now, latest(k.retryAt, k.pausedUntil))
 		if !k.retryAt.IsZero() || now.Before(k.pausedUntil) || k.failures > 0 && k.since.Before(before) {
 			longest = append(longest, Isolated{strings.ToValidUTF8(strings.ReplaceAll(key, "\x00", " "), "�"), max(k.failures, 1), k.since, probe, k.last})
 		}

@@ -70,6 +70,9 @@ func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
 		{name: "Kafka's batches", receiver: receiver{workers: 1, service: 10 * ms}, limits: kafkaLimits, items: 50_000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() && (tt.items > 500 || tt.service > 3*second) {
+				t.Skip("a long simulation")
+			}
 			for relays := 1; relays <= 2; relays++ {
 				items := cmp.Or(tt.items, 250)
 				limits := cmp.Or(tt.limits, webhookLimits)
@@ -81,7 +84,7 @@ func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
 				t.Logf("%d relays: %.2f of its own %v, %.1f%% twice, %.1f%% refused, paused for %v", relays,
 					float64(s.at)/float64(own), own, 100*float64(s.repeats())/float64(items), 100*float64(s.refused)/float64(items), s.paused)
 				if s.at > 2*own || s.repeats() > items/10 || s.refused > items*15/100 {
-					t.Fail()
+					t.Errorf("want at most twice its own time, 10%% twice and 15%% refused")
 				}
 			}
 		})
@@ -118,6 +121,9 @@ func TestDistantReceiversKeepTheirThroughput(t *testing.T) {
 		{"Kafka", receiver{distance: 950 * ms}, kafkaLimits, 4000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			if testing.Short() && tt.want > 250 {
+				t.Skip("a long simulation")
+			}
 			const span = 30 * second
 			tt.workers = many
 			s := newSimulation(tt.limits, 2, tt.receiver)

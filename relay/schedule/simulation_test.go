@@ -207,6 +207,7 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 		c.relay.CallEnded(c.flight, o.Health == exporter.Healthy, s.now())
 	}
 	call := Call{Key: first.key, Domain: first.key, Took: s.at - c.began, Probe: c.probe, Hung: c.hung}
+	call.Enqueued = s.now().Add(first.enqueued - s.at)
 	if first.key == "" {
 		call.Domain = fmt.Sprint("item", first.id)
 	}

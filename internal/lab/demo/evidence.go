@@ -71,7 +71,7 @@ func (d *Demo) evidence(ctx context.Context) (*Evidence, error) {
 	if err := d.relay.Stop(); err != nil {
 		return nil, fmt.Errorf("stop the relay: %w", err)
 	}
-	if err := d.start(ctx, "--set", "policy.max_attempts=3"); err != nil {
+	if err := d.start(ctx, "--set", "policy.max_attempts=1"); err != nil {
 		return nil, err
 	}
 

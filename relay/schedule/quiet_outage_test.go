@@ -1,0 +1,111 @@
+package schedule
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+)
+
+// An outage uses no attempts of a lane with few items, shows as a pause or as isolated items, and ends within seconds.
+func TestOutageOfAQuietLane(t *testing.T) {
+	const outage = 100 * second
+	for kind, fault := range map[string]*exporter.Outcome{"503": &unavailable, "silence": &noResponse} {
+		for _, tt := range []struct{ relays, items, keys int }{
+			{1, 1, 0}, {2, 1, 0}, {1, 1, 1}, {2, 1, 1}, {1, 2, 0}, {2, 4, 0}, {2, 4, 2}, {2, 100, 0},
+		} {
+			t.Run(fmt.Sprintf("%s/%+v", kind, tt), func(t *testing.T) {
+				s := newSimulation(webhookLimits, tt.relays, receiver{workers: many})
+				s.fault = func(_ int, at time.Duration) *exporter.Outcome {
+					if at > second && at < outage {
+						return fault
+					}
+					return nil
+				}
+				s.enqueue(0, 20, 0)
+				s.enqueue(2*second, tt.items, tt.keys)
+				s.run(outage)
+				first := s.relays[0]
+				isolated, _ := first.Isolated(0, s.now())
+				if paused := first.paused() != ""; !paused && (isolated == 0 || tt.items > 1 && tt.keys == 0) {
+					t.Errorf("the lane isn't paused, and lists %d as isolated", isolated)
+				}
+				s.run(2 * outage)
+				for _, it := range s.items {
+					if it.attempts > 0 {
+						t.Errorf("item %d has used %d attempts", it.id, it.attempts)
+					}
+				}
+				bound := 12 * second // a backoff, and the pause of an isolated key
+				if fault == &noResponse {
+					bound += webhookLimits.Timeout // of the calls that hang when it ends
+				}
+				if t.Logf("all are accepted %v after it", s.at-outage); s.at-outage > bound {
+					t.Errorf("want %v at most", bound)
+				}
+			})
+		}
+	}
+}
+
+// One item that always fails uses up its attempts while others are accepted, delays none of them, and never pauses the lane.
+func TestPoisonedItem(t *testing.T) {
+	for kind, fault := range map[string]*exporter.Outcome{"500": &crashed, "503": &unavailable, "silence": &noResponse} {
+		for _, every := range []time.Duration{second, 40 * second} {
+			t.Run(fmt.Sprintf("%s/others every %v", kind, every), func(t *testing.T) {
+				s := newSimulation(webhookLimits, 1, receiver{workers: many})
+				s.fault = func(item int, _ time.Duration) *exporter.Outcome {
+					if item == 0 {
+						return fault
+					}
+					return nil
+				}
+				s.enqueue(0, 1, 0)
+				for at := 30 * second; at < 5*time.Minute; at += every {
+					s.enqueue(at, 1, 0)
+				}
+				s.run(5*time.Minute + second)
+				for _, it := range s.items[1:] {
+					if it.accepted == 0 || it.accepted-it.enqueued > 2*tick {
+						t.Fatalf("item %d was enqueued at %v, and accepted at %v", it.id, it.enqueued, it.accepted)
+					}
+				}
+				isolated, _ := s.relays[0].Isolated(0, s.now())
+				if attempts := s.items[0].attempts; attempts < 4 || isolated != 1 || s.paused > 0 {
+					t.Errorf("it has used %d attempts, %d are isolated, and the lane was paused for %v", attempts, isolated, s.paused)
+				}
+				if s.relays[0].MayBeDown() {
+					t.Error("the provider is suspected, although it has taken other items")
+				}
+			})
+		}
+	}
+}
+
+// A paused lane doesn't fill the queue of a receiver that gives no response, but keeps trying it.
+func TestProbesOfASilentReceiverAreSpaced(t *testing.T) {
+	s := newSimulation(webhookLimits, 1, receiver{fault: func(int, time.Duration) *exporter.Outcome { return &noResponse }})
+	s.enqueue(0, 250, 0)
+	s.run(time.Minute)
+	before := s.sent
+	s.run(2 * time.Minute)
+	if calls := s.sent - before; calls < 12 || calls > 16 || s.relays[0].paused() != Unreachable {
+		t.Errorf("%d calls in a minute, paused for %q; want one every %v", calls, s.relays[0].paused(), longestGap)
+	}
+}
+
+// Items that hang at the start of a burst keep the others waiting only until the next probe.
+func TestHangingItemsFillTheFirstCalls(t *testing.T) {
+	s := newSimulation(webhookLimits, 1, receiver{workers: many, fault: func(item int, _ time.Duration) *exporter.Outcome {
+		if item < 10 {
+			return &noResponse
+		}
+		return nil
+	}})
+	s.enqueue(0, 100, 0)
+	s.run(3 * second)
+	if s.open != 10 {
+		t.Errorf("%d items are open after %v, want only the 10 that hang", s.open, s.at)
+	}
+}
