@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome/internal/api"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
@@ -143,6 +144,8 @@ func (e *Exporter) post(ctx context.Context, events []event) transmit.Response {
 	}
 	r.Header = api.Header(token)
 	a := transmit.Do(e.transport, r)
-	a.Body = bytes.ReplaceAll(a.Body, []byte(token), []byte(sanitize.Redacted)) // gateways quote a token that they can't read
+	if a.Status >= http.StatusMultipleChoices { // gateways quote a token that they can't read
+		a.Body = []byte(redact.Response(string(a.Body), token))
+	}
 	return a
 }

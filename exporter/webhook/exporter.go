@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/envelope"
+	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
 )
@@ -140,8 +141,11 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item, m *envelope.Mes
 		o.Health = exporter.Healthy
 		return o
 	}
-	if e.settings.SecretHeaders.IsSet() && response.Status >= http.StatusMultipleChoices { // a refusal may quote the request
-		response.Body = []byte(e.settings.messages().Redact(m, string(response.Body)))
+	if response.Status >= http.StatusMultipleChoices { // a refusal may quote the request
+		token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+		secrets := append(e.settings.messages().Secrets(m), token)
+		secrets = append(secrets, strings.Fields(e.settings.Secret.Reveal())...) // the receiver knows the signing keys too
+		response.Body = []byte(redact.Response(string(response.Body), secrets...))
 	}
 	return e.classify(response)
 }

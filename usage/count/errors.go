@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -20,7 +21,7 @@ var errSkipped = errors.New("a trigger has skipped a row")
 // refusal returns the message of any error with which the database has refused a statement, and "" for others.
 func refusal(err error) string {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.SeverityUnlocalized == "ERROR" {
-		return fmt.Sprintf("%.200s", pg.Message)
+		return sanitize.Truncate(pg.Message, sanitize.MaxDetail)
 	}
 	if errors.Is(err, errSkipped) {
 		return errSkipped.Error()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // unmapped are the transactions for whose rows the view of an attached table fails, as by a cast or a division by zero.
@@ -118,7 +119,7 @@ func (u *unmapped) bisect(ctx context.Context, tx pgx.Tx, source string, ids []u
 func dataError(err error) string {
 	// A view may raise any error. These classes are the server's: connection, transaction, resources, locks, operator, system.
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && !pgerr.Is(err, "08", "25", "40", "53", "55", "57", "58") {
-		return fmt.Sprintf("%.200s", pg.Message)
+		return sanitize.Truncate(pg.Message, sanitize.MaxDetail)
 	}
 	return ""
 }

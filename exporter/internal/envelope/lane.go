@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/machine"
 )
@@ -112,17 +111,17 @@ func (l Lane) Scope(s machine.Scope) machine.Scope {
 	return s
 }
 
-// Redact removes the values of the secret headers from a destination's response to m. The file with them may have changed
-// since m was made, so the values are taken from m.
-func (l Lane) Redact(m *Message, response string) string {
-	var secrets redact.Secrets
+// Secrets returns the values of the secret headers of m, which a destination's response may quote. The file with them may
+// have changed since m was made, so the values are taken from m.
+func (l Lane) Secrets(m *Message) []string {
+	var secrets []string
 	for line := range strings.Lines(l.Settings.SecretHeaders.Reveal()) {
 		name, _, _ := strings.Cut(line, ":")
 		if i := index(m.Headers, strings.TrimSpace(name)); i >= 0 {
 			value := m.Headers[i].Value
-			secrets.Add(value, strings.ReplaceAll(value, "/", `\/`)) // as some encoders of JSON write it
-			secrets.Add(strings.Fields(value)...)                    // a credential without its scheme
+			secrets = append(secrets, value)
+			secrets = append(secrets, strings.Fields(value)...) // a credential without its scheme
 		}
 	}
-	return secrets.Text(response)
+	return secrets
 }

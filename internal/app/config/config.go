@@ -233,6 +233,9 @@ func (c *Config) MarshalJSON() ([]byte, error) { return json.Marshal(c.Settings(
 // Redact returns a text without the secrets that have been read.
 func (c *Config) Redact(text string) string { return c.secrets.Text(text) }
 
+// RedactResponse is Redact for what a destination has said, which may quote a part of a secret.
+func (c *Config) RedactResponse(text string) string { return c.secrets.Response(text) }
+
 // RedactData is Redact for data, in which a password that is an ordinary word stays: replacing it would change names.
 func (c *Config) RedactData(text string) string { return c.secrets.Data(text) }
 

@@ -48,7 +48,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		SweepInterval: c.Relay.SweepInterval,
 		Databases:     len(s.with.Settings.Served()),
 		Grace:         c.Relay.ShutdownGrace,
-		Redact:        c.Redact,
+		Redact:        c.RedactResponse,
 		Registerer:    registry,
 		Logger:        log,
 		Hooks:         s.with.hooks,

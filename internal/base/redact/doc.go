@@ -9,5 +9,6 @@
 // # Invariants
 //
 //   - A Writer writes whole lines only, so that no secret is cut in two and missed.
+//   - Whoever shortens a text before it is redacted ends it with "…". The beginning of a secret is removed there.
 //   - JSON stays valid: a replacement ends before quotes, and never within an escape.
 package redact

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"html"
 	"net/url"
 	"regexp"
 	"slices"
@@ -17,6 +18,8 @@ import (
 type Secrets struct {
 	mu    sync.RWMutex
 	forms []form // the longest first, so that none is cut by a shorter one within it
+	// parts has each run of partLength bytes of the long secrets, in lower case.
+	parts map[string]bool
 }
 
 // Mark replaces a secret.
@@ -51,6 +54,7 @@ func (s *Secrets) Add(secrets ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, secret := range secrets {
+		s.addParts(secret)
 		if lines := strings.Split(secret, "\n"); len(lines) > 1 {
 			secrets = append(secrets, lines...) // a Writer sees one line at a time
 		}
@@ -73,6 +77,8 @@ func (s *Secrets) Add(secrets ...string) {
 // spellings returns the ways in which errors and logs write a secret. A quoted secret may be quoted again.
 func spellings(secret string) []string {
 	out := []string{secret, url.QueryEscape(secret), url.PathEscape(secret), url.UserPassword("", secret).String()[1:]}
+	out = append(out, html.EscapeString(secret), strings.ReplaceAll(secret, "/", `\/`)) // as some encoders of JSON write it
+	out = append(out, strings.Join(strings.Fields(secret), " "))                        // in a text that was made one line
 	for range 2 {
 		for _, text := range slices.Clone(out) {
 			quoted := strconv.Quote(text)
@@ -101,6 +107,7 @@ func (s *Secrets) clean(text string, data bool) string {
 				text = f.replace(text)
 			}
 		}
+		text = s.withoutCutSecrets(text, data)
 		s.mu.RUnlock()
 	}
 	return Patterns(text)

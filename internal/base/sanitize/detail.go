@@ -10,7 +10,9 @@ import (
 const Redacted = "[redacted]"
 
 // secrets matches keys and credentials in texts of providers. They must not reach a log or a database, even if a response contains them.
-var secrets = regexp.MustCompile(`\b(?:sk|rk|pk|whsec)_[A-Za-z0-9_*]+|(?i:bearer|basic)\s+[A-Za-z0-9._~+/=-]{8,}`)
+// A match runs to the end of its word, since nobody would recognise the rest of a token with unusual characters.
+var secrets = regexp.MustCompile(`(?:\b(?:sk|rk|pk|whsec)_[A-Za-z0-9_*]+|` +
+	`(?i:bearer\s+|basic\s+|x-amz-security-token:\s*)[A-Za-z0-9._~+/=-]{8,})(?:[^\s"'<>]*[A-Za-z0-9=])?`)
 
 // MaxDetail is the length to which the machine cuts details, in bytes.
 const MaxDetail = 200
@@ -18,17 +20,14 @@ const MaxDetail = 200
 // Detail makes a provider's or a library's text safe to show: one valid line without secrets, of at most MaxDetail
 // bytes.
 func Detail(s string) string {
-	if len(s) > 4*MaxDetail {
-		s = s[:4*MaxDetail]
-	}
-	s = strings.ToValidUTF8(s, "")
+	s = strings.ToValidUTF8(Truncate(s, 4*MaxDetail), "")
 	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool {
 		return unicode.IsSpace(r) || !unicode.IsPrint(r)
 	}), " ")
 	return Truncate(secrets.ReplaceAllString(s, Redacted), MaxDetail)
 }
 
-// Truncate cuts s to at most n bytes, between characters.
+// Truncate cuts s to at most n bytes, between characters. Package redact relies on the ellipsis at the cut.
 func Truncate(s string, n int) string {
 	if len(s) <= n {
 		return s

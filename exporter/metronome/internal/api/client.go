@@ -13,10 +13,10 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
 )
@@ -100,7 +100,7 @@ func (c *Client) Do(ctx context.Context, r Request, into any) error {
 	if response.StatusCode != http.StatusOK {
 		refusal := struct{ Message string }{http.StatusText(response.StatusCode)}
 		json.Unmarshal(body, &refusal) //nolint:errcheck // a gateway's page says no more than its status
-		return &RefusedError{r.Path, response.StatusCode, sanitize.Detail(strings.ReplaceAll(refusal.Message, token, sanitize.Redacted))}
+		return &RefusedError{r.Path, response.StatusCode, sanitize.Detail(redact.Response(refusal.Message, token))}
 	}
 	if err := json.Unmarshal(body, into); err != nil {
 		return Unexpected(r.Path, "%v", err)
