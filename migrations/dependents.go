@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // dependentsSQL finds the user's objects that would make a missing migration fail, and the objects that depend on
@@ -78,7 +79,7 @@ func refuseDependents(ctx context.Context, db Queryer) error {
 		case d.Move != "":
 			moves = append(moves, d.Move)
 		case d.Kind == "view" || d.Kind == "materialized view":
-			views = append(views, "--table='"+strings.ReplaceAll(d.Name, "'", `'\''`)+"'")
+			views = append(views, "--table="+sanitize.Argument(d.Name))
 			drops = append(drops, "DROP "+strings.ToUpper(d.Kind)+" "+d.Name+";")
 		default:
 			others = append(others, d.Kind+" "+d.Name)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -22,7 +23,7 @@ func (s *Settings) fit(c *jetstream.StreamConfig) error {
 	case c.Duplicates < s.DuplicateWindow:
 		return &unfitError{
 			fmt.Sprintf("stream %s ignores repeated identifiers for %s only", c.Name, units.Duration(c.Duplicates)),
-			fmt.Sprintf("nats stream edit %s --dupe-window %s", c.Name, units.Duration(s.DuplicateWindow)),
+			fmt.Sprintf("nats stream edit %s --dupe-window %s", sanitize.Argument(c.Name), units.Duration(s.DuplicateWindow)),
 		}
 	case c.Retention != jetstream.LimitsPolicy:
 		return &unfitError{fmt.Sprintf("stream %s removes consumed messages, and forgets their identifiers when the server restarts", c.Name), instead}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
@@ -121,7 +122,8 @@ func (c *columns) resolve(name, what string) (string, error) {
 }
 
 func (s schema) caseDoubt(name, lower, other string) error {
-	return doubt("%q may mean the key %q or %q: say which, as in --column %q", name, lower, other, name+"="+s.object+"."+lower)
+	return doubt("%q may mean the key %q or %q: say which, as in --column %s", name, lower, other,
+		sanitize.Argument(name+"="+s.object+"."+lower))
 }
 
 // errUnknown says that the schema has no such key or column.
@@ -148,7 +150,8 @@ func (s schema) oneUnknown(name, what string) error {
 	} else {
 		text += ": there are " + strings.Join(s.keys, ", ") + "."
 	}
-	return errors.New(text + fmt.Sprintf(" Map it with --column %q, or leave it out with --ignore %q", name+"=KEY", name))
+	return fmt.Errorf("%s Map it with --column %s, or leave it out with --ignore %s", text,
+		sanitize.Argument(name+"=KEY"), sanitize.Argument(name))
 }
 
 // clash returns an error if key can't stand beside the keys before it.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
 )
@@ -59,7 +60,7 @@ func (o *objects) add(name, value string, isString bool) error {
 	}
 	if err != nil && !o.lenient && !isString && wrapped.MatchString(value) {
 		return fmt.Errorf("the key %.40q holds a list of objects: if these are the %ss, take the list out, as jq '.data' does for the key data; "+
-			"otherwise add --ignore %.40[1]q", name, o.noun)
+			"otherwise add --ignore %s", name, o.noun, sanitize.Argument(name))
 	}
 	if errors.Is(err, errUnknown) {
 		o.strange = append(o.strange[:min(len(o.strange), maxColumns)], name)

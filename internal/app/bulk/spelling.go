@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/bulk/ledger"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/times"
 )
 
@@ -143,7 +144,8 @@ func (s *spelling) word(c cell) (string, error) {
 	case slices.Contains(s.Null, text):
 		return "", nil
 	case s.Null == nil && (isMarker(text) && (c.form == plain || id) || id && (text == "-" || text == "none")):
-		return "", s.unsure("--null", "%s is %s, which may be the marker of a missing value: if so, add --null '%[2]s'; if it is text, add --null ''", c.name, text)
+		return "", s.unsure("--null", "%s is %s, which may be the marker of a missing value: if so, add --null %s; if it is text, add --null ''",
+			c.name, text, sanitize.Argument(text))
 	case c.form == plain && strings.Contains(text, "+") && rounded.MatchString(text):
 		return "", fmt.Errorf("%s is %.40s, a number that a spreadsheet has rounded: export the column as text", c.name, text)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/bulk/ledger"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -34,8 +35,12 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	)
 	rename := ""
 	if len(u.names) > 0 {
-		rename = fmt.Sprintf("If the file is a copy or a version of an earlier one, pass that name. Equal events are recorded under --name %s.\n",
-			strings.ReplaceAll(strings.Trim(fmt.Sprintf("%q", u.names), "[]"), `" "`, `", "`))
+		var flags []string
+		for _, name := range u.names {
+			flags = append(flags, "--name "+sanitize.Argument(name))
+		}
+		rename = fmt.Sprintf("If the file is a copy or a version of an earlier one, pass that name. Equal events are recorded under %s.\n",
+			strings.Join(flags, " and "))
 	}
 	switch {
 	case u.lines == nil:

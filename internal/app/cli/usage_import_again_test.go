@@ -32,7 +32,7 @@ func TestUsageImportUnderOtherSpellings(t *testing.T) {
 		im.lines("fixed.csv", "value", "1 2", "--name", name).wants(exitOK, "0 recorded")
 	}
 	im.lines("fixed.csv", "value", "3", "--name", "eu/march.csv").wants(exitOK, "1 recorded")
-	im.lines("fixed.csv", "value", "3 4", "--name", "us/march.csv").wants(exitFindings, `--name "eu/march"`)
+	im.lines("fixed.csv", "value", "3 4", "--name", "us/march.csv").wants(exitFindings, `--name eu/march.`)
 	im.lines("fixed.csv", "value", "3 4", "--name", "us/march.csv", "--append").wants(exitOK, "2 recorded")
 
 	pipe, err := os.Open(filepath.Join(im.dir, "fixed.csv"))
@@ -48,9 +48,9 @@ func TestUsageImportUnderAWrongName(t *testing.T) {
 	im := newImporter(t)
 	im.lines("eu.csv", "value", "1").wants(exitOK)
 	im.lines("us.csv", "value", "2").wants(exitOK)
-	im.lines("us (1).csv", "value", "2 3").wants(exitFindings, `--name "us".`)
-	im.lines("us (1).csv", "value", "2 3", "--name", "eu", "--append").wants(exitFindings, `"eu" seems wrong`, `--name "us".`)
-	im.lines("both.csv", "value", "1 2").wants(exitFindings, `--name "eu", "us".`)
+	im.lines("us (1).csv", "value", "2 3").wants(exitFindings, `--name us.`)
+	im.lines("us (1).csv", "value", "2 3", "--name", "eu", "--append").wants(exitFindings, `"eu" seems wrong`, `--name us.`)
+	im.lines("both.csv", "value", "1 2").wants(exitFindings, `--name eu and --name us.`)
 	im.db.Exec(t, `UPDATE weir.usage_memory SET since = now(); DELETE FROM weir.usage_events WHERE at < now()`)
 	if r := im.lines("us.csv", "value", "2", "--backfill"); r.code != exitFindings || strings.Contains(r.stderr, "--name") {
 		t.Errorf("want a refusal that suggests no name, got %d, %s", r.code, r.stderr)
@@ -134,9 +134,9 @@ func TestUsageImportOfACopy(t *testing.T) {
 	im := newImporter(t)
 	im.lines("march.csv", "value", "1 2 2").wants(exitOK, "3 recorded")
 	for _, name := range []string{"march (1).csv", "march - Copy.csv", "march copy.csv", "march-v2.csv"} {
-		im.lines(name, "value", "1 2 2").wants(exitFindings, "forgotten: 2, 3, 4.", `--name "march"`, "--append", "Nothing was recorded.")
+		im.lines(name, "value", "1 2 2").wants(exitFindings, "forgotten: 2, 3, 4.", `--name march.`, "--append", "Nothing was recorded.")
 	}
-	im.lines("with ids.csv", "value,event_id", "1,a").wants(exitFindings, "forgotten: 2.", `--name "march"`)
+	im.lines("with ids.csv", "value,event_id", "1,a").wants(exitFindings, "forgotten: 2.", `--name march.`)
 	im.lines("march-v2.csv", "value", "1 2 2 3").wants(exitFindings, "forgotten: 2, 3, 4.")
 	im.lines("march-v2.csv", "value", "1 2 2 3", "--name", "march").wants(exitOK, "1 recorded, 3 already there")
 	im.has("1 2 2 3")

@@ -110,7 +110,7 @@ func TestUsageImportKnowsRestatedLines(t *testing.T) {
 	im.export("daily.csv", "1,1200 2,30").wants(exitOK)
 	im.export("daily.csv", "1,1740", "--restate").wants(exitOK, "1 raised, 1 lowered")
 	im.export("daily.csv", "1,1740").wants(exitOK, "0 recorded")
-	im.export("daily (1).csv", "1,1740").wants(exitFindings, `--name "daily"`)
+	im.export("daily (1).csv", "1,1740").wants(exitFindings, `--name daily.`)
 	im.export("daily.csv", "1,1740 3,7", "--append").wants(exitOK, "1 recorded")
 	im.export("daily.csv", "1,1200", "--append").wants(exitFindings, "outdated export: 2.")
 	im.export("daily.csv", "1,1740 2,30 3,7").wants(exitFindings, "outdated export: 3.")

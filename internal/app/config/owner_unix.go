@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // guarded refuses a file that anybody but this user and root may change or replace: they could decide where usage is reported,
@@ -62,7 +64,8 @@ func ownerOnly(path string, info fs.FileInfo, folder string) error {
 		return nil
 	}
 	if status.Uid != 0 && int(status.Uid) != os.Geteuid() && !mounted(status, folder) {
-		return fmt.Errorf("%s belongs to user %d, who could change it: run chown %d %s", path, status.Uid, os.Geteuid(), path)
+		return fmt.Errorf("%s belongs to user %d, who could change it: run chown %d %s", path, status.Uid, os.Geteuid(),
+			sanitize.Argument(path))
 	}
 	loose := info.Mode().Perm() & 0o022
 	if loose&0o020 != 0 && alone(status) {
@@ -76,7 +79,7 @@ func ownerOnly(path string, info fs.FileInfo, folder string) error {
 	case errors.Is(syscall.Access(path, 2), syscall.EROFS): // as Kubernetes mounts ConfigMaps
 		return nil
 	}
-	return fmt.Errorf("others may write to %s: run chmod go-w %s", path, path)
+	return fmt.Errorf("others may write to %s: run chmod go-w %s", path, sanitize.Argument(path))
 }
 
 // mounted reports whether a path is a mount, as for a container's files. Only root can mount, and the owner is a user of another

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/usage/count"
@@ -26,6 +27,9 @@ func (d *Doctor) tenants(ctx context.Context) {
 	d.failed(check, err)
 	for _, t := range split {
 		move := fmt.Sprintf("weir usage move %s --database %s --to %s", sanitize.Argument(t.TenantKey), d.Config.Label(), t.Other)
+		if strings.HasPrefix(t.TenantKey, "-") { // it would be read as a flag
+			move = fmt.Sprintf("weir usage move --database %s --to %s -- %s", d.Config.Label(), t.Other, sanitize.Argument(t.TenantKey))
+		}
 		if t.Moved {
 			d.add(check, Fail, "run "+move, "the tenant %q has moved to %s, but some of its usage is still here, and is held", t.TenantKey, t.Other)
 		} else {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/machine"
@@ -65,7 +66,7 @@ func checkRefused(ctx context.Context, in *Inspection) error {
 func checkOldItems(ctx context.Context, in *Inspection) error {
 	all, err := machine.NewStore(in.DB, machine.DefaultPolicy()).OldItems(ctx)
 	for _, o := range all {
-		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+o.Code
+		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+sanitize.Argument(o.Code)
 		switch o.Code {
 		case machine.CodeAwaitingSums:
 			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them; if they stay, raise reconcile.read_allowance",

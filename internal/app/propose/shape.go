@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // findShape chooses between events, counters, and rows that run from a start to an end. The flags may say which, and so
@@ -30,7 +32,7 @@ func (p *Proposal) findShape(ctx context.Context, c catalog) {
 	}
 	if p.Until == "" && !p.counters() && end != nil && p.table.find("timestamp", startName) != nil {
 		p.Note("A row is billed in one period. To divide its hours at a renewal, write --until %s --meter hours=1.",
-			end.Name)
+			sanitize.Argument(end.Name))
 	}
 	if p.Rows == "counters" && p.Day+p.PeriodStart == "" {
 		p.noteNoPeriod(ctx, c)

@@ -2,7 +2,6 @@
 package sanitize
 
 import (
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -16,14 +15,4 @@ func Line(s string) string {
 		}
 		return r
 	}, s)
-}
-
-var plain = regexp.MustCompile(`^[A-Za-z0-9_./:=,@%+-]+$`)
-
-// Argument writes text as a shell reads it back.
-func Argument(text string) string {
-	if plain.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

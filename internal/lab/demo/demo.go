@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/sample"
@@ -209,7 +210,7 @@ func (d *Demo) URL() string { return d.cluster.URL("postgres") }
 // Psql returns the beginning of a psql command for the private cluster. The password is in a file, since everybody on
 // the machine can read arguments.
 func (d *Demo) Psql() string {
-	return fmt.Sprintf("PGPASSFILE=%s psql -h 127.0.0.1 -p %d -U postgres", d.passwords(), d.cluster.Port())
+	return fmt.Sprintf("PGPASSFILE=%s psql -h 127.0.0.1 -p %d -U postgres", sanitize.Argument(d.passwords()), d.cluster.Port())
 }
 
 func (d *Demo) passwords() string { return filepath.Join(d.dir, "pgpass") }

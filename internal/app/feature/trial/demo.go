@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/lab/demo"
 )
 
@@ -146,7 +147,7 @@ Everything is still running. Try this in another terminal:
   curl %[5]s/_sandbox/summary
 
 Ctrl-C stops and removes everything.
-`, program, d.Config(), d.Psql(), d.Listen(), d.Stripe())
+`, sanitize.Argument(program), sanitize.Argument(d.Config()), d.Psql(), d.Listen(), d.Stripe())
 }
 
 // screen shows progress: on a terminal in one line that it overwrites, elsewhere in one line for each step.

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -150,7 +151,7 @@ func (o *sandboxOptions) run(ctx context.Context, a *kit.App) error {
 	}
 	key := "sk_test_weir"
 	if len(o.keys) > 0 {
-		key = o.keys[0]
+		key = sanitize.Argument(o.keys[0])
 	}
 	fmt.Fprintf(a.Stderr, `The Stripe sandbox listens on http://%s. To make weir use it:
 
