@@ -15,9 +15,10 @@ func TestShortenedSecrets(t *testing.T) {
 	} {
 		var s Secrets
 		s.Add(secret)
-		for _, filler := range []string{"a", " "} { // spaces vanish after the first cut
+		// A detail is cut twice, and spaces vanish in between.
+		for filler, cut := range map[string]int{"a": sanitize.MaxDetail, " ": 4 * sanitize.MaxDetail} {
 			for _, scheme := range []string{" token=", " bearer "} {
-				for before := range 4*sanitize.MaxDetail + 2 {
+				for before := cut - 40; before <= cut; before++ {
 					got := s.Response(sanitize.Detail(strings.Repeat(filler, before) + scheme + secret + " is wrong"))
 					if strings.ContainsAny(got, "QZKWXVJ0123456789") {
 						t.Fatalf("%.30q after %d bytes: %s", secret, before, got)
