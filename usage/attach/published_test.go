@@ -21,8 +21,10 @@ func TestPublishedTable(t *testing.T) {
 		table, publishes string
 		refused, lists   bool
 	}{
-		"by name":        {plain, `TABLE calls`, true, true},
-		"full identity":  {plain + `; ALTER TABLE calls REPLICA IDENTITY FULL`, `TABLE calls`, true, false},
+		"by name":       {plain, `TABLE calls`, true, true},
+		"full identity": {plain + `; ALTER TABLE calls REPLICA IDENTITY FULL`, `TABLE calls`, true, false},
+		"generated key": {plain + `; ALTER TABLE calls ADD twice numeric NOT NULL GENERATED ALWAYS AS (2 * value) STORED;
+			CREATE UNIQUE INDEX twice ON calls (twice); ALTER TABLE calls REPLICA IDENTITY USING INDEX twice`, `TABLE calls`, true, false},
 		"all tables":     {plain, `ALL TABLES`, true, false},
 		"its schema":     {plain, `TABLES IN SCHEMA public`, true, false},
 		"its partitions": {partitioned, `TABLE calls`, true, false},

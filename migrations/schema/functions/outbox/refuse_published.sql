@@ -13,9 +13,12 @@ BEGIN
         SELECT relation::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = id
     ), sent AS (
         SELECT p.pubname, c.oid::regclass AS id,
-               -- A column list must cover the replica identity, and FULL includes the mark.
+               -- A column list must cover the replica identity, or updates fail. FULL includes the mark, and the list has
+               -- no generated columns.
                CASE WHEN r.oid IS NOT NULL AND c.relkind = 'r' AND c.relreplident <> 'f'
                      AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid)
+                     AND NOT EXISTS (SELECT FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = ANY (i.indkey)
+                                      WHERE i.indrelid = c.oid AND (i.indisprimary OR i.indisreplident) AND a.attgenerated <> '')
                     THEN format('ALTER PUBLICATION %1$I DROP TABLE ONLY %2$s; ALTER PUBLICATION %1$I ADD TABLE ONLY %2$s (%3$s)%4$s;', p.pubname, c.oid::regclass,
                                 (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute
                                   WHERE attrelid = c.oid AND attnum > 0 AND attname = ANY (t.attnames) AND attname <> mark AND attgenerated = ''),
