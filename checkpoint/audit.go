@@ -209,7 +209,9 @@ func union(a, b machine.Counts) machine.Counts {
 func open(ctx context.Context, url string) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
-	conn, err := connect.Direct(ctx, url, nil, func(c *pgx.ConnConfig) {
+	// The exported snapshot is an open transaction, which a frozen relay must not keep. A count that takes longer has
+	// imported the snapshot by then, and doesn't need this connection.
+	conn, err := connect.Direct(ctx, url, connect.LimitWait(map[string]string{}, connect.LongWait), func(c *pgx.ConnConfig) {
 		c.RuntimeParams["replication"] = "database"
 		// A server that waits for transactions doesn't notice that its client has gone, so the command is cancelled.
 		c.BuildContextWatcherHandler = func(c *pgconn.PgConn) ctxwatch.Handler {

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -133,8 +134,10 @@ func randomStep() int64 {
 // Page costs are zero and index entries expensive, so the planner picks the plan that reads the fewest rows. With the
 // usual costs the primary key looks cheaper than the index of the open items while most items are open, and a sweep
 // would read all settled items later.
+//
+// With these settings the server also ends the transaction of a relay that is frozen.
 func SessionParameters() map[string]string {
-	return map[string]string{
+	settings := map[string]string{
 		// One locked row must not delay the others for long.
 		"lock_timeout":         "2s",
 		"plan_cache_mode":      "force_generic_plan",
@@ -150,6 +153,7 @@ func SessionParameters() map[string]string {
 		// With these costs the server would compile every plan, which takes half a second.
 		"jit": "off",
 	}
+	return connect.LimitWait(settings, connect.BriefWait)
 }
 
 // Wrap names the step that failed. It returns nil for nil.

@@ -93,6 +93,7 @@ func newConsole(with Config) *Console {
 
 // open returns a pool for each database. Among several, a pool keeps no connection when nobody looks.
 func open(ctx context.Context, settings *config.Config, size int, more map[string]string, tracer pgx.QueryTracer) (shards.Set, error) {
+	more = connect.LimitWait(more, connect.LongWait)
 	return shards.Open(settings, func(one *config.Config) (*connect.Pool, error) {
 		url := cmp.Or(one.HTTP.Console.DatabaseURL, one.Database.URL)
 		pool, err := connect.OpenTraced(ctx, url.Reveal(), size, more, tracer)

@@ -21,6 +21,6 @@
 // A trigger of yours on weir's tables must set its own search_path. weir works as the role that logs in, unless the
 // connection string has role=.
 //
-//   - If a connection ends without a reason, read the pooler's log: the server may have refused the pooler.
+//   - If the server refuses a pooler, the pooler may not pass the reason on: its log has it.
 //   - Through a pooler, Postgres plans each claim again, so a claim takes two to three times as long.
 package connect

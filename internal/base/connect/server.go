@@ -26,6 +26,9 @@ type server struct {
 	pooled atomic.Bool       // a pooler was found: transactions begin with the settings
 	stale  func()            // called when a connection finds that its server is a standby now, or has shut down
 
+	// files is the latest configuration whose password file and certificates could be read; nil before the first connection.
+	files atomic.Pointer[pgconn.Config]
+
 	pingAfter time.Duration // a pool checks a connection that was idle for longer
 	life      poolLock
 }
@@ -76,9 +79,7 @@ var packet = []string{"application_name", "options"}
 // adapt changes the configuration of each connection before it is made.
 func (s *server) adapt(_ context.Context, config *pgx.ConnConfig) error {
 	defer crash.End()
-	if fresh, err := pgx.ParseConfig(s.url); err == nil {
-		config.Password = fresh.Password // the password file may have changed
-	}
+	s.rereadFiles(&config.Config)
 	pooled := s.pooled.Load()
 	if pooled && !s.chosen {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // a prepared statement would stay in a session that isn't weir's
@@ -92,6 +93,23 @@ func (s *server) adapt(_ context.Context, config *pgx.ConnConfig) error {
 		return err
 	}
 	return nil
+}
+
+// rereadFiles gives config the password and the certificates that their files have now. While those can't be used, as in
+// the middle of a renewal, it gets the last ones that could.
+func (s *server) rereadFiles(config *pgconn.Config) {
+	if fresh, err := pgconn.ParseConfig(s.url); err == nil {
+		s.files.Store(fresh)
+	}
+	if latest := s.files.Load(); latest != nil {
+		fresh := latest.Copy()
+		config.Password = fresh.Password
+		// Each host has a TLS configuration with its own name.
+		config.Host = fresh.Host
+		config.Port = fresh.Port
+		config.TLSConfig = fresh.TLSConfig
+		config.Fallbacks = fresh.Fallbacks
+	}
 }
 
 // greet makes the settings of a new session, or reports that a pooler owns it.
@@ -118,7 +136,7 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err
 	if string(answer[1]) == "f" {
 		return false, nil
 	}
-	if _, err := insist(ctx, pg, "SET LOCAL idle_in_transaction_session_timeout = 0"); err != nil {
+	if _, err := insist(ctx, pg, LimitWaitSQL(BriefWait)); err != nil {
 		return true, fmt.Errorf("%w that takes no transactions: put it into transaction or session mode: %w", ErrPooler, err)
 	}
 	_, err = pg.Exec(ctx, "ROLLBACK").ReadAll()
@@ -202,7 +220,8 @@ func (s *server) onError(_ *pgconn.PgConn, err *pgconn.PgError) bool {
 	if err.Code == "57P01" { // the server shuts down, so each of the other connections would fail once too
 		s.stale()
 	}
-	return err.SeverityUnlocalized != "FATAL"
+	// PgBouncer sends only Severity. If the driver read on, the end of the connection would replace the error.
+	return cmp.Or(err.SeverityUnlocalized, err.Severity) != "FATAL"
 }
 
 // attemptsError is the driver's error of a connection that was tried in several ways, with the most relevant attempt

@@ -105,7 +105,7 @@ var always = map[string]string{
 	// A policy would hide rows silently; this way it causes an error.
 	"row_security": "off",
 
-	// The caller limits its waits itself, and weir needs its idle sessions.
+	// The caller limits its waits itself, and weir needs its idle sessions. A relay adds LimitWait.
 	"statement_timeout":                   "0",
 	"lock_timeout":                        "0",
 	"idle_in_transaction_session_timeout": "0",

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -83,4 +84,40 @@ func Connecting(err error) bool {
 
 // Disconnected reports whether the server or a pooler says that the connection is lost, or that the server is stopping
 // or starting.
-func Disconnected(err error) bool { return Is(err, "08", "57P") }
+func Disconnected(err error) bool { return Is(err, "08", "57P", waitedTooLong) }
+
+// waitedTooLong is the SQLSTATE of a session that the server has ended because its transaction was idle.
+const waitedTooLong = "25P03"
+
+// poolerSays reports whether err is a pooler's, and has one of the phrases. PgBouncer has one SQLSTATE for all its errors,
+// and for those of the server that it passes on during a login.
+func poolerSays(err error, phrases ...string) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	has := func(phrase string) bool { return strings.Contains(pg.Message, phrase) }
+	return ok && pg.Code == "08P01" && slices.ContainsFunc(phrases, has)
+}
+
+// NoConnectionLeft reports whether a limit of connections is reached, at the server or at a pooler.
+func NoConnectionLeft(err error) bool {
+	return Is(err, "53300") ||
+		poolerSays(err, "too many connections", "too many clients", "remaining connection slots", "no more connections")
+}
+
+// ServerFull is NoConnectionLeft for a direct connection and a limit that holds for other roles too.
+func ServerFull(err error) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pg.Code == "53300" && pg.Routine != "InitializeSessionUserId"
+}
+
+// poolerFix returns what to do about a pooler's refusal, or "".
+func poolerFix(err error) string {
+	switch {
+	case poolerSays(err, "no more connections"):
+		return "the pooler has no connection left: raise the limit that it names, or close connections"
+	case Is(err, "08P01") && NoConnectionLeft(err):
+		return "the server has no connection left for the pooler: raise max_connections, or the CONNECTION LIMIT that the error names"
+	case poolerSays(err, "server login has been failing"):
+		return "the pooler can't log in at the server: its log says why"
+	}
+	return ""
+}

@@ -36,6 +36,7 @@ var fixes = []struct{ state, routine, fix string }{
 	{"54000", "GetNewTransactionId", wraparound},
 	{"54000", "GetNewMultiXactId", wraparound},
 	{"25006", "", "this is a standby or a read-only session: connect to the primary"},
+	{waitedTooLong, "", "the process stood still in a transaction, so the server ended that: check whether it was frozen, or short of CPU"},
 	{"55006", "", "it is in use: stop the relay that holds it first"},
 	{"55P03", "", "another transaction has it locked: weir doctor names it, with the statement that ends it"},
 	{"23", "", "a constraint refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
@@ -65,6 +66,9 @@ func Fix(err error) string {
 			return fill(unanswered(err), err)
 		}
 		return ""
+	}
+	if fix := poolerFix(err); fix != "" {
+		return fix
 	}
 	if pg.Routine == rowSecurity {
 		return "row security would hide items from weir: ALTER TABLE … NO FORCE and DISABLE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS for the relay's role"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -56,6 +57,11 @@ func (l Ledger) Read(ctx context.Context, q Query, do func(*Entry)) (forgotten t
 		err = l.AtOnce(ctx, func(ctx context.Context, i int, p Part) error {
 			defer close(streams[i].entries)
 			return p.Snapshot(ctx, func(tx pgx.Tx) error {
+				if len(l) > 1 { // the merge takes this database's entries only as fast as the slowest one's
+					if _, err := tx.Exec(ctx, connect.LimitWaitSQL(connect.LongWait)); err != nil {
+						return err
+					}
+				}
 				p.DB = tx
 				return streams[i].fill(ctx, p, q, len(l) > 1, slices.Clone(cancelled))
 			})

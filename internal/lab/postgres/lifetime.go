@@ -214,6 +214,11 @@ func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	return nil
 }
 
+// WriteFile puts a file into the data directory, which only the server may read.
+func (c *Cluster) WriteFile(name string, text []byte) error {
+	return c.folder.hand(dataName+"/"+name, string(text))
+}
+
 func (c *Cluster) reload(ctx context.Context, statement string) error {
 	const loaded = "SELECT pg_conf_load_time()"
 	var before, now time.Time
