@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // aside are the tenants for whose windows a statement of a cut fails, as by somebody's constraint or trigger. Their usage
@@ -89,6 +92,13 @@ func tenants(ctx context.Context, tx pgx.Tx, rows string) (all []string, err err
 	return all, err
 }
 
+// lacksGrant reports whether the relay's own statement was refused for a missing privilege, which is no tenant's fault.
+// The error of somebody's trigger has a context.
+func lacksGrant(err error) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pgerr.Missing(err) && pg.Where == ""
+}
+
 // findAside halves the suspects until those are alone for whom write fails or hangs. Nothing that write does meanwhile
 // stays. If it fails with all of them set aside, or for too many, the fault is not theirs, and that is the error.
 func findAside(ctx context.Context, tx pgx.Tx, all []string, write func(aside) error) (found aside, err error) {
@@ -119,7 +129,7 @@ func findAside(ctx context.Context, tx pgx.Tx, all []string, write func(aside) e
 	halve = func(from, to int) error {
 		err := try(from, to)
 		switch cause := refusal(err); {
-		case cause == "" || from == to || len(found.tenants) == asideMost:
+		case cause == "" || from == to || len(found.tenants) == asideMost || lacksGrant(err):
 			return err
 		case to-from == 1:
 			if found.tenants = append(found.tenants, all[from]); found.cause == "" {

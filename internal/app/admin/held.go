@@ -14,7 +14,7 @@ var heldReasons = []Reason{
 	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Correct it, or use a larger unit."},
 	{Code: "tenant_key_invalid", Words: "The tenant has characters that can't be seen", Mend: "Correct the producer, and record the usage again."},
 	{Code: "item_locked", Words: "An open transaction has written the window's item", Mend: "End it: `weir usage status` names it."},
-	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger: `weir usage status` names it."},
+	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger, or give the grant: `weir usage status` names it."},
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare both by hand."},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
@@ -27,6 +27,7 @@ var heldReasons = []Reason{
 // heldWithOwnRemedy are the reasons whose fix already has a write-off, and those for which it is no remedy.
 var heldWithOwnRemedy = []string{
 	"invalid", "max_series", "late_edge", "mixed_dimensions",
+	"item_locked", "item_refused", "window_locked",
 	"tenant_shared", "tenant_moved", "tenant_unchecked", "name_unchecked", "same_name",
 }
 

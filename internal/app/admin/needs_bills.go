@@ -106,7 +106,11 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 		if h.Tenant != "" {
 			n.Text += " That is " + sanitize.Line(unbilled.Add(heldParts(h)).Whose()) + "."
 		}
-		if !slices.Contains(heldWithOwnRemedy, why.Code) {
+		unread := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == "payers.view" })
+		switch {
+		case why.Code == "no_customer" && unread >= 0:
+			n.Fix = "weir can't read the customers, so the tenant may have one: " + s.Problems[unread].Fix + "."
+		case !slices.Contains(heldWithOwnRemedy, why.Code):
 			n.Fix += " To give the usage up, run `weir usage write-off`."
 		}
 		if h.Partial {

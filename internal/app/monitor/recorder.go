@@ -68,6 +68,7 @@ func (r *Recorder) Run(ctx context.Context) {
 		Run: func(ctx context.Context) error {
 			s := r.sample()
 			r.take(s)
+			r.nameGrants(ctx)
 			return r.write(ctx, s, writeWithin)
 		},
 	})
