@@ -564,15 +564,17 @@ groups:
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}usage status` says where. A partition that differs stays until this is resolved.'
 
       - alert: WeirUsageInDoubt
+        # The provider's sums get a day to resolve them. For a destination without sums, WeirProblem fires at once.
         expr: |
           (max by (database) (weir_usage_items_in_doubt)
            or max by (database) (last_over_time(weir_usage_items_in_doubt[30m]))) > 0
+          or max by (database) (last_over_time(weir_problems{code="doubt.items", level="warn"}[5m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of raw usage may have been billed with other values before a failover'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}items may have been billed with other values before a failover'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirusageindoubt
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}reconcile list` shows the hours.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}list --in-doubt` shows them.'
 
       - alert: WeirMetersDiffer
         expr: max by (database) (weir_usage_meter_differences) > 0

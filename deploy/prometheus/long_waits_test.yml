@@ -32,6 +32,19 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirOldItemsStay",alertstate="firing"})', eval_time: 185m, exp_samples: [{value: 1}]}
 
+  - name: items in doubt that aren't raw usage, with and without a provider's sums
+    interval: 1m
+    input_series:
+      - {series: 'weir_problems{database="sums",code="doubt.items",level="warn"}', values: 1x1450}
+      - {series: 'weir_problems{database="webhook",code="doubt.items",level="fail"}', values: 1x1450}
+    promql_expr_test:
+      - expr: count by (alertname, database) (ALERTS{alertstate="firing", database!=""})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="WeirProblem", database="webhook"}', value: 1}]
+      - expr: count by (database) (ALERTS{alertname="WeirUsageInDoubt", alertstate="firing"})
+        eval_time: 1445m
+        exp_samples: [{labels: '{database="sums"}', value: 1}]
+
   - name: those that wait for a day, with a restart in it
     interval: 1m
     input_series:

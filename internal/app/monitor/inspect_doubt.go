@@ -39,13 +39,15 @@ func (in *Inspection) itemsInDoubt(ctx context.Context) error {
 			ids += ", …"
 		}
 		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
-		if !slices.ContainsFunc(relays, func(r home.Relay) bool {
+		needsPerson := slices.ContainsFunc(relays, func(r home.Relay) bool { // the destination has no sums
 			t := r.Lanes[d.Lane].Type
 			return t != "" && !provider.Of(t).Bills()
-		}) {
+		})
+		if !needsPerson {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
 		}
-		in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
+		found := in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
+		found.Broken = needsPerson
 	}
 	return err
 }
