@@ -57,6 +57,9 @@ type Config struct {
 	// weir_inserts once the slot can, which it notices through DB. While the stream is late, a relay calls OnInsert from
 	// another goroutine with 0, which stands for any table.
 	OnInsert func(table uint32)
+	// AllStandBy, if set, returns since when all relays stand by, or the zero time. That time is the lag of a standby,
+	// which can't tell by itself that the leader's walsender hangs. It must return at once.
+	AllStandBy func() time.Time
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 }
@@ -192,6 +195,8 @@ type Stream struct {
 	streamed    time.Time // when the session began to stream; zero if it didn't
 	reading     bool      // the session has begun to read from the slot
 	pollsFor    string    // the latest reason for Polling that was logged; "" once a session has streamed
+	connected   bool      // a connection has worked, so the URL is valid
+	walsender   int32     // the server's process of the latest session that led; 0 once it has let go of the slot
 	ending      ending    // how the sessions end
 }
 
@@ -205,4 +210,12 @@ func New(config Config, handler Handler, positions PositionStore) *Stream {
 }
 
 // Status returns the state of the stream. It is safe for concurrent use.
-func (s *Stream) Status() Status { return s.state.snapshot() }
+func (s *Stream) Status() Status {
+	status := s.state.snapshot()
+	if status.Mode == Standby && s.config.AllStandBy != nil {
+		if since := s.config.AllStandBy(); !since.IsZero() {
+			status.LagSeconds = max(status.LagSeconds, time.Since(since).Seconds())
+		}
+	}
+	return status
+}

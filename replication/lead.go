@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,8 +33,9 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 			if standby, err = connect.Direct(ctx, s.config.URL, nil, nil); err != nil {
 				return nil, SlotInfo{}, s.config.unreachable(err)
 			}
+			s.connected = true
 		}
-		reason, err := s.taken(ctx, standby)
+		reason, unread, err := s.taken(ctx, standby)
 		if err != nil {
 			return nil, SlotInfo{}, err
 		}
@@ -47,8 +49,13 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 		if s.Status().Mode != Standby {
 			s.log.Info("replication: standing by", "reason", reason)
 		}
-		s.state.enter(Standby, reason)
-		if err := s.standBy(ctx); err != nil {
+		s.state.enterWithLag(Standby, reason, unread)
+		if unread { // a sighting can't tell when a relay has taken the slot
+			err = wait.For(ctx, machine.Jitter(standbyPause))
+		} else {
+			err = s.standBy(ctx)
+		}
+		if err != nil {
 			return nil, SlotInfo{}, err
 		}
 	}
@@ -89,31 +96,48 @@ func (s *Stream) standBy(ctx context.Context) error {
 	return nil
 }
 
-// taken returns why the slot isn't available now, or "" if it looks free.
-func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (string, error) {
+// taken returns why the slot isn't available now, or "" if it looks free. unread reports that no relay gets its changes.
+//
+// THE ORDER: slot, lock. A relay takes the lock before the slot, so a reader without the lock isn't a relay.
+func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, unread bool, err error) {
 	ctx, cancel := brief(ctx)
 	defer cancel()
-	h, err := holderOf(ctx, standby, s.config.Slot)
-	if err != nil {
-		return "", err
-	}
 	slot, err := Inspect(ctx, standby, s.config.Slot)
 	if err != nil {
-		return "", err
+		return "", false, err
+	}
+	h, err := holderOf(ctx, standby, s.config.Slot)
+	if err != nil {
+		return "", false, err
 	}
 	s.state.sawSlot(slot)
 	if err := own(s.config.Slot, slot, standby.Config().Database); err != nil {
-		return "", err // waiting for it would never end
+		return "", false, err // waiting for it would never end
+	}
+	if s.walsender != h.PID && s.walsender != slot.ActivePID {
+		s.walsender = 0
 	}
 	switch {
+	case s.walsender != 0:
+		return fmt.Sprintf("the server's process %d still has the slot, for an earlier connection of this relay", s.walsender), true, nil
 	case h.Relay:
 		s.recreateFor = "" // the leader sees to that
-		return fmt.Sprintf("another process leads: %v", h), nil
-	case slot.Active:
-		return fmt.Sprintf("the slot is in use by pid %d", slot.ActivePID), nil
+		return fmt.Sprintf("another process leads: %v", h), false, nil
+	case !slot.Active:
+		return "", false, nil
 	}
-	return "", nil
+	lock, err := Inspect(ctx, standby, lockSlot(s.config.Slot))
+	if err != nil {
+		return "", false, err
+	}
+	if lock.ActivePID == slot.ActivePID {
+		return fmt.Sprintf("the slot is in use by pid %d", slot.ActivePID), false, nil
+	}
+	return fmt.Sprintf("the slot is in use by pid %d, which is no relay", slot.ActivePID), true, nil
 }
+
+// lockSlot names the temporary slot that takes the place of a slot's lock.
+func lockSlot(slot string) string { return fmt.Sprintf("%.58s_lock", slot) }
 
 // seize opens a replication connection and takes the lock. It returns a nil connection if somebody else was faster.
 func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
@@ -126,6 +150,7 @@ func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
 		if mine, err = c.lock(ctx); mine {
 			var slot SlotInfo
 			if slot, err = Inspect(ctx, c.pg, c.config.Slot); err == nil && !slot.Active {
+				s.walsender = int32(c.pg.PgConn().PID())
 				return c, slot, nil
 			}
 		}
@@ -156,7 +181,7 @@ func (c *connection) lock(ctx context.Context) (bool, error) {
 	}
 	c.config.Logger.Error("replication: a session that is no relay holds the slot's lock", "pid", h.PID, "role", h.Role, "application", h.Application,
 		"hint", fmt.Sprintf("weir goes on without the lock; ask the session's owner why it takes it, and end it: SELECT pg_terminate_backend(%d)", h.PID))
-	_, err = c.pg.PgConn().Exec(ctx, fmt.Sprintf("CREATE_REPLICATION_SLOT %.58s_lock TEMPORARY PHYSICAL", c.config.Slot)).ReadAll()
+	_, err = c.pg.PgConn().Exec(ctx, "CREATE_REPLICATION_SLOT "+lockSlot(c.config.Slot)+" TEMPORARY PHYSICAL").ReadAll()
 	if pgerr.State(err) == duplicateObject {
 		return false, nil
 	}

@@ -37,6 +37,7 @@ type receiver struct {
 	heard   time.Time // when the latest message had been dealt with, or a part of one came
 	partial int       // bytes of a message that is not whole yet
 	asked   shutdownDetector
+	warned  string // the server's latest warning
 }
 
 // run receives until the connection or ctx ends. It never returns nil.
@@ -95,14 +96,24 @@ func (r *receiver) message(message pgproto3.BackendMessage) error {
 	case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 		return errEnded
 	case *pgproto3.NoticeResponse:
-		if message.Code == notInState {
-			return fmt.Errorf("%w: %s", errUnpublished, message.Message)
-		}
-		return nil
+		return r.notice(message)
 	case *pgproto3.ParameterStatus:
 		return nil
 	}
 	return &pgoutput.DecodeError{Message: "stream", Field: "message", Need: "CopyData", Got: fmt.Sprintf("%T", message)}
+}
+
+// notice ends the stream if the server skips a publication. Other warnings have the same SQLSTATE, such as that about an
+// absent standby of synchronized_standby_slots, and messages are translated. So the server's routine decides.
+func (r *receiver) notice(n *pgproto3.NoticeResponse) error {
+	if n.Code == notInState && n.Routine == "LoadPublications" {
+		return fmt.Errorf("%w: %s", errUnpublished, n.Message)
+	}
+	if n.SeverityUnlocalized == "WARNING" && n.Message != r.warned {
+		r.warned = n.Message
+		r.config.Logger.Warn("replication: the server warns", "warning", n.Message, "detail", n.Detail, "hint", n.Hint)
+	}
+	return nil
 }
 
 func (r *receiver) copyData(b []byte) error {

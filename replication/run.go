@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -70,6 +72,8 @@ func (s *Stream) Run(ctx context.Context) error {
 func (s *Stream) permanent(err error) bool {
 	var p *PermanentError
 	switch {
+	case s.connected && errors.As(err, new(*pgconn.ParseConfigError)):
+		return false // the URL has worked, so a file that it names is being replaced
 	case errors.As(err, &p):
 		if errors.Is(err, errIncomplete) && !s.streamed.IsZero() {
 			s.recreateFor = ReasonPublication // changes that it left out were not counted

@@ -10,7 +10,10 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
@@ -35,7 +38,7 @@ func own(name string, slot SlotInfo, database string) error {
 // has ended.
 //
 // THE ORDER: the snapshot that CREATE_REPLICATION_SLOT exports lives until the connection's next command, so the
-// connection stays idle until Reset has returned.
+// connection stays idle until Reset has had time to import it.
 func (c *connection) create(ctx context.Context, positions PositionStore, source Source) (LSN, error) {
 	made, err := pglogrepl.ParseCreateReplicationSlot(c.pg.PgConn().Exec(ctx, c.createCommand(source.Slot)))
 	if err != nil {
@@ -45,11 +48,32 @@ func (c *connection) create(ctx context.Context, positions PositionStore, source
 	if err != nil {
 		return 0, fmt.Errorf("create slot: %w", err)
 	}
-	if err := positions.Reset(ctx, source, at, made.SnapshotName); err != nil {
+	if err := c.whileExported(ctx, func() error { return positions.Reset(ctx, source, at, made.SnapshotName) }); err != nil {
 		// Without counts the slot is useless, and it would keep WAL while nobody reads it.
 		return 0, errors.Join(fmt.Errorf("%w: count at the new slot's snapshot: %w", errPositionStore, err), c.drop(ctx, source.Slot))
 	}
 	return at, nil
+}
+
+// exportFor is how long a snapshot stays exported. That is an open transaction, which the server ends after twice as
+// long, so that a frozen relay doesn't keep it.
+const exportFor = connect.BriefWait
+
+// whileExported runs count. If that takes long, it ends the export meanwhile, and so keeps the connection and its lock.
+// A transaction that has imported the snapshot keeps it.
+func (c *connection) whileExported(ctx context.Context, count func() error) error {
+	counting, counted := context.WithCancel(ctx)
+	var ending crash.Group
+	ending.Go(func() {
+		if wait.For(counting, exportFor) == nil {
+			ctx, cancel := brief(ctx)
+			defer cancel()
+			_, _ = c.pg.Exec(ctx, "SELECT") // if the connection is lost, its next command fails too
+		}
+	})
+	defer ending.Wait()
+	defer counted()
+	return count()
 }
 
 // createCommand returns the command that creates the slot. From Postgres 17 on, the server keeps a copy on its

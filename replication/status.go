@@ -38,7 +38,7 @@ type Status struct {
 	LastMessage time.Time `json:"last_message"` // when the last message of the server came
 	LagBytes    uint64    `json:"lag_bytes"`    // ServerEnd - Received: log that the handler doesn't have yet
 	// LagSeconds is the age of the oldest position in the log that the stream hasn't passed, or 0 if there is none. It is
-	// 0 in Standby and Polling. In the other modes without a stream it keeps growing.
+	// 0 in Polling, and in Standby unless no relay streams. In the other modes without a stream it keeps growing.
 	LagSeconds float64 `json:"lag_seconds"`
 
 	Reconnects  int64            `json:"reconnects"`  // sessions that ended before Run's context did
@@ -64,7 +64,10 @@ func (s *state) change(f func(*Status)) {
 	f(&s.status)
 }
 
-func (s *state) enter(mode Mode, reason string) {
+func (s *state) enter(mode Mode, reason string) { s.enterWithLag(mode, reason, mode.lags()) }
+
+// enterWithLag is enter for a mode in which the lag may or may not grow.
+func (s *state) enterWithLag(mode Mode, reason string, lags bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -72,7 +75,7 @@ func (s *state) enter(mode Mode, reason string) {
 		s.status.Since = now
 	}
 	switch {
-	case mode == Streaming, !mode.lags():
+	case mode == Streaming, !lags:
 		s.stoppedAt = time.Time{}
 	case s.status.Mode == Streaming:
 		s.stoppedAt = now.Add(-s.lag.at(now))

@@ -21,14 +21,17 @@ type healthWatch struct {
 	read    func(context.Context) (*admin.Overview, error)
 	changes func() int64 // rises whenever items or usage move
 	log     *problemLog
+	// standstill, unless nil, learns from each look whether all relays stand by.
+	standstill *standstill
 
-	seen      int64 // changes at the latest look
-	looked    time.Time
-	failed    bool                             // the latest look
-	known     []health.Problem                 // after the latest look that has worked
-	inspected []health.Problem                 // those of the latest inspection that a look has found
-	open      atomic.Pointer[[]health.Problem] // nil before the first look
-	checked   atomic.Bool                      // a look has worked; set after open
+	seen       int64 // changes at the latest look
+	looked     time.Time
+	failed     bool                             // the latest look
+	allStandBy bool                             // at the latest look
+	known      []health.Problem                 // after the latest look that has worked
+	inspected  []health.Problem                 // those of the latest inspection that a look has found
+	open       atomic.Pointer[[]health.Problem] // nil before the first look
+	checked    atomic.Bool                      // a look has worked; set after open
 }
 
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
@@ -43,7 +46,7 @@ func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 		Ready:   ready,
 		Run: func(ctx context.Context) error {
 			changes := w.changes()
-			if changes == w.seen && time.Since(w.looked) < monitor.LookIdle && !w.failed {
+			if changes == w.seen && time.Since(w.looked) < monitor.LookIdle && !w.failed && !w.allStandBy {
 				return job.ErrNotDue
 			}
 			w.seen = changes
@@ -63,6 +66,10 @@ func (w *healthWatch) look(ctx context.Context) error {
 	if err != nil {
 		w.open.Store(new(append(slices.Clip(w.known), health.Unchecked("weir's state", err))))
 		return err
+	}
+	w.allStandBy = o.Flow != nil && o.AllStandBy()
+	if w.standstill != nil {
+		w.standstill.note(w.allStandBy)
 	}
 	open := o.Problems()
 	inspected := o.Safety != nil && o.Safety.Problems != nil

@@ -24,6 +24,7 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	watch := &healthWatch{read: admin.Of(w.with.All, w.Database, w.log).Overview, changes: recorder.Changes}
 	watch.log = &problemLog{log: w.log, history: &w.with.logged, database: w.Label}
 	watch.read = w.measureUnbilled(watch.read)
+	watch.standstill = &w.standstill
 	var lock sync.Mutex
 	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock, w.outage.recovered))
 	w.loops = append(w.loops, recorder.Run)

@@ -30,7 +30,8 @@ const (
 //
 // While Postgres is down, a dozen parts of the relay fail, each in its own words. So a line of the log whose error may
 // be a lost connection first waits for a ping. If Postgres answers, the line is written. Otherwise it becomes a debug
-// line, and the log says once that the outage began and once that it ended. While nothing fails, nothing is pinged.
+// line, and the log says once that the outage began, each time that its cause has changed, and once that it ended.
+// While nothing fails, nothing is pinged.
 type outageWatch struct {
 	ping    func(context.Context) error
 	blocked func() bool  // whether the relay's work with the database fails
@@ -43,6 +44,8 @@ type outageWatch struct {
 	down     bool
 	cause    string    // see refusalCause
 	fix      string    // the advice that the log has for this outage
+	logged   string    // the kind of error that the log has for this outage: see errorKind
+	latest   string    // the kind of the latest ping's error
 	began    time.Time // the latest outage
 	ended    time.Time
 }
@@ -94,15 +97,24 @@ func (w *outageWatch) check(ctx context.Context) {
 	defer w.mu.Unlock()
 	w.down = err != nil
 	w.cause = refusalCause(err)
+	kind := errorKind(err)
+	lasts := kind == w.latest // a restart passes through several errors, which aren't each worth a line
+	w.latest = kind
 	switch {
 	case err != nil && !down:
 		w.began = asked
+		w.logged = kind
 		w.fix = pgerr.Fix(err)
 		w.log.Error("weir can't reach Postgres; usage and items wait", "error", pgerr.Text(err),
 			"fix", cmp.Or(w.fix, "check that the server runs; if database.url names a pooler, its log says why it can't connect"))
 	case (refusal(err) || w.cause != "") && pgerr.Fix(err) != w.fix:
 		w.fix = pgerr.Fix(err) // the server is back, and there is a new cause, such as a wrong password
+		w.logged = kind
 		w.log.Error("Postgres refuses weir's connections", append(pgerr.Attrs(err), "error", err)...)
+	case err != nil && lasts && kind != w.logged:
+		w.logged = kind
+		w.fix = pgerr.Fix(err)
+		w.log.Error("weir still can't reach Postgres, for another reason", append(pgerr.Attrs(err), "error", pgerr.Text(err))...)
 	case err == nil && down:
 		w.ended = time.Now()
 		w.log.Info("weir reaches Postgres again", "after", w.ended.Sub(w.began).Round(time.Second))
@@ -112,6 +124,9 @@ func (w *outageWatch) check(ctx context.Context) {
 	}
 	w.release(waiting)
 }
+
+// errorKind tells the causes of an outage apart. An error's own text won't do, since it may have a port that changes.
+func errorKind(err error) string { return pgerr.Kind(err) + pgerr.Fix(err) }
 
 // release writes the first n held lines. mu must be held.
 func (w *outageWatch) release(n int) {

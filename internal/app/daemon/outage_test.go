@@ -2,8 +2,10 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -60,6 +63,66 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 		aMinuteLater(4, true)
 		log.Info("an older failure ends", "after", time.Hour)
 		aMinuteLater(5, true)
+	})
+}
+
+// The log has the cause that lasts, and not only the one with which the outage began.
+func TestLogFollowsTheCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		stopping := &pgconn.PgError{Code: "57P03", Message: "the database system is shutting down"}
+		recovering := &pgconn.PgError{Code: "57P03", Message: "the database system is in recovery mode"}
+		failures := []error{stopping, io.EOF, recovering}
+		ping := func(context.Context) error {
+			err := failures[0]
+			if len(failures) > 1 {
+				failures = failures[1:]
+			}
+			return err
+		}
+		w := newOutageWatch(slog.New(slog.NewTextHandler(&out, nil)), ping, func() bool { return true })
+		go w.run(t.Context())
+		<-time.After(time.Minute)
+		synctest.Wait()
+		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+		if len(lines) != 2 || !strings.Contains(lines[1], recovering.Message) {
+			t.Errorf("the log:\n%s", &out)
+		}
+	})
+}
+
+// PgBouncer passes the server's refusal on only until its first login has worked.
+func TestConnectionLimitBehindPgBouncer(t *testing.T) {
+	pgtest.Long(t)
+	db := pgtest.New(t)
+	role := "limited_" + db.Name()
+	db.Exec(t, `CREATE ROLE `+role+` LOGIN PASSWORD 'secret'`)
+	defer db.Exec(t, `DROP ROLE `+role)
+	u, err := url.Parse(db.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.User = url.UserPassword(role, "secret")
+	pooled := pgtest.Pooler(t, u.String(), "transaction")
+	pool := pgtest.Open(t, pooled, nil)
+	if err := pool.Ping(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	db.Exec(t, `ALTER ROLE `+role+` CONNECTION LIMIT 0`)
+	db.Exec(t, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1`, role)
+	pgtest.Eventually(t, time.Minute, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		pool.Rest()
+		failure := pool.Ping(ctx)
+		if pgerr.State(failure) != "08P01" {
+			return fmt.Errorf("the pooler's error is lost: %v", failure)
+		}
+		told := askBehindPooler(t.Context(), failure, pooled, db.URL())
+		if refusalCause(told) != "connection_limit" || !strings.Contains(pgerr.Text(told), "too many connections") {
+			return fmt.Errorf("the cause is lost: %w", told)
+		}
+		return nil
 	})
 }
 

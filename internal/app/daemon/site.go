@@ -48,6 +48,8 @@ type site struct {
 	sending  []relay.LaneConfig
 
 	now atomic.Pointer[state]
+
+	standstill standstill // of the stream
 }
 
 // state is how far a site has come: it has a relay, or says why not.

@@ -29,6 +29,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
 		config.OnForeign = subscribed.wake
+		config.AllStandBy = s.standstill.since
 		stream = &config
 	}
 	polled := newPolledPosition(c.Relay.PollInterval, c.Usage.Interval)

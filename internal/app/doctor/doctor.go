@@ -53,6 +53,8 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 		d.findings = Common(d.Config, nil)
 	}
 	if unreachable != nil {
+		urls := d.Config.Database
+		unreachable = BehindPooler(ctx, unreachable, urls.URL.Reveal(), urls.ReplicationURL.Reveal())
 		d.add("database", Fail, Explain(unreachable), "%s", pgerr.Text(unreachable))
 		if d.Config.Database.ReplicationURL == d.Config.Database.URL {
 			d.dropStreamURLWarnings() // only the database can tell whether the role is a person's
@@ -69,6 +71,7 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 		d.wraparound(ctx)
 		d.collation(ctx)
 		d.citus(ctx)
+		d.unwritableTables(ctx)
 		if d.migrated = d.schema(ctx); d.migrated {
 			for _, check := range inSchema {
 				check(d, ctx)

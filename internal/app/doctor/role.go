@@ -115,13 +115,6 @@ SELECT bool_or(rolcanlogin), bool_or(rolcanlogin AND coalesce(rolvaliduntil > no
   FROM pg_roles
  WHERE rolname = $1::name OR NOT rolsuper AND pg_has_role(oid, $1::name, 'USAGE')`
 
-const mayLogInSQL = `SELECT rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_roles WHERE rolname = $1::name`
-
-// MayLogIn reports whether a role has LOGIN and no expired password. It fails if there is no such role.
-func MayLogIn(ctx context.Context, db fetch.DB, role string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "read the role", mayLogInSQL, role)
-}
-
 // relayLogin reads from the catalogs whether Postgres refuses the relays' login. They don't show a wrong password.
 func (d *Doctor) relayLogin(ctx context.Context) {
 	const check = "login"

@@ -26,6 +26,7 @@ func (d *Doctor) stream(ctx context.Context) {
 	d.walSettings(ctx, slot)
 	d.publication(ctx)
 	d.slot(ctx, slot)
+	d.absentStandbys(ctx, slot)
 	d.probe(ctx)
 }
 
@@ -122,7 +123,7 @@ func (d *Doctor) slot(ctx context.Context, s replication.SlotInfo) {
 	case s.WALStatus == "unreserved":
 		d.add("slot", Warn, "raise max_slot_wal_keep_size", "the server is about to invalidate %s, for which it keeps %s of WAL", name, units.Bytes(s.RetainedBytes))
 	default:
-		d.ok("slot", "process %d reads %s; the server keeps %s of WAL for it", s.ActivePID, name, units.Bytes(s.RetainedBytes))
+		d.slotReader(ctx, s)
 	}
 }
 

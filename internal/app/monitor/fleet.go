@@ -117,6 +117,23 @@ func (f *Fleet) Leader() (leader *Relay) {
 	return leader
 }
 
+// AllStandBy reports whether there are relays that wait for the slot, and none that reads it or may be about to.
+func (f *Fleet) AllStandBy() bool {
+	waiting := false
+	for _, r := range f.Relays {
+		switch {
+		case r.Silent, r.Gone:
+		case r.Report == nil:
+			return false // it may stream
+		case r.Report.Stream.Mode == replication.Standby:
+			waiting = true
+		case r.Report.Stream.Mode != "":
+			return false
+		}
+	}
+	return waiting
+}
+
 // LeaderLag returns Fleet.Lag. It fails if no relay says that it streams, although a dead one may still have the slot.
 func LeaderLag(ctx context.Context, db machine.DB) (time.Duration, error) {
 	f, err := ReadFleet(ctx, db)
