@@ -17,7 +17,7 @@ import (
 
 // A wrong password pauses the lane. The right one works without a restart.
 func TestPassword(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	c.ControlKey(int16(kmsg.SASLAuthenticate), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		asked := r.(*kmsg.SASLAuthenticateRequest)
@@ -48,7 +48,7 @@ func (c *changing) IsSet() bool                      { return true }
 func (c *changing) Require(func(string) error) error { return nil }
 
 func TestMissingTopic(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	s := c.settings()
 	s.Topic = "later"
 	e := connect(t, s)
@@ -58,14 +58,7 @@ func TestMissingTopic(t *testing.T) {
 	if f := e.Check(t.Context())[0]; f.Severity != exporter.Error {
 		t.Errorf("check: got %+v", f)
 	}
-	p, err := e.connect(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.close()
-	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: s.Topic, NumPartitions: 1, ReplicationFactor: 1}}
-	if _, err := create.RequestWith(t.Context(), p.client); err != nil {
+	if err := c.CreateTopic(s.Topic, 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	if o := deliver(t, e, newItem(`{}`))[0]; o.Kind != exporter.Accepted {
@@ -93,7 +86,7 @@ func TestTLS(t *testing.T) {
 }
 
 func TestCheckWithoutABroker(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	e := connect(t, c.settings())
 	c.Close()
 	if f := e.Check(t.Context())[0]; f.Severity != exporter.Error {

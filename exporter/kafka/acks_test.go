@@ -9,7 +9,7 @@ import (
 
 // With the leader's word alone, an accepted item could be lost with that leader.
 func TestAllReplicasAreAsked(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	var acks atomic.Int32
 	c.ControlKey(int16(kmsg.Produce), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		acks.Store(int32(r.(*kmsg.ProduceRequest).Acks))

@@ -21,25 +21,29 @@ var _ exporter.Broker = (*Exporter)(nil)
 // Stores implements exporter.Broker.
 func (*Exporter) Stores() {}
 
-// Check implements exporter.Checked. It logs in, and reads the replicas and settings of each topic.
+// Check implements exporter.Checked. It logs in, and reads the partitions and settings of each topic.
 func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
-	p, err := e.connect(ctx)
+	c := newCluster(&e.settings, e.open) // the lane's own connections wouldn't show that the password still works
+	defer c.close()
+	names := e.settings.route().Names()
+	request := metadataRequest(names)
+	request.IncludeTopicAuthorizedOperations = true
+	found, err := c.describe(ctx, request)
 	if err != nil {
 		return risk.Failed("check the network, and kafka.brokers, tls, sasl, user and password",
 			"no broker lets weir in: %v", err)
 	}
-	defer p.close()
 	var r risk.Report
-	names := e.settings.route().Names()
 	for _, name := range names {
 		t := topicInfo{name: name}
-		if err := t.readReplicas(ctx, p); err != nil {
+		if err := t.readReplicas(found); err != nil {
 			r.Fail("create it, or correct kafka.topic or weir's permissions", "the topic %s can't be used: %s", name, err)
 			continue
 		}
-		err := t.readSettings(ctx, p)
+		err := t.readSettings(ctx, c)
+		t.judgePartitions(&r)
 		t.judge(&r)
 		switch {
 		case err != nil:
@@ -48,30 +52,22 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 			r.Skip("look them up in the service's documentation", "%s of topic %s, which the brokers don't report", strings.Join(t.unknown, ", "), name)
 		}
 	}
+	checkLeaders(ctx, c, found, &r)
 	return r.Or("the brokers have %s, and no setting there loses records", strings.Join(names, ", "))
 }
 
 // topicInfo is what the brokers say of a topic.
 type topicInfo struct {
-	name     string
-	replicas int // of the partition that has the fewest
-	settings map[string]string
-	unknown  []string // settings that judge has missed
+	name       string
+	partitions []kmsg.MetadataResponseTopicPartition
+	replicas   int // of the partition that has the fewest
+	settings   map[string]string
+	unknown    []string // settings that judge has missed
 }
 
 // readReplicas returns an error if weir can't write to the topic.
-func (t *topicInfo) readReplicas(ctx context.Context, p *producer) error {
-	ask := kmsg.NewPtrMetadataRequest()
-	ask.Topics, ask.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &t.name}}, true
-	ask.AllowAutoTopicCreation = false
-	response, err := ask.RequestWith(ctx, p.client)
-	if err != nil {
-		return err
-	}
-	if len(response.Topics) != 1 {
-		return kerr.UnknownTopicOrPartition
-	}
-	found := &response.Topics[0]
+func (t *topicInfo) readReplicas(response *kmsg.MetadataResponse) error {
+	found := findTopic(response, t.name)
 	if err := kerr.ErrorForCode(found.ErrorCode); err != nil {
 		return err
 	}
@@ -79,6 +75,7 @@ func (t *topicInfo) readReplicas(ctx context.Context, p *producer) error {
 	if may := found.AuthorizedOperations; may > 0 && may&(1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationAll) == 0 {
 		return kerr.TopicAuthorizationFailed
 	}
+	t.partitions = found.Partitions
 	t.replicas = math.MaxInt
 	for _, partition := range found.Partitions {
 		t.replicas = min(t.replicas, len(partition.Replicas))
@@ -86,10 +83,12 @@ func (t *topicInfo) readReplicas(ctx context.Context, p *producer) error {
 	return nil
 }
 
-func (t *topicInfo) readSettings(ctx context.Context, p *producer) error {
-	ask := kmsg.NewPtrDescribeConfigsRequest()
-	ask.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name}}
-	response, err := ask.RequestWith(ctx, p.client)
+func (t *topicInfo) readSettings(ctx context.Context, c *cluster) error {
+	response, err := ask(ctx, c, func(ctx context.Context, to kmsg.Requestor) (*kmsg.DescribeConfigsResponse, error) {
+		request := kmsg.NewPtrDescribeConfigsRequest()
+		request.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name}}
+		return request.RequestWith(ctx, to)
+	})
 	if err != nil {
 		return err
 	}

@@ -3,18 +3,17 @@ package kafka
 import (
 	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk/risktest"
-	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // The topic on the page passes, and each change that loses records is named.
@@ -69,18 +68,18 @@ func TestTopicsThatLoseRecords(t *testing.T) {
 	s := Defaults()
 	s.Brokers, s.Topic, s.Kinds = c.ListenAddrs(), "{kind}", []string{"absent", "documented", "compact"}
 	all := connect(t, s)
-	p, err := all.connect(t.Context())
+	admin, err := kgo.NewClient(kgo.SeedBrokers(c.ListenAddrs()...))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.close()
+	defer admin.Close()
 	for name, tt := range cases {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 2, ReplicationFactor: int16(replicas)}}
 		if name == "few" {
 			create.Topics[0].ReplicationFactor = 1
 		}
-		if _, err := create.RequestWith(t.Context(), p.client); err != nil {
+		if _, err := create.RequestWith(t.Context(), admin); err != nil {
 			t.Fatal(err)
 		}
 		s.Topic, s.Kinds = name, nil
@@ -92,32 +91,33 @@ func TestTopicsThatLoseRecords(t *testing.T) {
 // A user who may see a topic, but not write to it, delivers nothing.
 func TestCheckNeedsThePermissionToWrite(t *testing.T) {
 	describe := kfake.ACL{Resource: kmsg.ACLResourceTypeTopic, Name: topic, Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationDescribe, Allow: true}
-	s := newCluster(t, kfake.EnableACLs(), kfake.User("PLAIN", "reader", secret, describe)).settings()
+	s := newFake(t, kfake.EnableACLs(), kfake.User("PLAIN", "reader", secret, describe)).settings()
 	s.User = "reader"
 	risktest.Expect(t, connect(t, s).Check(t.Context()), "fail TOPIC_AUTHORIZATION_FAILED")
 }
 
-// A partition that lacks replicas costs no attempt. The record may be there all the same.
-func TestTooFewReplicasCostNoAttempt(t *testing.T) {
-	pgtest.Long(t)
-	t.Parallel()
-	c := newCluster(t)
-	c.ControlKey(int16(kmsg.Produce), func(r kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		asked := r.(*kmsg.ProduceRequest).Topics[0]
-		response := r.ResponseKind().(*kmsg.ProduceResponse)
-		response.Topics = []kmsg.ProduceResponseTopic{{
-			Topic: asked.Topic, TopicID: asked.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: kerr.NotEnoughReplicas.Code}},
-		}}
-		return response, nil, true
+// A topic that takes no records at this moment fails the check, which names the partitions and the cause.
+func TestCheckOfPartitionsThatAreDown(t *testing.T) {
+	c := newTrio(t)
+	err := c.CreateTopic("safe", 6, map[string]string{"min.insync.replicas": "2", "retention.ms": "-1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := c.exporter(t, func(s *Settings) { s.Topic = "safe" })
+	expect := func(want ...string) {
+		t.Helper()
+		failures := slices.DeleteFunc(e.Check(t.Context()), func(f exporter.Finding) bool { return f.Severity != exporter.Error })
+		risktest.Expect(t, failures, want...)
+	}
+	c.editMetadata(func(found *kmsg.MetadataResponseTopic) { found.Partitions[1].ISR = []int32{0, 1} })
+	expect()
+	c.editMetadata(func(found *kmsg.MetadataResponseTopic) {
+		found.Partitions[4].Leader = -1
+		found.Partitions[1].ISR = []int32{1}
+		found.Partitions[2].ISR = []int32{2}
 	})
-	s := c.settings()
-	s.Timeout = 2 * time.Minute
-	if o := deliver(t, connect(t, s), newItem(`{}`))[0]; o.Kind != exporter.Retry || o.Cost != machine.Waived || o.Code != "not_enough_replicas" {
-		t.Errorf("got %+v", o)
-	}
-	s.Repeat = false
-	if o := deliver(t, connect(t, s), newItem(`{}`))[0]; o.Kind != exporter.Uncertain {
-		t.Errorf("without repeats: got %+v", o)
-	}
+	expect("fail topic safe has no leader for partition 4,", "fail fewer replicas in sync than its min.insync.replicas of 2 for partitions 1, 2,")
+	c.editMetadata(func(found *kmsg.MetadataResponseTopic) { found.Partitions[0].Leader = 1 })
+	c.proxies[1].Close()
+	expect("fail weir can't reach broker 1")
 }

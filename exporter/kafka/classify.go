@@ -3,7 +3,9 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -14,75 +16,142 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
+var (
+	// errAway says that weir can't reach a broker, or has given up waiting for it.
+	errAway = errors.New("a broker doesn't answer")
+	// errUnanswered says that a response has left a partition out.
+	errUnanswered = errors.New("the broker's response doesn't name the partition")
+)
+
+// throttleError says that a broker's quota allows no records for a time.
+type throttleError struct {
+	address string
+	rest    time.Duration
+}
+
+func (e *throttleError) Error() string {
+	return fmt.Sprintf("a quota of %s allows no more records for %v", e.address, e.rest.Round(time.Millisecond))
+}
+
+func (e *throttleError) Unwrap() error { return kerr.ThrottlingQuotaExceeded }
+
 // rule says what some errors mean.
 type rule struct {
 	name   string
 	errs   []error // none: all that no other rule names
 	kind   exporter.Kind
 	health exporter.Health
-	cost   machine.Cost // of an attempt that may have arrived; the others are machine.Unsent
+	// refusal: a broker that answers so hasn't stored the batch. Kafka's own flag "retriable" says nothing of that.
+	refusal bool
+	// ofPartition: other partitions may work.
+	ofPartition bool
 }
 
-// rules classify every error of a record. Kafka's own flag "retriable" says nothing of them: it includes answers after which a
-// record may be there.
+var (
+	// compressionRefusals are the answers of brokers that take no compressed batches. The first is that of Azure Event Hubs.
+	compressionRefusals = []error{kerr.UnsupportedForMessageFormat, kerr.UnsupportedCompressionType}
+	// producerRefusals are the answers of brokers that have forgotten a producer, or some of its batches.
+	producerRefusals = []error{
+		kerr.UnknownProducerID, kerr.OutOfOrderSequenceNumber, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping,
+	}
+)
+
+// rules classify every error of a batch.
 //
-// An answer that may be the fault of the topic, of the credentials or of the cluster refuses no item: the breaker pauses the
-// lane, and nothing is lost.
+// An answer that may be the fault of the topic, of the credentials or of the cluster rejects no item: the items wait, and
+// nothing is lost.
 var rules = []rule{
-	{"the brokers refuse this record", []error{
-		kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.UnsupportedForMessageFormat,
-	}, exporter.Rejected, exporter.Healthy, machine.Counted},
-	{"not now: Event Hubs calls it a violated policy", []error{kerr.ThrottlingQuotaExceeded, kerr.PolicyViolation},
-		exporter.Retry, exporter.RateLimited, machine.Waived},
-	{"correct user, password, certificate or the permissions", []error{
-		kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState,
-		kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed,
-	}, exporter.Retry, exporter.Unauthorized, machine.Waived},
-	{"create the topic, or correct its name", []error{kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.InvalidTopicException},
-		exporter.Retry, exporter.Unreachable, machine.Counted},
-	{"given up", []error{context.Canceled},
-		exporter.Retry, exporter.NotCalled, machine.Counted},
-	{"no answer in time", []error{context.DeadlineExceeded},
-		exporter.Retry, exporter.Unreachable, machine.Counted},
-	{"the record may be there", []error{
-		kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.RequestTimedOut, kerr.NotLeaderForPartition, kerr.LeaderNotAvailable,
-		kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID, kerr.InvalidProducerEpoch, kerr.CorruptMessage, kerr.UnknownServerError,
-	}, exporter.Retry, exporter.Unreachable, machine.Counted},
-	{"trouble of the cluster, or of the way to it", nil,
-		exporter.Retry, exporter.Unreachable, machine.Counted},
+	{
+		name: "the brokers refuse this record",
+		errs: []error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord},
+		kind: exporter.Rejected, health: exporter.Healthy, refusal: true,
+	},
+	{
+		name: "the brokers ask for fewer records", // Event Hubs calls it a violated policy
+		errs: []error{kerr.ThrottlingQuotaExceeded, kerr.PolicyViolation},
+		kind: exporter.Retry, health: exporter.RateLimited, refusal: true,
+	},
+	{
+		name: "correct user, password, certificate or the permissions",
+		errs: []error{
+			kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState,
+			kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		},
+		kind: exporter.Retry, health: exporter.Unauthorized, refusal: true,
+	},
+	{
+		name: "create the topic, or correct its name",
+		errs: []error{kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.InvalidTopicException},
+		kind: exporter.Retry, health: exporter.Unreachable, refusal: true, ofPartition: true,
+	},
+	{
+		name: "start the partition's brokers",
+		errs: []error{kerr.LeaderNotAvailable, kerr.NotEnoughReplicas},
+		kind: exporter.Retry, health: exporter.Unreachable, refusal: true, ofPartition: true,
+	},
+	{
+		name: "the partition takes no records", // even a broker that is no longer the leader may have stored them before
+		errs: []error{
+			kerr.NotLeaderForPartition, kerr.NotEnoughReplicasAfterAppend, kerr.RequestTimedOut, kerr.KafkaStorageError, errAway,
+		},
+		kind: exporter.Retry, health: exporter.Unreachable, ofPartition: true,
+	},
+	{
+		name: "the brokers refuse the form of weir's batches",
+		errs: slices.Concat(compressionRefusals, producerRefusals, []error{kerr.CorruptMessage, kerr.InvalidTimestamp}),
+		kind: exporter.Retry, health: exporter.Unreachable, refusal: true,
+	},
+	{
+		name: "given up",
+		errs: []error{context.Canceled},
+		kind: exporter.Retry, health: exporter.NotCalled,
+	},
+	{
+		name: "no answer in time",
+		errs: []error{context.DeadlineExceeded},
+		kind: exporter.Retry, health: exporter.Unreachable,
+	},
+	{
+		name: "trouble of the cluster, or of the way to it",
+		kind: exporter.Retry, health: exporter.Unreachable,
+	},
 }
-
-// noRoom are the codes of a partition that takes nothing for now, while others may: it lacks replicas, or its disk has failed.
-var noRoom = []string{code(kerr.NotEnoughReplicas, true), code(kerr.NotEnoughReplicasAfterAppend, true), code(kerr.KafkaStorageError, true)}
 
 // tooLarge are the codes of a record that is refused for its size.
 var tooLarge = []string{code(kerr.MessageTooLarge, true), code(kerr.RecordListTooLarge, true)}
 
-func (r *rule) covers(err error) bool {
-	return r.errs == nil || slices.ContainsFunc(r.errs, func(known error) bool { return errors.Is(err, known) })
+func isAny(err error, known []error) bool {
+	return slices.ContainsFunc(known, func(known error) bool { return errors.Is(err, known) })
 }
 
-// classify returns the outcome that the error of a record means; nil is the brokers' confirmation. sent tells whether the record
-// may have left.
-func classify(err error, sent bool) exporter.Outcome {
+func ruleFor(err error) *rule {
+	return &rules[slices.IndexFunc(rules, func(r rule) bool { return r.errs == nil || isAny(err, r.errs) })]
+}
+
+// classify returns the outcome that the last error of a batch means; nil is the brokers' confirmation. doubtful tells whether
+// some try of the batch may have been stored.
+func classify(err error, doubtful bool) exporter.Outcome {
 	if err == nil {
 		return exporter.Outcome{Kind: exporter.Accepted}
 	}
-	r := &rules[slices.IndexFunc(rules, func(r rule) bool { return r.covers(err) })]
-	o := exporter.Outcome{Kind: r.kind, Health: r.health, Cost: r.cost, Code: code(err, sent), Detail: sanitize.Detail(r.name + ": " + err.Error())}
+	r := ruleFor(err)
+	o := exporter.Outcome{Kind: r.kind, Health: r.health, Code: code(err, doubtful), Detail: sanitize.Detail(r.name + ": " + err.Error())}
 	o.All = o.Health == exporter.RateLimited
+	if throttle, ok := errors.AsType[*throttleError](err); ok {
+		o.Pause = throttle.rest
+		o.After = throttle.rest
+	}
 	switch {
-	case sent:
+	case doubtful:
+		o.Kind = exporter.Retry // a refusal proves nothing of an earlier try
 	case o.Kind == exporter.Retry:
 		o.Cost = machine.Unsent
-	default:
-		o.Health = exporter.NotCalled
 	}
 	return o
 }
 
 // code names the cause: by Kafka's own name, if it has one.
-func code(err error, sent bool) string {
+func code(err error, doubtful bool) string {
 	var own *kerr.Error
 	switch {
 	case errors.As(err, &own):
@@ -91,7 +160,7 @@ func code(err error, sent bool) string {
 		return "cancelled"
 	case errors.Is(err, context.DeadlineExceeded):
 		return "timeout"
-	case sent:
+	case doubtful:
 		return "connection_lost"
 	}
 	return "unreachable"
@@ -99,7 +168,7 @@ func code(err error, sent bool) string {
 
 // Codes implements exporter.Coded.
 func (e *Exporter) Codes() []string {
-	all := envelope.Codes("connection_lost", "unreachable", route.CodeUnlisted)
+	all := envelope.Codes("connection_lost", "unreachable", route.CodeUnlisted, code(kerr.UnknownServerError, true))
 	for _, r := range rules {
 		for _, err := range r.errs {
 			all = append(all, code(err, true))

@@ -20,8 +20,8 @@ const (
 	secret = "a marked secret"
 )
 
-// cluster is a broker in this process with one topic, and what is in it.
-type cluster struct {
+// fake is a broker in this process with one topic, and what is in it.
+type fake struct {
 	*kfake.Cluster
 	*contents
 }
@@ -32,7 +32,7 @@ type contents struct {
 	records map[string][]*kgo.Record // by identifier
 }
 
-func newCluster(t *testing.T, options ...kfake.Opt) *cluster {
+func newFake(t *testing.T, options ...kfake.Opt) *fake {
 	t.Helper()
 	options = append(options, kfake.NumBrokers(1), kfake.SeedTopics(1, topic), kfake.EnableSASL(), kfake.Superuser("PLAIN", "weir", secret))
 	broker, err := kfake.NewCluster(options...)
@@ -40,7 +40,7 @@ func newCluster(t *testing.T, options ...kfake.Opt) *cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(broker.Close)
-	c := &cluster{Cluster: broker}
+	c := &fake{Cluster: broker}
 	c.contents = follow(t, kgo.SeedBrokers(broker.ListenAddrs()...), kgo.SASL(c.settings().mechanism()), kgo.ConsumeTopics(topic))
 	return c
 }
@@ -96,7 +96,7 @@ func (c *contents) count(identifier string) int { return len(c.read(identifier))
 // offset returns the offset of the first record with an identifier.
 func (c *contents) offset(identifier string) int64 { return c.read(identifier)[0].Offset }
 
-func (c *cluster) settings() *Settings {
+func (c *fake) settings() *Settings {
 	s := Defaults()
 	s.Brokers, s.Topic = c.ListenAddrs(), topic
 	s.SASL, s.User, s.Password = "plain", "weir", exporter.NewSecret(secret)
@@ -117,7 +117,7 @@ func TestConformance(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
 	}
-	c := newCluster(t)
+	c := newFake(t)
 	exportertest.Run(t, func(*testing.T) exportertest.Destination {
 		return exportertest.Destination{
 			Address: c.ListenAddrs()[0],

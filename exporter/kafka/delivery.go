@@ -2,146 +2,178 @@ package kafka
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"fmt"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/machine"
 )
 
-// delivery is one call of Deliver. Its methods name items by their places in the batch.
+// delivery is one call of Deliver. Its methods name items by their places in the call.
 type delivery struct {
 	*Exporter
-	items    []machine.Item
-	messages []envelope.Message
-	topics   []string
-	outcomes []exporter.Outcome
-	before   map[int]int // the item that an item follows, if that is in the batch
+	items      []machine.Item
+	before     map[int]int // the item that an item follows, if that is in the call
+	messages   []envelope.Message
+	partitions []partition
+	outcomes   []exporter.Outcome // an item is open until its outcome has a kind
+
+	producer *producer
+	most     map[partition]int  // records of the next batch, after a refusal; 0 is any number
+	renewed  map[partition]bool // the partition's leader has refused a producer of this call
 }
 
-func newDelivery(e *Exporter, items []machine.Item) (d *delivery, all []int) {
-	d = &delivery{Exporter: e, items: items, topics: make([]string, len(items)), outcomes: make([]exporter.Outcome, len(items))}
-	d.messages = make([]envelope.Message, len(items))
-	all = make([]int, len(items))
-	for i := range all {
-		all[i] = i
+func newDelivery(e *Exporter, items []machine.Item) *delivery {
+	d := &delivery{
+		Exporter:   e,
+		items:      items,
+		before:     map[int]int{},
+		messages:   make([]envelope.Message, len(items)),
+		partitions: make([]partition, len(items)),
+		outcomes:   make([]exporter.Outcome, len(items)),
+		most:       map[partition]int{},
+		renewed:    map[partition]bool{},
 	}
-	if !slices.ContainsFunc(all, func(i int) bool { return items[i].Follows != 0 }) {
-		return d, all
-	}
-	d.before = make(map[int]int, len(items))
 	places := make(map[int64]int, len(items))
 	for i := range items {
-		if place, ok := places[items[i].Follows]; ok {
+		if place, ok := places[items[i].Follows]; ok && items[i].Follows != 0 {
 			d.before[i] = place
 		}
 		places[items[i].ID] = i
 	}
-	return d, all
+	return d
 }
 
-// compose makes each item's message, and returns the items that have one. The others get their outcomes.
-func (d *delivery) compose(places []int) []int {
-	return slices.DeleteFunc(places, func(i int) bool {
+// open yields the items that have no outcome yet.
+func (d *delivery) open(yield func(int) bool) {
+	for i := range d.items {
+		if d.outcomes[i].Kind == 0 && !yield(i) {
+			return
+		}
+	}
+}
+
+// compose makes each item's message. An item that can't have one gets its outcome.
+func (d *delivery) compose() {
+	for i := range d.items {
 		m, problem := d.settings.messages().Message(&d.items[i])
 		if problem != nil {
 			d.outcomes[i] = problem.Outcome(&d.items[i])
-			return true
-		}
-		d.messages[i] = m
-		return false
-	})
-}
-
-// send sends items, which have been sent before in this call or not. The brokers refuse a batch for a single record, or for
-// the size of all: then each half of the refused items is sent by itself.
-func (d *delivery) send(ctx context.Context, places []int, again bool) {
-	for places = d.unbroken(places); len(places) > 0; places = d.unbroken(places) {
-		var sent []int
-		sent, places = d.call(ctx, places, again)
-		refused := slices.DeleteFunc(slices.Clone(sent), func(i int) bool { return d.outcomes[i].Kind != exporter.Rejected })
-		if len(sent) == 1 || len(refused) == 0 {
 			continue
 		}
-		for _, i := range refused {
-			d.outcomes[i] = exporter.Outcome{}
-		}
-		for half := range slices.Chunk(refused, (len(refused)+1)/2) {
-			d.send(ctx, half, true)
-		}
+		d.messages[i] = m
 	}
 }
 
-// unbroken removes the items that follow one that has failed, and gives them their outcomes.
-func (d *delivery) unbroken(places []int) []int {
-	return slices.DeleteFunc(places, func(i int) bool {
-		before, follows := d.before[i]
-		if kind := d.outcomes[before].Kind; !follows || kind == 0 || kind == exporter.Accepted {
-			return false
+// sendAll sends rounds, until each item has its outcome. Most calls need one.
+func (d *delivery) sendAll(ctx context.Context) {
+	d.producer = d.producers.take()
+	for batches := d.nextRound(); len(batches) > 0; batches = d.nextRound() {
+		d.sendRound(ctx, batches)
+		for _, b := range batches {
+			d.conclude(b)
 		}
-		d.outcomes[i] = exporter.Behind()
-		return true
-	})
+	}
+	d.producers.give(d.producer)
 }
 
-// call sends the items that can go together, once, with a producer of their own. The others have to wait for the answers.
-func (d *delivery) call(ctx context.Context, places []int, again bool) (sent, later []int) {
-	p, err := d.take(ctx)
-	if err != nil {
-		for _, i := range places {
-			d.outcomes[i] = classify(err, again)
-		}
-		return places, nil
-	}
-	sent, later = d.together(places, p.proven)
-	records := make([]*kgo.Record, len(sent))
-	for n, i := range sent {
-		records[n] = newRecord(&d.items[i], &d.messages[i])
-		records[n].Topic = d.topics[i]
-	}
-	errs := p.produce(ctx, records, d.before != nil)
-	if slices.ContainsFunc(errs, func(err error) bool { return err != nil }) {
-		again = p.close() || again
-	} else {
-		for _, i := range sent {
-			p.proven[d.topics[i]] = true
-		}
-		d.give(p)
-	}
-	for n, i := range sent {
-		d.outcomes[i] = classify(errs[n], again)
-		if ofTopic(errs[n]) && d.settings.route().Varies() { // admit didn't find it, and the lane's other topics may work
-			d.outcomes[i].Health = exporter.Healthy
-			if again {
-				d.outcomes[i].Cost = machine.Counted // else the attempts might never end
+// nextRound puts open items into batches, one for each partition. An item that follows another joins that one's batch, or
+// waits for its answer.
+func (d *delivery) nextRound() []*batch {
+	var batches []*batch
+	byPartition := map[partition]*batch{}
+	joined := make([]*batch, len(d.items))
+	for i := range d.open {
+		to := d.partitions[i]
+		if before, follows := d.before[i]; follows && d.outcomes[before].Kind != exporter.Accepted {
+			if d.outcomes[before].Kind != 0 {
+				d.outcomes[i] = exporter.Behind()
+				continue
+			}
+			if joined[before] == nil || joined[before].partition != to {
+				continue
 			}
 		}
-	}
-	return sent, later
-}
-
-// together splits off the items that must wait for the answer to the one that they follow. The others fail if that one
-// does, since the producer numbers the records of a partition, and the brokers take none after a gap.
-//
-// That needs the same topic and partition, and a record that gets a number: the client refuses one that is too large, and goes on
-// with the next. It also needs a producer that knows the partitions: a new one sorts its records while it sends them.
-func (d *delivery) together(places []int, proven map[string]bool) (now, later []int) {
-	if d.before == nil {
-		return places, nil
-	}
-	goes := make([]bool, len(d.items))
-	for _, i := range places {
-		before, follows := d.before[i]
-		goes[i] = !follows || d.outcomes[before].Kind == exporter.Accepted ||
-			proven[d.topics[i]] && goes[before] && d.topics[before] == d.topics[i] &&
-				key(&d.items[before]) == key(&d.items[i]) && int64(sizeBound(&d.items[before], &d.messages[before])) <= d.settings.MaxMessage
-		if goes[i] {
-			now = append(now, i)
-		} else {
-			later = append(later, i)
+		b := byPartition[to]
+		if b == nil {
+			b = &batch{partition: to, trial: d.cluster.dueForTrial(to)}
+		}
+		switch {
+		case b.full:
+		case b.add(i, &d.items[i], &d.messages[i], d.settings.MaxMessage):
+			joined[i] = b
+			b.full = b.trial || len(b.items) == d.most[to]
+			if len(b.items) == 1 {
+				byPartition[to] = b
+				batches = append(batches, b)
+			}
+		case len(b.items) > 0:
+			b.full = true
+		default:
+			d.outcomes[i] = classify(fmt.Errorf("it exceeds max_message, %d bytes: %w", d.settings.MaxMessage, kerr.MessageTooLarge), false)
+			d.outcomes[i].Health = exporter.NotCalled
 		}
 	}
-	return now, later
+	return batches
+}
+
+// conclude gives the items of a batch their outcomes, or leaves them open for another round.
+func (d *delivery) conclude(b *batch) {
+	if b.err == nil {
+		d.most[b.partition] *= 2
+	} else if !b.doubtful && d.adapts(b) {
+		return
+	}
+	o := d.outcome(b)
+	for _, i := range b.items {
+		d.outcomes[i] = o
+		if d.selectsTopics() && !b.doubtful && errors.Is(b.err, kerr.TopicAuthorizationFailed) {
+			d.outcomes[i] = d.withoutTopic(i, kerr.TopicAuthorizationFailed)
+		}
+	}
+}
+
+// adapts reports whether the records of a refused batch may pass in another form, and sets that form for the next round.
+func (d *delivery) adapts(b *batch) bool {
+	switch {
+	case b.compressed && isAny(b.err, compressionRefusals):
+		d.uncompressed.Store(true)
+	case isAny(b.err, producerRefusals) && !d.renewed[b.partition]:
+		d.renewed[b.partition] = true
+		d.producer.forget()
+	case ruleFor(b.err).kind == exporter.Rejected && len(b.items) > 1: // for a single record, or for the size of all
+		d.most[b.partition] = (len(b.items) + 1) / 2
+	default:
+		return false
+	}
+	return true
+}
+
+// outcome returns the outcome of a batch's items.
+func (d *delivery) outcome(b *batch) exporter.Outcome {
+	o := classify(b.err, b.doubtful)
+	if b.err == nil {
+		return o
+	}
+	if d.selectsTopics() && errors.Is(b.err, kerr.TopicAuthorizationFailed) {
+		o.Health = exporter.Busy // the lane's other topics may work
+	}
+	if !ruleFor(b.err).ofPartition {
+		return o
+	}
+	d.cluster.refreshSoon()
+	if b.doubtful && d.settings.Repeat {
+		o.Cost = machine.Waived
+	}
+	var failing *broker
+	if errors.Is(b.err, errAway) {
+		failing = b.leader
+	}
+	if d.cluster.works(failing) {
+		o.Health = exporter.Busy
+	}
+	return o
 }

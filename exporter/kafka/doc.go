@@ -1,32 +1,34 @@
 // Package kafka sends each item as a record to a topic of Apache Kafka, or of anything that speaks its protocol.
 //
-//	items ──▶ records ──▶ a producer of their own ──▶ answer of all in-sync replicas ──by the table──▶ Outcome
+//	items ──▶ a batch for each partition ──▶ a request to each leader ──▶ answer for each batch ──by the table──▶ Outcome
+//
+// The client library connects, logs in and encodes requests. weir doesn't use the library's producer, which sends and
+// repeats records in the background: it can't say which records have left, and can't take one back.
+//
+// All calls share one view of the cluster (layout.go), and what is known of each broker (broker.go). A call sends its
+// items in rounds (delivery.go), each with at most one batch for a partition (round.go).
 //
 // # What the brokers promise
 //
 // Accepted means that all in-sync replicas have the record (acks=all). How many that are at least is the topic's
-// min.insync.replicas: with 1, a failover may lose accepted items.
+// min.insync.replicas: with 1, a failover may lose accepted items. A batch is stored whole or not at all.
 //
-// The brokers remember no identifier. Within one attempt, the idempotent producer repeats a record without a second
-// effect. If weir sends an item again, it is a second record, so consumers must ignore an identifier that they have
-// seen; package inbox does that. Otherwise see Settings.Repeat.
+// The brokers remember no identifier. Within one attempt, weir repeats a batch under the same sequence number, without a
+// second effect (producer.go). If weir sends an item again, it is a second record, so consumers must ignore an identifier
+// that they have seen; package inbox does that. Otherwise see Settings.Repeat.
 //
 // # Invariants
 //
-//   - A call of Deliver has a producer of its own, so the trouble of one call never reaches another. Idle producers are
-//     used again, but none that has failed.
-//   - No record leaves after Deliver has returned: the producer's connections refuse it.
-//   - Unsent means that no produce request of the call has begun to leave.
-//   - If the brokers refuse a batch, weir sends its halves, until the record that they refuse stands alone.
-//   - If items select their topics, one is quarantined for its topic only before its record has left.
-//   - An item that follows another is never written without it. They leave together only for the same partition.
+//   - No record leaves after Deliver has returned.
+//   - Unsent means that the item's batch never began to leave, or that a broker refused it each time before storing it.
+//   - An item that follows another leaves in the same batch, or after that one was accepted. So the order doesn't depend
+//     on what the brokers remember of a producer.
+//   - A sequence number never stands for two different batches.
+//   - If the brokers refuse a batch for its content, weir sends its halves, until the record that they refuse stands alone.
+//   - One broker never holds all calls of a lane, unless the lane has only one.
 //
-// # Responses
+// # On failure
 //
-// classify.go says what each response means. In a lane with an order, the items of a run leave together while they have
-// the same record key. Runs of several keys may share a batch, so a failure can also use an attempt of other keys'
-// items.
-//
-// Kafka lanes ask the brokers about the topics before each batch. If the brokers don't say what weir may do, an item
-// for a forbidden topic uses up its attempts, and becomes uncertain.
+// classify.go says what each response means. The items of a partition that takes nothing go back at once, without using
+// an attempt, and return soon (waitlist.go). Their health is Busy while another partition works, so the lane goes on.
 package kafka

@@ -10,7 +10,7 @@ import (
 )
 
 func TestEnvelopes(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	s := c.settings()
 	s.MessageSettings = envelopetest.Settings()
 	s.MaxMessage = 5000
@@ -29,7 +29,7 @@ func TestEnvelopes(t *testing.T) {
 }
 
 func TestNothingOvertakesAQuarantinedEnvelope(t *testing.T) {
-	s := newCluster(t).settings()
+	s := newFake(t).settings()
 	s.Envelopes = true
 	s.MaxMessage = 5000
 	e := connect(t, s)

@@ -2,11 +2,14 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
@@ -16,9 +19,14 @@ import (
 type Exporter struct {
 	settings Settings
 	dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	cluster  *cluster
 
-	mu   sync.Mutex
-	idle []*producer // those whose last call succeeded
+	producers  producers
+	waitlist   waitlist
+	topicGrace topicGrace
+
+	compressor   kgo.Compressor
+	uncompressed atomic.Bool // a broker has refused compression, as Azure Event Hubs does
 }
 
 var _ interface {
@@ -29,14 +37,18 @@ var _ interface {
 	exporter.Checked
 } = (*Exporter)(nil)
 
-const dialTime = 5 * time.Second
-
 // New returns an Exporter. It connects to nothing.
 func New(s Settings) (*Exporter, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return &Exporter{settings: s, dial: (&net.Dialer{Timeout: dialTime}).DialContext}, nil
+	compressor, err := kgo.DefaultCompressor(kgo.SnappyCompression())
+	if err != nil {
+		return nil, fmt.Errorf("kafka: %w", err)
+	}
+	e := &Exporter{settings: s, dial: new(net.Dialer).DialContext, compressor: compressor}
+	e.cluster = newCluster(&e.settings, e.open)
+	return e, nil
 }
 
 // Limits implements exporter.Exporter.
@@ -55,14 +67,9 @@ func (e *Exporter) Scope() machine.Scope {
 	return e.settings.messages().Scope(e.settings.route().Scope())
 }
 
-// Close closes the idle producers: all of them, after the last call.
+// Close closes all connections. Call it after the last Deliver.
 func (e *Exporter) Close() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, p := range e.idle {
-		p.close()
-	}
-	e.idle = nil
+	e.cluster.close()
 	return nil
 }
 
@@ -70,12 +77,12 @@ func (e *Exporter) Close() error {
 func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
-	d, all := newDelivery(e, items)
-	d.send(ctx, d.admit(ctx, d.compose(all)), false)
+	d := newDelivery(e, items)
+	d.compose()
+	d.choosePartitions(ctx)
+	d.sendAll(ctx)
+	e.waitlist.postpone(d.outcomes, time.Now())
 	for i := range items {
-		if slices.Contains(noRoom, d.outcomes[i].Code) {
-			d.outcomes[i] = d.outcomes[i].ForRoom(&items[i], e.settings.Repeat)
-		}
 		d.outcomes[i] = d.outcomes[i].OrUncertain(&items[i], e.settings.Repeat)
 		d.outcomes[i] = d.messages[i].QuarantineTooLarge(d.outcomes[i], tooLarge...)
 	}
@@ -84,25 +91,3 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 
 // KeepsOrder implements exporter.Ordered.
 func (e *Exporter) KeepsOrder(lane exporter.Exporter) bool { return lane == e }
-
-// take returns an idle producer, or a new one.
-func (e *Exporter) take(ctx context.Context) (*producer, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	e.mu.Lock()
-	if last := len(e.idle) - 1; last >= 0 {
-		p := e.idle[last]
-		e.idle = e.idle[:last]
-		e.mu.Unlock()
-		return p, nil
-	}
-	e.mu.Unlock()
-	return e.connect(ctx)
-}
-
-func (e *Exporter) give(p *producer) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.idle = append(e.idle, p)
-}

@@ -8,9 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -41,7 +39,7 @@ func (c *contents) arrived(t *testing.T, item machine.Item, n int) {
 }
 
 func TestRecords(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	e := connect(t, c.settings())
 	keyed := newItem(`{"value": "1"}`)
 	keyed.OrderKey, keyed.Traceparent = "cus_1", "not valid"
@@ -69,7 +67,7 @@ func TestRecords(t *testing.T) {
 
 // The brokers refuse a whole batch for one record. Only that one is rejected, and all others arrive once.
 func TestOneBadRecord(t *testing.T) {
-	c := newCluster(t, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "5000"}))
+	c := newFake(t, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "5000"}))
 	oneBadRecord(t, connect(t, c.settings()), c.contents)
 }
 
@@ -99,35 +97,6 @@ func oneBadRecord(t *testing.T, e *Exporter, c *contents) {
 			c.arrived(t, items[i], 1)
 		}
 	}
-}
-
-// After an error that ends a producer, the next call works.
-func TestLostProducer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a long test: make test-all runs it")
-	}
-	c := newCluster(t)
-	e := connect(t, c.settings())
-	item := newItem(`{}`)
-	c.ControlKey(int16(kmsg.Produce), func(r kmsg.Request) (kmsg.Response, error, bool) {
-		asked := r.(*kmsg.ProduceRequest)
-		response := asked.ResponseKind().(*kmsg.ProduceResponse)
-		for _, topic := range asked.Topics {
-			part := kmsg.NewProduceResponseTopicPartition()
-			part.Partition, part.ErrorCode = topic.Partitions[0].Partition, kerr.OutOfOrderSequenceNumber.Code
-			response.Topics = append(response.Topics, kmsg.ProduceResponseTopic{
-				Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{part},
-			})
-		}
-		return response, nil, true
-	})
-	if o := deliver(t, e, item)[0]; o.Kind != exporter.Retry || o.Cost != machine.Counted || o.Code != "out_of_order_sequence_number" {
-		t.Errorf("got %+v, want a retry that counts: the record may be there", o)
-	}
-	if o := deliver(t, e, item)[0]; o.Kind != exporter.Accepted {
-		t.Errorf("the next call: got %+v", o)
-	}
-	c.arrived(t, item, 1)
 }
 
 // Only the relay knows of an expired lease, so it must be told that the receiver doesn't ignore repeats.

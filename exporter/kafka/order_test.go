@@ -34,7 +34,7 @@ func TestFailureInARun(t *testing.T) {
 	for name, limit := range map[string]int64{"by the brokers": 1 << 20, "by the client": 5000} {
 		for _, used := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", used producer ", used), func(t *testing.T) {
-				c := newCluster(t, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "5000"}))
+				c := newFake(t, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "5000"}))
 				s := c.settings()
 				s.MaxMessage = limit
 				e := connect(t, s)
@@ -70,7 +70,7 @@ func TestFailureInARun(t *testing.T) {
 
 // A run of several batches stops at the one that fails, although the brokers would take the next.
 func TestFailedBatchInARun(t *testing.T) {
-	c := newCluster(t)
+	c := newFake(t)
 	s := c.settings()
 	s.MaxMessage = 2000
 	e := connect(t, s)

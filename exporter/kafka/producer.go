@@ -3,108 +3,82 @@ package kafka
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
-	"slices"
-	"time"
+	"math"
+	"sync"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
-// producer is an idempotent producer for one call at a time.
+// producer is the identity under which one call at a time numbers its batches. By id, epoch and sequence number, the brokers
+// recognise a batch that they have already. A producer has no connections.
 type producer struct {
-	client *kgo.Client
-	gate   *gate
-	proven map[string]bool // topics for which a call has succeeded, so it knows their partitions
+	id        int64
+	epoch     int16
+	sequences map[partition]int32 // of the next batch; nil while the producer has no id
 }
 
-const (
-	// refresh is the least time between two questions for the partitions' leaders, and so between two tries: the library's own
-	// would take up most of a call after a failover.
-	refresh = 250 * time.Millisecond
-	// tries bounds those within a call, unless an answer was lost. They take 5 seconds, and then the brokers' own error shows.
-	tries = 20
-)
-
-// connect returns a producer that has reached a broker and is logged in.
-func (e *Exporter) connect(ctx context.Context) (*producer, error) {
-	p := &producer{gate: new(gate), proven: map[string]bool{}}
-	s := &e.settings
-	options := []kgo.Opt{
-		kgo.SeedBrokers(s.Brokers...),
-		kgo.ClientID("weir"),
-		kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.StopProducerOnDataLossDetected(), // else the library sends such a record a second time
-		kgo.ProducerLinger(0),
-		kgo.ProducerBatchMaxBytes(int32(s.MaxMessage)), //nolint:gosec // Validate bounds it
-		kgo.MaxBufferedRecords(s.Batch),
-		kgo.MetadataMinAge(refresh),
-		kgo.RecordRetries(tries),
-		kgo.DisableClientMetrics(),
-		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := e.open(ctx, network, address)
-			return &conn{c, p.gate}, err
-		}),
-	}
-	if m := s.mechanism(); m != nil {
-		options = append(options, kgo.SASL(m))
-	}
-	var err error
-	if p.client, err = kgo.NewClient(options...); err != nil {
-		return nil, fmt.Errorf("kafka: %w", err)
-	}
-	if err := p.client.Ping(ctx); err != nil {
-		p.close()
-		return nil, err
-	}
-	return p, nil
-}
-
-// errOpen stands for the answer that a record still waits for.
-var errOpen = errors.New("kafka: no answer yet")
-
-// produce sends records, and returns an error for each that isn't accepted, in their order. It returns when ctx ends at the
-// latest. If there is an error, close the producer: the library may go on with the records.
-//
-// If the records are ordered, none leaves before the library has all. When the brokers refuse a record, it fails those
-// of the partition that it has by then, and would send any that came later.
-func (p *producer) produce(ctx context.Context, records []*kgo.Record, ordered bool) []error {
-	type answer struct {
-		record int
-		err    error
-	}
-	p.gate.reset()
-	answers := make(chan answer, len(records))
-	errs := slices.Repeat([]error{errOpen}, len(records))
-	buffer := func() {
-		for i, r := range records {
-			p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { answers <- answer{i, err} })
-		}
-	}
-	if ordered {
-		p.gate.hold(buffer)
-	} else {
-		buffer()
-	}
-	for range records {
-		select {
-		case a := <-answers:
-			errs[a.record] = a.err
-		case <-ctx.Done():
-			for i, err := range errs {
-				if err == errOpen {
-					errs[i] = ctx.Err()
-				}
+// identify gets the producer an id, unless it has one.
+func (p *producer) identify(ctx context.Context, c *cluster) error {
+	const tries = 20 // a broker that has just started first has to get ids from the controller
+	for try := 1; p.sequences == nil; try++ {
+		given, err := ask(ctx, c, func(ctx context.Context, to kmsg.Requestor) (*kmsg.InitProducerIDResponse, error) {
+			response, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, to)
+			if err != nil {
+				return nil, err
 			}
-			return errs
+			return response, kerr.ErrorForCode(response.ErrorCode)
+		})
+		switch {
+		case err == nil:
+			*p = producer{id: given.ProducerID, epoch: given.ProducerEpoch, sequences: map[partition]int32{}}
+		case !errors.Is(err, kerr.CoordinatorLoadInProgress) || try == tries || wait.For(ctx, retryPause) != nil:
+			return err
 		}
 	}
-	return errs
+	return nil
 }
 
-// close ends the producer, and reports whether records of its last call have begun to leave.
-func (p *producer) close() (sent bool) {
-	sent = p.gate.close()
-	p.client.Close()
-	return sent
+// advance moves past a batch that was stored. Sequence numbers wrap around to 0.
+func (p *producer) advance(to partition, records int) {
+	p.sequences[to] = int32((int64(p.sequences[to]) + int64(records)) & math.MaxInt32)
+}
+
+// restart begins a new epoch, in which all numbers start at 0 (KIP-360). It must follow each batch that has left and failed:
+// if that one was stored all the same, the brokers would confirm another batch with its number, and drop it.
+func (p *producer) restart() {
+	p.epoch++
+	clear(p.sequences)
+	if p.epoch == math.MaxInt16 {
+		p.forget()
+	}
+}
+
+// forget drops the producer's id.
+func (p *producer) forget() { *p = producer{} }
+
+// producers are those that no call is using.
+type producers struct {
+	mu   sync.Mutex
+	idle []*producer
+}
+
+func (ps *producers) take() *producer {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	last := len(ps.idle) - 1
+	if last < 0 {
+		return new(producer)
+	}
+	p := ps.idle[last]
+	ps.idle = ps.idle[:last]
+	return p
+}
+
+func (ps *producers) give(p *producer) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.idle = append(ps.idle, p)
 }

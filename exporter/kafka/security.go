@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
@@ -12,8 +13,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/secure"
 )
 
+// connectTime limits opening a connection, with its TLS handshake.
+const connectTime = 5 * time.Second
+
 // open opens a connection to a broker.
 func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
 	c, err := e.dial(ctx, network, address)
 	if err != nil || !e.settings.TLS {
 		return c, err

@@ -2,15 +2,17 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
+	"maps"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
+	"github.com/weir-relay/weir/machine"
 )
 
 // topicFaults are the errors that concern a single topic, with what to do about each.
@@ -21,72 +23,103 @@ var topicFaults = map[error]string{
 	kerr.TopicAuthorizationFailed: "weir may not write to the topic %s: allow that",
 }
 
-// ofTopic reports whether an error concerns a single topic.
-func ofTopic(err error) bool {
-	own, ok := errors.AsType[*kerr.Error](err)
-	return ok && topicFaults[own] != ""
-}
+// partitioner chooses the partition of a key as Java's clients do. It has no state for records with keys.
+var partitioner = kgo.StickyKeyPartitioner(nil).ForTopic("")
 
-// admit finds each item's topic, and returns the items that can be sent. The others get their outcomes.
-//
-// If items select their topics, it asks the brokers about those first. The refusal of a record wouldn't prove that it isn't
-// there: the producer may have sent it twice, and lost the first answer.
-func (d *delivery) admit(ctx context.Context, places []int) []int {
-	rule := d.settings.route()
-	var topics []string
-	places = slices.DeleteFunc(places, func(i int) bool {
-		topic, listed := rule.Name(&d.items[i])
-		if d.topics[i] = topic; !listed {
+func (d *delivery) selectsTopics() bool { return d.settings.route().Varies() }
+
+// choosePartitions finds each open item's topic and partition. An item that has none gets its outcome.
+func (d *delivery) choosePartitions(ctx context.Context) {
+	topics := map[string]bool{}
+	for i := range d.open {
+		topic, listed := d.settings.route().Name(&d.items[i])
+		if !listed {
 			d.outcomes[i] = route.Unlisted(&d.items[i])
-		} else if !slices.Contains(topics, topic) {
-			topics = append(topics, topic)
+			continue
 		}
-		return !listed
-	})
-	if !rule.Varies() || len(places) == 0 {
-		return places
+		d.partitions[i].topic = topic
+		topics[topic] = true
 	}
-	faults, err := d.faults(ctx, topics)
-	return slices.DeleteFunc(places, func(i int) bool {
-		if fault := faults[d.topics[i]]; fault != nil {
-			d.outcomes[i] = route.Hold(&d.items[i], exporter.Healthy, code(fault, false), fmt.Sprintf(topicFaults[fault], d.topics[i]))
-		} else if err != nil {
+	if len(topics) == 0 {
+		return
+	}
+	l, err := d.layoutOf(ctx, topics)
+	for i := range d.open {
+		if err != nil {
 			d.outcomes[i] = classify(err, false)
+			continue
 		}
-		return d.outcomes[i].Kind != 0
-	})
+		t := l.topics[d.partitions[i].topic]
+		if t.err != nil {
+			d.outcomes[i] = d.withoutTopic(i, t.err)
+			continue
+		}
+		d.partitions[i].index = int32(partitioner.Partition(&kgo.Record{Key: key(&d.items[i])}, len(t.leaders)))
+	}
 }
 
-// faults returns one of topicFaults for each of the topics that is missing or forbidden.
-func (e *Exporter) faults(ctx context.Context, topics []string) (map[string]error, error) {
-	p, err := e.take(ctx)
-	if err != nil {
-		return nil, err
-	}
-	ask := kmsg.NewPtrMetadataRequest()
-	ask.IncludeTopicAuthorizedOperations = true
-	for _, topic := range topics {
-		ask.Topics = append(ask.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
-	}
-	found, err := ask.RequestWith(ctx, p.client)
-	if err == nil && len(found.Brokers) == 0 {
-		err = kerr.BrokerNotAvailable // it has just started, and knows no topic yet
-	}
-	if err != nil {
-		p.close()
-		return nil, err
-	}
-	e.give(p)
-	faults := map[string]error{}
-	for _, t := range found.Topics {
-		may := func(o kmsg.ACLOperation) bool { return t.AuthorizedOperations&(1<<o) != 0 }
-		switch fault := kerr.ErrorForCode(t.ErrorCode); {
-		case t.Topic == nil:
-		case ofTopic(fault):
-			faults[*t.Topic] = fault
-		case fault == nil && may(kmsg.ACLOperationDescribe) && !may(kmsg.ACLOperationWrite): // some brokers name no operation
-			faults[*t.Topic] = kerr.TopicAuthorizationFailed
+// layoutOf returns a current layout. If it says that one of the topics can't be used, it has just been read.
+func (d *delivery) layoutOf(ctx context.Context, topics map[string]bool) (*layout, error) {
+	known := d.cluster.known()
+	for topic := range topics {
+		if t := known.topics[topic]; t == nil || t.err != nil {
+			return d.cluster.refresh(ctx)
 		}
 	}
-	return faults, nil
+	return d.cluster.current(ctx)
+}
+
+// withoutTopic returns the outcome of an unsent item whose topic can't be used. A fixed topic is the lane's trouble, and
+// one that the item has selected is the item's.
+func (d *delivery) withoutTopic(i int, fault error) exporter.Outcome {
+	topic := d.partitions[i].topic
+	o := classify(fmt.Errorf("%s: %w", topic, fault), false)
+	if !d.selectsTopics() {
+		return o
+	}
+	if advice, lasting := topicFaults[fault]; lasting && d.topicGrace.over(&d.items[i], time.Now()) {
+		return route.Hold(&d.items[i], exporter.Healthy, o.Code, fmt.Sprintf(advice, topic))
+	}
+	o.Health = exporter.Busy
+	return o
+}
+
+const (
+	// graceTime is how long an item waits for its topic before it is quarantined. The controller confirms a new topic or
+	// permission before the brokers have heard of it.
+	graceTime = 5 * time.Second
+	// graceMemory is how long an item is remembered that hasn't come again, since it was sent or another relay has it.
+	graceMemory = 5 * time.Minute
+)
+
+// topicGrace remembers since when items wait for their topics. An item's age wouldn't tell: an old one may be requeued just
+// after its topic was created.
+type topicGrace struct {
+	mu     sync.Mutex
+	since  map[string]time.Time // by identifier
+	pruned time.Time
+}
+
+// over reports whether an item has waited for graceTime. If so, its next wait begins anew.
+func (g *topicGrace) over(item *machine.Item, now time.Time) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.since == nil {
+		g.since = map[string]time.Time{}
+	}
+	if now.Sub(g.pruned) > graceMemory {
+		maps.DeleteFunc(g.since, func(_ string, since time.Time) bool { return now.Sub(since) > graceMemory })
+		g.pruned = now
+	}
+	identifier := item.Identifier()
+	since, waiting := g.since[identifier]
+	if !waiting {
+		g.since[identifier] = now
+		return false
+	}
+	if now.Sub(since) < graceTime {
+		return false
+	}
+	delete(g.since, identifier)
+	return true
 }

@@ -15,12 +15,12 @@ import (
 
 // selecting returns a lane whose kinds a and b have topics. That of missing doesn't exist, that of read may only be read, and
 // that of hidden is for others.
-func selecting(t *testing.T) (*cluster, *Exporter) {
+func selecting(t *testing.T) (*fake, *Exporter) {
 	allow := func(name string, o kmsg.ACLOperation) kfake.ACL {
 		return kfake.ACL{Resource: kmsg.ACLResourceTypeTopic, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: o, Allow: true}
 	}
 	const write = kmsg.ACLOperationWrite
-	c := newCluster(t, kfake.SeedTopics(1, "to.a", "to.b", "to.read", "to.hidden"), kfake.EnableACLs(),
+	c := newFake(t, kfake.SeedTopics(1, "to.a", "to.b", "to.read", "to.hidden"), kfake.EnableACLs(),
 		kfake.User("PLAIN", "lane", secret, allow("to.a", write), allow("to.b", write), allow("to.missing", write), allow("to.read", kmsg.ACLOperationRead)))
 	s := c.settings()
 	c.contents = follow(t, kgo.SeedBrokers(c.ListenAddrs()...), kgo.SASL(s.mechanism()), kgo.ConsumeTopics("to.a", "to.b"))
@@ -39,12 +39,25 @@ func ofKinds(name string, kinds ...string) []machine.Item {
 	return items
 }
 
+// endGrace lets the time pass for which items wait for their topics.
+func endGrace(e *Exporter) {
+	for identifier, since := range e.topicGrace.since {
+		e.topicGrace.since[identifier] = since.Add(-graceTime)
+	}
+}
+
 // An item whose topic can't be used is held alone, and doesn't count against the lane.
 func TestTopicForEachItem(t *testing.T) {
 	c, e := selecting(t)
 	items := ofKinds("first", "a", "missing", "read", "hidden", "unlisted", "b")
 	codes := []string{"", "unknown_topic_or_partition", "topic_authorization_failed", "topic_authorization_failed", "kind_not_listed", ""}
 	for n, held := range []exporter.Kind{exporter.Quarantined, exporter.Uncertain} {
+		for i, o := range deliver(t, e, items[1:4]...) {
+			if o.Kind != exporter.Retry || o.Cost != machine.Unsent || o.Health != exporter.Busy || o.Code != codes[i+1] {
+				t.Errorf("%s, while its topic may still come: got %+v", items[i+1].SubjectKind, o)
+			}
+		}
+		endGrace(e)
 		for i, o := range deliver(t, e, items...) {
 			switch {
 			case o.Code != codes[i] || o.Health != exporter.Healthy && o.Health != exporter.NotCalled || o.Code != "" && o.Kind != held:
@@ -58,14 +71,7 @@ func TestTopicForEachItem(t *testing.T) {
 			items[i].FirstAttempt = false
 		}
 	}
-	admin, err := connect(t, c.settings()).connect(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer admin.close()
-	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "to.missing", NumPartitions: 1, ReplicationFactor: 1}}
-	if _, err := create.RequestWith(t.Context(), admin.client); err != nil {
+	if err := c.CreateTopic("to.missing", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	if o := deliver(t, e, items[1])[0]; o.Kind != exporter.Accepted {
@@ -83,6 +89,8 @@ func TestRunAcrossTopics(t *testing.T) {
 		}
 		return items, deliver(t, e, items...)
 	}
+	run("held", "unlisted", "unlisted", "unlisted", "missing") // the same item begins to wait for its topic
+	endGrace(e)
 	held, got := run("held", "a", "b", "a", "missing", "b")
 	if got[2].Kind != exporter.Accepted || got[3].Kind != exporter.Quarantined || got[4] != exporter.Behind() {
 		t.Errorf("got %+v", got)
@@ -97,8 +105,8 @@ func TestRunAcrossTopics(t *testing.T) {
 		return response, nil, true
 	})
 	refused, got := run("refused", "a", "b")
-	if o := got[0]; o.Kind != exporter.Retry || o.Cost != machine.Counted || o.Health != exporter.Healthy || got[1] != exporter.Behind() {
-		t.Errorf("got %+v, want a retry that counts and doesn't pause the lane, and nothing behind it", got)
+	if o := got[0]; o.Kind != exporter.Retry || o.Cost != machine.Unsent || o.Health != exporter.Busy || got[1] != exporter.Behind() {
+		t.Errorf("got %+v, want a retry that doesn't pause the lane, and nothing behind it", got)
 	}
 	marker, _ := run("marker", "b")
 	c.arrived(t, marker[0], 1)
