@@ -11,7 +11,7 @@ BEGIN
         RETURN 'counters';
     ELSIF m.mapping ->> 'kind' NOT IN ('sum', 'count', 'span') THEN
         RETURN 'aggregate';
-    ELSIF m.row_key ~ 'epoch FROM' THEN
+    ELSIF NOT weir.has_primary_key(m) THEN
         RETURN 'no_key';
     ELSIF m.unread IS NOT NULL OR m.admitted IS NOT NULL OR NOT weir.is_followed(m) THEN
         RETURN 'unrecorded';

@@ -27,7 +27,8 @@ BEGIN
 
     WITH rows AS (
         SELECT r.key, r.at, r.value, filled,
-               coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN (
+               coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL
+               AND (NOT looked_up OR weir.lacks_own_input(inputs) AND inputs NOT IN (
                    SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0)) AS empty
           FROM weir.compared_rows r
           LEFT JOIN weir.row_differences d USING (pass, key, at)

@@ -25,7 +25,8 @@ BEGIN
           FROM weir.compared_rows r
           JOIN weir.unpriced_rows(m.meter) USING (key, at)
          WHERE pass = c.pass AND inside AND value IS NULL AND tenant_key IS NOT NULL
-           AND (inputs !~ '[nz]' OR inputs IN (SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0))
+           AND (NOT weir.lacks_own_input(inputs)
+                OR inputs IN (SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0))
            AND NOT EXISTS (SELECT FROM weir.row_differences d WHERE (d.pass, d.key, d.at) = (r.pass, r.key, r.at))
            AND NOT EXISTS (SELECT FROM weir.customers k WHERE k.tenant_key = r.tenant_key AND (NOT paying OR paying IS NULL AND customer IS NULL))
          ORDER BY at, key

@@ -15,7 +15,7 @@ BEGIN
     BEGIN -- This block only reads, so it takes no subtransaction's id.
         EXECUTE query INTO rows USING c.pass, c.read_from, places;
     EXCEPTION WHEN OTHERS OR assert_failure THEN
-        IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
+        IF NOT weir.is_error_of_a_row(SQLSTATE) THEN
             RAISE;
         END IF;
         failed := 1;

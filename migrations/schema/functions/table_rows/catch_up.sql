@@ -62,7 +62,7 @@ BEGIN
         ELSIF kind LIKE '%counters' THEN -- nobody knows what they have gained
             EXECUTE format('INSERT INTO weir.waiting_usage (source, meter, reason) SELECT $1, $2, ''unknown''
                               FROM %s t LIMIT 1', rows) USING m.source, m.meter;
-        ELSIF hold = 'missed' AND kind IN ('sum', 'count') AND m.row_key !~ 'epoch FROM' THEN
+        ELSIF hold = 'missed' AND kind IN ('sum', 'count') AND weir.has_primary_key(m) THEN
             PERFORM weir.find_missed(m, m.unread * tstzrange(trimmed, NULL, '()'));
         ELSE
             FOR missed IN EXECUTE format($q$

@@ -10,7 +10,8 @@ DECLARE
 BEGIN
     IF m.mapping ? 'since' THEN
         RETURN false;
-    ELSIF NOT m.mapping ? 'key' AND m.row_key !~ 'epoch FROM' THEN -- unlike a SELECT, this takes no predicate lock
+    ELSIF NOT m.mapping ? 'key' AND (weir.has_primary_key(m) OR r.kind = 'period_counters') THEN
+        -- Unlike a SELECT, this takes no predicate lock.
         INSERT INTO weir.spans AS s (meter, key, seen, seen_at)
         VALUES (r.meter, r.key, jsonb_build_object('meter', r.meter, 'key', r.key,
                                    'until', CASE WHEN NOT inserted THEN '-infinity' END), -- weir.review_rows forgets it

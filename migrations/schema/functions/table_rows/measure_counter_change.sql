@@ -29,7 +29,7 @@ BEGIN
         SELECT coalesce(sum(value), 0) INTO to_refund
           FROM weir.row_shares
          WHERE (key, meter) = (change.key, w.meter) AND noted_at < w.noted_at
-           AND m.row_key !~ 'weir_tenant'; -- in a table without a key, those may be other rows' shares
+           AND weir.has_primary_key(m); -- otherwise those may be other rows' shares
         IF change.value < to_refund / 2 AND w.reason = 'pending' THEN
             UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('value', -to_refund, 'cause', 'returned')
              WHERE id = w.id;

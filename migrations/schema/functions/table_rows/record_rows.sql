@@ -34,7 +34,7 @@ BEGIN
         query := NULL;
         error := CASE WHEN SQLSTATE ~ '^42' THEN SQLERRM ELSE 'SQLSTATE ' || SQLSTATE END; -- others may quote the row
         cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
-        IF SQLSTATE !~ '^(2|P)' THEN -- the cause isn't in a row
+        IF NOT weir.is_error_of_a_row(SQLSTATE) THEN
             half := 0;
             single := false;
         END IF;

@@ -42,7 +42,7 @@ SELECT DISTINCT m.source, proowner::regrole::text, f.fault, f.detail COLLATE "C"
        SELECT 'today_price', m.meter
         WHERE weir.has_lookup(mapping ->> 'value')
           AND (mapping ->> 'kind' IN ('counters', 'period_counters', 'lifetime_counters')
-               OR mapping ->> 'kind' = 'sum' AND row_key ~ 'epoch FROM')) f (fault, detail)
+               OR mapping ->> 'kind' = 'sum' AND NOT weir.has_primary_key(m))) f (fault, detail)
  WHERE f.detail IS NOT NULL
  ORDER BY 1, 3, 4
 $function$;
