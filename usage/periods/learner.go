@@ -51,6 +51,8 @@ type State struct {
 	Unnamed  []Unnamed `json:"unnamed,omitempty"`
 	Searched time.Time `json:"searched,omitzero"`
 	SearchAt time.Time `json:"search_at,omitzero"`
+	// Cancelled are the customers that were Unnamed while their subscription ran. Cancelling it ends that problem.
+	Cancelled []string `json:"cancelled,omitempty"`
 	// Woken is when free usage was last searched for some that has got a payer unnoticed.
 	Woken time.Time `json:"woken,omitzero"`
 	// Hurried is until when the share of early rounds is used up: see Learner.Hurry.

@@ -13,12 +13,14 @@ import (
 
 // This file finds the payers that the application has forgotten, whose usage would pass for free.
 
-// Unnamed is a customer that has a running subscription for one of the lane's meters, and that no tenant names.
+// Unnamed is a customer that has a subscription for one of the lane's meters, and that no tenant names.
 type Unnamed struct {
 	Customer string    `json:"customer"`
 	Aliases  []string  `json:"aliases,omitempty"`
 	Meter    string    `json:"meter"`
 	Since    time.Time `json:"since"` // it has been so
+	// Ended is when the subscription did, if that was before any round found it. It is nil for a running one.
+	Ended *time.Time `json:"ended,omitempty"`
 }
 
 // Directory is implemented by Schedules that can list the provider's customers.
@@ -116,18 +118,31 @@ func (r *round) namings(ctx context.Context) (namings, error) {
 	return all, nil
 }
 
-// running is a customer's current period for a meter of the provider.
-type running struct {
+// subscriber is a customer's subscription for a meter of the provider.
+type subscriber struct {
 	Customer, Meter string
-	Added, Begins   time.Time
+	Added           time.Time
+	Begins          time.Time  // its current period; for one that has ended, the same as Added
+	Ended           *time.Time // nil while it runs
 }
 
-const runningSQL = `
-SELECT customer, meter, min(added), max(begins)
-  FROM weir.periods
- WHERE exporter = $1 AND item <> '' AND begins <= now() AND now() < ends
- GROUP BY 1, 2
- ORDER BY 3, 1, 2`
+// subscribersSQL returns the running subscriptions, and then those that have ended lately. It leaves out the ended ones
+// that began before the application said who pays, or were too short for it to store their customer.
+const subscribersSQL = `
+(SELECT customer, meter, min(added), max(begins), NULL::timestamptz
+   FROM weir.periods
+  WHERE exporter = $1 AND item <> '' AND begins <= now() AND now() < ends
+  GROUP BY 1, 2
+  ORDER BY 3, 1, 2)
+ UNION ALL
+(SELECT customer, meter, min(added), min(added), max(ends)
+   FROM weir.periods
+  WHERE exporter = $1 AND item <> ''
+  GROUP BY 1, 2, subscription
+ HAVING max(ends) BETWEEN now() - interval '35 days' AND now()
+    AND max(ends) - min(added) >= interval '1 hour'
+    AND min(added) > (SELECT min(noted_at) FROM weir.payers WHERE hashtext(exporter) = hashtext($1) AND exporter = $1)
+  ORDER BY 3, 1, 2)`
 
 // findUnnamed sets State.Unnamed. That stays as it is while a database can't be read, which giveAll reports.
 func (r *round) findUnnamed(ctx context.Context) error {
@@ -146,7 +161,7 @@ func (r *round) findUnnamed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	periods, err := fetch.Structs[running](ctx, r.DB, "read billing periods", runningSQL, r.Lane)
+	subscribers, err := fetch.Structs[subscriber](ctx, r.DB, "read billing periods", subscribersSQL, r.Lane)
 	if err != nil {
 		return err
 	}
@@ -158,16 +173,21 @@ func (r *round) findUnnamed(ctx context.Context) error {
 			meters[id] = max(meters[id], m.Name)
 		}
 	}
+	r.state.noteCancelled(subscribers)
 	r.state.Unnamed = nil
 	r.state.Searched = r.now
 	found := map[string]bool{}
-	for _, p := range periods {
+	for _, p := range subscribers {
+		if p.Ended != nil && slices.Contains(r.state.Cancelled, p.Customer) {
+			continue
+		}
 		u, suspect := strangers[p.Customer]
 		if r.Schedules == nil {
 			u = Unnamed{Customer: p.Customer, Since: p.Added}
 			suspect = true
 		}
 		u.Meter = meters[p.Meter]
+		u.Ended = p.Ended
 		if suspect && u.Meter != "" && !found[u.Customer] && len(found) < maxUnnamed && !named.excuse(&u, p.Begins) {
 			found[u.Customer] = true
 			r.state.Unnamed = append(r.state.Unnamed, u)
@@ -176,11 +196,26 @@ func (r *round) findUnnamed(ctx context.Context) error {
 	return nil
 }
 
+// noteCancelled updates s.Cancelled, while s.Unnamed is still that of the search before.
+func (s *State) noteCancelled(subscribers []subscriber) {
+	for _, u := range s.Unnamed {
+		if u.Ended == nil && !slices.Contains(s.Cancelled, u.Customer) {
+			s.Cancelled = append(s.Cancelled, u.Customer)
+		}
+	}
+	s.Cancelled = slices.DeleteFunc(s.Cancelled, func(customer string) bool {
+		return !slices.ContainsFunc(subscribers, func(p subscriber) bool { return p.Customer == customer && p.Ended != nil })
+	})
+}
+
 // excuse reports whether a tenant names the customer, or has left it a period to run out. It also corrects u.Since.
 func (all namings) excuse(u *Unnamed, begins time.Time) bool {
 	n, has := all.of(append([]string{u.Customer}, u.Aliases...)...)
 	if !has || n.Until == nil {
 		return has
+	}
+	if u.Ended != nil { // a tenant usually becomes free when it cancels
+		return n.Until.After(begins)
 	}
 	if n.Until.After(u.Since) {
 		u.Since = *n.Until

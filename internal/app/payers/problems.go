@@ -117,15 +117,28 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Pr
 		if named {
 			continue
 		}
-		p := health.New("payers.unnamed", health.Bad,
-			"give its tenant this customer, and weir bills the usage since the subscription began; "+
-				"if it has no tenant, cancel the subscription, or insert it into weir.customers with any tenant_key",
-			"customer %s has a subscription for %s, but no tenant has named it for %s, so none of its usage is billed",
-			strings.Join(names, " alias "), u.Meter, units.Age(s.Now.Sub(u.Since)))
+		p := unnamedProblem(u, strings.Join(names, " alias "), s.Now)
 		p.Subject = health.Subject{Lane: s.Lane, Meter: u.Meter, Customer: u.Customer}
 		p.Since = &u.Since
 		p.Unbilled = true
 		all = append(all, p)
 	}
 	return all, nil
+}
+
+func unnamedProblem(u periods.Unnamed, customer string, now time.Time) health.Problem {
+	if u.Ended == nil {
+		return health.New("payers.unnamed", health.Bad,
+			"give its tenant this customer, and weir bills the usage since the subscription began; "+
+				"if it has no tenant, cancel the subscription, or insert it into weir.customers with any tenant_key",
+			"customer %s has a subscription for %s, but no tenant has named it for %s, so none of its usage is billed",
+			customer, u.Meter, units.Age(now.Sub(u.Since)))
+	}
+	return health.New("payers.unnamed", health.Bad,
+		"look the customer up at the provider, and give its tenant this customer again: the usage during the subscription "+
+			"is then owed, as late usage if its invoice is finalized; if nothing is owed, insert the customer into "+
+			"weir.customers with any tenant_key",
+		"customer %s had a subscription for %s until %s, but weir has seen no tenant name it, as when no relay ran "+
+			"meanwhile, so its usage has passed for free",
+		customer, u.Meter, u.Ended.UTC().Format("2006-01-02 15:04 UTC"))
 }
