@@ -48,9 +48,6 @@ func newApp(t *testing.T, tables string) *app {
 		a.settings.Meters[name] = count.Meter{Aggregate: name}
 		a.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ($1::text, $1::text, 'test')`, name)
 	}
-	if *againstRelease {
-		a.shadowWithRelease()
-	}
 	a.exec(tables)
 	return a
 }
