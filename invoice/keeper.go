@@ -79,7 +79,7 @@ const hurrySQL = `
 UPDATE weir.reconcilers
    SET invoices_next_at = now()
  WHERE exporter = $1 AND invoices_next_at > now() + $2::interval AND invoices_problem IS NULL
-   AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o USING (id)
+   AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
          WHERE d.exporter = $1 AND o.mode = $3 AND ` + ledger.ExpiredSQL + `)
        <> coalesce(invoices_progress #>> '{expired,0}', '0')::numeric`
 

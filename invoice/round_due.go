@@ -136,7 +136,7 @@ var allRuns = &ledger.Runs{Suffices: func(*ledger.Entry) bool { return true }}
 // portionEndSQL returns the id that ends a portion after $1, and the highest one.
 const portionEndSQL = `
 SELECT least((SELECT id FROM weir.deliveries WHERE id > $1 AND $1 > 0 ORDER BY id OFFSET $2 LIMIT 1), top), top
-  FROM (SELECT coalesce(max(id), 0) AS top FROM weir.deliveries) d`
+  FROM (SELECT coalesce((SELECT id FROM weir.deliveries ORDER BY id DESC LIMIT 1), 0) AS top) d`
 
 // touchNew makes the customers due who have new items in a line.
 func (r *round) touchNew(ctx context.Context) error {

@@ -54,10 +54,12 @@ const auditSameFor = 10 * time.Minute
 // readAuditSQL ignores a next_at beyond the caller's own rest: the clock was set back, or another relay rests longer.
 // Unlike a Scan, it takes no turn, so that an idle relay writes nothing. Two relays at once only read a page twice.
 const readAuditSQL = `
-SELECT now(), (SELECT coalesce(max(id), 0) FROM weir.outbox),
-       (SELECT coalesce(extract(epoch FROM max(accepted_at)) * 1e6, 0)::bigint
-          FROM weir.deliveries
-         WHERE $2 AND accepted_at IS NOT NULL AND confirmed_at IS NULL),
+SELECT now(), coalesce((SELECT id FROM weir.outbox ORDER BY id DESC LIMIT 1), 0),
+       coalesce((SELECT extract(epoch FROM accepted_at) * 1e6
+                   FROM weir.deliveries
+                  WHERE $2 AND accepted_at IS NOT NULL AND confirmed_at IS NULL
+                  ORDER BY accepted_at DESC
+                  LIMIT 1), 0)::bigint,
        coalesce(a.result, '{}'), a.at,
        coalesce(a.next_at > now() AND a.next_at <= now() + $1 * interval '1 second', false)
   FROM (VALUES ('items')) AS k (kind)

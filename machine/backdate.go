@@ -10,7 +10,7 @@ UPDATE weir.deliveries d
    SET from_state = 'pending',
        cleared_at = s.since
   FROM unnest($1::bigint[], $2::timestamptz[]) AS s (id, since)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.state = 'pending'
    AND d.cleared_at IS NULL`
 

@@ -52,7 +52,7 @@ const vouchSQL = seenSQL + `changed AS (
            from_state = 'accepted',
            confirmed_at = clock_timestamp()
       FROM seen s
-     WHERE d.id = s.id
+     WHERE d.id = ANY (ARRAY[s.id])
        AND d.lease_token = s.token
        AND ` + InDoubtSQL + `
     RETURNING d.id

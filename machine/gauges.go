@@ -13,9 +13,9 @@ const oldestSQL = `
        SELECT extract(epoch FROM clock_timestamp() - o.inserted_at)::float8, d.id
          FROM weir.deliveries d
         CROSS JOIN LATERAL (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = d.id LIMIT 1) o
-        WHERE d.exporter = e.name
+        WHERE d.exporter BETWEEN e.name AND e.name
           AND d.open
-        ORDER BY d.id
+        ORDER BY d.exporter, d.id
         LIMIT 1`
 
 // age returns an age in seconds as a duration, and 0 if it is below zero: a clock may have been set back since.
@@ -70,8 +70,8 @@ func (s *Store) Overdue(ctx context.Context, exporter string, d time.Duration) (
 SELECT coalesce(min(id), 0)
   FROM (SELECT d.id, d.state, d.next_attempt_at, d.lease_expires_at
           FROM weir.deliveries d
-         WHERE d.exporter = $1 AND d.open
-         ORDER BY d.id
+         WHERE d.exporter BETWEEN $1 AND $1 AND d.open
+         ORDER BY d.exporter, d.id
          LIMIT $3) d
  WHERE CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END < clock_timestamp() - $2 * interval '1 second'`,
 		exporter, toSeconds(d), overdueMost)

@@ -81,7 +81,7 @@ func (s *Store) keepMapping(ctx context.Context, exporter string, m *Mapping) er
 const featureRulesSQL = `
 SELECT d.id, ` + FeatureRuleSQL + `
   FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
  WHERE d.id = ANY ($1::bigint[])`
 
 // recallRules sets FeatureRule in claimed items. It runs a statement only if some are retries that may name a feature.

@@ -109,7 +109,7 @@ UPDATE weir.deliveries d
        next_attempt_at = clock_timestamp(),
        last_error = CASE WHEN NOT starts_with(d.last_error, '` + CodeAwaitingSums + `') THEN d.last_error END
   FROM found
- WHERE d.id = found.id
+ WHERE d.id = ANY (ARRAY[found.id])
    AND d.state = 'pending'
 RETURNING d.id`
 
@@ -132,7 +132,7 @@ UPDATE weir.deliveries d
        next_attempt_at = CASE WHEN d.first_attempt_at IS NULL THEN $5 ELSE clock_timestamp() END,
        last_error = $6
   FROM found
- WHERE d.id = found.id
+ WHERE d.id = ANY (ARRAY[found.id])
    AND d.state = 'pending'
 RETURNING d.id`
 
@@ -156,9 +156,9 @@ func (s *Store) StillOld(ctx context.Context, f Finding) ([]int64, error) {
 	return s.changed(ctx, "find old items", `
 SELECT d.id
   FROM weir.deliveries d
-  LEFT JOIN weir.outbox o ON o.id = d.id
+  LEFT JOIN LATERAL (SELECT inserted_at FROM weir.outbox WHERE id = d.id LIMIT 1) o ON true
  WHERE d.id = ANY ($1::bigint[])
-   AND d.open
+   AND d.state IN ('pending', 'leased')
    AND (d.cleared_at > greatest(o.inserted_at, $2::timestamptz - $3 * interval '1 second')) IS NOT TRUE`,
 		f.IDs, f.At, toSeconds(f.Memory))
 }

@@ -24,9 +24,9 @@ const seenSQL = `
 WITH seen AS MATERIALIZED (
     SELECT o.id, s.token
       FROM unnest($1::bigint[], $2::bigint[], $3::bytea[]) AS s (id, token, identity)
-      JOIN weir.outbox o ON o.id = s.id AND o.identity = coalesce(s.identity, o.identity)
+      JOIN weir.outbox o ON o.id = ANY (ARRAY[s.id]) AND o.identity = coalesce(s.identity, o.identity)
      WHERE o.mapping_version = coalesce($6, o.mapping_version)
-     ORDER BY o.id
+     ORDER BY s.id
 ), `
 
 const requeueSQL = seenSQL + `changed AS (
@@ -37,7 +37,7 @@ const requeueSQL = seenSQL + `changed AS (
            quarantine_reason = NULL,
            last_error = NULL
       FROM seen s
-     WHERE d.id = s.id
+     WHERE d.id = ANY (ARRAY[s.id])
        AND d.lease_token = coalesce(s.token, d.lease_token)
        AND d.state = 'quarantined'
        AND d.abandoned_at IS NULL
@@ -78,7 +78,7 @@ const abandonSQL = seenSQL + `changed AS (
            abandoned_by = $4,
            abandon_reason = $5
       FROM seen s
-     WHERE d.id = s.id
+     WHERE d.id = ANY (ARRAY[s.id])
        AND d.lease_token = coalesce(s.token, d.lease_token)
        AND d.state = ANY ($7)
        AND d.abandoned_at IS NULL
@@ -118,7 +118,7 @@ const holdSQL = seenSQL + `changed AS (
            quarantine_reason = '` + Held + `',
            last_error = $7
       FROM seen s
-     WHERE d.id = s.id
+     WHERE d.id = ANY (ARRAY[s.id])
        AND d.lease_token = s.token
        AND d.state = 'pending'
     RETURNING d.id

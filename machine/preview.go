@@ -109,8 +109,8 @@ SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
                   WHEN d.lease_token <> s.token THEN d.state || ' again'
                   ELSE '' END
   FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[]) AS s (id, token, identity, state)
-  JOIN weir.deliveries d ON d.id = s.id
-  JOIN weir.outbox o ON o.id = s.id
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[s.id])
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[s.id])
  ORDER BY d.id
    FOR UPDATE OF d`
 

@@ -161,7 +161,7 @@ const refusedFor = 3 * time.Hour
 const refusedSQL = `
 SELECT DISTINCT ON (e.item) e.text
   FROM weir.events e
-  JOIN weir.deliveries d ON d.id = e.item AND e.kind = 'refused_' || d.state
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[e.item]) AND e.kind = 'refused_' || d.state
  WHERE e.at > now() - $1 * interval '1 second'
    AND (d.abandoned_at IS NULL OR d.abandoned_at < e.at)
  ORDER BY e.item, e.at DESC

@@ -20,7 +20,7 @@ UPDATE weir.deliveries d
        from_state = 'accepted',
        confirmed_at = clock_timestamp()
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'accepted'
 RETURNING d.id`
@@ -42,7 +42,7 @@ func (s *Store) ConfirmEach(ctx context.Context, claims []Ref) ([]int64, error) 
 	skipped, err := s.changed(ctx, "confirm", `
 SELECT d.id
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
-  JOIN weir.deliveries d ON d.id = s.id
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[s.id])
  WHERE d.lease_token = s.token
    AND d.state = 'accepted'`, ids, tokens)
 	if len(skipped) > 0 {
@@ -69,18 +69,18 @@ const reportSQL = `
 WITH named AS MATERIALIZED (
     SELECT o.id, s.cause
       FROM unnest($1::bytea[], $2::text[]) AS s (identity, cause)
-      JOIN weir.outbox o ON o.identity = s.identity
+      JOIN weir.outbox o ON o.identity = ANY (ARRAY[s.identity])
      WHERE o.exporter = $3
        AND o.destination_account IN ('', $4)
        AND o.mode = $5
-     ORDER BY o.id
+     ORDER BY o.id + 0
 )
 UPDATE weir.deliveries d
    SET state = 'rejected',
        from_state = 'accepted',
        last_error = n.cause
   FROM named n
- WHERE d.id = n.id
+ WHERE d.id = ANY (ARRAY[n.id])
    AND d.state = 'accepted'
 RETURNING d.id`
 
@@ -120,8 +120,8 @@ WITH named AS MATERIALIZED (
            (SELECT first_attempt_at < clock_timestamp() - interval '23 hours' FROM weir.deliveries WHERE id = o.id) IS TRUE AS late
       FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[], $5::text[], $7::boolean[], $8::text[])
         AS s (id, token, identity, state, reason, anew, basis)
-      JOIN weir.outbox o ON o.id = s.id AND o.identity = coalesce(s.identity, o.identity)
-     ORDER BY o.id
+      JOIN weir.outbox o ON o.id = ANY (ARRAY[s.id]) AND o.identity = coalesce(s.identity, o.identity)
+     ORDER BY s.id
 ), changed AS (
     UPDATE weir.deliveries d
        SET state = n.state,
@@ -136,7 +136,7 @@ WITH named AS MATERIALIZED (
            provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL + `
                                THEN '` + perhapsDuplicate + `' END
       FROM named n
-     WHERE d.id = n.id
+     WHERE d.id = ANY (ARRAY[n.id])
        AND d.lease_token = n.token
        AND d.state = 'uncertain'
     RETURNING d.id, n.state, n.reason, n.late, n.basis

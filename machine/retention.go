@@ -86,10 +86,10 @@ const removeSQL = `
 WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
        FOR UPDATE SKIP LOCKED
 ), gone AS (
-    DELETE FROM weir.deliveries d USING rest WHERE d.id = rest.id
+    DELETE FROM weir.deliveries d USING rest WHERE d.id = ANY (ARRAY[rest.id])
     RETURNING d.id, d.exporter, d.state, d.accepted_at, d.confirmed_at
 ), intents AS (
-    DELETE FROM weir.outbox o USING rest WHERE o.id = rest.id
+    DELETE FROM weir.outbox o USING rest WHERE o.id = ANY (ARRAY[rest.id])
 ), removed AS (
     SELECT exporter, state, count(*) AS n FROM gone GROUP BY exporter, state
 ), former AS (

@@ -125,7 +125,10 @@ SELECT l.exporter
         SELECT exporter FROM (SELECT exporter FROM weir.deliveries ORDER BY id DESC LIMIT 1000) latest) l
  CROSS JOIN LATERAL (
        SELECT count(*) AS items, min(id) AS oldest
-         FROM (SELECT d.id FROM weir.deliveries d WHERE d.open AND d.exporter = l.exporter ORDER BY d.id LIMIT 100) d) waiting
+         FROM (SELECT d.id FROM weir.deliveries d
+                WHERE d.open AND d.exporter BETWEEN l.exporter AND l.exporter
+                ORDER BY d.exporter, d.id
+                LIMIT 100) d) waiting
  WHERE l.exporter <> ALL ($1::text[])
    AND waiting.items > 0
  ORDER BY waiting.items DESC, waiting.oldest

@@ -158,14 +158,14 @@ func (s *Store) Overtaken(ctx context.Context, claims []Ref) (n int, err error) 
 	return fetch.Value[int](ctx, s.db, "count late outcomes", `
 SELECT count(*)
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
-  JOIN weir.deliveries d ON d.id = s.id
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[s.id])
  WHERE d.lease_token <> s.token`, ids, tokens)
 }
 
 var standingSQL = `
 SELECT d.id, d.lease_token
   FROM unnest($1::bigint[], $2::bigint[]) AS s (id, token)
-  JOIN weir.deliveries d ON d.id = s.id
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[s.id])
  WHERE d.lease_token = s.token
    AND d.state = 'leased'
    AND ` + atHome("$3")

@@ -135,6 +135,16 @@ func randomStep() int64 {
 // usual costs the primary key looks cheaper than the index of the open items while most items are open, and a sweep
 // would read all settled items later.
 //
+// No setting helps where the statistics show an empty table or index, since all plans then cost the same. So each
+// statement is written to have only one plan. TestReadsDontDependOnStatistics checks the result.
+//
+//   - Join by d.id = ANY (ARRAY[s.id]), or by a LATERAL subquery with LIMIT 1. A plain = allows a scan of the whole table.
+//   - Read a lane's open items by exporter BETWEEN $1 AND $1 ORDER BY exporter, id. With =, the primary key has that order too.
+//   - Take the first row by ORDER BY and LIMIT 1. min and max may read all rows.
+//   - Where rows are found by their ids, don't mention open or attention, which would admit their indexes. Where they
+//     are found by another column, sort them by id + 0, which the primary key can't supply.
+//   - Where two partial indexes fit, see through_line_index in sql/order.sql.
+//
 // With these settings the server also ends the transaction of a relay that is frozen.
 func SessionParameters() map[string]string {
 	settings := map[string]string{

@@ -181,7 +181,7 @@ func (r *site) relistUnreadable(ctx context.Context) error {
 // finishedSQL is the condition that all items of o, an entry, have left accepted.
 const finishedSQL = `NOT EXISTS (
        SELECT FROM unnest(o.items) AS i (id)
-         JOIN weir.deliveries d ON d.id = i.id
+         JOIN weir.deliveries d ON d.id = ANY (ARRAY[i.id])
         WHERE d.state = 'accepted')`
 
 // removeFinished removes those of the entries whose items have all left accepted.

@@ -31,7 +31,7 @@ type deletions interface {
 // refusedSQL selects the items that wait for a person because the provider lacks their customer.
 const refusedSQL = `
   FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
  WHERE d.attention
    AND (d.exporter, o.mode) = ($1, $2)
    AND d.state IN ('rejected', 'quarantined')

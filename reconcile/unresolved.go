@@ -154,7 +154,7 @@ UPDATE weir.suspects s
    AND CASE WHEN s.identity IS NOT NULL
             THEN NOT EXISTS (
                  SELECT FROM weir.outbox o
-                   JOIN weir.deliveries d ON d.id = o.id
+                   JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
                   WHERE o.identity = s.identity
                     AND d.state NOT IN ('rejected', 'confirmed'))
             ELSE s.reported_at < $2
@@ -192,8 +192,8 @@ func ReportedFailures(ctx context.Context, db DB, l Listing) ([]ReportedItem, er
 	return fetch.Structs[ReportedItem](ctx, db, "list reported failures", `
 SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.reported_at, s.settled_at
   FROM weir.suspects s
-  LEFT JOIN weir.outbox o ON o.identity = s.identity
-  LEFT JOIN weir.deliveries d ON d.id = o.id
+  LEFT JOIN weir.outbox o ON o.identity = ANY (ARRAY[s.identity])
+  LEFT JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
  WHERE ($2 OR s.settled_at IS NULL)
    AND ($1 = '' OR s.exporter = $1)
  ORDER BY s.id

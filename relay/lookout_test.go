@@ -97,7 +97,7 @@ type countedPages struct {
 }
 
 func (h *countedPages) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	if strings.Contains(sql, "WITH due AS") && strings.Contains(sql, "c.id > ") {
+	if strings.Contains(sql, "WITH due AS") && strings.Contains(sql, "(c.exporter, c.id) > ") {
 		h.pages.Add(1)
 	}
 	return h.DB.Query(ctx, sql, args...)

@@ -20,7 +20,7 @@ UPDATE weir.deliveries d
        provider_ref = :provider_ref,
        last_error = NULL
   FROM unnest(:ids::bigint[], :tokens::bigint[], :provider_refs::text[]) AS s (id, token, provider_ref)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id]) -- d.id = s.id, in a form that allows only one plan
    -- The fence: nobody has claimed or settled the item since, and the database is the one in which it was claimed.
    AND d.lease_token = s.token
    AND d.state = 'leased'

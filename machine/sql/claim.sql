@@ -46,8 +46,8 @@ UPDATE weir.deliveries d
        lease_expires_at = clock_timestamp() + :lease_seconds * interval '1 second',
        lease_token = d.lease_token + :token_step
   FROM :locked_items
-  JOIN weir.outbox o ON o.id = due.id
- WHERE d.id = due.id
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id]) -- o.id = due.id, in a form that allows only one plan
+ WHERE d.id = ANY (ARRAY[due.id])
    -- The fence repeats the conditions.
    AND (d.state = 'pending' AND d.next_attempt_at <= clock_timestamp()
         OR d.state = 'leased' AND d.lease_expires_at < clock_timestamp())

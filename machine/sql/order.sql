@@ -11,6 +11,7 @@
                AND e.source = c.source
                AND e.order_key = c.order_key
                AND e.id < c.id
+               AND :through_line_index
              ORDER BY e.id DESC LIMIT 1) IS NULL)
 
 -- part: first_in_line when per_source
@@ -21,6 +22,7 @@
                AND e.source = c.source
                AND e.source <> ''
                AND e.id < c.id
+               AND :through_line_index
              ORDER BY e.id DESC LIMIT 1) IS NULL)
 
 -- part: first_in_line when stop_the_line
@@ -41,7 +43,10 @@
                                 AND (SELECT r.open AND r.exporter = :exporter FROM weir.deliveries r WHERE r.id = p.item_id)
                               ORDER BY p.item_id
                               LIMIT 1), earliest.id)
-              FROM (SELECT min(e.id) AS id FROM weir.deliveries e WHERE e.open AND e.exporter = :exporter) earliest)
+              FROM (SELECT e.id FROM weir.deliveries e
+                     WHERE e.open AND e.exporter BETWEEN :exporter AND :exporter
+                     ORDER BY e.exporter, e.id
+                     LIMIT 1) earliest)
 
 -- part: heads when per_key
 -- The first items of all lines, in the order of the index, and then the items that are in no line. It begins after the
@@ -55,9 +60,10 @@ line (source, order_key, id) AS (
       FROM line
      CROSS JOIN LATERAL (
            SELECT source, order_key, id
-             FROM weir.deliveries d
+             FROM weir.deliveries e
             WHERE exporter = :exporter AND open AND source IS NOT NULL
               AND (source, order_key) > (line.source, line.order_key)
+              AND :through_line_index
             ORDER BY source, order_key, id
             LIMIT 1) n
 ), heads AS NOT MATERIALIZED (
@@ -65,9 +71,10 @@ line (source, order_key, id) AS (
      UNION ALL
    (SELECT id
       FROM weir.deliveries
-     WHERE exporter = :exporter AND open AND order_key IS NULL
-       AND id > coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND order_key IS NULL), 0)
-     ORDER BY id)
+     WHERE open AND order_key IS NULL
+       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND order_key IS NULL), 0))
+       AND exporter <= :exporter
+     ORDER BY exporter, id)
 )
 
 -- part: heads when per_source
@@ -80,9 +87,10 @@ line (source, id) AS (
       FROM line
      CROSS JOIN LATERAL (
            SELECT source, id
-             FROM weir.deliveries d
+             FROM weir.deliveries e
             WHERE exporter = :exporter AND open AND source <> ''
               AND (source) > (line.source)
+              AND :through_line_index
             ORDER BY source, id
             LIMIT 1) n
 ), heads AS NOT MATERIALIZED (
@@ -90,25 +98,45 @@ line (source, id) AS (
      UNION ALL
    (SELECT id
       FROM weir.deliveries
-     WHERE exporter = :exporter AND open AND coalesce(source, '') = ''
-       AND id > coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND coalesce(source, '') = ''), 0)
-     ORDER BY id)
+     WHERE open AND coalesce(source, '') = ''
+       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND coalesce(source, '') = ''), 0))
+       AND exporter <= :exporter
+     ORDER BY exporter, id)
 )
 
 -- part: successors when per_key
 -- The earliest open item of each line that an item has left. :sources and :order_keys are those of the settled items.
 SELECT (SELECT e.id FROM weir.deliveries e
          WHERE e.open AND e.exporter = :exporter AND e.source = l.source AND e.order_key = l.order_key
+           AND :through_line_index
          ORDER BY e.id LIMIT 1)
   FROM (SELECT DISTINCT source, order_key FROM unnest(:sources::text[], :order_keys::text[]) AS u (source, order_key)) l
  WHERE l.order_key <> ''
 
 -- part: successors when per_source
-SELECT (SELECT min(e.id) FROM weir.deliveries e
-         WHERE e.open AND e.exporter = :exporter AND e.source = l.source AND e.source <> '')
+SELECT (SELECT e.id FROM weir.deliveries e
+         WHERE e.open AND e.exporter = :exporter AND e.source = l.source AND e.source <> ''
+           AND :through_line_index
+         ORDER BY e.id LIMIT 1)
   FROM (SELECT DISTINCT source FROM unnest(:sources::text[], :order_keys::text[]) AS u (source, order_key)) l
  WHERE l.source <> ''
 
 -- part: successors when stop_the_line
 SELECT :head_of_lane
  WHERE cardinality(:sources::text[]) + cardinality(:order_keys::text[]) > 0
+
+-- part: through_line_index when per_key
+-- This condition is always true. It makes Postgres read e through the index of the lines, deliveries_order_idx.
+--
+-- After an ANALYZE while nothing was open, all indexes of open items look empty, and so equally cheap. But through
+-- deliveries_open_idx, each line would cost a pass through the whole backlog. The condition begins with the predicate of
+-- the right index, so Postgres leaves it out of a plan with that index. In any other plan it counts :costly for each row.
+(e.order_key IS NOT NULL OR e.source IS NOT NULL OR :costly)
+
+-- part: through_line_index when per_source
+-- The same for deliveries_source_idx.
+(e.source <> '' OR :costly)
+
+-- part: costly
+-- It is never evaluated. Only its estimated cost matters.
+(SELECT count(*) FROM generate_series(1, 10000) WHERE e.id > 0) < 0

@@ -13,7 +13,8 @@
      CROSS JOIN LATERAL (
            SELECT h.source, h.order_key, ARRAY(
                   SELECT e.id FROM weir.deliveries e
-                   WHERE :behind_in_line
+                   WHERE e.open AND e.exporter = :exporter AND :same_line AND e.id > due.id
+                     AND :through_line_index
                    ORDER BY e.id
                    LIMIT greatest(least(:run_length, :run_items / (SELECT count(*) FROM due)) - 1, 0)) AS ids
              FROM weir.deliveries h
@@ -21,21 +22,20 @@
            OFFSET 0) h
      CROSS JOIN LATERAL (
            SELECT id, row_number() OVER () AS place
-             FROM (SELECT e.id FROM weir.deliveries e
-                    WHERE :behind_in_line
-                      AND e.id <= h.ids[cardinality(h.ids)]
-                      AND e.state = 'pending' AND e.next_attempt_at <= clock_timestamp() AND e.first_attempt_at IS NULL
-                    ORDER BY e.id
-                      FOR UPDATE OF e SKIP LOCKED) locked) taken
+             FROM (SELECT f.id FROM weir.deliveries f
+                    WHERE f.id = ANY (h.ids)
+                      AND f.state = 'pending' AND f.next_attempt_at <= clock_timestamp() AND f.first_attempt_at IS NULL
+                    ORDER BY f.id
+                      FOR UPDATE OF f SKIP LOCKED) locked) taken
      WHERE taken.id = h.ids[taken.place]
 )
 
--- part: behind_in_line when per_key
--- The condition that e is open, and behind the item due in the line of h.
-e.open AND e.exporter = :exporter AND e.source = h.source AND e.order_key = h.order_key AND e.id > due.id
+-- part: same_line when per_key
+-- The condition that e is in the line of h.
+e.source = h.source AND e.order_key = h.order_key
 
--- part: behind_in_line when per_source
-e.open AND e.exporter = :exporter AND e.source = h.source AND e.source <> '' AND e.id > due.id
+-- part: same_line when per_source
+e.source = h.source AND e.source <> ''
 
 -- part: locked_items
 due

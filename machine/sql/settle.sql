@@ -17,7 +17,7 @@ UPDATE weir.deliveries d
                          ELSE s.cause END
   FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[], :refunds::integer[], :undos::boolean[], :delays::float8[])
        AS s (id, token, cause, refund, undo, delay)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
@@ -41,7 +41,7 @@ UPDATE weir.deliveries d
        lease_expires_at = NULL,
        last_error = s.cause
   FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[]) AS s (id, token, cause)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
@@ -57,7 +57,7 @@ UPDATE weir.deliveries d
        lease_expires_at = NULL,
        last_error = s.cause
   FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[]) AS s (id, token, cause)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
@@ -78,7 +78,7 @@ UPDATE weir.deliveries d
        last_error = s.cause
   FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[], :firsts::boolean[], :reasons::text[])
        AS s (id, token, cause, first, reason)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
@@ -91,7 +91,7 @@ UPDATE weir.deliveries d
    SET from_state = 'leased',
        lease_expires_at = clock_timestamp() + :lease_seconds * interval '1 second'
   FROM unnest(:ids::bigint[], :tokens::bigint[]) AS s (id, token)
- WHERE d.id = s.id
+ WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home

@@ -5,11 +5,21 @@
 :lock_and_lease
 
 -- part: due_by_scan
+-- The lane and the id are compared as a pair, which only deliveries_open_idx can do. The primary key would lead through
+-- all settled items.
 WITH due AS MATERIALIZED (
     :due_items
+       AND (c.exporter, c.id) > (:exporter, :after)
+       AND c.exporter <= :exporter
+     ORDER BY c.exporter, c.id
+     LIMIT :limit
+
+-- part: due_by_scan when stop_the_line
+WITH due AS MATERIALIZED (
+    :due_items
+       AND c.exporter = :exporter
        :first_in_line
        AND c.id > :after
-     ORDER BY c.id
      LIMIT :limit
 
 -- part: due_by_scan when lines
@@ -18,15 +28,16 @@ WITH due AS MATERIALIZED (
 WITH RECURSIVE :heads, due AS MATERIALIZED (
     SELECT c.* FROM heads CROSS JOIN LATERAL (
     :due_items
-       AND c.id = heads.id OFFSET 0) c
+       AND c.exporter = :exporter
+       AND c.id = heads.id
+    OFFSET 0) c
      LIMIT :limit
 
 -- part: due_items
     SELECT c.id, c.first_attempt_at
       FROM weir.deliveries c
-     WHERE c.exporter = :exporter
+     WHERE c.open
        :not_for_others
-       AND c.open
        AND (c.state = 'pending' AND c.next_attempt_at <= clock_timestamp()
             OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())
        AND :at_home

@@ -16,7 +16,8 @@ type Doubt struct {
 const doubtsSQL = `
 SELECT coalesce(named[1], ''), coalesce(named[2], ''), count(*), min(d.id)
   FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id, regexp_match(o.subject_ref, '^([a-z0-9_]+?)/(.+?)/\d{4}-\d\d-\d\dT') named
+ CROSS JOIN LATERAL (SELECT subject_kind, subject_ref FROM weir.outbox WHERE id = d.id LIMIT 1) o,
+       regexp_match(o.subject_ref, '^([a-z0-9_]+?)/(.+?)/\d{4}-\d\d-\d\dT') named
  WHERE ` + machine.InDoubtSQL + `
    AND o.subject_kind = '` + Kind + `'
  GROUP BY 1, 2`

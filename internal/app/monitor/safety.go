@@ -109,7 +109,10 @@ SELECT (SELECT at FROM latest) AS audited,
        EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
        (SELECT result::jsonb FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes')
        || coalesce((SELECT result::jsonb FROM audits WHERE kind = 'meters' AND next_at > now() - interval '20 minutes'), '[]') AS problems,
-       (SELECT min(accepted_at) FROM weir.deliveries WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted') AS first_accepted,
+       (SELECT accepted_at FROM weir.deliveries
+         WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted'
+         ORDER BY accepted_at
+         LIMIT 1) AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
               WHERE (SELECT d.state = 'accepted' AND ` + machine.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d WHERE d.id = p.item_id)

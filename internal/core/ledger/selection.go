@@ -52,13 +52,19 @@ func (s Selection) with(clause, name string, value any) Selection {
 	return s
 }
 
+// joinedSQL begins with the conditions on d, whatever the statistics say: see machine.SessionParameters.
 const (
 	joinedSQL = `
   FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = d.id`
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])`
 	laneSQL = joinedSQL + `
  WHERE d.exporter = @lane`
 )
+
+// fromOutboxSQL begins with the conditions on o.
+const fromOutboxSQL = `
+  FROM weir.outbox o
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])`
 
 // The items of a lane that aren't settled.
 var (
@@ -92,7 +98,7 @@ func ByID(ids []int64) Selection {
 }
 
 func byIdentity(identities [][]byte) Selection {
-	return Selection{name: "items by identity", from: joinedSQL}.
+	return Selection{name: "items by identity", from: fromOutboxSQL}.
 		with(`WHERE o.identity = ANY (@identities)`, "identities", identities)
 }
 
@@ -138,7 +144,13 @@ const byCustomerSQL = `
   FROM weir.outbox o
  CROSS JOIN LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d
  WHERE o.exporter = @lane
-   AND ` + IndexedSQL + earlySQL
+   AND ` + IndexedSQL + throughCustomerIndexSQL + earlySQL
+
+// throughCustomerIndexSQL is always true after IndexedSQL. It makes any other index than outbox_customer_idx look
+// expensive, as through_line_index does in machine/sql/order.sql. The primary key has inserted_at too, and looks as cheap
+// while the table is empty.
+const throughCustomerIndexSQL = `
+   AND (` + IndexedSQL + ` OR (SELECT count(*) FROM generate_series(1, 10000) WHERE o.id > 0) < 0)`
 
 // OfCustomers selects the items of some customers, and of a few others. It needs Since.
 func OfCustomers(customers []string) Selection {
@@ -164,7 +176,7 @@ SELECT latest.name
   FROM (` + hashesSQL + `) c, LATERAL (
        SELECT o.payload ->> 'customer' AS name
          FROM weir.outbox o
-        WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` = c.hash AND o.exporter = @lane` + earlySQL + `
+        WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` = c.hash AND o.exporter = @lane` + throughCustomerIndexSQL + earlySQL + `
         ORDER BY o.inserted_at DESC
         LIMIT 1) latest
  WHERE latest.name <> ''`
@@ -188,12 +200,13 @@ const ExpiredSQL = `d.attention AND d.quarantine_reason = 'timestamp_window' AND
 var Expired = Selection{name: "expired items", from: laneSQL + ` AND o.mode = @mode AND ` + ExpiredSQL}
 
 // OfAll also selects the usage that names no customer. It needs Since, and reads all items, so no timer may use it.
-var OfAll = Selection{name: "items", from: laneSQL + earlySQL + ` AND o.subject_kind <> 'adjustment'`}
+var OfAll = Selection{name: "items", from: fromOutboxSQL + `
+ WHERE o.exporter = @lane` + earlySQL + ` AND o.subject_kind <> 'adjustment'`}
 
 // Between selects the items with an id above one, and up to another.
 func Between(after, last int64) Selection {
 	return Selection{name: "new items", from: laneSQL}.
-		with(`AND d.id > @after AND o.id > @after`, "after", after).with(`AND d.id <= @last AND o.id <= @last`, "last", last)
+		with(`AND d.id > @after`, "after", after).with(`AND d.id <= @last`, "last", last)
 }
 
 // ahead is more than usage may lie in the future when a provider accepts it.

@@ -158,16 +158,16 @@ type Polled struct {
 	Server int32
 }
 
-// pollSQL names the exporter in an array, so that only the index of open items has its order. The primary key would
-// lead through all settled ones.
+// pollSQL compares the lane and the id as a pair, which only the index of open items can do. The primary key would lead
+// through all settled ones.
 const pollSQL = `
-SELECT (SELECT coalesce(max(id), 0) FROM weir.deliveries) AS highest,
-       (SELECT coalesce(max(id), 0) FROM weir.operations) AS operation,
+SELECT coalesce((SELECT id FROM weir.deliveries ORDER BY id DESC LIMIT 1), 0) AS highest,
+       coalesce((SELECT id FROM weir.operations ORDER BY id DESC LIMIT 1), 0) AS operation,
        ARRAY(SELECT coalesce((SELECT d.id
                                 FROM weir.deliveries d
                                WHERE d.open
-                                 AND d.exporter = ANY (ARRAY[lane.name])
-                                 AND d.id >= lane.floor
+                                 AND (d.exporter, d.id) >= (lane.name, lane.floor)
+                                 AND d.exporter <= lane.name
                                ORDER BY d.exporter, d.id
                                LIMIT 1), 0)
                FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS lane (name, floor, place)

@@ -1,0 +1,174 @@
+package machine
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/burst"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// An ordered lane doesn't stall at a burst, although Postgres has analyzed the tables while nothing was open.
+func TestOrderedLaneAfterABurst(t *testing.T) {
+	burst.Check(t, SessionParameters(), []burst.Moment{burst.Emptied}, claimProbes(t.Context(), PerKey))
+}
+
+// No statement of a relay reads more after a burst because of what the tables held when they were analyzed.
+func TestReadsDontDependOnStatistics(t *testing.T) {
+	pgtest.LongCore(t)
+	ctx := t.Context()
+	probes := slices.Concat(settleProbes(ctx), periodicProbes(ctx))
+	for _, order := range Orders {
+		probes = append(probes, claimProbes(ctx, order)...)
+	}
+	burst.Check(t, SessionParameters(), burst.AllMoments, probes)
+}
+
+// wholeBacklog is for statements that read each open item once.
+const wholeBacklog = 12_000
+
+// probe returns a probe of a store's methods. most is burst.Probe.Most.
+func probe(name string, most int, run func(*Store) error) burst.Probe {
+	return burst.Probe{Name: name, Most: most, Run: func(_ context.Context, tx pgx.Tx) error {
+		return run(NewStore(tx, DefaultPolicy()))
+	}}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// some returns an error unless a statement has found something. A probe that finds nothing may have read nothing.
+func some[T any](found []T, err error) error {
+	if err == nil && len(found) == 0 {
+		return errors.New("found nothing")
+	}
+	return err
+}
+
+func claimProbes(ctx context.Context, order Order) []burst.Probe {
+	c := Claimer{Exporter: burst.Lane, Owner: "w1", Order: order, Runs: Runs{Length: 2, Items: 10}}
+	withOthers := c
+	withOthers.Others = []Scope{{Mode: "live"}}
+	afterLoss := Home{Gaps: "{[2026-01-01,2026-01-02)}", Lost: "{[2026-01-01,2026-01-02)}"}
+	ids := slices.Concat(burst.Pending.IDs(4), burst.Leased.IDs(2), burst.Alone.IDs(1))
+	settled := []Item{{Source: burst.Source(1), OrderKey: "k1"}, {Source: "alone", OrderKey: "alone"}, {Source: "none", OrderKey: "none"}}
+	ignore := func(*Item) {}
+	var mostForNextDue, mostForLastPage int
+	if order != StopTheLine {
+		mostForNextDue = wholeBacklog
+	}
+	if order.hasLines() {
+		mostForLastPage = wholeBacklog // to find the items that are in no line
+	}
+
+	probes := []burst.Probe{
+		probe("claim", 0, func(s *Store) error { return some(s.Claim(ctx, c, ids)) }),
+		probe("claim after a loss", 0, func(s *Store) error { return some(s.At(afterLoss).Claim(ctx, c, ids)) }),
+		probe("claim beside others", 0, func(s *Store) error { return some(s.Claim(ctx, withOthers, ids)) }),
+		probe("sweep", 0, func(s *Store) error { return some(s.Sweep(ctx, c, 0, 5)) }),
+		probe("sweep after a loss", 0, func(s *Store) error { return some(s.At(afterLoss).Sweep(ctx, c, 0, 5)) }),
+		probe("sweep beside others", 0, func(s *Store) error { return some(s.Sweep(ctx, withOthers, 0, 5)) }),
+		probe("later page of a sweep", 0, func(s *Store) error { return errorOf(s.Sweep(ctx, c, burst.Leased.First, 5)) }),
+		probe("last page of a sweep", mostForLastPage, func(s *Store) error {
+			const ofLastLine = 4499 // has the last source and the last key
+			return s.DueAfter(ctx, c, ofLastLine, 30, ignore)
+		}),
+		probe("due", 0, func(s *Store) error { return s.Due(ctx, c, ids, ignore) }),
+		probe("lookup", 0, func(s *Store) error { return some(s.Lookup(ctx, c, ids)) }),
+		probe("next due", mostForNextDue, func(s *Store) error { return some(s.NextDue(ctx, c, time.Hour, 5)) }),
+		probe("successors", 0, func(s *Store) error { return errorOf(s.Successors(ctx, c, settled)) }),
+	}
+	for i := range probes {
+		probes[i].Name += " " + string(order)
+	}
+	return probes
+}
+
+func settleProbes(ctx context.Context) []burst.Probe {
+	cause := Cause{Code: "code"}
+	var claims, accepted []Ref
+	var acceptances []Acceptance
+	var postponements []Postponement
+	var failures []Failure
+	var holds []Hold
+	var attempts []Attempt
+	for _, id := range burst.Leased.IDs(5) {
+		claim := Ref{ID: id, Token: 1}
+		claims = append(claims, claim)
+		acceptances = append(acceptances, Acceptance{Ref: claim})
+		postponements = append(postponements, Postponement{Ref: claim, Cause: cause})
+		failures = append(failures, Failure{Ref: claim, Cause: cause})
+		holds = append(holds, Hold{Ref: claim, Cause: cause})
+		attempts = append(attempts, Attempt{ItemID: id, Token: 1, ClaimedAt: time.Now(), Outcome: "retry"})
+	}
+	for _, id := range burst.Accepted.IDs(5) {
+		accepted = append(accepted, Ref{ID: id, Token: 1})
+	}
+	identity := sha256.Sum256([]byte(strings.Join(
+		[]string{"tenant", "usage", fmt.Sprint("item-", burst.Accepted.Last), burst.Lane, "", "test", "1"}, "\x1f")))
+	refusals := []Refusal{{Identity: identity, Cause: cause}}
+	uncertain := Ref{ID: burst.Uncertain.First, Token: 1}
+	finding := Finding{IDs: burst.Pending.IDs(5), At: time.Now().Add(time.Hour), Exposed: time.Now(), Cause: cause}
+	afterLoss := Home{Lost: "{[2026-01-01,2026-01-02)}"}
+
+	return []burst.Probe{
+		probe("accept", 0, func(s *Store) error { return some(s.Accept(ctx, acceptances)) }),
+		probe("accept after a loss", 0, func(s *Store) error { return some(s.At(afterLoss).Accept(ctx, acceptances)) }),
+		probe("retry", 0, func(s *Store) error { return some(s.Retry(ctx, postponements)) }),
+		probe("doubt", 0, func(s *Store) error { return some(s.Doubt(ctx, failures)) }),
+		probe("reject", 0, func(s *Store) error { return some(s.Reject(ctx, failures)) }),
+		probe("quarantine", 0, func(s *Store) error { return some(s.Quarantine(ctx, holds)) }),
+		probe("renew", 0, func(s *Store) error { return s.Renew(ctx, claims, time.Minute) }),
+		probe("end leases", wholeBacklog, func(s *Store) error {
+			return errorOf(s.EndLeases(ctx, Leases{Exporter: burst.Lane, Owner: "gone"}, 0))
+		}),
+		probe("note", 0, func(s *Store) error { return s.Note(ctx, burst.Lane, attempts) }),
+		probe("overtaken", 0, func(s *Store) error { return errorOf(s.Overtaken(ctx, claims)) }),
+		probe("standing", 0, func(s *Store) error { return errorOf(s.Standing(ctx, claims)) }),
+		probe("feature rules", 0, func(s *Store) error {
+			return s.recallRules(ctx, []Item{{ID: burst.Leased.First, Payload: []byte(`{"feature": "f"}`)}})
+		}),
+		probe("confirm", 0, func(s *Store) error { return some(s.ConfirmEach(ctx, append(accepted, claims[0]))) }),
+		probe("report", 0, func(s *Store) error { return some(ReportApart(ctx, s.db, toStripe, refusals)) }),
+		probe("original", 0, func(s *Store) error { return errorOf(s.Original(ctx, Identifier(identity))) }),
+		probe("recover", 0, func(s *Store) error { return s.Recover(ctx, uncertain, RecoverAccept, operator) }),
+		probe("clear", 0, func(s *Store) error { return some(s.Clear(ctx, finding)) }),
+		probe("distrust", 0, func(s *Store) error { return some(s.Distrust(ctx, finding)) }),
+		probe("still old", 0, func(s *Store) error { return some(s.StillOld(ctx, finding)) }),
+		probe("backdate", 0, func(s *Store) error { return Backdate(ctx, s.db, burst.Alone.IDs(1), []time.Time{time.Now()}) }),
+	}
+}
+
+func periodicProbes(ctx context.Context) []burst.Probe {
+	lanes := []string{burst.Lane, "idle"}
+	retention := Retention{Accepted: true}
+	return []burst.Probe{
+		probe("survey", 0, func(s *Store) error { return errorOf(s.Survey(ctx, lanes)) }),
+		probe("oldest", 0, func(s *Store) error { return errorOf(s.Oldest(ctx, lanes)) }),
+		probe("overdue", 2*overdueMost, func(s *Store) error { return errorOf(s.Overdue(ctx, burst.Lane, time.Minute)) }),
+		probe("halts", 0, func(s *Store) error { return errorOf(s.Halts(ctx, burst.Lane)) }),
+		probe("unserved", 2000, func(s *Store) error { return some(s.Unserved(ctx, lanes)) }),
+		probe("attention", 0, func(s *Store) error { return errorOf(CountAttention(ctx, s.db)) }),
+		probe("glance", 0, func(s *Store) error { return errorOf(ReadGlance(ctx, s.db)) }),
+		probe("in doubt", 0, func(s *Store) error { return errorOf(InDoubt(ctx, s.db)) }),
+		probe("refused", 0, func(s *Store) error { return errorOf(Refused(ctx, s.db)) }),
+		probe("inherited", 0, func(s *Store) error { return errorOf(Inherited(ctx, s.db)) }),
+		probe("may have old", 2*wholeBacklog, func(s *Store) error {
+			return errorOf(s.MayHaveOld(ctx, burst.Lane, Age{Memory: 24 * time.Hour}))
+		}),
+		probe("old items", wholeBacklog, func(s *Store) error { return errorOf(s.OldItems(ctx)) }),
+		probe("unrecorded", wholeBacklog, func(s *Store) error { return errorOf(Unrecorded(ctx, s.db)) }),
+		probe("audit", 0, func(s *Store) error { return errorOf(s.audit(ctx, time.Minute, true, 50, 0)) }),
+		probe("aged", 0, func(s *Store) error { return errorOf(s.Aged(ctx, time.Hour, 1000, 50)) }),
+		probe("remove", 0, func(s *Store) error { return errorOf(s.Remove(ctx, retention, 1000, 1005)) }),
+		probe("removable", 0, func(s *Store) error { return some(s.Removable(ctx, retention, 1000, 1005)) }),
+		probe("merge", 0, func(s *Store) error { return errorOf(s.Merge(ctx, burst.Lane, 0, 1000, 1050)) }),
+	}
+}
