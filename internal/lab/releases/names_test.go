@@ -9,8 +9,6 @@ import (
 	"testing"
 )
 
-const module = "github.com/weir-relay/weir"
-
 func exportAPI(t *testing.T, apidiff string, b build) (file string) {
 	file = filepath.Join(t.TempDir(), "api")
 	b.withGo(t, apidiff, "-m", "-w", file, module)
