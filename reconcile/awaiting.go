@@ -34,18 +34,22 @@ SELECT CASE WHEN count(*) = $3 THEN max(accepted_at) ELSE $2 END
          ORDER BY d.accepted_at
          LIMIT $3) AS next`
 
+// seenSQL compares with the present, since a round that began after this one may have listed items beyond this one's start.
+const seenSQL = `SELECT seen_until, seen_until > clock_timestamp() FROM weir.reconcilers WHERE exporter = $1`
+
 // enterAccepted lists the items that were accepted until r.limit. While such an acceptance may still commit, it lists
 // nothing and takes r.limit back instead: the buckets of the later items then count as in flight.
 func (r *site) enterAccepted(ctx context.Context) error {
 	var seen, end time.Time
-	err := r.DB.QueryRow(ctx, `SELECT seen_until FROM weir.reconcilers WHERE exporter = $1`, r.config.Exporter).Scan(&seen)
+	var clockWasSetBack bool
+	err := r.DB.QueryRow(ctx, seenSQL, r.config.Exporter).Scan(&seen, &clockWasSetBack)
 	if err != nil {
 		return machine.Wrap("list accepted items", err)
 	}
 	if err := r.relistUnreadable(ctx); err != nil {
 		return err
 	}
-	if seen.After(r.now) { // the clock was set back, so new items may be dated before seen
+	if clockWasSetBack { // new items may be dated before seen
 		if err := r.startOver(ctx, seen); err != nil {
 			return err
 		}

@@ -52,7 +52,8 @@
 //   - A sum confirms a bucket only if the sums are equal, nothing is in flight, and no
 //     uncertain item could make up for a missing one.
 //   - The provider is asked after the items are collected, and weir's rows are read again after the provider was asked.
-//     Whatever may have reached the provider in between has left a trace by then, and postpones the bucket.
+//     Whatever may have reached the provider in between has left a trace by then, and postpones the bucket. So does
+//     a confirmation by an invoice or another round meanwhile.
 //   - No transaction spans two databases, and none changes their total.
 //   - weir.buckets changes in the transaction that confirms the items, and only if it still holds what was compared.
 //   - Sums are decimals, compared in their first 15 digits: the provider's are floating point. An item that their

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -85,7 +88,10 @@ func (r *site) markUnsettled(ctx context.Context, buckets map[Key]*bucket) error
 			return err
 		}
 	}
-	return r.markOvertaken(ctx, buckets)
+	if err := r.markOvertaken(ctx, buckets); err != nil {
+		return err
+	}
+	return r.markNewlyConfirmed(ctx, buckets)
 }
 
 // postpone notes that an item was finished just now, and may be missing in the provider's sum until a time.
@@ -141,4 +147,38 @@ func (r *site) markOvertaken(ctx context.Context, buckets map[Key]*bucket) error
 		b.inFlight = b.inFlight || overtaken
 	}
 	return nil
+}
+
+// currentPartsSQL returns what is confirmed of some buckets, and whether that has changed since $6.
+const currentPartsSQL = `
+SELECT k.*, b.events, b.value, b.updated_at BETWEEN $6 AND clock_timestamp()
+  FROM ` + keysSQL + `,
+       LATERAL (SELECT events, value, updated_at FROM weir.buckets ` + ofKeySQL + `) b`
+
+// markNewlyConfirmed postpones the buckets in which an invoice or another round has confirmed items during this pass. Such
+// an item is no longer among the accepted ones. It may have been sent after the provider's answer and be in weir's total,
+// or be in the answer and have been confirmed after the total was read. Call it after the accepted items are read again.
+func (r *site) markNewlyConfirmed(ctx context.Context, buckets map[Key]*bucket) error {
+	if len(buckets) == 0 {
+		return nil
+	}
+	var keys keyColumns
+	for k := range buckets {
+		keys.add(k)
+	}
+	var k Key
+	var events int64
+	var sum decimal.Decimal
+	var changedDuringPass bool
+	rows := fetch.Rows(ctx, r.DB, "read buckets again", currentPartsSQL, keys.args(r.config.Exporter, r.now)...)
+	return rows.Each([]any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &events, &sum, &changedDuringPass}, func() error {
+		k.Hour = k.Hour.UTC()
+		b := buckets[k]
+		compared := b.parts[r.Label]
+		// A confirmation that was written before the pass began may have committed after the total was read.
+		if changedDuringPass || events != compared.Events || !sum.Equal(compared.Sum) {
+			b.inFlight = true
+		}
+		return nil
+	})
 }
