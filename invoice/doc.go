@@ -150,7 +150,8 @@
 // requests each, and read the products once in such a round:
 //
 //   - when they first see the customer, and when an invoice is due;
-//   - daily, while the customer has an unsettled line or a recent carry;
+//   - daily, while the customer has an unsettled line or a recent carry. If the contracts have changed, the policy then
+//     decides about that line again;
 //   - in turn with the others: one customer every second round, and each at most daily. That finds void invoices, and
 //     contracts that have ended early.
 //

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/metronome/sandbox"
@@ -353,4 +355,31 @@ func TestMetronomeUsageWithoutARateIsNotCarried(t *testing.T) {
 	if plan := ok(invoice.PlanCarry(t.Context(), r.config(), line, &invoice.Budget{Max: 20})); plan.Refused == "" || !line.Missed().IsZero() {
 		t.Errorf("%s is advised: %+v", line.Missed(), plan.Decision)
 	}
+}
+
+// Late usage waits for the open line to get cheaper, and weir asks about that only every few days. If the contract
+// ends meanwhile, the daily visit of the customer ends the wait.
+func TestEndOfAContractEndsAWait(t *testing.T) {
+	r := newContracted(t, sandbox.Invoicing{})
+	dearer := sandbox.Rate{From: r.zero.Add(week), Entitled: true, Price: 4}
+	id := r.contract(sandbox.Contract{}, []sandbox.Rate{dearer}, sandbox.Product{})
+	r.send(r.customer, "300", "a", day, day)
+	r.send(r.customer, "700", "a", day, 9*day)
+	k := r.keeper(0, "tokens")
+	k.Interval = hour
+	k.WriteOffUpTo = map[string]decimal.Decimal{"tokens": decimal.NewFromInt(1000)}
+	r.round(k)
+	r.hasBooks(books{Waiting: 700})
+
+	r.dayPasses()
+	if _, requests := r.round(k); requests > 4 {
+		t.Errorf("%d requests, although the contract is unchanged", requests)
+	}
+
+	if err := r.m.EndContract(r.m.Invoices(id)[0].Contract, r.zero.Add(8*day)); err != nil {
+		t.Fatal(err)
+	}
+	r.dayPasses()
+	r.round(k)
+	r.hasBooks(books{Waived: 700})
 }

@@ -1,6 +1,7 @@
 package invoice
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -56,6 +57,8 @@ type visitor struct {
 	position *Position
 	interval time.Duration        // between rounds
 	watched  map[string]time.Time // the customers who are visited daily, and from when on
+	// onChange, if set, is called for a customer whose subscriptions differ from those of the last visit.
+	onChange func(customer string)
 }
 
 // ids returns the customer that each alias means.
@@ -113,7 +116,11 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 		a, failed := v.Account(ctx, id, since, b)
 		if failed == nil {
 			read = true
-			if err := take(p.note(id, a, now)); err != nil {
+			customer := cmp.Or(a.ID, id)
+			before := p.Visits[customer]
+			news := p.note(id, a, now)
+			v.reportChange(customer, before)
+			if err := take(news); err != nil {
 				return err
 			}
 			continue
@@ -137,6 +144,20 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 		err = errMore
 	}
 	return err
+}
+
+// reportChange calls onChange if a visit has found other subscriptions than the one before it. Such a provider has no
+// events that would tell of a cancellation or a new contract.
+func (v *visitor) reportChange(customer string, before *Visit) {
+	if v.onChange == nil || before == nil || before.Read.IsZero() {
+		return
+	}
+	// The earlier visit was stored as JSON. Texts and times can't fail to be encoded.
+	was, _ := json.Marshal(before.Subscriptions)
+	is, _ := json.Marshal(v.position.Visits[customer].Subscriptions)
+	if !bytes.Equal(was, is) {
+		v.onChange(customer)
+	}
 }
 
 // due returns the customers to visit, those first whose invoices have waited longest. It forgets those who have left.

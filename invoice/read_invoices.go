@@ -105,6 +105,7 @@ func (r *round) prepareVisits(ctx context.Context) error {
 		return nil
 	}
 	v.interval = r.Interval
+	v.onChange = func(customer string) { r.Updated = append(r.Updated, customer) }
 	v.watched = map[string]time.Time{}
 	var customer string
 	var since time.Time

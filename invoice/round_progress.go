@@ -27,7 +27,7 @@ type progress struct {
 	SweepProblem       string              `json:"unswept,omitempty"`  // why that sweep was incomplete
 	SweepsUntilListing int                 `json:"unlisted,omitempty"` // how many sweeps list no subscriptions; below 0, one is to
 	Watched            []string            `json:"watched,omitempty"`  // customers who may have usage without a line
-	Updated            []string            `json:"updated,omitempty"`  // customers whose carries are to be checked again
+	Updated            []string            `json:"updated,omitempty"`  // customers whose carries and waits are to be checked again
 	Revised            []string            `json:"revised,omitempty"`  // invoices that are to be read again
 	Expired            []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
 	Waits              map[int64]wait      `json:"waits,omitempty"`    // by line
