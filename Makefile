@@ -26,8 +26,7 @@ DATABASES ?= 3
 SERVERS   ?= 2
 # Which binary make chaos and make chart check.
 WEIR_BIN  ?= bin/weir
-# The commit from which make rollout upgrades, and how many items it and make scale have.
-RELEASED  ?= 5ada5e8
+# How many items make rollout and make scale have.
 ITEMS     ?= 10000000
 # How PgBouncer pools in make poolers.
 MODES     ?= session transaction
@@ -207,12 +206,10 @@ scenarios: need-compiler ## Test a failover, a full disk, a wrong clock and a mi
 scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
 	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/app/console $(TESTFLAGS)
 
-rollout: need-tests ## Upgrade ITEMS items under load, beside a relay of the last release (needs git's history)
-	rm -rf bin/_released && mkdir -p bin/_released && git archive $(RELEASED) | tar -x -C bin/_released
-	cd bin/_released && $(GO) build -buildvcs=false -o ../weir-released ./cmd/weir && rm -rf ../_released
-	WEIR_TEST_RELEASED=$(CURDIR)/bin/weir-released WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run Rollout ./internal/lab/rollout $(TESTFLAGS)
+rollout: need-tests ## Upgrade ITEMS items and a followed table from the latest release, beside its relay and writes (needs git's history)
+	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -vet=off -count=1 -timeout 60m -v -run '^TestRollout$$' ./internal/lab/rollout $(TESTFLAGS)
 
-releases: need-tests ## Check that programs and data of each release still work (needs git's history)
+releases: need-tests ## Check that programs and data of the latest release still work; with WEIR_TEST_FULL=1, of each (needs git's history)
 	GOBIN=$(CURDIR)/bin/tools $(GO) install $(APIDIFF)
 	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -vet=off -count=1 -timeout 80m ./internal/lab/releases $(TESTFLAGS)
 

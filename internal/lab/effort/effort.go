@@ -1,5 +1,5 @@
-// Package effort says how much the tests repeat. Every test is part of the usual run. The full one, with
-// WEIR_TEST_FULL=1, has more seeds, larger loads and more versions of Postgres, and more code has the race detector.
+// Package effort says how much the tests repeat. The full run, with WEIR_TEST_FULL=1, has more seeds, larger loads, more
+// releases and more versions of Postgres than the usual one, and more code has the race detector.
 package effort
 
 import "os"

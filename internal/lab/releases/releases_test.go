@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -21,7 +22,8 @@ func TestReleases(t *testing.T) {
 	}
 	now := compile(t, "")
 	api := exportAPI(t, apidiff, now)
-	for i, commit := range commits {
+	for _, commit := range effort.Pick([]string{Latest()}, commits) {
+		i := slices.Index(commits, commit)
 		t.Run(commit, func(t *testing.T) {
 			old := compile(t, commit)
 			check := func(kind string, breaks func(*testing.T) []string) {

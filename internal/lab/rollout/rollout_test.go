@@ -1,288 +1,359 @@
-// Package rollout upgrades a database from the last release, while a producer and relays work. It has only tests.
-//
-// WEIR_TEST_ITEMS is the number of settled items in the database. WEIR_TEST_RELEASED is the path of that release's
-// program; without it, the statements that it was recorded to run stand in for it.
 package rollout
 
 import (
-	"cmp"
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"log/slog"
-	"net/url"
+	"net/http/httptest"
 	"os"
-	"strconv"
-	"sync"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/pressly/goose/v3"
-
-	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/null"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/lab/releases"
 	"github.com/weir-relay/weir/migrations"
-	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/replication"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m) }
-
-// released is the latest migration of the last release. testdata has its roles and its statements.
-const released = 10
-
-const patience = 5 * time.Minute
-
-// site is a server with the schema and the roles of the last release.
-type site struct {
-	*testing.T
-	url   string
-	owner *connect.Pool
-}
-
-func newSite(t *testing.T, settings map[string]string) *site {
-	o := postgres.Options{Settings: settings}
-	if os.Getenv("WEIR_TEST_ITEMS") != "" {
-		o.Dir = os.TempDir() // they may not fit into memory
+// TestRollout follows docs/upgrading.md with the real programs. All the while the application enqueues items and writes
+// to a followed table. None of its writes may fail, and Stripe must bill each of them once.
+//
+// The latest release may need no migration, so the full run also starts from one whose upgrade locks followed tables.
+func TestRollout(t *testing.T) {
+	if os.Getenv("WEIR_TEST_ITEMS") == "" {
+		t.Skip("needs git's history: run make rollout")
 	}
-	s := &site{T: t, url: pgtest.Cluster(t, o).URL("postgres")}
-	s.owner = s.open(s.url, nil)
-	s.exec(`CREATE SCHEMA weir`)
-	db := s.owner.DB()
-	defer db.Close()
-	p, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS("../../../migrations/history"), goose.WithTableName("weir.migrations"))
-	s.must(err)
-	_, err = p.UpTo(t.Context(), released)
-	s.must(err)
-	s.exec(s.read("roles.sql"))
-	return s
-}
+	current := releases.Build(t, "")
+	for _, commit := range effort.Pick([]string{releases.Latest()}, []string{releases.Latest(), releases.FirstWithTables}) {
+		t.Run(commit, func(t *testing.T) {
+			released := releases.Build(t, commit)
+			d := install(t, released)
+			app := d.startApplication()
+			oldRelay := d.startRelay("old relay", released)
+			d.must(oldRelay.AwaitStreaming(d.deadline()))
+			d.awaitProgress(app)
 
-func (s *site) must(err error) {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
+			waitedFor := d.migrate(current, app)
+			if commit == releases.FirstWithTables && !slices.Contains(waitedFor, lockOfFollowedTable) {
+				t.Errorf("the migrations have waited only for %q: this run doesn't test a lock of a followed table", waitedFor)
+			}
+			d.awaitProgress(app) // by the old relay alone, with its old privileges
+
+			d.weir(current, "owner", "migrate", "roles", "--producer", "app")
+			newRelay := d.startRelay("new relay", current)
+			d.awaitProgress(app)
+			d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
+			d.must(newRelay.AwaitStreaming(d.deadline()))
+			d.awaitProgress(app)
+
+			app.stop()
+			d.checkBill(app)
+			d.exec(`ALTER TABLE weir.migrations DROP CONSTRAINT guard`)
+			d.weir(current, "weir_relay", "doctor")
+			t.Logf("the slowest of %d transactions took %v", app.items.Load(), app.slowest.Round(time.Millisecond))
+		})
 	}
 }
 
-func (s *site) read(name string) string {
-	text, err := os.ReadFile("testdata/" + name)
-	s.must(err)
-	return string(text)
+// deployment is a site on which a release has installed itself, with a Stripe.
+type deployment struct {
+	*site
+	stripe    *sandbox.Sandbox
+	stripeURL string
 }
 
-func (s *site) open(url string, settings map[string]string) *connect.Pool {
-	pool, err := connect.Open(s.Context(), url, 6, settings)
-	s.must(err)
-	s.Cleanup(pool.Close)
-	return pool
-}
+const applicationSQL = `
+CREATE ROLE owner LOGIN CREATEROLE PASSWORD 'secret';
+CREATE ROLE app LOGIN PASSWORD 'secret';
+CREATE ROLE weir_relay LOGIN PASSWORD 'secret';
+CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD 'secret';
+GRANT CREATE ON DATABASE postgres TO owner;
 
-func (s *site) as(role string) string {
-	u, err := url.Parse(s.url)
-	s.must(err)
-	u.User = url.UserPassword(role, "secret")
-	return u.String()
-}
+CREATE TABLE public.requests (
+    id         bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    customer   text NOT NULL,
+    tokens     bigint NOT NULL,
+    created_at timestamptz NOT NULL
+);
+INSERT INTO public.requests (customer, tokens, created_at)
+SELECT 'cus_1', 1, now() - interval '30 days' FROM generate_series(1, %d);
+CREATE INDEX ON public.requests (created_at);
+ALTER TABLE public.requests OWNER TO owner;
+GRANT SELECT, INSERT, UPDATE ON public.requests TO app`
 
-// try runs statements in one transaction.
-func (s *site) try(sql string) error {
-	db := s.owner.DB()
-	defer db.Close()
-	_, err := db.ExecContext(s.Context(), sql)
-	return err
-}
-
-func (s *site) exec(sql string) { s.Helper(); s.must(s.try(sql)) }
-
-func (s *site) count(sql string) (n int) {
-	s.Helper()
-	s.must(s.owner.QueryRow(s.Context(), sql).Scan(&n))
-	return n
-}
-
-// grows waits until a count is higher than it is now.
-func (s *site) grows(sql string) {
-	s.Helper()
-	before := s.count(sql)
-	pgtest.Eventually(s.T, patience, func() bool { return s.count(sql) > before || s.Failed() })
-}
-
-// beside runs do in a goroutine. stop ends its context, and waits for it.
-func (s *site) beside(name string, do func(context.Context) error) (stop func()) {
-	ctx, cancel := context.WithCancel(s.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := do(ctx); err != nil {
-			s.Errorf("%s: %v", name, err)
-		}
-	})
-	stop = func() { cancel(); running.Wait() }
-	s.Cleanup(stop)
-	return stop
-}
-
-// repeat calls do again and again. A stop doesn't interrupt a call.
-func (s *site) repeat(name string, pause time.Duration, do func(context.Context) error) (stop func()) {
-	return s.beside(name, func(ctx context.Context) (err error) {
-		for err == nil && wait.For(ctx, pause) == nil {
-			err = do(s.Context())
-		}
-		return err
-	})
-}
-
-const produceSQL = `
+const archiveSQL = `
+SET LOCAL session_replication_role = replica;
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 't', gen_random_uuid(), 'lane', 'test', '1', '{}' FROM generate_series(1, 10)`
-
-// One in a hundred of the settled items waits for a person.
-const fillSQL = `
-ALTER TABLE weir.outbox DISABLE TRIGGER stage, DISABLE TRIGGER vet;
-INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 't', i, 'lane', 'test', '1', '{}' FROM generate_series(1, %d) i;
-INSERT INTO weir.deliveries (id, exporter, state, accepted_at, quarantine_reason)
-SELECT id, exporter, CASE mod(id, 100) WHEN 0 THEN 'quarantined' ELSE 'accepted' END, now(), CASE mod(id, 100) WHEN 0 THEN 'held' END FROM weir.outbox;
-INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-SELECT 'ada', 'hold', id, 'pending', 'quarantined', 'disputed' FROM weir.deliveries WHERE attention;
-ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER stage, ENABLE TRIGGER vet;
+SELECT 't', i, 'archive', 'test', '1', '{}' FROM generate_series(1, %d) i;
+INSERT INTO weir.deliveries (id, exporter, state, accepted_at)
+SELECT id, exporter, 'accepted', now() FROM weir.outbox;
 ANALYZE`
 
-// The steps of docs/upgrading.md.
-func TestRollout(t *testing.T) {
-	pgtest.Long(t)
-	s := newSite(t, recording())
-	settled, err := strconv.Atoi(cmp.Or(os.Getenv("WEIR_TEST_ITEMS"), "20000"))
-	s.must(err)
-	s.exec(fmt.Sprintf(fillSQL, settled))
-	s.exec(s.read("guard.sql"))
-	for _, bad := range []string{`CREATE INDEX ON weir.deliveries (state)`, `ALTER TABLE weir.outbox ADD CHECK (id <> 0)`} {
-		if s.try(bad) == nil {
-			t.Fatalf("the guard allows %s", bad)
-		}
+// install has a program set up a database that has old rows in the application's table, and old items.
+func install(t *testing.T, program string) *deployment {
+	d := &deployment{site: newSite(t, map[string]string{"autovacuum": "on"})}
+	d.stripe = sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "calls"}}})
+	t.Cleanup(d.stripe.Close)
+	server := httptest.NewServer(d.stripe.Handler())
+	t.Cleanup(server.Close)
+	d.stripeURL = server.URL
+
+	d.exec(fmt.Sprintf(applicationSQL, d.oldItems()/10))
+	d.weir(program, "owner", "migrate", "up")
+	d.weir(program, "owner", "migrate", "roles", "--producer", "app")
+	d.exec(fmt.Sprintf(archiveSQL, d.oldItems()))
+	d.guard(`CREATE INDEX ON public.requests (tokens)`)
+	return d
+}
+
+// The settings are the defaults, but for a window that doesn't wait two minutes for more usage.
+const settings = `
+database: {url: %q, replication_url: %q}
+http: {listen: %q}
+lanes:
+  archive: {type: "null"}
+  stripe:
+    stripe: {key: sk_test_weir, url: %q}
+usage:
+  tables:
+    requests:
+      tenant: customer
+      at: created_at
+      meters:
+        tokens: {value: tokens}
+  meters:
+    tokens: {grace: 1s}
+`
+
+func (d *deployment) writeSettings(role, listen string) (file string) {
+	file = filepath.Join(d.TempDir(), "weir.yaml")
+	text := fmt.Appendf(nil, settings, d.as(role), d.as("weir_stream"), listen, d.stripeURL)
+	d.must(os.WriteFile(file, text, 0o600))
+	return file
+}
+
+func (d *deployment) command(program, role string, args ...string) *exec.Cmd {
+	command := exec.CommandContext(d.Context(), program, args...)
+	command.Env = []string{"WEIR_CONFIG=" + d.writeSettings(role, "off")}
+	return command
+}
+
+// weir runs a command that must succeed.
+func (d *deployment) weir(program, role string, args ...string) {
+	d.Helper()
+	if output, err := d.command(program, role, args...).CombinedOutput(); err != nil {
+		d.Fatalf("weir %s: %v\n%s", strings.Join(args, " "), err, output)
 	}
-	var (
-		produced = fmt.Sprintf(`SELECT count(*) FROM weir.deliveries WHERE id > %d`, settled)
-		accepted = produced + ` AND state = 'accepted'`
-		byNew    = accepted + ` AND id IN (SELECT item_id FROM weir.attempts)`
-		byOld    = accepted + ` AND NOT EXISTS (SELECT FROM weir.attempts WHERE item_id = id)`
-	)
-	app, slowest := s.open(s.as("app"), nil), time.Duration(0)
-	stopProducer := s.repeat("producer", 20*time.Millisecond, func(ctx context.Context) error {
+}
+
+func (d *deployment) deadline() context.Context {
+	ctx, cancel := context.WithTimeout(d.Context(), patience)
+	d.Cleanup(cancel)
+	return ctx
+}
+
+// startRelay returns once the relay answers. The test fails if Postgres refuses one of the relay's statements, as for a
+// missing column, function or privilege.
+func (d *deployment) startRelay(name, program string) *process.Relay {
+	listen, err := process.FreeAddress()
+	d.must(err)
+	var log bytes.Buffer
+	relay, err := process.Start(process.Options{
+		Program: program, Config: d.writeSettings("weir_relay", listen), Home: d.TempDir(), Listen: listen, Log: &log,
+	})
+	d.must(err)
+	d.Cleanup(func() {
+		if err := relay.Stop(); err != nil {
+			d.Errorf("stop the %s: %v", name, err)
+			return
+		}
+		if strings.Contains(log.String(), "SQLSTATE 42") {
+			d.Errorf("Postgres has refused a statement of the %s", name)
+		}
+		if d.Failed() {
+			d.Logf("the log of the %s:\n%s", name, &log)
+		}
+	})
+	ctx := d.deadline()
+	d.must(relay.Await(ctx, func() (bool, error) {
+		_, err := relay.Status(ctx)
+		return err == nil, nil
+	}))
+	return relay
+}
+
+// application writes without a break, and adds up what it has committed.
+type application struct {
+	pool    *connect.Pool
+	stop    func()
+	items   atomic.Int64  // each is one call
+	tokens  atomic.Int64  // in public.requests
+	slowest time.Duration // valid after stop
+}
+
+const (
+	enqueueSQL = `
+SELECT weir.enqueue('t', gen_random_uuid()::text, 'test', '1',
+                    jsonb_build_object('customer', 'cus_1', 'meter', 'calls', 'value', 1, 'timestamp', now()))`
+
+	// The rows' hour is over, so relays bill them at once.
+	insertSQL = `INSERT INTO public.requests (customer, tokens, created_at) VALUES ('cus_1', 3, now() - interval '3 hours')`
+	updateSQL = `UPDATE public.requests SET tokens = tokens + 2 WHERE id = (SELECT max(id) FROM public.requests)`
+
+	insertedTokens = 3
+	updatedTokens  = 2
+)
+
+// startApplication runs transactions that lock the followed table and the outbox, in either order by turns. So one of them
+// deadlocks with a migration that locks both, and the migration has to give way.
+func (d *deployment) startApplication() *application {
+	app := &application{pool: d.open(d.as("app"), nil)}
+	statements := []string{enqueueSQL, insertSQL, updateSQL}
+	app.stop = d.repeat("the application", 50*time.Millisecond, func(ctx context.Context) error {
 		began := time.Now()
-		_, err := app.Exec(ctx, produceSQL)
-		slowest = max(slowest, time.Since(began))
-		return err
-	})
-	stopOld := s.oldRelay()
-	s.grows(accepted)
-
-	// A transaction is in the migration's way, until items have been enqueued and delivered past both.
-	tx, err := app.Begin(t.Context())
-	s.must(err)
-	defer tx.Rollback(t.Context())
-	_, err = tx.Exec(t.Context(), produceSQL)
-	s.must(err)
-	began, retries := time.Now(), 0
-	bounded, cancel := context.WithTimeout(t.Context(), 3*patience)
-	defer cancel()
-	s.must(migrations.UpWith(bounded, s.url, migrations.Options{Blocked: func(string) {
-		if retries++; retries == 1 {
-			s.grows(produced)
-			s.grows(accepted)
-			s.must(tx.Commit(t.Context()))
+		tx, err := app.pool.Begin(ctx)
+		if err != nil {
+			return err
 		}
-	}}))
-	took := time.Since(began)
-	if retries == 0 {
-		t.Fatal("no migration has met the open transaction")
-	}
-	s.grows(byOld) // with its old privileges
-	s.planReleased()
-	s.attend()
-
-	_, err = migrations.Grant(t.Context(), s.owner, migrations.Roles{Producer: "app"})
-	s.must(err)
-	var sent atomic.Int64
-	r, err := relay.New(relay.Config{
-		Pool:        s.open(s.as("weir_relay"), machine.SessionParameters()),
-		Replication: &replication.Config{URL: s.as("weir_stream"), Slot: "weir"},
-		Lanes:       []relay.LaneConfig{{Name: "lane", Type: "null", Exporter: slow{sent: &sent}, History: machine.AllAttempts}},
-		Logger:      slog.New(slog.DiscardHandler), PollInterval: 5 * time.Millisecond, Grace: patience,
+		defer tx.Rollback(ctx)
+		for _, sql := range statements {
+			if _, err := tx.Exec(ctx, sql); err != nil {
+				return err
+			}
+		}
+		if err := tx.Commit(ctx); err != nil {
+			return err
+		}
+		app.slowest = max(app.slowest, time.Since(began))
+		app.tokens.Add(insertedTokens + updatedTokens)
+		app.items.Add(1)
+		slices.Reverse(statements)
+		return nil
 	})
-	s.must(err)
-	s.beside("new relay", r.Run)
-	s.grows(byNew)
-	s.grows(byOld)
-	stopProducer()
-	stopOld()
-	pgtest.Eventually(t, patience, func() bool { return r.Status().Stream.Mode == replication.Streaming })
-	s.exec(produceSQL)
-	pgtest.Eventually(t, patience, func() bool { return s.count(accepted) == s.count(produced) })
+	return app
+}
 
-	if n := s.count(produced + ` AND attempts <> 1`); n > 0 || int(sent.Load()) != s.count(byNew) {
-		t.Errorf("%d items were not sent exactly once; the new relay sent %d and settled %d", n, sent.Load(), s.count(byNew))
+// billed returns Stripe's total of a meter.
+func (d *deployment) billed(meter string) (total int64) {
+	for _, usage := range d.stripe.Usage() {
+		if usage.Meter == meter {
+			total += usage.Value.IntPart()
+		}
 	}
-	if n := s.count(`SELECT count(*) FROM weir.outbox`) - settled - s.count(accepted); n != 0 {
-		t.Errorf("%d items are lost", n)
+	return total
+}
+
+// awaitProgress waits until the application has committed again, and that is billed.
+func (d *deployment) awaitProgress(app *application) {
+	d.Helper()
+	before := app.items.Load()
+	pgtest.Eventually(d.T, patience, func() bool { return app.items.Load() > before+1 || d.Failed() })
+	d.awaitBilling(app)
+}
+
+// awaitBilling waits until Stripe has as much as the application has committed by now.
+func (d *deployment) awaitBilling(app *application) {
+	d.Helper()
+	calls := app.items.Load()
+	tokens := app.tokens.Load()
+	pgtest.Eventually(d.T, patience, func() error {
+		if d.Failed() {
+			d.FailNow()
+		}
+		if d.billed("calls") < calls || d.billed("tokens") < tokens {
+			return fmt.Errorf("billed %d of %d calls, and %d of %d tokens", d.billed("calls"), calls, d.billed("tokens"), tokens)
+		}
+		return nil
+	})
+}
+
+func (d *deployment) checkBill(app *application) {
+	d.awaitBilling(app)
+	pgtest.Eventually(d.T, patience, func() bool { return d.count(`SELECT count(*) FROM weir.deliveries WHERE open`) == 0 })
+	if got, want := d.billed("calls"), app.items.Load(); got != want {
+		d.Errorf("billed %d calls, want %d", got, want)
 	}
-	t.Logf("%d settled items: migrated in %v with %d retries; the slowest insert took %v; the old relay sent %d items, the new one %d",
-		settled, took.Round(time.Millisecond), retries, slowest.Round(time.Millisecond), s.count(byOld), s.count(byNew))
+	if got, want := d.billed("tokens"), app.tokens.Load(); got != want {
+		d.Errorf("billed %d tokens, want %d", got, want)
+	}
 }
 
-// slow takes one item at a time, so its relay leaves some to the other one.
-type slow struct {
-	null.Exporter
-	sent *atomic.Int64
-}
+// lockOfFollowedTable is in the way of nothing but a lock of the application's table.
+const lockOfFollowedTable = `LOCK public.requests IN ROW EXCLUSIVE MODE`
 
-func (slow) Limits() exporter.Limits {
-	return exporter.Limits{Concurrency: 1, Batch: 1, Timeout: time.Second}
-}
+// blocksMigrationSQL reports whether the owner waits for the session with a process id.
+const blocksMigrationSQL = `SELECT count(*) FROM pg_stat_activity WHERE usename = 'owner' AND %d = ANY (pg_blocking_pids(pid))`
 
-func (e slow) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
-	e.sent.Add(int64(len(items)))
-	return e.Exporter.Deliver(ctx, items)
-}
+// migrate runs weir migrate up while some transactions of the application stay open. One that is in the migration's way
+// commits only after the application's later writes were billed. migrate returns the statements of such transactions.
+func (d *deployment) migrate(program string, app *application) (waitedFor []string) {
+	open := []*openTransaction{
+		d.begin(app, enqueueSQL, func() { app.items.Add(1) }),
+		d.begin(app, insertSQL, func() { app.tokens.Add(insertedTokens) }),
+		d.begin(app, lockOfFollowedTable, func() {}),
+	}
+	const versionSQL = `SELECT max(version_id) FROM weir.migrations`
+	from := d.count(versionSQL)
+	began := time.Now()
+	command := d.command(program, "owner", "migrate", "up")
+	command.Stdout = d.Output()
+	command.Stderr = command.Stdout
+	d.must(command.Start())
+	ended := make(chan error, 1)
+	go func() { ended <- command.Wait() }()
 
-// An index that is built concurrently outwaits an old snapshot, instead of beginning again.
-func TestIndexOutwaitsTheLockTimeout(t *testing.T) {
-	pgtest.Long(t)
-	s := newSite(t, nil)
-	tx, err := s.owner.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
-	s.must(err)
-	defer tx.Rollback(t.Context())
-	_, err = tx.Exec(t.Context(), `SELECT 1`)
-	s.must(err)
-	done := make(chan error, 1)
-	go func() {
-		done <- migrations.UpWith(t.Context(), s.url, migrations.Options{LockTimeout: 50 * time.Millisecond})
-	}()
-	pgtest.Eventually(t, patience, func() bool {
-		return s.count(`SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND waitstart < now() - interval '500 ms'`) > 0
+	pgtest.Eventually(d.T, 3*patience, func() bool {
+		open = slices.DeleteFunc(open, func(tx *openTransaction) bool {
+			if d.count(fmt.Sprintf(blocksMigrationSQL, tx.pid)) == 0 {
+				return false
+			}
+			d.awaitProgress(app)
+			tx.commit()
+			waitedFor = append(waitedFor, tx.sql)
+			return true
+		})
+		return len(ended) > 0
 	})
-	s.must(tx.Rollback(t.Context()))
-	s.must(<-done)
+	d.must(<-ended)
+	for _, tx := range open {
+		tx.commit()
+	}
+	to := d.count(versionSQL)
+	if want := migrations.Latest(); int64(to) != want {
+		d.Fatalf("the schema has version %d, want %d", to, want)
+	}
+	d.Logf("%d old items: migrated from schema %d to %d in %v, past %d open transactions",
+		d.oldItems(), from, to, time.Since(began).Round(time.Millisecond), len(waitedFor))
+	return waitedFor
 }
 
-// Autovacuum gives way only to those who wait longer than a migration does. This one crawls.
-func TestAutovacuumGivesWay(t *testing.T) {
-	pgtest.Long(t)
-	s := newSite(t, map[string]string{"autovacuum": "on", "autovacuum_naptime": "1s"})
-	s.exec(`ALTER TABLE weir.outbox SET (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1, fillfactor = 10)`)
-	s.exec(fmt.Sprintf(fillSQL, 20000) + `; SELECT pg_stat_force_next_flush()`)
-	pgtest.Eventually(t, patience, func() bool {
-		return s.count(`SELECT count(*) FROM pg_locks WHERE relation = 'weir.outbox'::regclass AND mode = 'ShareUpdateExclusiveLock'`) > 0
-	})
-	s.exec(`ALTER SYSTEM SET autovacuum_naptime = '1h'`)
-	s.exec(`SELECT pg_reload_conf()`)
-	bounded, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	s.must(migrations.UpWith(bounded, s.url, migrations.Options{LockTimeout: 50 * time.Millisecond}))
+// openTransaction is a transaction of the application that has run one statement.
+type openTransaction struct {
+	sql    string
+	pid    int
+	commit func()
+}
+
+func (d *deployment) begin(app *application, sql string, committed func()) *openTransaction {
+	tx, err := app.pool.Begin(d.Context())
+	d.must(err)
+	d.Cleanup(func() { _ = tx.Rollback(context.Background()) }) // it has usually committed
+	open := &openTransaction{sql: sql}
+	open.commit = func() {
+		d.must(tx.Commit(d.Context()))
+		committed()
+	}
+	d.must(tx.QueryRow(d.Context(), `SELECT pg_backend_pid()`).Scan(&open.pid))
+	_, err = tx.Exec(d.Context(), sql)
+	d.must(err)
+	return open
 }

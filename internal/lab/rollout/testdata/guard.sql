@@ -1,8 +1,9 @@
--- Fails a transaction that has read more than 100 rows of weir's large tables and keeps writers out of one of them. Such
--- a lock lasts the longer the more items there are, however short it is in a test.
+-- Fails a transaction that has read more than 100 rows of the large tables and keeps writers out of one of them. Such a
+-- lock lasts the longer the more rows there are, however short it is in a test.
 CREATE VIEW public.large AS
 SELECT relid, seq_tup_read + idx_tup_fetch AS rows FROM pg_stat_xact_user_tables
- WHERE schemaname = 'weir' AND relname IN ('outbox', 'deliveries', 'operations');
+ WHERE schemaname = 'weir' AND relname IN ('outbox', 'deliveries', 'operations')
+    OR schemaname = 'public' AND relname = 'requests';
 
 CREATE FUNCTION public.guard() RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE
@@ -20,6 +21,6 @@ $$;
 CREATE FUNCTION public.guard_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM public.guard(); END';
 
 -- A migration's transaction ends with its row in this table.
-ALTER TABLE weir.migrations ADD CHECK (public.guard()) NOT VALID;
+ALTER TABLE weir.migrations ADD CONSTRAINT guard CHECK (public.guard()) NOT VALID;
 CREATE EVENT TRIGGER guard_start ON ddl_command_start EXECUTE FUNCTION public.guard_ddl();
 CREATE EVENT TRIGGER guard_end ON ddl_command_end EXECUTE FUNCTION public.guard_ddl();

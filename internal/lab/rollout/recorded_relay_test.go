@@ -2,10 +2,6 @@ package rollout
 
 import (
 	"context"
-	"flag"
-	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -13,27 +9,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/machine"
 )
 
-var update = flag.Bool("update", false, "record the statements of WEIR_TEST_RELEASED in testdata")
-
-// recording returns the settings with which the server logs all statements, if they are to be recorded.
-func recording() map[string]string {
-	if !*update {
-		return nil
-	}
-	return map[string]string{"logging_collector": "on", "log_destination": "jsonlog", "log_statement": "all", "log_rotation_size": "0"}
-}
-
-const recordedSQL = `
-SELECT string_agg(DISTINCT trim(sql, E' \n'), E';\n\n')
-  FROM (SELECT substring(line::jsonb ->> 'message' FROM '^execute \S+: (.*)') AS sql
-          FROM string_to_table(pg_read_file(pg_current_logfile('jsonlog')), E'\n') line
-         WHERE line LIKE '{%"user":"weir_relay"%}') log
- WHERE sql ~ '^\s*(SELECT|INSERT|UPDATE|DELETE|WITH)' AND sql ~ '(FROM|INTO|UPDATE) weir\.'`
-
+// statements returns what a relay of lastOffline was recorded to run.
 func (s *site) statements() []string { return strings.Split(s.read("relay.sql"), ";\n\n") }
 
 // statement returns the first recorded statement that contains text.
@@ -50,13 +29,8 @@ func (s *site) attend() {
 	s.must(pool.QueryRow(s.Context(), s.statement("UPDATE weir.home"), history, "").Scan(new(time.Time)))
 }
 
-// planReleased has the server check each recorded statement against the schema and the relay's privileges.
-func (s *site) planReleased() {
-	if *update {
-		var all string
-		s.must(s.owner.QueryRow(s.Context(), recordedSQL).Scan(&all))
-		s.must(os.WriteFile("testdata/relay.sql", []byte(all+"\n"), 0o644))
-	}
+// planRecorded has the server check each recorded statement against the schema and the relay's privileges.
+func (s *site) planRecorded() {
 	conn, err := connect.Direct(s.Context(), s.as("weir_relay"), nil, func(*pgx.ConnConfig) {})
 	s.must(err)
 	defer conn.Close(s.Context())
@@ -66,16 +40,13 @@ func (s *site) planReleased() {
 			err = conn.PgConn().ExecPrepared(s.Context(), "", make([][]byte, len(described.ParamOIDs)), nil, nil).Read().Err
 		}
 		if err != nil {
-			s.Errorf("a relay of the last release fails with %v:\n%s", err, sql)
+			s.Errorf("an old relay fails with %v:\n%s", err, sql)
 		}
 	}
 }
 
-// oldRelay starts the last release's relay, or else a loop of its recorded sweep and accept.
+// oldRelay starts a loop of the recorded sweep and accept.
 func (s *site) oldRelay() (stop func()) {
-	if program := os.Getenv("WEIR_TEST_RELEASED"); program != "" {
-		return s.oldProgram(program)
-	}
 	settings := machine.SessionParameters()
 	delete(settings, "lock_timeout") // a relay would try again
 	pool, sweep, accept := s.open(s.as("weir_relay"), settings), s.statement("LIMIT $10"), s.statement("SET state = 'accepted'")
@@ -94,17 +65,4 @@ func (s *site) oldRelay() (stop func()) {
 		}
 		return err
 	})
-}
-
-func (s *site) oldProgram(program string) (stop func()) {
-	listen, err := process.FreeAddress()
-	s.must(err)
-	config := filepath.Join(s.TempDir(), "weir.yaml")
-	s.must(os.WriteFile(config, fmt.Appendf(nil, "database: {url: %q, replication_url: %q}\nhttp: {listen: %q}\nlanes: {lane: {type: \"null\"}}\n",
-		s.as("weir_relay"), s.as("weir_stream"), listen), 0o600))
-	r, err := process.Start(process.Options{Program: program, Config: config, Home: s.TempDir(), Listen: listen, Log: s.Output()})
-	s.must(err)
-	stop = s.beside("old relay", func(ctx context.Context) error { <-ctx.Done(); return r.Stop() })
-	s.must(r.AwaitStreaming(s.Context()))
-	return stop
 }
