@@ -10,9 +10,23 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// A few seeds of the invoice simulation, among them each that has ever failed; make invoices runs more. Each arena has a clock
-// of its own, so they run beside each other.
+// A few seeds of the invoice simulation, which together have all that playSeeds asks for; make invoices runs more. CI runs
+// these for each change, so the lists don't grow. Each arena has a clock of its own, so they run beside each other.
 func TestInvoiceSeeds(t *testing.T) {
+	pgtest.Long(t)
+	program := build(t)
+	t.Run("stripe", func(t *testing.T) {
+		t.Parallel()
+		playSeeds(t, invoices.Options{Program: program, Provider: invoices.Stripe}, 7006, 7007, 7008)
+	})
+	t.Run("metronome", func(t *testing.T) {
+		t.Parallel()
+		playSeeds(t, invoices.Options{Program: program, Provider: invoices.Metronome}, 58205, 58206)
+	})
+}
+
+// Each of these seeds has found a fault.
+func TestInvoiceSeedsThatHaveFailed(t *testing.T) {
 	pgtest.Long(t)
 	program := build(t)
 	for name, tt := range map[string]struct {

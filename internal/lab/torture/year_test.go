@@ -9,8 +9,26 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/year"
 )
 
-// Ordinary weeks bill themselves, and weir doctor names each mistake in time; make year runs more.
+// Ordinary weeks bill themselves; make year runs more.
 func TestOrdinaryWeeks(t *testing.T) {
+	pgtest.Long(t)
+	program := build(t)
+	for _, provider := range []string{"stripe", "metronome"} {
+		t.Run(provider, func(t *testing.T) {
+			t.Parallel()
+			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7}
+			result, err := openYear(t, program).Run(t.Context(), 1, story)
+			if err != nil {
+				t.Error(err)
+			} else if result.Lines < 50 || result.Confirmed == 0 {
+				t.Errorf("the seed proves little: %v", result)
+			}
+		})
+	}
+}
+
+// weir doctor names each mistake in time.
+func TestWeeksWithAMistake(t *testing.T) {
 	pgtest.Long(t)
 	program := build(t)
 	for provider, mistakes := range map[string][]year.Mistake{
@@ -20,16 +38,10 @@ func TestOrdinaryWeeks(t *testing.T) {
 		t.Run(provider, func(t *testing.T) {
 			t.Parallel()
 			arena := openYear(t, program)
-			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7}
-			result, err := arena.Run(t.Context(), 1, story)
-			if err != nil {
-				t.Error(err)
-			} else if result.Lines < 50 || result.Confirmed == 0 {
-				t.Errorf("the seed proves little: %v", result)
-			}
-			for _, story.Mistake = range mistakes {
+			for _, mistake := range mistakes {
+				story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7, Mistake: mistake}
 				if _, err := arena.Run(t.Context(), 1, story); err != nil {
-					t.Errorf("%s: %v", story.Mistake, err)
+					t.Errorf("%s: %v", mistake, err)
 				}
 			}
 		})
