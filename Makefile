@@ -44,6 +44,9 @@ RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine 
              $(addprefix ./internal/app/,bulk config console daemon doctor explain monitor otlp payers web) \
              $(addprefix ./internal/base/,connect redact transmit walend) \
              $(addprefix ./internal/core/,fanout job ledger turn))
+# Those of them on an item's way through a relay. make test-concurrent gives their short tests the race detector.
+CONCURRENT ?= ./relay/... ./replication ./checkpoint ./subscription ./exporter/kafka ./exporter/webhook \
+             $(addprefix ./internal/base/,connect transmit walend) $(addprefix ./internal/core/,fanout job)
 # The packages whose tests take longest. They start first, so that none of them runs alone at the end.
 LONGEST   := ./internal/app/cli ./internal/lab/torture ./usage/count ./relay ./internal/app/console ./usage/attach \
              ./invoice ./migrations ./replication ./reconcile ./machine ./subscription
@@ -74,7 +77,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-plain test-race test-thirdparty test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-tools need-staticcheck
+.PHONY: help build demo test test-all test-plain test-race test-thirdparty test-listed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -117,6 +120,12 @@ test-race: need-tools ## Run a part of test-all: the packages in RACE, with the 
 
 test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/thirdparty
 	@$(LONG_SUITE) -module internal/lab/thirdparty -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS) ./...
+
+test-listed: need-listed ## Run the long tests that CI runs for each change, which .ci/long-tests lists
+	@$(LONG_SUITE) -only .ci/long-tests -- -timeout 30m $(TESTFLAGS)
+
+test-concurrent: need-compiler ## Run the short tests of CONCURRENT with the race detector
+	@$(SUITE) -skips count -- -race -short -timeout 20m $(TESTFLAGS) $(CONCURRENT)
 
 test-newest: need-go ## Run the short tests of CORE, and those with pgtest.LongCore, on Postgres NEWEST, from the system or from conda-forge
 	@WEIR_POSTGRES_BIN=$$(.ci/newest $(TOOLS) $(NEWEST)) || exit; test -n "$$WEIR_POSTGRES_BIN" || exit 0; export WEIR_POSTGRES_BIN WEIR_TEST_CORE=1; \
@@ -258,6 +267,9 @@ need-tests: need-go
 
 need-compiler: need-tests # for the race detector, and for the simulations' clock
 	@.ci/c-compiler
+
+need-listed: need-compiler
+	@.ci/tools $(TOOLS) listed
 
 need-tools: need-compiler
 	@.ci/tools $(TOOLS)

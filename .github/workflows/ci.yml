@@ -9,24 +9,13 @@ permissions:
   contents: read
 
 jobs:
-  short: # what a newcomer runs, with nothing but Go and Postgres
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    container:
-      image: golang:1.26-bookworm
-      options: --init --shm-size 1g --cap-add SYS_PTRACE
-    steps:
-      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
-        with: {persist-credentials: false}
-      - run: chown -R root . && make test
-
   checks:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, plain, race, releases, others]
+        part: [lint, short, long, race, releases, others] # short installs nothing but Postgres, as for a newcomer
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 90 }}
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 45 }}
     container: # Debian, as root: the scripts install what they need
       image: golang:1.26-bookworm
       options: --init --shm-size 1g --cap-add SYS_PTRACE # a test reads the environment of its Postgres

@@ -1,8 +1,9 @@
 package main
 
 import (
-	"cmp"
+	"fmt"
 	"os"
+	"path"
 	"slices"
 	"strings"
 )
@@ -14,32 +15,52 @@ func (t test) String() string { return strings.TrimSpace(t.Package + " " + t.Tes
 
 func compare(a, b test) int { return strings.Compare(a.String(), b.String()) }
 
-func readList(file string) (tests []test, err error) {
-	text, err := os.ReadFile(file)
-	for line := range strings.Lines(string(text)) {
-		path, name, _ := strings.Cut(strings.TrimSpace(line), " ")
-		tests = append(tests, test{path, name})
-	}
-	return tests, err
-}
-
-// selection is some of the tests of one package.
+// selection is some tests of one package, which one go test runs.
 type selection struct {
-	path  string
-	names []string
+	folder string // such as ./relay
+	race   bool
+	names  []string
 }
 
-func (s selection) pattern() string { return "^(" + strings.Join(s.names, "|") + ")$" }
-
-// byPackage groups sorted tests. The packages with the most tests come first, so that none of them runs alone at the end.
-func byPackage(tests []test) (all []selection) {
-	for _, t := range tests {
-		if len(all) == 0 || all[len(all)-1].path != t.Package {
-			all = append(all, selection{path: t.Package})
-		}
-		last := &all[len(all)-1]
-		last.names = append(last.names, t.Test)
+// args returns the arguments of go test.
+func (s selection) args() []string {
+	args := []string{"-run", "^(" + strings.Join(s.names, "|") + ")$"}
+	if s.race {
+		args = append(args, "-race")
 	}
-	slices.SortStableFunc(all, func(a, b selection) int { return cmp.Compare(len(b.names), len(a.names)) })
-	return all
+	return append(args, s.folder)
+}
+
+// tests returns the tests as go test names them in a module.
+func (s selection) tests(module string) (tests []test) {
+	for _, name := range s.names {
+		tests = append(tests, test{Package: path.Join(module, s.folder), Test: name})
+	}
+	return tests
+}
+
+// readList reads a file with lines such as "./relay TestTwoRelays -race". Its packages keep the order in which they
+// first appear.
+func readList(file string) (all []selection, err error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+			continue
+		}
+		race := len(fields) == 3 && fields[2] == "-race"
+		if len(fields) != 2 && !race {
+			return nil, fmt.Errorf("%s: %q: write a package's folder, a test's name, and perhaps -race", file, strings.TrimSpace(line))
+		}
+		i := slices.IndexFunc(all, func(s selection) bool { return s.folder == fields[0] && s.race == race })
+		if i < 0 {
+			i = len(all)
+			all = append(all, selection{folder: fields[0], race: race})
+		}
+		all[i].names = append(all[i].names, fields[1])
+	}
+	return all, nil
 }

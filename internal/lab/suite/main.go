@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -69,14 +70,22 @@ func main() {
 
 // runListed runs the tests that the file lists. Each package gets its own go test, since names repeat among packages.
 func runListed(r *report, file string, parallel int, args []string) error {
-	tests, err := readList(file)
+	selections, err := readList(file)
 	if err != nil {
 		return err
 	}
+	list := exec.Command("go", "list", "-m")
+	list.Dir = r.module
+	module, err := list.Output()
+	if err != nil {
+		return fmt.Errorf("go list -m: %w", err)
+	}
+	var tests []test
 	var group errgroup.Group
 	group.SetLimit(max(parallel, 1))
-	for _, p := range byPackage(tests) {
-		group.Go(func() error { return goTest(r, slices.Concat(args, []string{"-run", p.pattern(), p.path})) })
+	for _, s := range selections {
+		tests = append(tests, s.tests(strings.TrimSpace(string(module)))...)
+		group.Go(func() error { return goTest(r, slices.Concat(args, s.args())) })
 	}
 	if err := group.Wait(); err != nil {
 		return err

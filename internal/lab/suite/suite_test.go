@@ -43,7 +43,7 @@ func TestNothingGoesUnseen(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	list := filepath.Join(t.TempDir(), "list")
-	if err := os.WriteFile(list, []byte("sample TestLacks\nsample TestLong\n"), 0o600); err != nil {
+	if err := os.WriteFile(list, []byte(". TestLacks\n. TestLong\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := runListed(second, list, 2, []string{"-vet=off"}); err != nil {
