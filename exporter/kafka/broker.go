@@ -94,7 +94,7 @@ func (b *broker) unreachable(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return fmt.Errorf("%w: %s: %v", errAway, b.address, err)
+	return fmt.Errorf("%w %s: %v", errAway, b.address, err)
 }
 
 // ping returns nil if the broker answers within a limit.
@@ -108,7 +108,7 @@ func (b *broker) ping(ctx context.Context, limit time.Duration) error {
 }
 
 func (b *broker) silence(d time.Duration) error {
-	return fmt.Errorf("%w: %s has been silent for %v", errAway, b.address, d)
+	return fmt.Errorf("%w %s: no answer for %v", errAway, b.address, d)
 }
 
 // probe finds out in the background whether the broker is away.

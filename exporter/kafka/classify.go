@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	// errAway says that weir can't reach a broker, or has given up waiting for it.
-	errAway = errors.New("a broker doesn't answer")
+	// errAway says that weir can't reach a broker, or has given up waiting for it. Its address and the cause follow.
+	errAway = errors.New("unavailable broker")
 	// errUnanswered says that a response has left a partition out.
 	errUnanswered = errors.New("the broker's response doesn't name the partition")
 )
@@ -91,9 +91,12 @@ var rules = []rule{
 	},
 	{
 		name: "the partition takes no records", // even a broker that is no longer the leader may have stored them before
-		errs: []error{
-			kerr.NotLeaderForPartition, kerr.NotEnoughReplicasAfterAppend, kerr.RequestTimedOut, kerr.KafkaStorageError, errAway,
-		},
+		errs: []error{kerr.NotLeaderForPartition, kerr.NotEnoughReplicasAfterAppend, kerr.RequestTimedOut, kerr.KafkaStorageError},
+		kind: exporter.Retry, health: exporter.Unreachable, ofPartition: true,
+	},
+	{
+		name: "check the broker, and the way to it",
+		errs: []error{errAway},
 		kind: exporter.Retry, health: exporter.Unreachable, ofPartition: true,
 	},
 	{

@@ -131,7 +131,7 @@ func (d *delivery) hopeless(leader *broker, batches []*batch, left bool) error {
 	l := d.cluster.known()
 	for _, b := range batches {
 		if l.leader(b.partition) != leader {
-			return fmt.Errorf("%w: %s was replaced as the leader", errAway, leader.address)
+			return fmt.Errorf("%w %s: no answer, and it is no longer the leader", errAway, leader.address)
 		}
 	}
 	if !left || d.settings.Repeat && d.cluster.works(leader) {
