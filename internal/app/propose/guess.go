@@ -50,6 +50,7 @@ func New(ctx context.Context, db *connect.Pool, given Answers, site Site) (*Prop
 	if noTenant != nil {
 		p.site.Ask = nil // the answers would be lost
 	}
+	p.findReadings(ctx)
 	p.findShape(ctx, c)
 	err = errors.Join(noTenant, p.findMeters(ctx, c), p.findTime(c))
 	if ctx.Err() != nil {
@@ -72,12 +73,11 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 		from = []*column{named}
 	}
 	r := c.route(ctx, from, customers)
-	// A tenant that no foreign key explains is taken to be the key of the customers' table.
 	explained := r.customer != nil && (p.Tenant == "" || named != nil)
 	if !explained && p.Tenant != "" && p.Customer != "" {
 		for customer := range customers {
-			if key := customer.table.key(); key != nil {
-				p.viewSQL = route{path: []*column{{refers: key}}, customer: customer}.viewSQL()
+			if byKey, found := p.findKey(ctx, p.sampleTenants(ctx, p.Tenant), customer); found {
+				p.joinBy(byKey)
 			}
 		}
 	}
@@ -101,9 +101,8 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 		p.Customer = r.flag()
 		p.TenantSQL = r.tenantSQL()
 		if len(r.path) > 0 {
-			p.viewSQL = r.viewSQL()
+			p.joinBy(p.tryLink(ctx, r))
 		}
-		p.noteUnknownTenants(ctx, r)
 		if p.table.sampled > 0 && len(c.sample(ctx, r.customer.table, r.customer.SQL)) == 0 {
 			p.Note("weir saw no customer in %s, and tenants without one are free. Check --customer.", p.Customer)
 		}
@@ -141,25 +140,6 @@ func (p *Proposal) chooseRoute(ctx context.Context, best route, from []*column, 
 		q.Options = append(q.Options, option(Answers{Tenant: r.start().Name, Customer: r.flag()}, text))
 	}
 	return routes[p.decide(q)]
-}
-
-// noteUnknownTenants tries a link that rests only on a column's name.
-func (p *Proposal) noteUnknownTenants(ctx context.Context, r route) {
-	start := r.start()
-	if len(r.path) == 0 || start.Foreign[0] != "" {
-		return
-	}
-	const query = `
-SELECT count(*) > 0 AND NOT EXISTS (SELECT FROM %s k WHERE k.%s IN (SELECT DISTINCT v FROM sampled LIMIT 1000))
-  FROM sampled
- WHERE v IS NOT NULL`
-	key := start.refers
-	var unknown bool
-	err := p.catalog.readSample(ctx, p.table, start.SQL+" AS v", fmt.Sprintf(query, key.table.SQL, key.SQL), &unknown)
-	if err == nil && unknown {
-		p.Note("No sampled %s is in %s.%s, so nobody would be billed. Check --tenant and --customer.",
-			start.Name, unquoted(key.table.SQL), key.Name)
-	}
 }
 
 func (p *Proposal) findTime(c catalog) error {

@@ -25,9 +25,6 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog) error {
 	if billable := p.table.find("boolean", billableName); billable != nil {
 		p.Where = cmp.Or(p.Where, billable.SQL)
 	}
-	if outcome := p.table.find("", outcomeName); outcome != nil && p.Where == "" {
-		p.Note("Rows count whatever their %s is. To leave some out, use --where.", outcome.Name)
-	}
 	for i, m := range p.Meters {
 		if col := p.table.column(m.Value); col != nil {
 			p.Meters[i].Value = col.SQL
@@ -45,6 +42,11 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog) error {
 		return err
 	}
 	slices.SortFunc(p.Meters, func(a, b Meter) int { return cmp.Compare(a.Name, b.Name) })
+	p.noteUnbilledNumbers()
+	return nil
+}
+
+func (p *Proposal) noteUnbilledNumbers() {
 	var unused []string
 	for _, col := range p.table.numbers(anyName) {
 		used := slices.ContainsFunc(p.Meters, func(m Meter) bool { return strings.Contains(m.Value, col.SQL) })
@@ -55,7 +57,6 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog) error {
 	if len(unused) > 0 {
 		p.Note("No meter bills %s. To choose the meters, give --meter for each.", strings.Join(unused, ", "))
 	}
-	return nil
 }
 
 // meterChoice is a set of meters that a table may bill.
@@ -75,7 +76,12 @@ func (p *Proposal) chooseMeters(choices []meterChoice) {
 		})
 		if !repeated && len(offered) < maxMeterOptions {
 			offered = append(offered, choice.meters)
-			q.Options = append(q.Options, option(Answers{Meters: choice.meters}, choice.text))
+			answers := Answers{Meters: choice.meters}
+			if p.Until != "" { // so that the flags mean the same without the others
+				answers.At = p.At
+				answers.Until = p.Until
+			}
+			q.Options = append(q.Options, option(answers, choice.text))
 		}
 	}
 	p.Meters = offered[0]

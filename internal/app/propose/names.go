@@ -79,6 +79,8 @@ var (
 	startName = regexp.MustCompile(`^(start(ed|s)?|launched|provisioned|allocated|activated|assigned)(_at|_on|_time)?$`)
 	stopName  = regexp.MustCompile(
 		`^(terminated|destroyed|released|deprovisioned|deactivated|unassigned|end|stop)_(at|on|time)$`)
+	durationName = regexp.MustCompile(
+		`(^|_)(ms|millis|milliseconds|s|secs?|seconds?|mins?|minutes?|hours?|days?|duration|elapsed|(up|run)?time)(_|$)`)
 	sizeName = regexp.MustCompile(`(^|_)(v?cpus?|gpus?|cores|memory|ram|disk|storage|size|replicas|nodes|seats)` +
 		`(_count|_cores|(_size)?_([kmgt]i?b|bytes))?$`)
 )

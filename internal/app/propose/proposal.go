@@ -1,7 +1,7 @@
 // Package propose guesses from an application's tables what is to be billed to whom, and writes the settings for that.
 // weir init shows its proposal.
 //
-//	catalog, samples ─▶ table ─▶ tenant and customer ─▶ kind of rows ─▶ meters ─▶ time ─▶ settings
+//	catalog, samples ─▶ table ─▶ tenant and customer ─▶ kind of rows ─▶ meters ─▶ time ─▶ trial ─▶ settings
 //
 // The evidence is names, keys, Postgres's statistics if there are any, and a sample of a fixed size from each table. A
 // guess with weak evidence is a [Question]: either a person answers it, or the proposal lists it as unsure.
@@ -23,6 +23,8 @@ type Answers struct {
 	Source      string  `json:"name,omitempty"`
 	Meters      []Meter `json:"meters"`
 	Aggregate   string  `json:"aggregate,omitempty"`
+	Key         string  `json:"key,omitempty"`
+	ExpireAfter string  `json:"expire_after,omitempty"`
 	Tenant      string  `json:"tenant"`
 	Customer    string  `json:"customer,omitempty"`
 	View        string  `json:"customers_from,omitempty"`
@@ -41,8 +43,9 @@ type Answers struct {
 	Uninvoiced  string  `json:"uninvoiced,omitempty"`
 	OldJob      string  `json:"old_job"`
 
-	Convert bool `json:"-"`
-	ByMark  bool `json:"-"` // the installation attaches its tables, as release 0.4.0 did
+	AllowNoBills bool `json:"-"`
+	Convert      bool `json:"-"`
+	ByMark       bool `json:"-"` // the installation attaches its tables, as release 0.4.0 did
 }
 
 // Proposal is what weir init would do, or has done.
@@ -51,6 +54,8 @@ type Proposal struct {
 	Candidates []Candidate `json:"candidates,omitempty"` // the likeliest tables, unless --table names one
 	Unsure     []Question  `json:"unsure,omitempty"`     // the questions that nobody has answered
 	Notes      []string    `json:"notes"`                // what a person should check
+	TenantKey  string      `json:"tenant_key,omitempty"` // the column that a row's tenant is looked up in
+	Trial      *Trial      `json:"trial,omitempty"`      // nil if the table has no rows, or can't be read
 	Settings   string      `json:"settings"`
 	SQL        string      `json:"sql"`
 	Applied    bool        `json:"applied"`
@@ -121,7 +126,8 @@ func (a Answers) pairs() (pairs []string) {
 		Flags("--at", a.At, "--until", a.Until, "--rows", a.Rows),
 		Flags("--day", a.Day, "--period-start", a.PeriodStart, "--period-end", a.PeriodEnd), a.RowFlags(),
 		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced),
-		Flags("--aggregate", a.Aggregate, "--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
+		Flags("--aggregate", a.Aggregate, "--key", a.Key, "--expire-after", a.ExpireAfter),
+		Flags("--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
 	for pair := range slices.Chunk(args, 2) {
 		pairs = append(pairs, pair[0]+" "+sanitize.Argument(sanitize.Line(strings.ReplaceAll(pair[1], "\n", " "))))
 	}

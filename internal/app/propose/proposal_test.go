@@ -43,6 +43,10 @@ func (a *application) propose(t *testing.T, given Answers, site Site) *Proposal 
 	if err := p.Follow(t.Context(), a.pool); err != nil {
 		t.Fatal(err)
 	}
+	p.Try(t.Context())
+	if p.mentions("couldn't try") {
+		t.Fatal(p.Notes)
+	}
 	return p
 }
 
@@ -266,16 +270,16 @@ func TestMeters(t *testing.T) {
 func TestLinkThatNoRowConfirmsIsNoted(t *testing.T) {
 	app := newApplication(t)
 	app.create(t, renders)
-	if p := app.propose(t, Answers{}, Site{}); p.mentions("--tenant") {
-		t.Errorf("got %q", p.Notes)
+	if p := app.propose(t, Answers{}, Site{}); p.Trial.Refusal != "" {
+		t.Errorf("got %+v", p.Trial)
 	}
 	app.Exec(t, `UPDATE teams SET stripe_customer_id = NULL`)
 	if p := app.propose(t, Answers{}, Site{}); !p.mentions("--customer") {
 		t.Errorf("got %q", p.Notes)
 	}
 	app.Exec(t, `UPDATE renders SET team_id = 77`)
-	if p := app.propose(t, Answers{}, Site{}); !p.mentions("--tenant") {
-		t.Errorf("got %q", p.Notes)
+	if p := app.propose(t, Answers{}, Site{}); !strings.Contains(p.Trial.Refusal, "--tenant") {
+		t.Errorf("got %+v", p.Trial)
 	}
 }
 

@@ -16,18 +16,33 @@ const (
 	enoughRows  = 20      // fewer say nothing about what is usual in a table
 )
 
-// limitsSQL makes a query fail rather than wait for a migration, run long, or see only some of the rows.
+// limitsSQL makes a query fail rather than wait for a migration, run long, write, or see only some of the rows. It also
+// allows the plans that a relay's sessions avoid, since they read whole tables.
 const limitsSQL = `
 SELECT set_config('statement_timeout', '5s', true), set_config('lock_timeout', '200ms', true),
-       set_config('row_security', 'off', true), set_config('jit', 'off', true)`
+       set_config('row_security', 'off', true), set_config('jit', 'off', true),
+       set_config('transaction_read_only', 'on', true), set_config('TimeZone', coalesce(nullif($1, ''), current_setting('TimeZone')), true),
+       set_config('enable_seqscan', 'on', true), set_config('enable_hashjoin', 'on', true),
+       set_config('plan_cache_mode', 'force_custom_plan', true)`
+
+// query is SQL that returns one row.
+type query struct {
+	sql  string
+	args []any
+	zone string // of the times that have none; "" for the session's
+}
 
 // read runs a query of one row on the application's tables.
 func (c catalog) read(ctx context.Context, sql string, columns ...any) error {
+	return c.query(ctx, query{sql: sql}, columns...)
+}
+
+func (c catalog) query(ctx context.Context, q query, columns ...any) error {
 	return pgx.BeginFunc(ctx, c.db, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, limitsSQL); err != nil {
+		if _, err := tx.Exec(ctx, limitsSQL, q.zone); err != nil {
 			return err
 		}
-		return fetch.Rows(ctx, tx, "sample", sql).One(columns...)
+		return fetch.Rows(ctx, tx, "sample", q.sql, q.args...).One(columns...)
 	})
 }
 
@@ -46,8 +61,13 @@ func (c catalog) readSample(ctx context.Context, t *table, list, query string, c
 	if t.unread != nil {
 		return t.unread
 	}
-	const sql = "WITH sampled AS (SELECT %s FROM %s TABLESAMPLE SYSTEM (%g) REPEATABLE (0) LIMIT %d)\n%s"
-	return c.read(ctx, fmt.Sprintf(sql, list, t.SQL, 100*t.share, sampleRows, query), columns...)
+	const sql = "WITH sampled AS (SELECT %s FROM %s LIMIT %d)\n%s"
+	return c.read(ctx, fmt.Sprintf(sql, list, t.sampleSQL(), sampleRows, query), columns...)
+}
+
+// sampleSQL returns the sample of a table that readSample has measured, for FROM.
+func (t *table) sampleSQL() string {
+	return fmt.Sprintf("%s TABLESAMPLE SYSTEM (%g) REPEATABLE (0)", t.SQL, 100*t.share)
 }
 
 // sample returns the different values of SQL in some rows of a table. It only improves a guess, so it returns nothing

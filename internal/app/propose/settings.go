@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -105,6 +107,12 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 	if aggregate != "sum" {
 		set(own, "aggregate", aggregate, "")
 	}
+	if unit := p.unitOf(m); aggregate == timeWeighted && unit != time.Hour {
+		set(own, "unit", units.Duration(unit), "a level of 1 for this long bills 1")
+	}
+	if p.expireAfter() > 0 {
+		set(own, "expire_after", p.ExpireAfter, "a reading counts for this long, unless a newer one comes")
+	}
 	if aggregate == "max" || aggregate == "last" {
 		set(own, "repeat", "true", "bill the level in a period without a new row too")
 	}
@@ -118,7 +126,7 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 // AggregateOf returns what a new meter bills.
 func (p *Proposal) AggregateOf(m Meter) string {
 	if p.Until != "" {
-		return "time_weighted"
+		return timeWeighted
 	}
 	if strings.HasSuffix(m.Name, "seats") {
 		return cmp.Or(p.Aggregate, "max")

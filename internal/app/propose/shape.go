@@ -17,7 +17,13 @@ func (p *Proposal) findShape(ctx context.Context, c catalog) {
 		p.Rows = cmp.Or(p.Rows, "counters")
 	}
 	old, exists := p.site.Followed[p.entryName()]
+	start, end := p.table.span()
+	mayRun := !p.ByMark && !exists && p.Rows+p.Until+p.Aggregate == "" && !p.table.keepsTotals()
 	switch {
+	case mayRun && p.table.billsTime(p.Meters) && (p.At == "" || p.table.column(p.At) == start):
+		p.Until = end.Name
+	case mayRun && p.table.runs() && p.At == "": // --since rules out counters, but not rows that run
+		p.guessShape(ctx, c)
 	case p.ByMark || p.Rows+p.At+p.Until+p.Since+p.Aggregate != "":
 		p.noteOtherShape(ctx, c)
 	case exists && old.Relation(p.entryName()) == p.TableSQL:
@@ -26,7 +32,6 @@ func (p *Proposal) findShape(ctx context.Context, c catalog) {
 	default:
 		p.guessShape(ctx, c)
 	}
-	start, end := p.table.span()
 	if p.Until != "" && start != nil {
 		p.At = cmp.Or(p.At, start.Name)
 	}
@@ -111,9 +116,9 @@ func (c catalog) shapes(ctx context.Context, t *table, meters []Meter) []Answers
 		running := Answers{At: start.Name, Until: end.Name}
 		long := c.mostly(ctx, t, fmt.Sprintf("%s > %s + '1 hour'", end.SQL, start.SQL))
 		switch {
-		case t.runs() && len(meters) == 0 && long && resourceTable.MatchString(t.noun()):
+		case t.runs() && t.billsSizes(meters) && long && resourceTable.MatchString(t.noun()):
 			return []Answers{running}
-		case len(meters) == 0 && (t.runs() || long && !t.measuresUse()):
+		case t.billsSizes(meters) && (t.runs() || long && !t.measuresUse()):
 			return []Answers{running, events}
 		case t.runs() || long:
 			return []Answers{events, running}
@@ -252,6 +257,33 @@ func (t *table) runs() bool {
 	isTask := eventTable.MatchString(t.noun()) || strings.HasPrefix(end.words, "completed") ||
 		strings.HasPrefix(end.words, "finished")
 	return resourceTable.MatchString(t.noun()) || !isTask
+}
+
+// billsTime reports whether meters such as cpu_hours=cpu ask for the time for which rows run: each is named after a unit
+// of time, and its value is 1 or a size that has no time in it.
+func (t *table) billsTime(meters []Meter) bool {
+	start, end := t.span()
+	if start == nil || end == nil || t.Partitioned || len(meters) == 0 {
+		return false
+	}
+	for _, m := range meters {
+		hasTime := slices.ContainsFunc(t.Columns, func(c *column) bool {
+			isDuration := c.isTime() || c.Kind == "other" || durationName.MatchString(c.words)
+			return isDuration && c.occursIn(m.Value)
+		})
+		if hasTime || timeUnit(m.Name) == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// billsSizes reports whether each meter's value is a column such as cpu or memory_gb. Without meters, it holds.
+func (t *table) billsSizes(meters []Meter) bool {
+	return !slices.ContainsFunc(meters, func(m Meter) bool {
+		col := t.column(m.Value)
+		return col == nil || !sizeName.MatchString(col.words)
+	})
 }
 
 // measuresUse reports whether a table has a quantity such as tokens, rather than only sizes such as memory_gb.

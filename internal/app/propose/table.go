@@ -62,7 +62,7 @@ func (p *Proposal) Follow(ctx context.Context, db attach.Queryer) (err error) {
 	o := attach.Options{Meters: map[string]string{}, Where: where, TimeZone: cmp.Or(p.TimeZone, old.TimeZone),
 		Mapping: map[string]string{"tenant_key": p.TenantSQL, "at": cmp.Or(p.At, "now()"), "dimensions": "'{}'::jsonb"}}
 	for _, m := range p.Meters {
-		p.Followed.Meters[m.Name] = follow.Meter{Value: sql(m.Value), Since: since}
+		p.Followed.Meters[m.Name] = follow.Meter{Value: sql(m.Value), Key: sql(p.Key), Since: since}
 		o.Meters[m.Name] = m.Value
 	}
 	times := Flags("--day", p.Followed.Day,
@@ -112,6 +112,9 @@ func (p *Proposal) addTable(usage *yaml.Node) (added bool) {
 		if node := entry(entry(own, "meters", ""), m.Name, ""); node.IsZero() {
 			added = true
 			set(node, "value", t.Meters[m.Name].Value, "")
+			if p.Key != "" {
+				set(node, "key", t.Meters[m.Name].Key, "")
+			}
 			if p.Since != "" {
 				set(node, "since", t.Meters[m.Name].Since.Format(time.RFC3339Nano), "")
 			}

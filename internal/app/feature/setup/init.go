@@ -8,9 +8,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/propose"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
@@ -27,6 +29,9 @@ shows its guesses and the settings. It changes nothing until you agree, or add -
 replaces each guess. Where the evidence is weak, it asks. With --apply, or without a terminal,
 it takes its guess and marks it as unsure.
 
+It tries the settings on the table's last 30 days, and shows what the largest customers would have
+been billed. If those days have rows but nobody would have been billed, it applies nothing.
+
 It then writes weir.yaml, and runs weir migrate up and weir usage meters. Run it as the role that
 owns your tables. Other databases need only that file and weir migrate up.
 
@@ -40,6 +45,9 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 				name, sql, _ := strings.Cut(m, "=")
 				given.Meters = append(given.Meters, propose.Meter{Name: name, Value: cmp.Or(sql, name)})
 			}
+			if given.Key+given.ExpireAfter != "" {
+				given.Aggregate = cmp.Or(given.Aggregate, "time_weighted")
+			}
 			return check(given)
 		},
 		Run: func(ctx context.Context, a *kit.App) error { return run(ctx, a, given, apply) },
@@ -49,7 +57,9 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringArrayVar(&meters, "meter", nil,
 		"`name=SQL` of a meter and its value, or a column's name for both; repeatable")
 	c.StringVar(&given.Aggregate, "aggregate", "",
-		"`what` the meters bill: sum, or for levels such as seats max or last")
+		"`what` the meters bill: sum; for levels such as seats max or last; for readings of a size time_weighted")
+	c.StringVar(&given.Key, "key", "", "`column` or SQL of the thing whose level a reading gives, such as a volume")
+	c.StringVar(&given.ExpireAfter, "expire-after", "", "`duration` for which a reading counts at most, or 0 for no limit")
 	c.StringVar(&given.Tenant, "tenant", "", "`column` that leads to a row's tenant, or the tenant's SQL")
 	c.StringVar(&given.Customer, "customer", "",
 		"`table.column` with the provider's id of each customer; may end in ->>'key'")
@@ -73,6 +83,8 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "the same `choice` for a cancellation without an invoice")
 	c.StringVar(&given.OldJob, "old-job", "",
 		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
+	c.BoolVar(&given.AllowNoBills, "allow-no-bills", false,
+		"apply the settings even if they would have billed nobody, as before your first paying customer")
 	c.BoolVar(&apply, "apply", false, "do it without asking; needs --old-job")
 	return c
 }
@@ -81,13 +93,18 @@ var quantity = regexp.MustCompile(`^(\d+(\.\d+)?)?$`)
 
 func check(a propose.Answers) error {
 	choices := []string{"", "waive", "carry", "ask"}
+	expireAfter, noDuration := units.ParseDuration(cmp.Or(a.ExpireAfter, "0"))
 	switch {
+	case noDuration != nil || expireAfter != 0 && expireAfter < time.Minute:
+		return action.Inputf("--expire-after: write a duration of 1m or more, such as 8h, or 0")
+	case a.Key+a.ExpireAfter != "" && (a.Aggregate != "time_weighted" || a.Until != ""):
+		return action.Inputf("--key and --expire-after are for readings: use --aggregate time_weighted, without --until")
 	case !slices.Contains(choices, a.Unprorated), !slices.Contains(choices, a.Uninvoiced):
 		return action.Inputf("--unprorated and --uninvoiced: write waive, carry or ask")
 	case !slices.Contains([]string{"", "yes", "no"}, a.OldJob):
 		return action.Inputf("--old-job: write yes or no")
-	case !slices.Contains([]string{"", "sum", "max", "last"}, a.Aggregate):
-		return action.Inputf("--aggregate: write sum, max or last")
+	case !slices.Contains([]string{"", "sum", "max", "last", "time_weighted"}, a.Aggregate):
+		return action.Inputf("--aggregate: write sum, max, last or time_weighted")
 	case !slices.Contains([]string{"", "events", "counters", "restarting_counters", "lifetime_counters"}, a.Rows):
 		return action.Inputf("--rows: write events, counters, restarting_counters or lifetime_counters")
 	case (a.PeriodStart == "") != (a.PeriodEnd == ""):
@@ -147,18 +164,24 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		defer a.Result(p)
 	}
 	s.show(w, p)
+	if s.billsNobody(p) && !given.AllowNoBills {
+		return refuse(w, p, apply, a.Globals())
+	}
 	if !apply && (p.OldJob == "" || ask(ctx, "Apply this?") != "yes") {
 		if p.OldJob == "" {
 			w.Say("If a job reports this usage today, write --old-job yes below, or both would bill it.")
 		}
-		w.Say("Nothing was changed. Correct any wrong guess in this command, and run it:\n  %s",
-			p.Command()+a.Globals())
+		command := p.Command()
+		if given.AllowNoBills {
+			command += " --allow-no-bills"
+		}
+		w.Say("Nothing was changed. Correct any wrong guess in this command, and run it:\n  %s", command+a.Globals())
 		return nil
 	}
 	return s.apply(ctx, w, p)
 }
 
-// show prints a proposal. The guesses come last, where they stay on the screen.
+// show prints a proposal. The guesses and their trial come last, where they stay on the screen.
 func (s *site) show(w kit.Text, p *propose.Proposal) {
 	if p.ByMark {
 		fmt.Fprintf(w, "-- The SQL, besides weir's own schema:\n%s\n", p.SQL)
@@ -187,13 +210,17 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 		times[0] += ", within the period from " + p.PeriodStart + " to " + p.PeriodEnd
 	}
 	t.Row("Time", strings.Join(times, " "))
-	t.Row("Tenant", p.TenantSQL)
+	if p.Key != "" {
+		t.Row("Level of", p.Key)
+	}
+	t.Row("Tenant", strings.Join(append([]string{p.TenantSQL}, propose.Flags("in", p.TenantKey)...), " "))
 	t.Row("Customer", cmp.Or(p.Customer, p.View))
 	for _, note := range p.Notes {
 		t.Row("Note", note)
 	}
 	t.PrintBetween("", "\n")
 	showAlternatives(w, p)
+	showTrial(w, p)
 }
 
 // showAlternatives prints the next best tables, and the questions that nobody has answered.

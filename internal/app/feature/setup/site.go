@@ -148,8 +148,8 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	if len(existing) > 0 && slices.ContainsFunc(p.Meters, isNew) {
 		p.Note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
 	}
-	if p.ByMark && p.Rows+p.Until != "" {
-		return nil, action.Inputf("an attachment by mark has no --rows or --until: add --convert")
+	if p.ByMark && (p.Rows+p.Until != "" || p.Aggregate == "time_weighted") {
+		return nil, action.Inputf("an attachment by mark has no --rows, --until or readings: add --convert")
 	} else if !p.ByMark {
 		if err := s.follow(ctx, p); err != nil {
 			return nil, err
@@ -160,6 +160,10 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	}
 	if err := s.keepMeters(p); err != nil {
 		return nil, err
+	}
+	p.Try(ctx)
+	if ctx.Err() != nil {
+		return nil, errors.New("interrupted: nothing was changed")
 	}
 	if p.Settings, err = p.MergeSettings(ctx, s.settings, s.text, s.lane, s.ViewSQL); err != nil || !p.ByMark {
 		return p, err
