@@ -25,7 +25,7 @@ type Act struct {
 	From            []State       `json:"from"`
 	Asked           int           `json:"asked"` // items, or 1 for an hour
 	Done            int           `json:"done" db:"-"`
-	Moved           map[State]int `json:"moved"`
+	Moved           map[State]int `json:"moved"` // by state; for an action on usage, by a word such as "billed"
 	Left            int           `json:"left"`
 	LeftItems       []LeftItem    `json:"left_items"` // the first 1,000
 	Acknowledgement int64         `json:"acknowledgement,omitempty"`

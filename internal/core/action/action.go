@@ -12,7 +12,6 @@
 package action
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -32,8 +31,20 @@ type Action struct {
 	Answer
 	Outcome
 
-	at time.Time // of the preview, if that matters
+	at     time.Time // of the preview, if that matters
+	effect Effect
 }
+
+// Effect is what an action has done to usage, for its record.
+type Effect struct {
+	Count   int64  // of the rows, windows or invoice lines that it has settled
+	Outcome string // what has become of them, such as "billed" or "written off"
+	Usage   string // how much that is and whose, as in "106 of `tokens` for tenant `acme`"
+}
+
+// Note says what the change of Commit or Try does. Call it before Commit, or within Try's change. Without it, the record
+// counts one thing as done.
+func (a *Action) Note(e Effect) { a.effect = e }
 
 // Outcome is what the JSON of a result says about its action.
 type Outcome struct {
@@ -112,14 +123,34 @@ func (a *Action) Try(ctx context.Context, db DB, selection string, change func(p
 	if !a.Yes {
 		return Rehearse(ctx, db, change)
 	}
-	err := a.record(ctx, db, selection, func(tx pgx.Tx) error { return cmp.Or(change(tx), a.Stale()) })
+	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		if err := change(tx); err != nil {
+			return err
+		}
+		if err := a.Stale(); err != nil {
+			return err
+		}
+		// The record comes last, since an operator's role can't change its words and numbers once it is inserted.
+		return a.record(ctx, tx, selection, func(pgx.Tx) error { return nil })
+	})
 	a.Done = err == nil
 	return err
 }
 
+// record makes a change together with its record, which gets what is noted by now.
 func (a *Action) record(ctx context.Context, db DB, selection string, change func(pgx.Tx) error) error {
-	act := machine.Act{Action: a.Name, Selection: selection}
-	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, _ *machine.Act) error { return change(tx) })
+	effect := a.effect
+	if effect.Outcome == "" {
+		effect = Effect{Count: 1, Outcome: "done"}
+	}
+	if effect.Usage != "" {
+		selection += ": " + strings.ReplaceAll(effect.Usage, "`", "")
+	}
+	act := machine.Act{Action: a.Name, Selection: selection, Asked: int(effect.Count)}
+	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, entry *machine.Act) error {
+		entry.Moved = map[machine.State]int{machine.State(effect.Outcome): entry.Asked}
+		return change(tx)
+	})
 	return err
 }
 

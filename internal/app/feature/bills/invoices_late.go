@@ -12,7 +12,9 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/invoice"
@@ -194,6 +196,7 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	words := action.Selection("unsettled", "invoice lines",
 		"lane", f.Lane, "customer", f.Customer, "invoice", f.Invoice, "meter", f.Meter)
 	act.Show(words, result.Changes)
+	act.Note(s.effect(result.Changes))
 	err = act.Commit(ctx, a.DB, words, func(tx pgx.Tx) error {
 		for _, p := range plans {
 			if err := p.Apply(ctx, tx, act.By); err != nil {
@@ -210,6 +213,22 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	printDecisions(w, result.Changes, s.done)
 	a.Conclude(w, "This usage is %s.", s.done)
 	return nil
+}
+
+// effect returns the record of the decisions that aren't refused.
+func (s *settlement) effect(decisions []invoice.Decision) action.Effect {
+	var parts []unbilled.Part
+	var customers []string
+	for _, d := range decisions {
+		if d.Refused == "" {
+			parts = append(parts, unbilled.PartOf(d.Meter, "", d.Amount.String(), 1))
+			customers = append(customers, d.Customer)
+		}
+	}
+	slices.Sort(customers)
+	effect := unbilled.Effect(s.done, parts)
+	effect.Usage += " for " + config.Some(slices.Compact(customers))
+	return effect
 }
 
 func printDecisions(w kit.Text, decisions []invoice.Decision, done string) {

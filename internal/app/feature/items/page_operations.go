@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strconv"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -119,6 +120,17 @@ var pastTense = map[string]string{
 	"replace": "replaced", "missing": "taken as missing",
 }
 
+// Outcome returns what has become of the usage that the action has settled, such as "billed". It is "" for an action on
+// items.
+func (p *operationPage) Outcome() string {
+	for outcome := range p.Moved {
+		if !slices.Contains(machine.States[:], outcome) {
+			return string(outcome)
+		}
+	}
+	return ""
+}
+
 // Title says what was changed.
 func (p *operationPage) Title() string {
 	done := cmp.Or(pastTense[p.Action], "changed")
@@ -129,6 +141,10 @@ func (p *operationPage) Title() string {
 		return "The lane has a new destination."
 	case p.Acknowledgement != 0:
 		return fmt.Sprintf("Acknowledgement %d is taken back.", p.Acknowledgement)
+	case p.Outcome() == "done":
+		return "The action is done."
+	case p.Outcome() != "":
+		return "This usage is " + p.Outcome() + "."
 	case p.FinishedAt == nil:
 		return fmt.Sprintf("%s of %s %s so far.", web.Number(p.Done), web.Plural(p.Asked, "item"), done)
 	case p.Left > 0:

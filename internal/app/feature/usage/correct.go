@@ -53,7 +53,13 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 				words += ", enqueued by hand " + m.Enqueued.String()
 			}
 			fix, err := action.TryList(ctx, &a.Action, a.DB, words, func(tx pgx.Tx) ([]count.Lowered, error) {
-				return count.LowerMaximum(ctx, tx, m)
+				lowered, err := count.LowerMaximum(ctx, tx, m)
+				var peaks []string
+				for _, l := range lowered {
+					peaks = append(peaks, "a maximum of "+l.Was+" became "+l.To)
+				}
+				a.Action.Note(action.Effect{Count: int64(len(lowered)), Outcome: "corrected", Usage: strings.Join(peaks, ", ")})
+				return lowered, err
 			})
 			if errors.Is(err, count.ErrNoMaximum) {
 				err = fmt.Errorf("%w: weir usage series shows the series of meters with the aggregate max", err)

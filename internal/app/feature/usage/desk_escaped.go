@@ -65,6 +65,12 @@ func escapedCommand(bill bool, done string) *kit.Command {
 			return cmp.Or(err, errors.New("no such rows are left"))
 		}
 		e := found[i]
+		effect := unbilled.Effect("dismissed", e.Parts())
+		effect.Count = int64(len(e.IDs))
+		if bill {
+			effect.Outcome = "billed"
+		}
+		a.Action.Note(effect)
 		err = a.Action.Try(ctx, a.DB, e.Words(), func(tx pgx.Tx) error {
 			a.Action.Show(e)
 			return e.Settle(ctx, tx, bill)

@@ -71,6 +71,11 @@ func setCustomerCommand() *kit.Command {
 			return cmp.Or(err, errors.New("no usage of this tenant waits for a customer"))
 		}
 		words := action.Selection("tenant", *tenant, "lane", *lane, "customer", *customer)
+		var parts []unbilled.Part
+		for _, h := range waits {
+			parts = append(parts, unbilled.PartOf(h.Meter, h.Tenant, h.Amount, 1))
+		}
+		a.Action.Note(unbilled.Effect("billed", parts))
 		err = a.Action.Try(ctx, a.DB, words, func(tx pgx.Tx) error {
 			a.Action.Show(words, waits)
 			return unbilled.SetCustomer(ctx, tx, *tenant, *lane, *customer)

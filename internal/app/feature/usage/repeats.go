@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
@@ -94,6 +95,11 @@ don't compare these rows again.`,
 			if err == nil && len(sums) == 0 {
 				return nil, action.Inputf("no such usage is taken back: weir usage repeats lists what is")
 			}
+			var parts []unbilled.Part
+			for _, s := range sums {
+				parts = append(parts, unbilled.PartOf(s.Meter, s.Tenant, s.Amount, s.Rows))
+			}
+			a.Action.Note(unbilled.Effect("billed", parts))
 			return sums, err
 		})
 		if err != nil {

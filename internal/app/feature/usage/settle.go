@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 )
 
@@ -42,7 +43,9 @@ stays as it is. Neither choice can be undone.`,
 		selection := action.Selection(verb, *why+" usage", "table", *table, "cause", *cause, "tenant", *tenant)
 		chosen := follow.Selection{Source: *table, Reason: *why, Until: until, Cause: *cause, Tenant: *tenant}
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.Waiting, error) {
-			return chosen.Settle(ctx, tx, !*dismiss)
+			settled, err := chosen.Settle(ctx, tx, !*dismiss)
+			a.Action.Note(unbilled.Effect(verb+"ed", follow.Backlog{Reason: *why, Waiting: settled}.Parts()))
+			return settled, err
 		})
 		if err != nil {
 			return err

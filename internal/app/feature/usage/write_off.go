@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -35,7 +36,13 @@ The preview shows the usage and prints a token. --yes --token --reason writes it
 				words += ", before " + kit.Time(filter.Before)
 			}
 			fix, err := action.TryList(ctx, &a.Action, a.DB, words, func(tx pgx.Tx) ([]count.WrittenOff, error) {
-				return count.WriteOff(ctx, tx, filter)
+				writtenOff, err := count.WriteOff(ctx, tx, filter)
+				var parts []unbilled.Part
+				for _, off := range writtenOff {
+					parts = append(parts, unbilled.PartOf(off.Meter, off.TenantKey, off.Amount, off.Windows))
+				}
+				a.Action.Note(unbilled.Effect("written off", parts))
+				return writtenOff, err
 			})
 			if err != nil {
 				return err
