@@ -38,9 +38,7 @@ func TestInitBillsReadings(t *testing.T) {
 		INSERT INTO volume_sizes (team_id, volume_id, size_gb, taken_at)
 		SELECT 1, v, 10 * v, date_trunc('hour', now()) - n * interval '2 hours'
 		  FROM generate_series(1, 2) v, generate_series(5 * v, 20) n`, "")
-	t.Log(c.run("init", "--old-job=no", "--apply", "--since=2020-01-01").wants(exitOK, "expire_after: 4h", "key: volume_id").stdout)
-	c.run("run", "--once", "--flush")
-	c.run("usage", "status").wants(exitOK, "all readings of size_gb_hours have stopped")
-	c.run("doctor").wants(exitFindings, "seems to have died")
-	t.Log(c.run("test", "billed", "--json").stdout)
+	// 10 for 30 hours and 20 for 20, and each for 4 more. The trial says what is then billed.
+	c.run("init", "--old-job=no", "--apply", "--since=2020-01-01").wants(exitOK, "expire_after: 4h", "cus_1     820")
+	c.run("test", "billed", "--json").wants(exitOK, `"820"`)
 }

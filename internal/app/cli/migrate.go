@@ -164,6 +164,14 @@ func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act act
 	for _, warning := range faults.Warnings {
 		u.Notes = append(u.Notes, sanitize.Line("Warning: "+warning.Text), sanitize.Line("→ "+warning.Fix))
 	}
+	comparer := follow.Comparer{DB: db.Pool, Config: db.Settings.Usage.Comparison}
+	earlierBills, err := comparer.AfterNewSettings(ctx, u.Settings)
+	if err != nil {
+		return err
+	}
+	for _, p := range earlierBills {
+		u.Notes = append(u.Notes, sanitize.Line("Note: "+p.Text), "→ "+p.Fix)
+	}
 	problems, err := s.Problems(ctx, db)
 	for _, p := range problems {
 		u.Notes = append(u.Notes, sanitize.Line("NOT BILLED: "+p.Text), "→ "+p.Fix)

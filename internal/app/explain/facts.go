@@ -30,6 +30,8 @@ type source struct {
 
 	comparisons    []follow.Comparison
 	comparisonsErr error
+	takenBack      []takenFromBill
+	takenBackErr   error
 }
 
 // surroundings is what a database knows before the usage is read.

@@ -73,6 +73,9 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 	if err := r.readTables(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.readTakenBack(ctx); err != nil {
+		return nil, err
+	}
 	r.frame()
 	r.Names, err = r.named(ctx, namesSQL, r.Tenants)
 	return r.Report, cmp.Or(err, ctx.Err())

@@ -117,6 +117,8 @@ type Bill struct {
 	Databases  []Share  `json:"databases,omitempty"` // empty unless there are several
 	Notes      []string `json:"notes,omitempty"`
 	Detail     *Detail  `json:"hour,omitempty"`
+
+	TakenBack []TakenBack `json:"taken_back,omitempty"` // Total is what is left after that
 }
 
 // Has reports whether any of the bill's steps has the code.

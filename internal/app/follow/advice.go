@@ -286,7 +286,7 @@ func (b Backlog) Advice() string {
 	r := b.reason()
 	var all []string
 	for _, part := range b.ByCause() {
-		advice := cmp.Or(r.causes[part.Waiting[0].Cause].advice, r.general.advice)
+		advice := cmp.Or(part.Waiting[0].doubt, r.causes[part.Waiting[0].Cause].advice, r.general.advice)
 		if !slices.Contains(all, advice) {
 			all = append(all, advice)
 		}
@@ -331,6 +331,9 @@ func (b Backlog) fix() string {
 
 // Problem returns the backlog as a problem. Its amount is that of the first meter, for all tenants.
 func (b Backlog) Problem() health.Problem {
+	if b.OnlyFree() {
+		return b.freeProblem()
+	}
 	usage := b.Usage()
 	var fixes []string
 	for _, part := range b.Decisions() {
@@ -354,4 +357,15 @@ func (b Backlog) Problem() health.Problem {
 		}
 	}
 	return p
+}
+
+// freeProblem returns the problem of rows that nobody pays for. It needs a person only if the meter's SQL fails, which
+// may hit a payer next, and keeps the table from being compared.
+func (b Backlog) freeProblem() health.Problem {
+	const format = "%s. These rows are all of tenants who don't pay, so nothing is owed."
+	if b.AwaitsRepair() {
+		return health.New(b.code(), health.Bad, b.Advice(), format, b.Why())
+	}
+	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
+	return health.New(b.code(), health.Info, "No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why())
 }

@@ -43,6 +43,8 @@ type Result struct {
 	SettingsFrom *time.Time `json:"settings_from"` // earlier rows were billed by other settings
 	Unpriced     *RowSample `json:"unpriced"`      // rows whose lookup finds nothing
 	Stopped      *RowSample `json:"stopped"`       // the newest rows, if they get no quantity any more
+
+	EarlierBills *EarlierBills `json:"earlier_bills,omitempty"`
 }
 
 // RowSample is a number of rows, and one of them.
@@ -121,6 +123,8 @@ func (c Comparison) Verdict() string {
 		return "differs: " + strings.Join(c.differences(), ", ")
 	case !c.Compared():
 		return "not compared"
+	case c.Result.EarlierBills != nil && c.Result.EarlierBills.likelyOvercharge():
+		return "agrees, except for what earlier settings have billed"
 	case c.Result.OverBudget || c.Result.FailedRows > 0 || c.Result.LookedUp || c.Result.SettingsFrom != nil:
 		return "agrees as far as compared"
 	}
@@ -220,6 +224,9 @@ func (c Comparison) findings() (all []health.Problem) {
 			"if the rows are counters, say so in usage.tables."+c.Source+".rows; to bill them as events, give the meter a since",
 			"rows of %s from before billing began keep changing, such as `%s`, and bill nothing for `%s`",
 			c.Table, c.ChangingRow, c.Meter))
+	}
+	if p, found := c.StaysBilled(); found && c.Result.EarlierBills.likelyOvercharge() {
+		all = append(all, p)
 	}
 	if c.TakenBack != "" {
 		all = append(all, health.New("tables.taken_back", health.Info,

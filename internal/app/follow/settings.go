@@ -115,6 +115,8 @@ func (s Settings) Validate() error {
 			wrong.Check(aggregate != "unique" || m.Key != "", at+".key", "is missing: name what the meter counts")
 			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique, and for time_weighted without until")
 			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "until needs the aggregate time_weighted")
+			wrong.Check(t.Until == "" || s.Meters[meter].ExpireAfter == 0, at,
+				"a row with until runs until its end: remove the meter's expire_after")
 			wrong.Check(!t.counters() || aggregate == "sum" && m.Since.IsZero(), at,
 				"counters need the aggregate sum, and have no since")
 		}

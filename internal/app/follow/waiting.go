@@ -26,6 +26,9 @@ type Waiting struct {
 	Detail    string     `json:"-"` // of the cause, such as the name of a column, or the sizes of settled rows
 	Example   string     `json:"-"` // the key of a row; only one Waiting of each cause has it
 	ExampleAt *time.Time `json:"-"` // when that row was set aside
+	Free      bool       `json:"-"` // nobody pays for the tenant's usage at the rows' times
+
+	doubt string // advice that replaces the usual one: see Backlog.Doubt
 }
 
 const (
@@ -63,6 +66,11 @@ WITH overdue AS NOT MATERIALIZED (
 const describedSQL = `
 , described AS MATERIALIZED (
     SELECT id, source, reason, meter, noted_at,
+           -- When the tenant would pay for it. A level has no one time, and a row that has moved has no one tenant.
+           CASE WHEN usage ->> 'kind' IN ('last', 'time_weighted', 'span') OR reason = 'resized' THEN NULL
+                WHEN was -> 0 ->> 'tenant_key' <> usage ->> 'tenant_key' THEN NULL
+                WHEN reason = 'invalid' THEN noted_at
+                ELSE coalesce((usage ->> 'at')::timestamptz, noted_at) END AS at,
            coalesce(left(coalesce(usage ->> 'tenant_key', data ->> 'weir_known', was ->> 'weir_known'), 255), '') AS tenant,
            CASE WHEN usage ->> 'kind' IN ('max', 'unique', 'last', 'time_weighted', 'span') OR reason = 'resized' THEN NULL
                 WHEN abs((usage ->> 'value')::numeric) < 1e29 THEN nullif((usage ->> 'value')::numeric, 0) END AS amount,
@@ -112,8 +120,7 @@ type Backlog struct {
 	Waiting        []Waiting // in the order of their causes
 }
 
-// Backlogs returns what the followed tables haven't billed, in one statement. Tables whose usage isn't recorded at all
-// come first.
+// Backlogs returns what the followed tables haven't billed. Tables whose usage isn't recorded at all come first.
 func (s Settings) Backlogs(ctx context.Context, db fetch.DB) ([]Backlog, error) {
 	const queryCanceled = "57014"
 	found, err := s.backlogs(ctx, db, mostRows)
@@ -126,15 +133,22 @@ func (s Settings) Backlogs(ctx context.Context, db fetch.DB) ([]Backlog, error) 
 func (s Settings) backlogs(ctx context.Context, db fetch.DB, limit int) ([]Backlog, error) {
 	found, err := fetch.Structs[Waiting](ctx, db, "read what followed tables haven't billed",
 		overdueSQL+describedSQL+unbilledSQL, s.document(), limit)
+	if err != nil {
+		return nil, err
+	}
 	var gaps, setAside []Backlog
 	for _, b := range split(found, func(w Waiting) string { return w.Source + " " + w.Reason }) {
 		if b.SetAside() {
-			setAside = append(setAside, b)
+			doubted, err := b.Doubt(ctx, db)
+			if err != nil {
+				return nil, err
+			}
+			setAside = append(setAside, doubted)
 		} else {
 			gaps = append(gaps, b)
 		}
 	}
-	return append(gaps, setAside...), err
+	return append(gaps, setAside...), nil
 }
 
 // split begins a new backlog wherever the key changes.
@@ -161,6 +175,7 @@ func (b Backlog) Decisions() []Backlog {
 	if len(parts) < 2 || !b.Billable() {
 		return []Backlog{b}
 	}
+	parts = slices.DeleteFunc(parts, Backlog.OnlyFree)
 	for i := range parts {
 		parts[i].Cause = cmp.Or(parts[i].Waiting[0].Cause, otherCause)
 		for _, w := range b.Waiting {
@@ -175,9 +190,17 @@ func (b Backlog) Decisions() []Backlog {
 // SetAside reports whether the backlog has rows that a person can settle.
 func (b Backlog) SetAside() bool { return b.Reason != unrecorded }
 
-// Parts returns the backlog's usage.
+// OnlyFree reports whether nobody pays for any of the backlog.
+func (b Backlog) OnlyFree() bool {
+	return !slices.ContainsFunc(b.Waiting, func(w Waiting) bool { return !w.Free })
+}
+
+// Parts returns the backlog's usage, without that of free tenants.
 func (b Backlog) Parts() (parts []unbilled.Part) {
 	for _, w := range b.Waiting {
+		if w.Free {
+			continue
+		}
 		share := unbilled.Share{Tenant: w.Tenant, Quantity: unbilled.QuantityOf(w.Amount), Rows: w.Rows}
 		share.Anybody = w.Tenant == "" && (w.Reason != "invalid" || w.Cause == notRead)
 		if w.Reason == "unknown" && w.Tenant == "" { // a note about the whole table
@@ -194,7 +217,7 @@ func (b Backlog) Usage() unbilled.Usage { return unbilled.Add(b.Parts()) }
 // settledSQL adds up the chosen rows.
 const settledSQL = describedSQL + `
 SELECT source, reason, cause, meter, tenant, coalesce(trim_scale(sum(amount))::text, ''), count(*),
-       min(noted_at), sizes, '', NULL::timestamptz
+       min(noted_at), sizes, '', NULL::timestamptz, false
   FROM described
  GROUP BY 1, 2, 3, 4, 5, sign(amount), sizes
  ORDER BY 3, abs(sum(amount)) DESC, 5, 4, 6, min(noted_at), sizes`

@@ -38,6 +38,8 @@ type Case struct {
 	Why     string
 	Advice  string // how to choose, and what a choice gives up
 	Choices []Choice
+	// Replaces is the code of a problem that the case describes in full, with its advice. The queue then leaves it out.
+	Replaces string
 }
 
 // Names returns the customers or tenants of the case.

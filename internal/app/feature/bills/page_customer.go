@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -185,6 +186,16 @@ func (p *customerPage) Headline() string {
 		return "This is what " + who + " has used so far."
 	}
 	return "This is what " + who + " has used."
+}
+
+// OwnUnbilled returns the unbilled usage that is known to be the customer's.
+func (p *customerPage) OwnUnbilled() unbilled.Usage {
+	return unbilled.Add(slices.DeleteFunc(p.Unbilled.Parts(), func(part unbilled.Part) bool { return part.Anybody }))
+}
+
+// AnybodysUnbilled returns the rest, of which weir can't tell whose it is.
+func (p *customerPage) AnybodysUnbilled() unbilled.Usage {
+	return unbilled.Add(slices.DeleteFunc(p.Unbilled.Parts(), func(part unbilled.Part) bool { return !part.Anybody }))
 }
 
 // Narrowed reports whether the page shows only a part of a period.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
@@ -26,7 +27,7 @@ type queuePage struct {
 	Now     time.Time
 	LastAct *machine.Act // if nothing waits
 
-	Needs    []health.Problem // those that the title and the badge count
+	Needs    []health.Problem // those that the title and the badge count, less those that a desk describes
 	NeedsErr error
 	Usage    bool // some isn't billed, and is no item
 	Unbilled unbilled.Usage
@@ -122,7 +123,15 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 	if p.Usage && len(p.Needs) == 0 { // the overview learns of it with the relays' next check
 		p.Title = "Some usage needs you."
 	}
+	p.Needs = slices.DeleteFunc(p.Needs, p.isOnDesk)
 	return o.QueueErr
+}
+
+// isOnDesk reports whether a desk's cases say all that a problem does. One without a meter has no case.
+func (p *queuePage) isOnDesk(problem health.Problem) bool {
+	return problem.Meter != "" && slices.ContainsFunc(p.Desks, func(d deskPart) bool {
+		return !d.Full() && slices.ContainsFunc(d.Rows, func(c kit.Case) bool { return c.Replaces == problem.Code })
+	})
 }
 
 func (p *queuePage) Gone() int64 { return -p.Fresh }

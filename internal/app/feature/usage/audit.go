@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
@@ -142,6 +143,9 @@ func printComparisons(w kit.Text, tables []follow.Comparison, config follow.Comp
 		w.Say("  %s, %s: %s.", c.Table, c.Meter, c.Omitted())
 	}
 	for _, c := range tables {
+		if p, found := c.StaysBilled(); found {
+			w.Say("%s: %s.", strings.ReplaceAll(p.Text, "`", ""), p.Fix)
+		}
 		if c.TakenBack != "" {
 			w.Say("%s of %s were billed twice and taken back in the last week: weir usage repeats --table %s", c.TakenBack, c.Meter, c.Source)
 		}

@@ -53,6 +53,10 @@ stays as it is. Neither choice can be undone.`,
 		if len(done.Changes) == 0 {
 			return action.Inputf("no such usage waits: weir queue names --table and --why if any does")
 		}
+		settled, err := follow.Backlog{Source: *table, Reason: *why, Waiting: done.Changes}.Doubt(ctx, a.DB)
+		if err != nil && !done.Done { // only a preview shows the advice
+			return err
+		}
 		w := a.Result(done)
 		w.Say("Usage to %s:", verb)
 		t := w.Table("TENANT", "METER", "QUANTITY", "CHANGES")
@@ -60,7 +64,7 @@ stays as it is. Neither choice can be undone.`,
 			t.Row(cmp.Or(s.Tenant, "unknown"), s.Meter, cmp.Or(s.Amount, s.Detail, "unknown"), s.Rows)
 		}
 		t.Print()
-		printConsequence(w, follow.Backlog{Source: *table, Reason: *why, Waiting: done.Changes}, *dismiss, done.Done)
+		printConsequence(w, settled, *dismiss, done.Done)
 		a.Conclude(w, "This usage is %sed.", verb)
 		return nil
 	}
@@ -98,7 +102,7 @@ func waitingDesk() kit.Desk {
 func waitingCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
 	backlogs, err := db.Settings.Usage.Followed().Backlogs(ctx, db)
 	for _, b := range backlogs {
-		if !b.SetAside() {
+		if !b.SetAside() || b.OnlyFree() {
 			continue
 		}
 		for _, part := range b.Decisions() {
@@ -109,7 +113,7 @@ func waitingCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ er
 }
 
 func waitingCase(b follow.Backlog) kit.Case {
-	c := kit.Case{Usage: b.Usage(), Why: b.Why() + ".", Advice: b.Advice()}
+	c := kit.Case{Replaces: b.Problem().Code, Usage: b.Usage(), Why: b.Why() + ".", Advice: b.Advice()}
 	if b.AwaitsRepair() { // the only button would throw good usage away
 		return c
 	}

@@ -64,6 +64,8 @@ BEGIN
         PERFORM weir.withdraw_repeats(m, c);
     END IF;
 
+    summary := summary || jsonb_build_object('earlier_bills', weir.find_earlier_bills(m, c));
+
     SELECT count(*) INTO kept FROM weir.compared_rows WHERE pass = c.pass;
     UPDATE weir.comparisons
        SET compared_at = began_at,

@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+const requestsSQL = `CREATE TABLE requests (id serial PRIMARY KEY, account text DEFAULT 'cus_1', tokens_in int,
+	at timestamptz DEFAULT now())`
+
+const requestsSettings = `
+usage:
+  meters: {input_tokens: {}}
+  tables: {requests: {tenant: account, at: at, meters: {input_tokens: {value: tokens_in}}}}`
+
+// After a column has changed its unit before the settings, each command says what is left to do, and the refund of
+// docs/changing.md makes the bill right.
+func TestRefundAfterAChangeOfUnit(t *testing.T) {
+	pgtest.Long(t)
+	c, db, edit := withTables(t, requestsSQL, requestsSettings)
+	c.run("migrate", "up").wants(exitOK)
+	db.Exec(t, `INSERT INTO requests (tokens_in) VALUES (1), (2), (3)`)
+	db.Exec(t, `ALTER TABLE requests ALTER tokens_in TYPE int USING tokens_in * 1000`)
+	db.Exec(t, `INSERT INTO requests (tokens_in) VALUES (4000)`)
+	c.run("usage", "audit", "--compare").wants(exitFindings)
+	c.run("doctor", "--offline").wants(exitFindings, "Check the settings first")
+	t.Log(c.run("usage", "settle", "--table=requests", "--why=missed").wants(exitOK, "Check the settings first").stdout)
+
+	edit("value: tokens_in", "value: tokens_in / 1000")
+	migrated := c.run("migrate", "up").wants(exitOK, "4,000 of `input_tokens` stay billed", "docs/changing.md").stdout
+	t.Log(migrated)
+	if strings.Contains(migrated, "NOT BILLED") {
+		t.Error("the older rows are still offered")
+	}
+	t.Log(c.run("usage", "audit").wants(exitOK, "4,000 of input_tokens stay billed").stdout)
+
+	times := regexp.MustCompile(`from (\S+) to (\S+),`).FindStringSubmatch(migrated)
+	refund := regexp.MustCompile(`(?s)    INSERT INTO weir.usage.*?;`).FindString(textOf(repository + "/docs/changing.md"))
+	refund = strings.NewReplacer("2026-03-09T14:00:00Z", times[1], "2026-03-10T09:00:00Z", times[2]).Replace(refund)
+	db.Exec(t, refund+refund)
+	finds(t, db, `SELECT trim_scale(sum(value))::text FROM weir.usage`, "10")
+	if out := c.run("usage", "audit", "--compare").wants(exitOK).stdout; strings.Contains(out, "stay billed") {
+		t.Errorf("after the refund, the audit says\n%s", out)
+	}
+}
+
+// The record says what an action has billed or given up.
+func TestRecordHasTheSettledUsage(t *testing.T) {
+	pgtest.Long(t)
+	c, db, _ := withTables(t, requestsSQL, requestsSettings)
+	c.run("migrate", "up").wants(exitOK)
+	confirm := func(args ...string) {
+		t.Helper()
+		var preview struct{ Token string }
+		c.run(append(args, "--json")...).wants(exitOK).json(&preview)
+		c.run(append(args, "--yes", "--token", preview.Token, "--reason=checked", "--actor=ann")...).wants(exitOK)
+	}
+	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('cus_3', 'tokns', 7);
+		SET LOCAL session_replication_role = replica;
+		INSERT INTO requests (account, tokens_in) VALUES ('cus_1', 60), ('cus_1', 46), ('cus_2', 5)`)
+	confirm("usage", "settle", "--table=requests", "--why=loaded", "--tenant=cus_2", "--dismiss")
+	if _, err := (&count.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	confirm("usage", "settle", "--table=requests", "--why=loaded")
+	confirm("usage", "write-off", "--meter=tokns")
+
+	t.Log(c.run("operations").wants(exitOK, "5 of input_tokens for tenant cus_2", "106 of input_tokens for tenant cus_1",
+		"7 of tokns for tenant cus_3").stdout)
+	acts, err := machine.Acts(t.Context(), db.Pool(), machine.ActFilter{})
+	if err != nil || len(acts) != 3 || acts[1].Asked != 2 || acts[1].Done != 2 || acts[1].Moved["billed"] != 2 ||
+		acts[0].Moved["written off"] != 1 || acts[2].Moved["dismissed"] != 1 || acts[2].FinishedAt == nil {
+		t.Errorf("got %+v, %v", acts, err)
+	}
+}
