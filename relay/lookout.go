@@ -112,6 +112,9 @@ func (o *lookout) besideStream(ctx context.Context) time.Time {
 		if id := o.news.highest.Load(); id != 0 {
 			o.finder.Announced(id)
 		}
+		if onInsert := o.relay.config.Replication.OnInsert; onInsert != nil {
+			onInsert(0) // the inserts into the application's tables are late too
+		}
 		return earliest(next, o.look(ctx))
 	case lag > 0:
 		return earliest(next, time.Now().Add(lateAfter-lag))

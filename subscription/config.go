@@ -10,7 +10,7 @@ import (
 
 // Config says how a relay follows a subscription.
 type Config struct {
-	// How often the relay looks for new rows, at most 1m. If their table is in the publication, the WAL wakes it at once.
+	// How often the relay looks for new rows, at most 1m. An insert into an outbox table, or another published one, wakes it at once.
 	Interval time.Duration `yaml:"interval"`
 }
 

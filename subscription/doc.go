@@ -2,6 +2,9 @@
 // a change in the code that writes them. It is part of the engine: its API may change in any
 // release.
 //
+// A subscription has one of two forms. In a table with a mark, rows stay as they are, and a cursor passes them. An outbox
+// table is emptied: see the last section. Both have a Follower, a Status, and held rows.
+//
 // A column's default marks each row with the transaction that wrote it. The view weir.subscription_NAME says which item
 // a row becomes. A cut is one transaction with two steps:
 //
@@ -35,4 +38,24 @@
 //   - Joins. The view may join other tables. Their rows make no items.
 //   - Order. If keys rise, as those of a sequence do, a row that committed before another one was written becomes an
 //     item first. Only a held row comes later.
+//
+// # Outbox tables
+//
+// There is no cursor: the table says which rows are pending, and weir.outbox_tables has the settings. A move is the one
+// statement weir.move_rows, whose parts are in migrations/schema/functions/outbox_tables:
+//
+//	pending rows ──page──▶ lock ──▶ enqueue ──▶ mark or delete        the WAL, or the interval, wakes a follower
+//	      ▲                  │ locked   │ error      │ error
+//	      └─ lines left out ─┴──────────┴────────────┴──▶ weir.held_rows
+//
+// Its invariants:
+//
+//   - A row stops being pending in the transaction that enqueues its items, and they are made from the version of the row
+//     that this transaction has locked.
+//   - Of several relays, one moves: it holds the lock on the row of weir.outbox_tables.
+//   - No row is moved before a visible, pending row with its order_key that comes earlier.
+//   - A move never waits for a row's lock, waits 100 ms for any other, and needs no word from the relay to commit.
+//
+// A move that dies is rolled back, and its rows are still pending. If a failover loses a move, its items come again with
+// the same identities. An error in the condition or the order stops all rows.
 package subscription

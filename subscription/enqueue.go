@@ -28,6 +28,9 @@ type Result struct {
 	Skipped int64 // rows that mapped to nothing
 	Held    []Row // that can't become items, and weren't held before
 	More    bool  // there may be more to do at once
+
+	quiet bool // no row can become pending before the log moves on
+	timed bool // a row can become pending as time passes
 }
 
 // Row is a row of a view that can't become an item.

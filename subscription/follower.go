@@ -23,8 +23,10 @@ type Follower struct {
 	log      *slog.Logger
 	wakes    chan struct{}
 	woken    atomic.Bool
-	failure  string    // that was logged last
-	busy     time.Time // since when each cut has found the cursor locked
+	table    atomic.Uint32 // the OID of the outbox table, once a move has found it
+	latest   Result        // of the latest cut
+	failure  string        // that was logged last
+	busy     time.Time     // since when each cut has found the cursor locked
 }
 
 // NewFollower returns a follower of the named subscription.
@@ -38,6 +40,11 @@ func NewFollower(db DB, name string, config Config, log *slog.Logger) *Follower 
 // Wake makes the follower look now. It returns at once.
 func (f *Follower) Wake() {
 	f.woken.Store(true)
+	f.Recheck()
+}
+
+// Recheck makes the follower ask for the log's position now, and look if that has moved. It returns at once.
+func (f *Follower) Recheck() {
 	if f.Failing.Load() {
 		return // an error for each row would fill the server's log
 	}
@@ -65,12 +72,27 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 		}
 		if !time.Now().Before(next) {
 			_ = f.Drain(ctx) // it has logged the error
-			pause = min(max(2*pause, 2*time.Millisecond), heartbeat)
+			pause = f.nextPause(pause)
 			next = time.Now().Add(pause)
 		}
 		return min(time.Until(next), f.interval)
 	}
 	job.Run(ctx, f.log, job.Paced(job.Job{Wake: f.wakes}, step))
+}
+
+// nextPause returns the time until the next look, if no wake comes and the log stands still.
+func (f *Follower) nextPause(previous time.Duration) time.Duration {
+	doubled := max(2*previous, 2*time.Millisecond)
+	if f.latest.Items > 0 && f.table.Load() != 0 { // the wake was most likely for the rows that were found
+		doubled = max(doubled, 16*time.Millisecond)
+	}
+	switch {
+	case f.latest.quiet:
+		return heartbeat
+	case f.latest.timed:
+		return min(doubled, f.interval)
+	}
+	return min(doubled, heartbeat)
 }
 
 // Drain cuts until nothing is left, or until another relay is at it. It must not be called while Run runs.
@@ -80,6 +102,7 @@ func (f *Follower) Drain(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		f.latest = done
 		if !errors.Is(err, ErrBusy) {
 			f.busy = time.Time{}
 		} else if f.busy.IsZero() {
@@ -109,7 +132,7 @@ func (f *Follower) note(done Result, err error) {
 	}
 	if len(done.Held) > 0 {
 		f.log.Warn("rows can't become items, and are held; all others go on", "rows", len(done.Held), "row", done.Held[0].Key,
-			"error", done.Held[0].Error, "hint", "correct the rows or the view; weir subscriptions lists them",
+			"error", done.Held[0].Error, "hint", "correct the rows or their mapping; weir subscriptions lists them",
 			"problem", "subscription.held")
 	}
 }

@@ -48,10 +48,13 @@ func (w world) subscribe() world {
 
 const order = `INSERT INTO public.orders (account, labels) VALUES ('cus_1', 1);`
 
-// documented returns the blocks of SQL in a section of the page.
-func (w world) documented(heading string) (blocks []string) {
+// documented returns the blocks of SQL in a section of docs/tables.md.
+func (w world) documented(heading string) []string { return w.documentedIn("tables.md", heading) }
+
+// documentedIn returns the blocks of SQL in a section of a page.
+func (w world) documentedIn(name, heading string) (blocks []string) {
 	w.Helper()
-	page, err := os.ReadFile("../docs/tables.md")
+	page, err := os.ReadFile("../docs/" + name)
 	if err != nil {
 		w.Fatal(err)
 	}

@@ -18,6 +18,7 @@
 //	functions/table_rows        followed tables: what a written row bills, and usage that is set aside
 //	functions/table_comparison  followed tables: comparing their rows with what was billed
 //	functions/marks             tables that are attached by a column that marks each row with its transaction
+//	functions/outbox_tables     plain tables of the application, whose pending rows weir moves into its outbox
 //
 // # Triggers as checks
 //

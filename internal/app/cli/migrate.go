@@ -35,9 +35,10 @@ func migrateUpCommand() *kit.Command {
 		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
 dropped it. Several processes may run this at once: one works, and the others wait.
 
-It then makes the database agree with usage.tables and usage.customers_query, so run it after your
-own migrations. Absent settings change nothing. If it would stop billing a meter, convert an
-attachment or replace a view, it applies neither setting, shows a preview and exits with 3.
+It then makes the database agree with usage.tables, usage.customers_query and subscriptions, so run
+it after your own migrations. Absent settings change nothing. If it would stop billing a meter,
+convert an attachment, replace a view, or begin or cease to move the rows of an outbox table, it
+applies no setting, shows a preview and exits with 3.
 
 A schema from pg_dump --schema-only becomes a new installation, with its attached tables.
 weir.usage_so_far knows the configured meters from now on, even before a relay has run.
@@ -140,20 +141,36 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 	return u, err
 }
 
-// applySettings applies usage.tables and usage.customers_query, or previews them if they need a confirmation.
+// applySettings applies usage.tables, usage.customers_query and subscriptions, or previews them if they need a confirmation.
 func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act action.Action, wait time.Duration) error {
 	s := db.Settings.Usage.Followed()
 	changes, err := s.ToConfirm(ctx, db)
 	if err := cmp.Or(err, s.RefuseSharedLevels(ctx, db, db.Settings.Event)); err != nil {
 		return err
 	}
-	act.Show(changes, s.SQL())
-	if len(changes) > 0 && (!act.Yes || act.Stale() != nil) {
-		u.ToConfirm = changes
+	outboxes, err := previewOutboxTables(ctx, db)
+	if err != nil {
+		return err
+	}
+	act.Show(changes, s.SQL()+outboxes.shown)
+	if all := slices.Concat(changes, outboxes.texts); len(all) > 0 && (!act.Yes || act.Stale() != nil) {
+		u.ToConfirm = all
 		u.Token = act.Token
+		if err := u.warnOfOutboxTables(ctx, db); err != nil {
+			return err
+		}
 		return act.Stale()
 	}
-	u.Settings, err = s.Apply(ctx, db.Pool, len(changes) > 0, wait)
+	if err := u.applyFollowed(ctx, db, len(changes) > 0, wait); err != nil {
+		return err
+	}
+	return u.applyOutboxTables(ctx, db, outboxes)
+}
+
+// applyFollowed applies usage.tables and usage.customers_query, and notes what is wrong with them.
+func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirmed bool, wait time.Duration) (err error) {
+	s := db.Settings.Usage.Followed()
+	u.Settings, err = s.Apply(ctx, db.Pool, confirmed, wait)
 	if err != nil || len(u.Settings) == 0 {
 		return err
 	}

@@ -21,8 +21,8 @@ An installation is one statement, and runs inside or outside a transaction. An u
 indexes concurrently, so that producers keep running: have your tool run it statement by
 statement, without a transaction. If it can't, or the tables are small, add --single-transaction.
 
-Two more statements apply usage.tables and usage.customers_query, if those are set. After changing
-them, print them again with --from and the present version.
+Further statements apply usage.tables, usage.customers_query and subscriptions, if those are set.
+After changing them, print them again with --from and the present version.
 
 A statement fails if it doesn't get a lock soon. Unlike weir migrate up, it doesn't try again.`,
 		Example: `  weir migrate sql > db/migrations/0042_weir.sql
@@ -33,7 +33,7 @@ A statement fails if it doesn't get a lock soon. Unlike weir migrate up, it does
 			if err != nil {
 				return action.Inputf("--from: %w", err)
 			}
-			sql += a.Settings.Usage.Followed().SQL()
+			sql += a.Settings.Usage.Followed().SQL() + a.Settings.Subscriptions.SQL()
 			_, err = fmt.Fprint(a.Result(map[string]string{"sql": sql}), sql)
 			return err
 		},

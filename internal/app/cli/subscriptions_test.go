@@ -57,6 +57,7 @@ func TestSubscriptionSteps(t *testing.T) {
 	}
 
 	// Rows that commit while no relay runs, a bad one among them.
+	s.paste(fmt.Sprintf("WEIR_DATABASE_URL='%s' weir migrate up", owner))
 	s.paste(psql(blocks(t, page, "## Without the wait")[0].text + `INSERT INTO orders (account, labels) VALUES ('', 1), ('cus_Q1', 4), ('cus_Q1', 0);`))
 	saved(s.dir, "other.yaml", fmt.Sprintf("database: {url: %q, replication_url: %q}\nhttp: {listen: %q}\nlanes: {stripe: {type: 'null'}}\nsubscriptions: {orders: {}}\n",
 		as("weir_relay"), as("weir_stream"), listen))

@@ -6,11 +6,11 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 	"github.com/weir-relay/weir/usage/ingest"
 )
@@ -19,21 +19,21 @@ import (
 type Config struct {
 	// Name of this deployment, such as production. Relays send nothing from a database that belongs to another name, so a copy
 	// that staging uses can't bill production's customers. Empty: any database.
-	Home          string                         `yaml:"home"`
-	Database      Database                       `yaml:"database"`
-	Databases     map[string]Listed              `yaml:"databases"`
-	Replication   Replication                    `yaml:"replication"`
-	Policy        machine.Policy                 `yaml:"policy"`
-	Relay         Relay                          `yaml:"relay"`
-	Lanes         map[string]*Lane               `yaml:"lanes"`
-	Usage         Usage                          `yaml:"usage"`
-	Subscriptions map[string]subscription.Config `yaml:"subscriptions"`
-	Reconcile     Reconcile                      `yaml:"reconcile"`
-	Inbox         Inbox                          `yaml:"inbox"`
-	Retention     Retention                      `yaml:"retention"`
-	HTTP          HTTP                           `yaml:"http"`
-	Tracing       Tracing                        `yaml:"tracing"`
-	Log           Log                            `yaml:"log"`
+	Home          string               `yaml:"home"`
+	Database      Database             `yaml:"database"`
+	Databases     map[string]Listed    `yaml:"databases"`
+	Replication   Replication          `yaml:"replication"`
+	Policy        machine.Policy       `yaml:"policy"`
+	Relay         Relay                `yaml:"relay"`
+	Lanes         map[string]*Lane     `yaml:"lanes"`
+	Usage         Usage                `yaml:"usage"`
+	Subscriptions outboxtable.Settings `yaml:"subscriptions"`
+	Reconcile     Reconcile            `yaml:"reconcile"`
+	Inbox         Inbox                `yaml:"inbox"`
+	Retention     Retention            `yaml:"retention"`
+	HTTP          HTTP                 `yaml:"http"`
+	Tracing       Tracing              `yaml:"tracing"`
+	Log           Log                  `yaml:"log"`
 
 	labels      []string    // of Databases, in the order of the file
 	label       string      // set by For

@@ -120,7 +120,7 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 	if path == "lanes" && len(given) == 0 {
 		given = map[string]*yaml.Node{provider.Default.Type: nil}
 	}
-	if path == "usage.tables" && given != nil { // {} removes all tables, and no setting none
+	if (path == "usage.tables" || path == "subscriptions") && given != nil { // {} removes all tables, and no setting none
 		m.Set(reflect.MakeMap(m.Type()))
 	}
 	if path == "databases" {

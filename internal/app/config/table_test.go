@@ -51,7 +51,7 @@ func code(s string) string {
 
 // Rows lists all settings, as they are if nobody sets them.
 func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
-	text := "databases: {label0: {}}\ninbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}, tables: {<name>: {meters: {<meter>: {}}}}}\nsubscriptions: {<name>: {}}\nlanes:\n"
+	text := "databases: {label0: {}}\ninbox: {consumers: {<consumer>: {}}}\nusage: {meters: {<meter>: {}}, tables: {<name>: {meters: {<meter>: {}}}}}\nsubscriptions: {<name>: {items: {<item>: {}}}}\nlanes:\n"
 	for i, lane := range types {
 		text += fmt.Sprintf("  lane%d: {type: %q, %q: %s}\n", i, lane.Name, lane.Name, example(reflect.TypeOf(lane.Settings()).Elem()))
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/subscription"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -40,7 +39,7 @@ func (c *Config) validate() (errs []error) {
 		c.validateIngest(&wrong)
 		c.validateInbox(&wrong)
 		c.validateRetention(&wrong)
-		wrong = append(wrong, subscription.Validate(c.Subscriptions)...)
+		c.validateSubscriptions(&wrong)
 		c.validateHTTP(&wrong)
 		c.validateConsole(&wrong)
 		c.validateTracing(&wrong)
@@ -49,6 +48,14 @@ func (c *Config) validate() (errs []error) {
 		errs = append(errs, &Error{c.Origin(string(problem.Path)), string(problem.Path), problem.String()})
 	}
 	return errs
+}
+
+func (c *Config) validateSubscriptions(wrong *setting.Problems) {
+	bills := map[string]bool{}
+	for lane := range c.Lanes {
+		bills[lane] = c.Bills(lane)
+	}
+	*wrong = append(*wrong, c.Subscriptions.Validate(bills)...)
 }
 
 func (c *Config) validateReplication(wrong *setting.Problems) {

@@ -1,14 +1,17 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/subscription"
 )
 
@@ -18,31 +21,78 @@ type subscriptions struct {
 	db        subscription.DB
 	log       *slog.Logger
 	followers map[string]*subscription.Follower
+	movers    []*subscription.Follower                       // those of followers that empty an outbox table
+	relay     *relay.Relay                                   // is told of moved items; nil if nothing is sent. It is set before a follower runs.
 	status    atomic.Pointer[map[string]subscription.Status] // empty while it isn't known
 }
 
-func newSubscriptions(configs map[string]subscription.Config, db subscription.DB, log *slog.Logger) *subscriptions {
+func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slog.Logger) *subscriptions {
 	s := &subscriptions{db: db, log: log, followers: map[string]*subscription.Follower{}}
 	s.status.Store(new(map[string]subscription.Status))
-	for name, config := range configs {
-		s.followers[name] = subscription.NewFollower(db, name, config, log)
+	for name, entry := range entries {
+		if entry.Table == "" {
+			s.followers[name] = subscription.NewFollower(db, name, entry.Config, log)
+			continue
+		}
+		s.followers[name] = subscription.NewMover(db, name, entry.Config, log, s.enqueued)
+		s.movers = append(s.movers, s.followers[name])
 	}
 	return s
 }
 
-// wake has all followers look.
-func (s *subscriptions) wake() {
+// onInsert returns what the stream calls for an insert into one of the application's tables, or nil if nobody waits for one.
+func (s *subscriptions) onInsert() func(table uint32) {
+	if len(s.followers) == 0 {
+		return nil
+	}
+	return s.wake
+}
+
+// wake has those followers look that may read a table. With 0, which says that the stream is late, all movers look.
+func (s *subscriptions) wake(table uint32) {
+	found := false
+	for _, f := range s.movers {
+		if table == 0 || f.Table() == table {
+			f.Wake()
+			found = true
+		}
+	}
+	if found || table == 0 {
+		return
+	}
 	for _, f := range s.followers {
 		f.Wake()
 	}
 }
 
+// polled tells the movers that a poll may have found another end of the WAL.
+func (s *subscriptions) polled() {
+	for _, f := range s.movers {
+		f.Recheck()
+	}
+}
+
+// enqueued wakes a lane for items that a mover has committed.
+func (s *subscriptions) enqueued(lane string, ids []int64) {
+	if s.relay != nil {
+		s.relay.Enqueued(lane, ids)
+	}
+}
+
 // follow adds the subscriptions.
-func (w *work) follow(s *subscriptions) {
+func (w *work) follow(s *subscriptions, polled *polledPosition) {
+	if !w.with.Once { // then the lanes begin with a sweep, after the last move
+		s.relay = w.relay
+	}
 	every := 5 * time.Minute
-	for _, f := range s.followers {
+	for name, f := range s.followers {
 		every = 30 * time.Second
-		w.loops = append(w.loops, func(ctx context.Context) { f.Run(ctx, w.relay.Position) })
+		position := w.relay.Position
+		// Without the stream, the relay's polls tell a mover that the WAL stands still, unless they are too rare for it.
+		if entry := w.Settings.Subscriptions[name]; entry.Table != "" && w.Settings.Relay.PollInterval <= entry.Interval {
+			position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
+		}
+		w.loops = append(w.loops, func(ctx context.Context) { f.Run(ctx, position) })
 	}
 	w.jobs = append(w.jobs, job.Job{Name: "subscriptions", First: every, Every: every, Run: s.look})
 	w.enqueue = append(w.enqueue, s.once)

@@ -8,10 +8,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/subscription"
 )
 
 // A relay says what is wrong with each subscription, also with one that it doesn't follow.
@@ -25,7 +25,7 @@ CREATE VIEW weir.subscription_lost AS SELECT;
 SELECT weir.subscribe('good'), weir.subscribe('lost');
 INSERT INTO public.t VALUES (1)`)
 	var said strings.Builder
-	s := newSubscriptions(map[string]subscription.Config{"good": {}, "unknown": {}}, relaytest.Pool(t, db), slog.New(slog.NewTextHandler(&said, nil)))
+	s := newSubscriptions(outboxtable.Settings{"good": {}, "unknown": {}}, relaytest.Pool(t, db), slog.New(slog.NewTextHandler(&said, nil)))
 	for name, f := range s.followers {
 		if err := f.Drain(t.Context()); (err == nil) != (name == "good") {
 			t.Errorf("%s: %v", name, err)

@@ -28,11 +28,15 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	var stream *replication.Config // nil if switched off
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
-		config.OnForeign = subscribed.wake
+		config.OnInsert = subscribed.onInsert()
 		config.AllStandBy = s.standstill.since
 		stream = &config
 	}
 	polled := newPolledPosition(c.Relay.PollInterval, c.Usage.Interval)
+	onPoll := func(position uint64) {
+		polled.set(position)
+		subscribed.polled()
+	}
 	r, err := relay.New(relay.Config{
 		Pool:          pool,
 		Replication:   stream,
@@ -53,7 +57,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Registerer:    registry,
 		Logger:        log,
 		Hooks:         s.with.hooks,
-		OnPoll:        polled.set,
+		OnPoll:        onPoll,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", s.with.Version) },
 		OnShutdown:    func() { log.Info("stopped: all outcomes are saved") },
 	})
@@ -70,7 +74,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	recorder := w.record(reconcilers)
 	w.keepCalendar()
 	w.countUsage(recorder, polled)
-	w.follow(subscribed)
+	w.follow(subscribed, polled)
 	old := w.remover()
 	invoices := w.invoiceKeepers(reconcilers)
 	recorder.Problems = func() []health.Problem {

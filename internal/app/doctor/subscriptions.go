@@ -19,6 +19,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		}
 		return
 	}
+	d.outboxTables(ctx, check, all)
 	found := map[string]subscription.Status{}
 	for name := range d.Config.Subscriptions {
 		found[name] = subscription.Status{}
@@ -27,7 +28,10 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		found[s.Name] = s
 	}
 	for name, s := range sorted.Map(found) {
-		_, follows := d.Config.Subscriptions[name]
+		entry, follows := d.Config.Subscriptions[name]
+		if entry.Table != "" || s.Table != "" {
+			continue // see outboxTables
+		}
 		var err error
 		if follows && !d.roles.person {
 			err = subscription.Rehearse(ctx, d.db, name)
@@ -37,6 +41,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			continue
 		}
 		d.timeFilter(ctx, check, name)
+		d.unorderedKey(ctx, check, name)
 		switch {
 		case err != nil && err.Error() != s.Problem:
 			d.add(check, Fail, "see docs/tables.md", "%s: %v", name, err)
@@ -57,7 +62,18 @@ func (d *Doctor) timeFilter(ctx context.Context, check, name string) {
 		return
 	}
 	if clock != "" {
-		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, insert its row when it is due",
+		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, let weir empty the table, as docs/own-outbox.md shows",
 			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment is skipped for good", name, clock)
 	}
+}
+
+// unorderedKey warns of a subscription whose items have an order that its key can't keep.
+func (d *Doctor) unorderedKey(ctx context.Context, check, name string) {
+	kind, err := subscription.UnorderedKey(ctx, d.db, name)
+	if d.failed(check, err) || kind == "" {
+		return
+	}
+	d.add(check, Warn, "make a serial column the view's key, or let weir empty the table, as docs/own-outbox.md shows",
+		"%s: rows that weir reads together become items in the order of their key, which is a %s. "+
+			"Unless such keys rise with each insert, items with one order_key are sent out of order", name, kind)
 }

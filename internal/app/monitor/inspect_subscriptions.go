@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -17,11 +18,19 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 		return nil
 	}
 	for _, s := range all {
-		if s.Problem != "" {
+		switch {
+		case s.Problem != "" && s.Table == "":
 			in.Add("subscription.failing", health.Bad, "see docs/tables.md", "subscription %s: %s", s.Name, s.Problem)
+		case s.Problem != "" && s.Waiting == 0:
+			in.Add("subscription.failing", health.Bad, "see docs/own-outbox.md", "subscription %s: %s", s.Name, s.Problem)
+		case s.Problem != "":
+			in.Add("subscription.failing", health.Bad, "see docs/own-outbox.md", "subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
+		case hasBacklog(s):
+			in.Add("subscription.pending", health.Info, "weir subscriptions shows whether their number falls",
+				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())
 		}
 		if s.Held > 0 {
-			found := in.Add("subscription.held", health.Warn, "correct the rows or the view; weir subscriptions lists them",
+			found := in.Add("subscription.held", health.Warn, "correct the rows or their mapping; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Unbilled = true
 			if len(s.Sample) > 0 {
@@ -30,4 +39,10 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 		}
 	}
 	return err
+}
+
+// hasBacklog reports whether an outbox table has more pending rows than those that are on their way at any moment.
+func hasBacklog(s subscription.Status) bool {
+	const page = 1000
+	return s.Table != "" && (s.Waiting > page || s.Oldest != nil && time.Since(*s.Oldest) > 10*time.Second)
 }

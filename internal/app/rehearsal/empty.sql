@@ -15,7 +15,7 @@ BEGIN
               FROM pg_class
              WHERE relnamespace = 'weir'::regnamespace AND relkind = 'r'
                AND relname NOT IN ('migrations', 'home', 'relays', 'checkpoints', 'usage_partitions', 'meters',
-                                   'planned_meters', 'cutovers', 'followed_meters', 'customers_query')
+                                   'planned_meters', 'cutovers', 'followed_meters', 'customers_query', 'outbox_tables')
         LOOP
             EXECUTE format('SELECT EXISTS (SELECT FROM %s)', relation) INTO has;
             IF has THEN

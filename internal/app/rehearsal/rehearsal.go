@@ -94,6 +94,9 @@ func Reset(ctx context.Context, db *admin.Database) error {
 	if _, err := db.Settings.Usage.Followed().Apply(ctx, db.Pool, true, migrations.DefaultLockTimeout); err != nil {
 		return err
 	}
+	if _, err := db.Settings.Subscriptions.InTestMode().Apply(ctx, db, true); err != nil {
+		return err
+	}
 	return daemon.Enqueue(ctx, db.Pool, db.Settings, db.Logger)
 }
 

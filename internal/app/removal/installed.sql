@@ -23,10 +23,10 @@ WITH here AS (
 ), publications AS (
     SELECT p.oid, p.pubname, p.pubowner,
            p.puballtables OR EXISTS (SELECT FROM pg_publication_tables t
-                                      WHERE t.pubname = p.pubname AND t.schemaname <> 'weir'
+                                      WHERE t.pubname = p.pubname AND t.schemaname <> 'weir' AND p.pubname <> 'weir_inserts'
                                         AND format('%I.%I', t.schemaname, t.tablename)::regclass NOT IN (SELECT oid FROM marks)) AS shared
       FROM pg_publication p
-     WHERE p.pubname IN ('weir', $1::text)
+     WHERE p.pubname IN ('weir', 'weir_inserts', $1::text)
 ), dependents AS ( -- what CASCADE would take along, or DROP COLUMN fail for
     SELECT DISTINCT CASE WHEN r.oid IS NULL THEN pg_describe_object(d.classid, d.objid, d.objsubid)
                          ELSE pg_describe_object('pg_class'::regclass, r.ev_class, 0) END AS name

@@ -39,6 +39,7 @@ var owners = []struct {
 	{"internal/app/bulk/resaved", "", "it looks for the items of a file in other spellings"},
 	{"internal/app/removal", "", "it looks for unsent usage in a schema of any version, and drops that"},
 	{"internal/app/follow", "", "it compares followed tables with the settings, and lists what they have set aside"},
+	{"internal/app/outboxtable", "", "it applies the settings of outbox tables, and compares them with what is stored"},
 	{"internal/app/payers", "", "it copies the application's view into weir.customers"},
 	{"internal/app/rehearsal", "", "it empties and clones test databases"},
 	{"internal/app/unbilled", "", "it adds up unbilled usage, and gives a tenant its customer"},

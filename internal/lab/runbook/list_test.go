@@ -45,7 +45,7 @@ var steps = map[string]string{
 	"WeirSlotRecreated":         "slot.recreated",
 	"WeirSlotRetainsLog":        "slot.*",
 	"WeirStaleWrites":           "stale.*",
-	"WeirSubscriptionFails":     "subscription.failing",
+	"WeirSubscriptionFails":     "subscription.failing subscription.pending",
 	"WeirSubscriptionHoldsRows": "subscription.held",
 	"WeirTwoReporters":          "cutover.two_reporters",
 	"WeirUncertain":             "old.*",

@@ -16,7 +16,8 @@ func subscriptionsCommand() *kit.Command {
 		Use:   "subscriptions",
 		Short: "Show which rows of subscribed tables became items, and which are held",
 		Long: `Show how many rows of each subscription have become items, and which rows are held, with the
-reason. It exits with 3 if a subscription or a row needs a person.`,
+reason. For an outbox table, WAITING is the number of pending rows. It exits with 3 if a
+subscription or a row needs a person.`,
 		Run: showSubscriptions,
 	}
 }
@@ -28,6 +29,9 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 		return err
 	}
 	for i, s := range all {
+		if s.Table != "" {
+			continue // its status has tried that
+		}
 		if err := subscription.Rehearse(ctx, a.DB, s.Name); err != nil && !pgerr.Missing(err) {
 			all[i].Problem = pgerr.Text(err)
 		}
@@ -37,12 +41,20 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 	for _, s := range all {
 		t.Row(s.Name, s.Items, s.Skipped, s.Waiting, s.Held, units.Age(time.Since(s.CutAt))+" ago")
 	}
-	t.PrintOr("There are no subscriptions. docs/tables.md shows how to make one.")
+	t.PrintOr("There are no subscriptions. docs/own-outbox.md and docs/tables.md show how to make one.")
 	for _, s := range all {
 		if s.Problem != "" {
 			w.Say("\n%s: %s", s.Name, s.Problem)
 		}
-		if s.Held > 0 {
+		if s.Table != "" && s.Waiting > 0 {
+			w.Say("\n%s: %s has %s.", s.Name, s.Table, s.Pending())
+		}
+		switch {
+		case s.Held == 0:
+		case s.Table != "":
+			w.Say("\n%s holds %s, and later rows with the same order_key. Correct the rows or the settings; weir.held_rows lists them all.",
+				s.Name, units.Plural(s.Held, "row"))
+		default:
 			w.Say("\n%s holds %s. Correct the rows or the view; weir.staged_rows lists them all.", s.Name, units.Plural(s.Held, "row"))
 		}
 		for _, r := range s.Sample {

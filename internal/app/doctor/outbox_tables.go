@@ -1,0 +1,65 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/subscription"
+)
+
+// outboxTables checks the subscriptions that empty a table. The check health reports those whose rows wait.
+func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscription.Status) {
+	entries := d.Config.Subscriptions
+	if len(entries.Tables()) > 0 && !d.mayMove(ctx, check) {
+		return
+	}
+	differing, err := entries.Differences(ctx, d.db)
+	if d.failed(check, err) {
+		return
+	}
+	for _, name := range differing {
+		d.add(check, Fail, "run weir migrate up", "the database differs from subscriptions.%s", name)
+	}
+	for _, s := range all {
+		entry, follows := entries[s.Name]
+		switch {
+		case s.Table == "" || s.Problem != "" || s.Held > 0 || slices.Contains(differing, s.Name):
+		case !follows:
+			d.add(check, Note, "", "%s isn't in this configuration: another relay has to empty %s", s.Name, s.Table)
+		case entry.Table == "":
+			d.add(check, Fail, "give the entry its settings again, or remove it and run weir migrate up",
+				"subscriptions.%s names no table, but in the database it empties %s", s.Name, s.Table)
+		default:
+			d.ok(check, "%s has enqueued %s; %s has %s", s.Name, units.Plural(s.Items, "item"), s.Table, s.Pending())
+		}
+	}
+
+	warnings, err := entries.Warnings(ctx, d.db)
+	if d.failed(check, err) {
+		return
+	}
+	slowdowns, err := entries.Slowdowns(ctx, d.db, d.Config.Replication.Enabled)
+	if d.failed(check, err) {
+		return
+	}
+	for _, w := range slices.Concat(warnings, slowdowns) {
+		d.add(check, Warn, w.Fix, "%s: %s", w.Subscription, w.Text)
+	}
+}
+
+// mayMove reports whether the relays' role may move rows, as far as that role is known. It adds a finding if not.
+func (d *Doctor) mayMove(ctx context.Context, check string) bool {
+	if d.roles.relay == "" {
+		return true
+	}
+	var may bool
+	const sql = `SELECT has_function_privilege($1::name, 'weir.move_rows(text)', 'EXECUTE')`
+	if d.failed(check, d.db.QueryRow(ctx, sql, d.roles.relay).Scan(&may)) {
+		return false
+	}
+	if !may {
+		d.add(check, Fail, "have the schema's owner run weir migrate roles", "role %s may not move the rows of outbox tables", d.roles.relay)
+	}
+	return may
+}

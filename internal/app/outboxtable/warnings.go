@@ -1,0 +1,195 @@
+package outboxtable
+
+import (
+	"context"
+	_ "embed" // table_facts.sql
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
+)
+
+// Warning is something about an outbox table that works, but not as its user will expect.
+type Warning struct {
+	Subscription string
+	Text, Fix    string
+}
+
+//go:embed table_facts.sql
+var tableFactsSQL string
+
+// tableFacts is the row of table_facts.sql.
+type tableFacts struct {
+	OrderType       string // "" unless order_by begins with a column
+	OrderDefault    string
+	CachedSequence  string
+	ZonelessColumns []string
+	ServerZone      string
+	Cascades        []string // tables whose rows are deleted with this one's
+	Marks           []string // subscriptions with a mark on this table
+	Unlisted        []string // tables of this name in other schemas, if several others have entries
+	Unlogged        bool
+	Published       bool
+}
+
+// Warnings reads the catalog, and returns what is wrong with the tables or their settings. It works before they are applied.
+func (s Settings) Warnings(ctx context.Context, db fetch.DB) ([]Warning, error) {
+	return s.examine(ctx, db, Entry.warnings)
+}
+
+// Slowdowns returns what delays the rows of tables whose settings are applied. streaming says whether relays read the WAL.
+func (s Settings) Slowdowns(ctx context.Context, db fetch.DB, streaming bool) ([]Warning, error) {
+	found, err := s.examine(ctx, db, func(e Entry, facts tableFacts) []Warning {
+		if !streaming || facts.Published || facts.Unlogged {
+			return nil
+		}
+		return []Warning{{
+			Text: fmt.Sprintf("inserts into %s wake no relay, so its rows wait for up to %v", e.Table, e.Interval),
+			Fix:  "run weir migrate up as a role that owns the table and may create a publication",
+		}}
+	})
+	if err != nil {
+		return nil, err
+	}
+	for name, e := range sorted.Map(s.Tables()) {
+		const sql = `SELECT coalesce(pages, 0) FROM weir.outbox_table_state($1, measure => true)`
+		pages, err := fetch.Value[int64](ctx, db, "measure a look at "+e.Table, sql, name)
+		if err != nil {
+			return nil, err
+		}
+		if pages > mostPages {
+			found = append(found, e.expensiveLook(name, pages))
+		}
+	}
+	return found, nil
+}
+
+// mostPages is what a look may read without a warning. With an index and without dead rows, it reads fewer than ten.
+const mostPages = 200
+
+func (e Entry) expensiveLook(name string, pages int64) Warning {
+	index := fmt.Sprintf("CREATE INDEX CONCURRENTLY ON %s (%s)", e.Table, e.OrderBy)
+	if e.Pending != "" {
+		index += " WHERE " + e.Pending
+	}
+	return Warning{
+		Subscription: name,
+		Text:         fmt.Sprintf("each look for pending rows reads %d pages of %s, because of dead rows or a missing index", pages, e.Table),
+		Fix: fmt.Sprintf("end old transactions, which keep dead rows, and run VACUUM %s; if that doesn't help, "+
+			"create an index like this, without any comparison with the time: %s", e.Table, index),
+	}
+}
+
+// examine returns what judge finds in each table that exists.
+func (s Settings) examine(ctx context.Context, db fetch.DB, judge func(Entry, tableFacts) []Warning) ([]Warning, error) {
+	var tables []string
+	for _, e := range s.Tables() {
+		tables = append(tables, e.Table)
+	}
+	var all []Warning
+	for name, e := range sorted.Map(s.Tables()) {
+		found, err := fetch.Structs[tableFacts](ctx, db, "examine "+e.Table, tableFactsSQL, e.Table, e.orderColumn(), tables)
+		if err != nil {
+			return nil, err
+		}
+		for _, facts := range found {
+			for _, w := range judge(e, facts) {
+				w.Subscription = name
+				all = append(all, w)
+			}
+		}
+	}
+	return all, nil
+}
+
+var (
+	firstColumn      = regexp.MustCompile(`(?i)^\s*(?:(\w+)|"([^"]+)")(?:\s+asc)?\s*(?:,|$)`)
+	transactionStart = regexp.MustCompile(`(?i)\b(now\(\)|current_timestamp|localtimestamp|transaction_timestamp\(\))`)
+	coarseTime       = regexp.MustCompile(`^(date|timestamp\([0-3]\) .*)$`)
+	randomDefault    = regexp.MustCompile(`random|uuid_generate_v4|uuidv4`)
+	utc              = regexp.MustCompile(`(?i)^(etc/)?(utc|gmt|uct|universal|zulu)$`)
+)
+
+// orderColumn returns the column with which order_by begins, or "" if that is an expression.
+func (e Entry) orderColumn() string {
+	match := firstColumn.FindStringSubmatch(e.OrderBy)
+	if match == nil {
+		return ""
+	}
+	return strings.ToLower(match[1]) + match[2]
+}
+
+func (e Entry) warnings(facts tableFacts) []Warning {
+	var all []Warning
+	if w, unreliable := e.orderWarning(facts); unreliable && e.OrderKey != "" {
+		all = append(all, w)
+	}
+	if i := slices.IndexFunc(facts.ZonelessColumns, e.mentions); i >= 0 && e.TimeZone == "" && !utc.MatchString(facts.ServerZone) {
+		all = append(all, Warning{
+			Text: fmt.Sprintf("%s has no time zone, and weir takes it as UTC, but the server's zone is %s", facts.ZonelessColumns[i], facts.ServerZone),
+			Fix:  "set time_zone to the zone in which your application writes that column, even if it is UTC",
+		})
+	}
+	if e.deletes() && len(facts.Cascades) > 0 {
+		all = append(all, Warning{
+			Text: fmt.Sprintf("deleting a row of %s also deletes its rows in %s", e.Table, strings.Join(facts.Cascades, " and ")),
+			Fix:  "if you still need those, mark the rows instead, with after_move: set …",
+		})
+	}
+	for _, mark := range facts.Marks {
+		all = append(all, Warning{
+			Text: fmt.Sprintf("the subscription %s reads %s too, so each row becomes an item twice", mark, e.Table),
+			Fix:  "end that subscription, as docs/tables.md shows, and mark the rows that it has sent",
+		})
+	}
+	if len(facts.Unlisted) > 0 {
+		all = append(all, Warning{
+			Text: "other schemas have such a table too, and nothing moves its rows: " + strings.Join(facts.Unlisted, ", "),
+			Fix:  "give each an entry of its own in subscriptions",
+		})
+	}
+	return all
+}
+
+// mentions reports whether the condition, the mark or a payload names a column.
+func (e Entry) mentions(column string) bool {
+	sql := e.Pending + " " + e.AfterMove
+	for _, item := range e.Items {
+		sql += " " + item.Payload
+	}
+	return regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(column) + `(\W|$)`).MatchString(sql)
+}
+
+// orderWarning reports whether a later insert may get a lower value of order_by, even if producers take turns.
+func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
+	column := e.orderColumn()
+	const serial = "order by a serial column, or by a timestamptz whose default is clock_timestamp()"
+	switch {
+	case coarseTime.MatchString(facts.OrderType):
+		return Warning{
+			Text: fmt.Sprintf("%s is a %s, which can't tell quick transactions apart, so their rows may be sent out of order", column, facts.OrderType),
+			Fix:  serial,
+		}, true
+	case transactionStart.MatchString(facts.OrderDefault):
+		return Warning{
+			Text: fmt.Sprintf("%s is the time at which a transaction began, so the rows of two overlapping transactions may be sent out of order", column),
+			Fix:  fmt.Sprintf("ALTER TABLE %s ALTER %s SET DEFAULT clock_timestamp()", e.Table, pgx.Identifier{column}.Sanitize()),
+		}, true
+	case facts.OrderType == "uuid" && !strings.Contains(facts.OrderDefault, "v7("), randomDefault.MatchString(facts.OrderDefault):
+		return Warning{
+			Text: fmt.Sprintf("%s is random unless it is a UUID of version 7, so rows may be sent in any order", column),
+			Fix:  serial,
+		}, true
+	case facts.CachedSequence != "":
+		return Warning{
+			Text: fmt.Sprintf("each session draws its own range of values for %s, so the rows of two sessions may be sent out of order", column),
+			Fix:  fmt.Sprintf("ALTER SEQUENCE %s CACHE 1", facts.CachedSequence),
+		}, true
+	}
+	return Warning{}, false
+}

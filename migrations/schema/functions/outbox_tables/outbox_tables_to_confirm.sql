@@ -1,0 +1,44 @@
+-- Lists what a person must know before weir.configure_outbox_tables applies these settings: which rows would begin to
+-- move, and which would stop.
+CREATE OR REPLACE FUNCTION weir.outbox_tables_to_confirm(settings jsonb)
+ RETURNS TABLE(subscription text, change text)
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "IntervalStyle" TO 'postgres'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    given   jsonb;
+    stored  weir.outbox_tables;
+    entry   weir.outbox_tables;
+    counted record;
+BEGIN
+    FOR subscription, given IN SELECT * FROM jsonb_each(settings) ORDER BY 1 LOOP
+        entry := weir.resolve_outbox_table(subscription, given);
+        stored := (SELECT t FROM weir.outbox_tables t WHERE t.name = subscription);
+        CONTINUE WHEN (stored.relation, stored.settings -> 'pending', stored.settings -> 'set')
+                      IS NOT DISTINCT FROM (entry.relation, given -> 'pending', given -> 'set');
+        counted := weir.count_pending(entry, NULL);
+        change := format('Send the pending rows of %s to %s, and %s them.', entry.relation,
+                         (SELECT string_agg(DISTINCT 'the lane ' || (item ->> 'lane'), ' and ')
+                            FROM jsonb_array_elements(given -> 'items') item),
+                         CASE WHEN given ? 'set' THEN 'mark' ELSE 'delete' END);
+        RETURN NEXT;
+        change := concat_ws(' ',
+            CASE counted.pending WHEN 1 THEN '1 row is pending now.' ELSE counted.pending || ' rows are pending now.' END,
+            'By ' || entry.time_column || ', the oldest is ' || date_trunc('second', now() - counted.oldest)
+                  || ' old, and the newest ' || date_trunc('second', now() - counted.newest) || '.',
+            CASE WHEN counted.pending > 0 THEN 'If some were sent already, narrow subscriptions.' || subscription || '.pending.' END);
+        RETURN NEXT;
+        change := 'Has your old relay stopped? A row that both send arrives twice, and is billed twice.';
+        RETURN NEXT;
+    END LOOP;
+    RETURN QUERY
+    SELECT t.name::text COLLATE "default",
+           format('Stop moving the rows of %s for subscriptions.%s. Pending rows stay there, and items that weir has are still sent.',
+                  t.relation, t.name) COLLATE "default"
+      FROM weir.outbox_tables t
+     WHERE NOT settings ? t.name
+     ORDER BY t.name;
+END
+$function$;

@@ -1,0 +1,40 @@
+-- Returns the query for the next $1 pending rows of an outbox table, without those of the lines $2. Its result has an
+-- array for each column. Rows that order_by can't tell apart come in the order of their inserts, which cmin knows until
+-- somebody writes to the row. So those with the keys $3 come first. With careful, a key or order_key that fails is NULL.
+--
+-- The inner query sorts by order_by alone, so that an index serves it whatever the table's statistics say.
+CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, careful boolean)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    key       text := format(E'(%s\n)::text', entry.key);
+    order_key text := format(E'(%s\n)::text', entry.settings ->> 'order_key');
+    line      text;
+BEGIN
+    IF careful THEN
+        key := format('weir.text_or_null(%L, %s.*)', key, entry.relation);
+        order_key := format('weir.text_or_null(%L, %s.*)', order_key, entry.relation);
+    END IF;
+    key := format('coalesce(%s, ctid::text) COLLATE "C"', key);
+    line := format($$left(coalesce('order_key ' || %s COLLATE "C", 'row ' || %s), 300)$$, order_key, key);
+    RETURN format($sql$
+        SELECT count(*)::int AS rows, array_agg(weir_table) AS tables, array_agg(weir_place) AS places,
+               array_agg(weir_version) AS versions, array_agg(weir_key) AS keys, array_agg(weir_line) AS lines
+          FROM (SELECT *
+                  FROM (SELECT tableoid AS weir_table, ctid AS weir_place, xmin AS weir_version, cmin AS weir_command,
+                               %4$s AS weir_key, %5$s AS weir_line,
+                               rank() OVER (ORDER BY %3$s
+                               ) AS weir_rank
+                          FROM %1$s
+                         WHERE (%2$s
+                               ) AND (cardinality($2) = 0 OR %5$s <> ALL ($2))
+                         ORDER BY %3$s
+                         FETCH FIRST ($1) ROWS WITH TIES) first_rows
+                 ORDER BY weir_rank, array_position($3, weir_key), weir_command::text::bigint, weir_place
+                 LIMIT $1) page$sql$,
+        entry.relation, entry.settings ->> 'pending', entry.settings ->> 'order_by', key, line);
+END
+$function$;

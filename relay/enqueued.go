@@ -1,0 +1,27 @@
+package relay
+
+import "github.com/weir-relay/weir/relay/schedule"
+
+// mostWakes is the largest transaction whose items get a wake each. A sweep finds those of a larger one, in turns with
+// other new items.
+const mostWakes = 100
+
+// Enqueued tells a lane of items that this process has just committed, so that it needn't wait for the stream or a
+// poll. It only saves time: the lane finds them anyway. It returns at once, and is safe for concurrent use.
+func (r *Relay) Enqueued(lane string, ids []int64) {
+	l := r.waker.lanes[lane]
+	if l == nil {
+		return // another relay's lane
+	}
+	for _, id := range ids {
+		l.queue.lowerFloor(id)
+	}
+	if len(ids) > mostWakes {
+		l.queue.RequestSweep()
+		return
+	}
+	r.waker.news.found(ids, l.queue.streaming.Load())
+	for _, id := range ids {
+		l.queue.Wake(schedule.Wake{ID: id, Swept: true})
+	}
+}
