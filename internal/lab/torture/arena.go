@@ -106,7 +106,7 @@ type Options struct {
 	Sources string
 	// Dir gets a folder for each seed that fails.
 	Dir string
-	// Strikes, if set, limits the kinds of strikes and trials. Defaults to all.
+	// Strikes, if set, limits the kinds of strikes, trials and bad days. Defaults to all.
 	Strikes []string
 	// Relays, if set, is how many relays there are.
 	Relays int

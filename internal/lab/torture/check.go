@@ -38,6 +38,7 @@ func (w *world) check(ctx context.Context) {
 			w.checkHistory(r, w.history.rows[r.id], w.decisions[r.id])
 		}
 		w.checkOrder(rows)
+		w.checkFlow()
 	}
 	w.checkPromises(ctx, 0)
 	if !w.failed() {

@@ -30,7 +30,7 @@ func (w *world) checkHistory(r row, versions []*version, decisions []decision) {
 		case !possible(v.from, v.state):
 			why = "the machine has no such transition"
 		case renewed:
-			why = misrenewed(before, v)
+			why = w.misrenewed(before, v)
 		case v.from == machine.Pending && (v.state == machine.Pending || v.state == machine.Uncertain):
 			why = w.misjudged(r, before, v)
 		case v.state == machine.Leased:
@@ -111,10 +111,14 @@ func misclaimed(before, v *version) string {
 	return ""
 }
 
-// misrenewed returns what is wrong with the renewal of a lease, or "".
-func misrenewed(before, v *version) string {
-	if v.owner != before.owner || v.attempts != before.attempts || !v.first.Equal(before.first) || v.expires.Before(before.expires) {
-		return "a claim didn't raise the token, or a renewal did more than extend the lease"
+// misrenewed returns what is wrong with a new end of a lease, or "". A lease may end early if its owner has died or lost a
+// connection, which doesn't happen before the faults begin.
+func (w *world) misrenewed(before, v *version) string {
+	switch {
+	case v.owner != before.owner || v.attempts != before.attempts || !v.first.Equal(before.first):
+		return "a claim didn't raise the token, or a renewal did more than move the end of the lease"
+	case v.expires.Before(before.expires) && !w.stepped && v.commit.Before(w.faultsBegan):
+		return "its lease was ended early, although nothing had happened to its owner"
 	}
 	return ""
 }

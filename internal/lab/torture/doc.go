@@ -18,6 +18,26 @@
 // outcome that the database refuses, old items that an unseen original has billed, a rolling deploy of a mapping version,
 // or a restart of production beside a relay whose lane has the type null.
 //
+// # Bad days
+//
+// The faults above come together, and meet short leases and pauses. So each seed has a second part that judges time: new
+// relays with weir's default settings, a quiet or a busy lane to Stripe or to a webhook, and one fault. An item that the
+// fault doesn't touch is accepted within 3 seconds, and arrives once. The others have these bounds:
+//
+//	fault                                      touches               accepted after its end within
+//	a relay is killed beside another           the relay's items     5 s
+//	the only relay is killed and restarted     all items             5 s
+//	a relay is frozen or cut off for 8 s       the relay's items     5 s
+//	Postgres crashes, and is down for 4 s      all items             10 s
+//	the receiver responds to nothing for 8 s   all items             5 s
+//	it responds with 503 for 8 s               all items             15 s, and with at most one counted failure
+//	it fails for one customer for 8 s          the customer's items  15 s
+//	it is slow, and queues a backlog           all items             twice its own time; a tenth may come twice
+//	it is overloaded, and refuses items        all items             twice its own time, and 15 s
+//
+// A fault also touches the items that wait behind such an item in its line. The times are those of a stopwatch that
+// slows down with the machine.
+//
 // # Blows
 //
 // make chaos runs seeds of another profile, on the same parts. The seed's last digit selects one major strike, its blow:
@@ -42,7 +62,8 @@
 //   - Each strike hits. If it misses its moment for too long, the seed fails.
 //   - The state gauges and the checkpoint's counts equal a count of the table, and an audit finds no drift.
 //   - The slot was never confirmed past the checkpoint, whenever it was checked.
-//   - Everything finishes soon after the last fault, and weir's processes stop in order.
+//   - After the last fault, items that are due never stand still for over 10 seconds. Everything finishes, and
+//     weir's processes stop in order.
 //
 // # Failure
 //

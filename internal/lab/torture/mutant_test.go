@@ -55,6 +55,13 @@ var mutants = []mutant{
 		notice:  []string{"the holder of its lease was not given", "counted no stale write"},
 	},
 	{
+		name:    "a killed relay's items wait for their lease",
+		edits:   []edit{{"machine/sql/end_leases.sql", "WHERE c.open", "WHERE false"}},
+		strikes: []string{killedBesideAnother, killedAndRestarted},
+		seeds:   1,
+		notice:  []string{"was still leased"},
+	},
+	{
 		name:    "a run goes on after a failure",
 		edits:   []edit{{"relay/sender_runs.go", "outcomes[i].Kind == exporter.Accepted && (before || !together)", "true"}},
 		strikes: []string{"outage"},

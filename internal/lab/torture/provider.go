@@ -26,6 +26,8 @@ type provider struct {
 	address string       // the same for all relays: with different addresses they would stand aside for each other
 	open    sync.RWMutex // held while a request is handled
 
+	receiver *receiver // stands in front of the sandbox on a bad day; otherwise nil
+
 	mu    sync.Mutex
 	whose map[string]int     // relays by their authorization: a key, or a session's token
 	calls map[string][]*call // by identifier, in order of arrival
@@ -51,7 +53,7 @@ func newProvider(p *Plan, now func() time.Time) (*provider, error) {
 	}
 	// The shortest times that the policy allows for: whatever is repeated later is billed twice.
 	config.UniquenessWindow = p.Horizon + 2*lease
-	if p.Blow != "" {
+	if p.Blow != "" || p.BadDay != nil {
 		config.UniquenessWindow, config.Concurrency = 24*time.Hour, sandbox.ConcurrencyLockTimeout
 	}
 	config.IdempotencyWindow = config.UniquenessWindow
@@ -61,6 +63,9 @@ func newProvider(p *Plan, now func() time.Time) (*provider, error) {
 		config.Keys = append(config.Keys, sandbox.Key{Secret: p.secretKey(i)})
 	}
 	s := &provider{Sandbox: sandbox.New(config), plan: p, whose: whose, calls: map[string][]*call{}, lost: map[string]bool{}}
+	if p.BadDay != nil {
+		s.receiver = &receiver{sandbox: s.Handler(), taken: map[string]int{}}
+	}
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
@@ -121,6 +126,10 @@ func (s *provider) record(next http.Handler) http.Handler {
 			io.WriteString(w, `{"error": {"type": "invalid_request_error", "message": "No such customer: it was deleted"}}`) //nolint:errcheck // the relay may be dead
 			return
 		}
+		if s.receiver != nil {
+			s.receiver.handle(w, r, identifiers(r, body))
+			return
+		}
 		s.open.RLock()
 		defer s.open.RUnlock()
 		if strings.HasSuffix(r.URL.Path, "/meter_event_session") {
@@ -134,6 +143,9 @@ func (s *provider) record(next http.Handler) http.Handler {
 
 // identifiers returns the identifiers in a request: one, or with the stream those of its batch.
 func identifiers(r *http.Request, body []byte) (all []string) {
+	if id := r.Header.Get("Webhook-Id"); id != "" {
+		return []string{id}
+	}
 	if !strings.HasPrefix(r.URL.Path, "/v2/") {
 		form, _ := url.ParseQuery(string(body))
 		if id := form.Get("identifier"); id != "" {

@@ -60,6 +60,9 @@ func (w *world) yaml(url, replicationURL, listen string, caller int, lane laneCo
 	if p.Blow != "" {
 		return w.blowYAML(url, replicationURL, listen, caller)
 	}
+	if p.BadDay != nil {
+		return w.badDayYAML(url, replicationURL, listen, caller)
+	}
 	return fmt.Sprintf(`database:
   url: %s
   replication_url: %s

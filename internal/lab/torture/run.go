@@ -19,10 +19,17 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Run runs one seed: it plays the faults, and checks the result. Its error lists everything that is wrong, and names
-// the folder with the evidence.
+// Run runs one seed: it plays the faults and then a bad day, and checks the results. Its error lists everything that is
+// wrong, and names the folders with the evidence.
 func (a *Arena) Run(ctx context.Context, seed uint64) error {
-	return a.run(ctx, draw(seed, yesterday(), a.options))
+	var err error
+	if !a.options.onlyBadDays() {
+		err = a.run(ctx, draw(seed, yesterday(), a.options))
+	}
+	if badDay := drawBadDay(seed, yesterday(), a.options); badDay != nil {
+		err = errors.Join(err, a.run(ctx, badDay))
+	}
+	return err
 }
 
 // RunBlow is Run for a seed of make chaos, which needs servers of its own. Options.Strikes doesn't apply, and Patience
@@ -74,6 +81,10 @@ func (a *Arena) newWorld(ctx context.Context, p *Plan) (_ *world, err error) {
 		}
 	}()
 	w.dir = filepath.Join(a.options.Dir, fmt.Sprintf("seed-%d", p.Seed))
+	if p.BadDay != nil {
+		w.dir += "-bad-day"
+		w.database += "_bad_day"
+	}
 	if err := os.RemoveAll(w.dir); err != nil {
 		return nil, err
 	}
@@ -140,6 +151,11 @@ func (w *world) play(ctx context.Context) {
 		w.playBlow(ctx)
 		return
 	}
+	defer w.startStopwatch(ctx)()
+	if w.plan.BadDay != nil {
+		w.playBadDay(ctx)
+		return
+	}
 	if t := w.plan.Trial; t.Kind != "" {
 		if err := w.try(ctx); err != nil {
 			w.fail("trial %s (busy: %t): %w", t.Kind, t.Busy, err)
@@ -147,6 +163,7 @@ func (w *world) play(ctx context.Context) {
 			return
 		}
 	}
+	w.faultsBegan = time.Now()
 	w.turnMoody()
 	watching, stopWatching := context.WithCancel(ctx)
 	var watch, acts sync.WaitGroup

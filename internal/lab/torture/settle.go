@@ -33,6 +33,7 @@ func (w *world) settle(ctx context.Context) {
 		}
 	}
 	w.provider.ClearFaults()
+	w.faultsEnded = time.Now()
 	w.journal.note("all faults are over")
 	w.rest(ctx, w.unsettled)
 }

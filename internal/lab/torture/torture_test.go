@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/machine"
@@ -59,6 +60,33 @@ func TestRound(t *testing.T) {
 		if !got[what] {
 			t.Errorf("no seed up to %d has %s", round, what)
 		}
+	}
+}
+
+// A round has each bad day in a quiet lane and in a busy one.
+func TestRoundOfBadDays(t *testing.T) {
+	got := map[string]bool{}
+	for seed := uint64(1); seed <= round; seed++ {
+		day := drawBadDay(seed, yesterday(), Options{}).BadDay
+		got[fmt.Sprint(day.Kind, day.Quiet)] = true
+	}
+	if len(got) != 2*len(badDays) {
+		t.Errorf("got only %v", got)
+	}
+}
+
+// The stopwatch doesn't count the time in which the machine stood still.
+func TestStopwatchCountsTicks(t *testing.T) {
+	var s stopwatch
+	start := time.Now()
+	for _, at := range []time.Duration{tick, 2 * tick, time.Minute, time.Minute + tick} {
+		s.tick(start.Add(at))
+	}
+	if got := s.between(start, start.Add(time.Hour)); got != 4*tick {
+		t.Errorf("got %v, want four ticks", got)
+	}
+	if got := s.between(start.Add(time.Hour), start); got != 0 {
+		t.Errorf("backwards: got %v, want 0", got)
 	}
 }
 

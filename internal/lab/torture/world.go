@@ -43,6 +43,10 @@ type world struct {
 	decisions map[int64][]decision        // people's decisions by item; read at the end
 	copied    bool                        // the database is a copy
 
+	stopwatch   stopwatch
+	faultsBegan time.Time // when the strikes and moods began
+	faultsEnded time.Time // when the last of them was over
+
 	adopted atomic.Pointer[time.Time] // when the last strike that copied the database ended; nil if none has
 
 	mu     sync.Mutex

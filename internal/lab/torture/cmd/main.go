@@ -39,7 +39,7 @@ func main() {
 	program := flag.String("program", "", "weir's executable; empty: it is built here")
 	dir := flag.String("dir", filepath.Join(os.TempDir(), "weir-torture"), "the folder that gets the evidence of failures")
 	keep := flag.Bool("keep", false, "keep the evidence of passed seeds too")
-	strikes := flag.String("strikes", "", "the only kinds of strikes and trials, separated by commas; empty: all")
+	strikes := flag.String("strikes", "", "the only kinds of strikes, trials and bad days, separated by commas; empty: all")
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
