@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -43,7 +44,7 @@ func OfHTTP(rules HTTP, a transmit.Response, slowDown time.Duration) exporter.Ou
 	switch {
 	case a.Err != nil:
 		o.Detail = sanitize.Detail(a.Err.Error())
-	case o.Kind != exporter.Accepted:
+	case o.Kind != exporter.Accepted && len(bytes.TrimSpace(a.Body)) > 0:
 		o.Detail = sanitize.Detail(o.Detail + ": " + string(a.Body))
 	}
 	switch asked := transmit.RetryAfter(a.Header); {

@@ -39,3 +39,14 @@ func TestOfHTTP(t *testing.T) {
 		t.Errorf("got the codes %v", got)
 	}
 }
+
+// The detail quotes a response's body only if there is one.
+func TestDetailOfAResponse(t *testing.T) {
+	rules := HTTP{{Name: "trouble", Covers: Always[transmit.Response], Kind: exporter.Retry}}
+	for body, want := range map[string]string{"": "trouble", "\n": "trouble", "no database": "trouble: no database"} {
+		response := transmit.Response{Sent: true, Status: 503, Body: []byte(body)}
+		if got := OfHTTP(rules, response, time.Minute).Detail; got != want {
+			t.Errorf("body %q: got %q, want %q", body, got, want)
+		}
+	}
+}
