@@ -124,6 +124,11 @@ func (c *capacity) expire(now time.Time) {
 func (c *capacity) restart() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.growQuickly()
+}
+
+// growQuickly is restart. mu must be held.
+func (c *capacity) growQuickly() {
 	if c.mean < c.deadline/aimPart/2 {
 		c.streak = regrowth
 	}
@@ -241,6 +246,9 @@ func (c *capacity) refused(took time.Duration, inFlight, limit int) {
 		c.lowerCeiling(inFlight, limit)
 	}
 	c.refusing = true
+	if inFlight <= 1 { // the lane's own calls haven't filled the provider
+		c.growQuickly()
+	}
 }
 
 // lowerCeiling allows one call less, and reports whether it did. If most of the limit isn't used, the failure says nothing

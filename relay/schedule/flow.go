@@ -288,6 +288,12 @@ func (f *Flow) undoProbe() {
 	f.lastSent = f.sentBefore
 }
 
+// Resume ends the pause, since the provider has passed a check that needed no item.
+func (f *Flow) Resume() {
+	f.breaker.Resume()
+	f.capacity.restart()
+}
+
 // Suspect reports whether an item's key has to wait.
 //
 // Deprecated: Queue.ChooseProbe chooses probes.

@@ -143,3 +143,29 @@ func TestDistantReceiversKeepTheirThroughput(t *testing.T) {
 		})
 	}
 }
+
+// A receiver that has refused everything for a while wasn't too small, so its ceiling rises again within seconds. After
+// 429 the limiter has its own, slower say.
+func TestCeilingRisesAfterAnOutage(t *testing.T) {
+	for _, refusal := range []*exporter.Outcome{&unavailable, &tooMany} {
+		for _, outage := range []time.Duration{500 * ms, 3 * second, 10 * second} {
+			s := newSimulation(webhookLimits, 1, receiver{workers: many, service: 300 * ms, spread: 0.5})
+			s.fault = func(_ int, at time.Duration) *exporter.Outcome {
+				if at >= 2*second && at < 2*second+outage {
+					return refusal
+				}
+				return nil
+			}
+			s.enqueue(0, 3000, 0)
+			s.run(2*second + outage)
+			flow, ended := s.relays[0], s.at
+			for flow.Succeeded().Before(s.now().Add(-tick)) && s.at < ended+outage+3*second { // a pause after 429 doubles
+				s.run(s.at + tick)
+			}
+			s.run(s.at + 3*second)
+			if limit := flow.capacity.calls(); limit < 16 {
+				t.Errorf("%s for %v: %v after it, the ceiling is %d", refusal.Code, outage, s.at-ended, limit)
+			}
+		}
+	}
+}
