@@ -52,9 +52,10 @@ type capacity struct {
 	window   int
 	ceiling  float64
 	streak   int           // responses since the ceiling was last lowered
-	refusing bool          // a call was refused since the last response
 	batch    int           // the most items of a call
 	deadline time.Duration // after which calls fail: the timeout, or that of a proxy
+
+	refusingSince time.Time // the first refusal since the last response; zero if there is none
 
 	responses []response    // the latest ones, oldest first
 	mean      time.Duration // of the recent ones
@@ -106,7 +107,7 @@ func (c *capacity) latency() time.Duration {
 func (c *capacity) isRefusing() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.refusing
+	return !c.refusingSince.IsZero()
 }
 
 // expire forgets the window if no response has come for a timeout: the provider may have changed since.
@@ -115,6 +116,7 @@ func (c *capacity) expire(now time.Time) {
 	defer c.mu.Unlock()
 	if n := len(c.responses); n > 0 && now.Sub(c.responses[n-1].at) > c.limits.Timeout {
 		c.responses = nil
+		c.growQuickly()
 		c.window = cmp.Or(c.limits.Initial, unlimited)
 	}
 }
@@ -155,7 +157,7 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 		c.provenAt = now
 	}
 
-	c.refusing = false
+	c.refusingSince = time.Time{}
 	c.streak++
 	c.ceiling = min(c.ceiling+min(1, float64(c.streak)/regrowth), unlimited)
 	fitting := float64(items) * float64(c.deadline/aimPart) / float64(took)
@@ -234,21 +236,31 @@ func (c *capacity) timedOut(took time.Duration, items, inFlight, limit int) {
 	}
 }
 
-// refused learns from a call for which the provider may have had no room. A full provider says so at once. A large one
-// refuses calls for their rate rather than their number, which is the limiter's concern.
-func (c *capacity) refused(took time.Duration, inFlight, limit int) {
+// refused learns from a call that the provider has refused, and reports whether the lane's other calls had filled it. A
+// large provider refuses calls for their rate rather than their number, which is the limiter's concern.
+func (c *capacity) refused(took time.Duration, inFlight, limit int, now time.Time) (full bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.limits.Initial == 0 || c.mean > 0 && took > c.mean/2 {
-		return
+	if c.limits.Initial == 0 {
+		return false
 	}
-	if c.refusing { // a single refusal may be chance; a full provider refuses the next call too
+	first := c.refusingSince.IsZero()
+	if first {
+		c.refusingSince = now
+	}
+	switch {
+	case inFlight <= 1: // the provider is down, or others have filled it
+		c.growQuickly()
+		return false
+	case first: // that may be chance; a full provider refuses the next call too
+		return false
+	case !now.Add(-took).Before(c.refusingSince): // it has answered nothing for a whole round trip
+		c.ceiling = min(c.ceiling, float64(inFlight-1))
+		c.streak = 0
+	case c.mean == 0 || took <= c.mean/2: // a distant provider's refusals come together by chance
 		c.lowerCeiling(inFlight, limit)
 	}
-	c.refusing = true
-	if inFlight <= 1 { // the lane's own calls haven't filled the provider
-		c.growQuickly()
-	}
+	return true
 }
 
 // lowerCeiling allows one call less, and reports whether it did. If most of the limit isn't used, the failure says nothing

@@ -327,8 +327,14 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 		f.isolation.pauseKey(c.Key, n.Cause, now)
 	}
 	ofAll, ofKey := f.attribute(c, n.Cause, now)
-	f.learnLimits(c, outcomes, ofAll.Health, inFlight, now)
-	if f.isolation.Holds(c.Key) || !f.blamesItems(c, outcomes) {
+	full := f.learnLimits(c, outcomes, ofAll.Health, inFlight, now)
+	if full {
+		ofKey.Health = exporter.NotCalled
+		for i := range outcomes { // after a backoff, the provider would be idle
+			outcomes[i].After = cmp.Or(outcomes[i].After, machine.Jitter(FirstPause))
+		}
+	}
+	if full || f.isolation.Holds(c.Key) || !f.blamesItems(c, outcomes) {
 		for i := range outcomes {
 			waive(&outcomes[i])
 		}
@@ -363,8 +369,9 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 	return n
 }
 
-// learnLimits adjusts the number and the size of calls. health is what the outcomes say about the provider.
-func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.Health, inFlight int, now time.Time) {
+// learnLimits adjusts the number and the size of calls. health is what the outcomes say about the provider. full
+// reports that the provider had no room for the call, which says nothing about its items.
+func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.Health, inFlight int, now time.Time) (full bool) {
 	o := strongest(outcomes)
 	items := len(outcomes)
 	limit := f.Limit()
@@ -374,13 +381,14 @@ func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.
 	case health == exporter.Unreachable && f.capacity.ranOutOfTime(o, c.Took, now):
 		f.capacity.timedOut(c.Took, items, inFlight, limit)
 	case health == exporter.RateLimited, health == exporter.Unreachable && o.Code == codeUnavailable:
-		f.capacity.refused(c.Took, inFlight, limit)
+		full = f.capacity.refused(c.Took, inFlight, limit, now)
 	}
 	f.limiter.record(health, c.Took, inFlight, now)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.timedOut = c.Hung || c.Took >= f.limits.Timeout*9/10
+	return full
 }
 
 func isHealthy(o exporter.Outcome) bool { return o.Health == exporter.Healthy }

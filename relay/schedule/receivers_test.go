@@ -169,3 +169,28 @@ func TestCeilingRisesAfterAnOutage(t *testing.T) {
 		}
 	}
 }
+
+// A receiver that used to be fast refuses most of a burst. That isn't the fault of the items, or of their keys.
+func TestBurstAtAFullReceiver(t *testing.T) {
+	for _, keys := range []int{0, 20} {
+		for relays := 1; relays <= 2; relays++ {
+			const items, own = 60, 15 * second
+			s := newSimulation(webhookLimits, relays, receiver{workers: many, service: tick, refusal: unavailable})
+			s.enqueue(0, 1000, 0)
+			s.run(time.Minute)
+			s.receiver = receiver{workers: 2, service: 500 * ms, holds: 2, refusal: unavailable}
+			began := s.at
+			s.enqueue(began, items, keys)
+			s.run(began + 2*own)
+			attempts := 0
+			for _, it := range s.items {
+				attempts += it.attempts
+			}
+			t.Logf("%d relays, %d keys: %v, %d refusals, %d attempts", relays, keys, s.at-began, s.refused, attempts)
+			// The first refusal of each row counts, so one unlucky item may still be in its backoff.
+			if s.open > 1 || attempts > items/5 || s.refused > 3*items {
+				t.Errorf("%d items are open; want an attempt for a fifth of the items at most, and three refusals an item", s.open)
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -225,13 +226,12 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 			continue
 		}
 		s.later = append(s.later, it)
-		it.due = s.at + o.After
-		if o.After == 0 {
-			it.due += machine.DefaultPolicy().Backoff(it.attempts + 1)
-		}
+		failures := 1
 		if outcomes[i].Cost == machine.Counted {
 			it.attempts++
+			failures = it.attempts
 		}
+		it.due = s.at + cmp.Or(outcomes[i].After, machine.DefaultPolicy().Backoff(failures))
 	}
 }
 
