@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
@@ -124,6 +126,12 @@ reconcile: {enabled: false, grace: 1ms, interval: 100ms, requests_per_hour: 1000
 	}
 	const named = "lane other has 1 item in doubt"
 	c.run("doctor", "--offline").wants(exitFindings, named, "lane billing has 1 item in doubt")
+	fails := func(f doctor.Finding) bool { return strings.Contains(f.What, named) && f.Level == doctor.Fail }
+	var examined []doctor.Finding
+	c.run("doctor", "--offline", "--json").json(&examined)
+	if !slices.ContainsFunc(examined, fails) { // each failing problem has an alert
+		t.Errorf("only a person can resolve the item of lane other, so that must fail: %+v", examined)
+	}
 	c.run("status").wants(exitOK, named, "items may have been sent that this database doesn't know")
 	c.run("usage", "audit").wants(exitOK, "IN DOUBT after a failover: 1 accepted item")
 	c.run("list", "--in-doubt", "--lane", "other", "--json").wants(exitOK, `"value":"120"`)

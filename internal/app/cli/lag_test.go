@@ -21,6 +21,7 @@ type lagging struct {
 	url   string
 	pool  *pgxpool.Pool
 	items int
+	more  string // settings
 }
 
 const lagPatience = time.Minute
@@ -35,7 +36,8 @@ func (l *lagging) start() *relays.Relay {
 database: {url: %q}
 replication: {status_interval: 500ms, wal_sender_timeout: 10m}
 http: {listen: %q}
-lanes: {events: {type: 'null'}}`, l.url, listen), 0o600))
+lanes: {events: {type: 'null'}}
+%s`, l.url, listen, l.more), 0o600))
 	program, err := os.Executable()
 	must(err)
 	r, err := relays.Start(relays.Options{Program: program, Config: config, Home: dir, Listen: listen, Log: l.t.Output()})

@@ -3,10 +3,13 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // The flags that the importer suggests work as they stand, whatever the file calls its columns.
 func TestImporterAdviceCanBePasted(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	_, db := onDatabase(t)
 	sh := newShell(t, "WEIR_DATABASE_URL="+db.URL())
