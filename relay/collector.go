@@ -187,7 +187,8 @@ func (c *collector) stream(m metric.Scrape, s *replication.Status) {
 	// Before its first connection, a relay knows no lag.
 	m.If(s.Mode != replication.Connecting || s.Reconnects > 0).Value("replication_lag_seconds", s.LagSeconds,
 		"Age of the oldest position in the write-ahead log that the stream hasn't passed; 0 if there is "+
-			"none, and on a relay that stands by or must poll. It keeps growing while the stream is broken.")
+			"none, and on a relay that stands by or must poll. It keeps growing while the stream is broken, "+
+			"or while no relay reads the slot.")
 	m.Value("replication_reconnects_total", float64(s.Reconnects),
 		"Replication sessions that have ended.")
 	recreations := m.Series("slot_recreations_total",

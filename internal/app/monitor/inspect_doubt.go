@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -39,10 +38,7 @@ func (in *Inspection) itemsInDoubt(ctx context.Context) error {
 			ids += ", …"
 		}
 		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
-		needsPerson := slices.ContainsFunc(relays, func(r home.Relay) bool { // the destination has no sums
-			t := r.Lanes[d.Lane].Type
-			return t != "" && !provider.Of(t).Bills()
-		})
+		needsPerson := in.lacksSums(d.Lane, relays)
 		if !needsPerson {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
 		}
@@ -50,6 +46,18 @@ func (in *Inspection) itemsInDoubt(ctx context.Context) error {
 		found.Broken = needsPerson
 	}
 	return err
+}
+
+// lacksSums reports whether a lane's destination is known to have no sums. Whoever looks need not have the relays'
+// settings, so those count only while no relay has the lane.
+func (in *Inspection) lacksSums(lane string, relays []home.Relay) bool {
+	for _, r := range relays {
+		if t := r.Lanes[lane].Type; t != "" {
+			return !provider.Of(t).Bills()
+		}
+	}
+	configured, known := in.Settings.Lanes[lane]
+	return known && !provider.Of(configured.Type).Bills()
 }
 
 // lostTimesSQL also returns whether the latest change of history is of a kind that loses nothing as a rule.
