@@ -13,11 +13,11 @@ type Leases struct {
 	EndingAfter time.Time
 }
 
-// EndLeases makes leases end after delay at the latest (T16), and returns the ids of the items whose leases it has
-// shortened. It is for leases whose outcomes nobody will write. If their owner does live, an item is at worst sent once
-// more, under the same identifier.
+// EndLeases makes leases end after delay (T16), or later for items that keep losing their leases. It returns the ids of the
+// items whose leases it has shortened. It is for leases whose outcomes nobody will write. If their owner does live, each
+// item is sent once more under the same identifier, or becomes uncertain if it may not be repeated.
 func (s *Store) EndLeases(ctx context.Context, leases Leases, delay time.Duration) ([]int64, error) {
-	sql, args := statement("end_leases.sql", variant{}, []parameter{
+	sql, args := statement("end_leases", variant{}, []parameter{
 		{"exporter", leases.Exporter},
 		{"owner", leases.Owner},
 		{"ending_after", leases.EndingAfter},

@@ -56,7 +56,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "a killed relay's items wait for their lease",
-		edits:   []edit{{"machine/sql/end_leases.sql", "WHERE c.open", "WHERE false"}},
+		edits:   []edit{{"machine/sql/end_leases.sql", "WHERE d.open", "WHERE false"}},
 		strikes: []string{killedBesideAnother, killedAndRestarted},
 		seeds:   1,
 		notice:  []string{"was still leased"},
