@@ -18,7 +18,7 @@ func (s *Store) Claim(ctx context.Context, c Claimer, ids []int64) ([]Item, erro
 // Claimer is a relay that claims items of one exporter.
 type Claimer struct {
 	Exporter string
-	Owner    string // lease_owner, for people
+	Owner    string // lease_owner, by which EndLeases finds the leases of a dead relay
 	Order    Order  // "" is BestEffort
 	// Scope is what the claimer can send, and Others what other relays with the same lane can, if that differs. The
 	// claimer leaves them the items that only they can send.

@@ -34,7 +34,7 @@ func (c *claimer) mustNameItems(now time.Time) bool {
 	return c.refused.any() || now.Sub(c.sieving.sweepFailed) < sieve.WaryFor
 }
 
-// rowsAreAtFault reports whether a claim that has failed works for no rows.
+// rowsAreAtFault reports whether a claim has failed because of its rows: the same statement succeeds without any.
 func (c *claimer) rowsAreAtFault(ctx context.Context, store *machine.Store) bool {
 	if ctx.Err() != nil { // perhaps a row hangs, and the statement couldn't be cancelled
 		c.sieving.sweepFailed = time.Now()

@@ -29,7 +29,7 @@
 //
 //   - An item is sent only under a claim whose lease outlasts the call, unless the relay has lost all its connections.
 //   - Every outcome is written under its claim's token, or not at all.
-//   - No wake is lost, and memory is bounded, whatever the backlog: see package schedule.
+//   - A sweep makes up for each lost wake, and memory is bounded, whatever the backlog: see package schedule.
 //
 // # Failure
 //
@@ -37,9 +37,9 @@
 // provider, the lane's breaker opens and lets single items through as probes, so an outage uses up no attempts. A row
 // that the database refuses delays no other: see refused_rows.go.
 //
-// If a relay dies, another one ends its leases within seconds, and sends the items again, under the same identifiers. If
-// a relay was frozen for longer than its leases, it sends nothing when it continues, and the fence refuses its late
-// outcomes.
+// If a relay dies, another one ends its leases within seconds, and sends the items again, under the same identifiers.
+// That takes a Pool from NewPool, and one connection past any pooler; otherwise the leases run out. If a relay was frozen
+// for longer than its leases, it sends nothing when it continues, and the fence refuses its late outcomes.
 //
 // # Relays with different configurations
 //

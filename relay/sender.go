@@ -55,8 +55,8 @@ type lease struct {
 // send sends the items of a claim, in a goroutine for each call, or for each key. It returns the longest delay of items
 // that went back only to wait for their key's turn.
 //
-// It waits only for tokens of the rate limit, and only for Pass, or if a run has taken them: other claims begin no more
-// calls than there are tokens.
+// It doesn't wait for the calls. It may wait for tokens of the rate limit, but rarely does, since the claimer asks for no
+// more items than there are tokens.
 func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 	now := time.Now()
 	s.flow.Claimed(c.items)

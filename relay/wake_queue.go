@@ -6,8 +6,8 @@ import (
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// wakeQueue tells a lane's claimer where to look for due items. The waker, the lookout and the settler put ids into it, or
-// request a sweep, and the claimer takes them out. It is safe for concurrent use.
+// wakeQueue tells a lane's claimer where to look for due items. Any goroutine may put ids into it, or request a sweep;
+// mostly the waker and the lookout do. Only the claimer takes them out. It is safe for concurrent use.
 type wakeQueue struct {
 	*schedule.Queue
 	claimedAhead sweptPages // items whose inserts need no wake

@@ -14,6 +14,8 @@ import (
 //
 // The times in the log are by the server's clock. waker subtracts the time of the commit from them, and the difference
 // counts from the change's arrival. So the clocks of the two hosts needn't agree.
+//
+// Only the stream's goroutine calls its methods.
 type waker struct {
 	lanes        map[string]*lane
 	news         *news

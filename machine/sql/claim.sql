@@ -48,7 +48,7 @@ UPDATE weir.deliveries d
   FROM :locked_items
   JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id]) -- o.id = due.id, in a form that allows only one plan
  WHERE d.id = ANY (ARRAY[due.id])
-   -- The fence repeats the conditions.
+   -- The fence repeats that the item is due.
    AND (d.state = 'pending' AND d.next_attempt_at <= clock_timestamp()
         OR d.state = 'leased' AND d.lease_expires_at < clock_timestamp())
 RETURNING d.id, d.lease_token, d.attempts,

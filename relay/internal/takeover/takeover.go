@@ -6,7 +6,7 @@
 // then on the dead relay has no share of a rate, and no say in a destination.
 //
 // The verdict may be wrong, since a relay can live without a connection. That is safe: the fence refuses its outcomes once
-// an item is claimed again, and the repeat has the same identifier. It costs at most one repeat of each item that the
+// an item is claimed again, and the repeat has the same identifier. Each wrong verdict repeats the items that the
 // relay had claimed. A relay that finds its own row marked reports again.
 //
 // A relay without a lock, and one that is frozen or cut off while its sessions last, keeps its items until their leases
