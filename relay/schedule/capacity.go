@@ -27,6 +27,9 @@ const (
 	// provenPart of the calls that the provider has managed at once within provenFor timeouts.
 	provenPart = 0.6
 	provenFor  = 4
+	// A receiver that may be small gets at most boldest times as many calls as it has managed at once: a quick response to
+	// a single call says little about a burst. Calls that are still in flight come on top, since they may hang.
+	boldest = 8
 	// shortestDeadline is the least time after which a failure looks like the timeout of a proxy.
 	shortestDeadline = time.Second
 	// codeUnavailable is how an HTTP server refuses a call for which it has no room.
@@ -55,7 +58,8 @@ type capacity struct {
 	batch    int           // the most items of a call
 	deadline time.Duration // after which calls fail: the timeout, or that of a proxy
 
-	refusingSince time.Time // the first refusal since the last response; zero if there is none
+	refusals      int       // since the last response
+	refusingSince time.Time // the first of them
 
 	responses []response    // the latest ones, oldest first
 	mean      time.Duration // of the recent ones
@@ -107,7 +111,7 @@ func (c *capacity) latency() time.Duration {
 func (c *capacity) isRefusing() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.refusingSince.IsZero()
+	return c.refusals > 0
 }
 
 // expire forgets the window if no response has come for a timeout: the provider may have changed since.
@@ -150,14 +154,17 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 	if c.fastest == 0 || took < c.fastest || alone {
 		c.fastest = took
 	}
-	window := math.Round(float64(answered) * c.growth(took, now))
-	c.window = max(c.leastWindow(now), int(min(window, unlimited)))
 	if answered >= c.proven || now.Sub(c.provenAt) > provenFor*c.limits.Timeout {
 		c.proven = answered
 		c.provenAt = now
 	}
+	window := math.Round(float64(answered) * c.growth(took, now))
+	if c.limits.Initial > 0 {
+		window = min(window, float64(boldest*c.proven+max(0, inFlight-1)))
+	}
+	c.window = max(c.leastWindow(now), int(min(window, unlimited)))
 
-	c.refusingSince = time.Time{}
+	c.refusals = 0
 	c.streak++
 	c.ceiling = min(c.ceiling+min(1, float64(c.streak)/regrowth), unlimited)
 	fitting := float64(items) * float64(c.deadline/aimPart) / float64(took)
@@ -244,7 +251,8 @@ func (c *capacity) refused(took time.Duration, inFlight, limit int, now time.Tim
 	if c.limits.Initial == 0 {
 		return false
 	}
-	first := c.refusingSince.IsZero()
+	c.refusals++
+	first := c.refusals == 1
 	if first {
 		c.refusingSince = now
 	}
@@ -254,7 +262,7 @@ func (c *capacity) refused(took time.Duration, inFlight, limit int, now time.Tim
 		return false
 	case first: // that may be chance; a full provider refuses the next call too
 		return false
-	case !now.Add(-took).Before(c.refusingSince): // it has answered nothing for a whole round trip
+	case c.refusals > 2 && !now.Add(-took).Before(c.refusingSince): // it has answered nothing for a whole round trip
 		c.ceiling = min(c.ceiling, float64(inFlight-1))
 		c.streak = 0
 	case c.mean == 0 || took <= c.mean/2: // a distant provider's refusals come together by chance

@@ -114,7 +114,7 @@ func TestDistantReceiversKeepTheirThroughput(t *testing.T) {
 		{"webhook, 1 s", receiver{distance: 950 * ms}, webhookLimits, 64},
 		{"webhook, times vary", receiver{service: 300 * ms, spread: 1, distance: 100 * ms}, webhookLimits, 64 / 0.425},
 		{"webhook, some 503", receiver{distance: 250 * ms, fault: oneInTen(&unavailable)}, webhookLimits, 0.9 * 64 / 0.3},
-		// Two such refusals in a row look like a full receiver, which costs up to another tenth.
+		// Two such refusals in a row look like a full receiver, which costs up to a fifth of the others.
 		{"webhook, some 503 at once", receiver{service: 300 * ms, spread: 0.5, fault: oneInTen(&unavailable)}, webhookLimits, 0.8 * 64 / 0.325},
 		{"webhook, some 500", receiver{distance: 250 * ms, fault: oneInTen(&crashed)}, webhookLimits, 0.9 * 64 / 0.3},
 		{"Stripe", receiver{distance: 250 * ms}, stripeLimits, 950},
@@ -192,5 +192,19 @@ func TestBurstAtAFullReceiver(t *testing.T) {
 				t.Errorf("%d items are open; want an attempt for a fifth of the items at most, and three refusals an item", s.open)
 			}
 		}
+	}
+}
+
+// Quick responses to single calls don't prove that a receiver takes a burst.
+func TestBurstAfterSingleQuickCalls(t *testing.T) {
+	const items = 60
+	s := newSimulation(webhookLimits, 2, receiver{workers: 2, service: tick, slow: second, slowFrom: 2 * second, slowUntil: time.Hour})
+	for _, r := range s.relays {
+		r.Learn(Call{Took: 5 * ms}, []exporter.Outcome{{Kind: exporter.Accepted}}, s.now())
+	}
+	s.enqueue(2*second, items, 0)
+	s.run(time.Minute)
+	if s.open > 0 || s.repeats() > items/10 {
+		t.Errorf("%d items are open, and %d have come twice", s.open, s.repeats())
 	}
 }
