@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -168,10 +169,19 @@ func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act act
 }
 
 // applyFollowed applies usage.tables and usage.customers_query, and notes what is wrong with them.
-func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirmed bool, wait time.Duration) (err error) {
+func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirmed bool, wait time.Duration) error {
 	s := db.Settings.Usage.Followed()
-	u.Settings, err = s.Apply(ctx, db.Pool, confirmed, wait)
-	if err != nil || len(u.Settings) == 0 {
+	outcome, err := s.ApplyAndReport(ctx, db.Pool, confirmed, wait)
+	u.Settings = outcome.Applied
+	if err != nil || s.Absent() {
+		return err
+	}
+	for _, warning := range outcome.Warnings {
+		u.Notes = append(u.Notes, sanitize.Line("Warning: "+warning))
+	}
+	if len(u.Settings) == 0 {
+		heldBack, err := s.HeldBack(ctx, db)
+		u.noteUnbilled(heldBack)
 		return err
 	}
 	faults, err := follow.ReadFaults(ctx, db)
@@ -190,10 +200,14 @@ func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirm
 		u.Notes = append(u.Notes, sanitize.Line("Note: "+p.Text), "→ "+p.Fix)
 	}
 	problems, err := s.Problems(ctx, db)
+	u.noteUnbilled(problems)
+	return err
+}
+
+func (u *Upgrade) noteUnbilled(problems []health.Problem) {
 	for _, p := range problems {
 		u.Notes = append(u.Notes, sanitize.Line("NOT BILLED: "+p.Text), "→ "+p.Fix)
 	}
-	return err
 }
 
 // firstRelease is the latest migration of release 0.1.0.

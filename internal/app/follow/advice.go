@@ -49,6 +49,11 @@ var reasons = map[string]reason{
 				advice: "If it was renamed, correct `table` in usage.tables; otherwise remove its entry. " + ownerMigrates,
 			},
 			"rows_unread": {what: "weir hasn't read the existing rows of DETAIL", advice: ownerMigrates},
+			heldBack: {
+				what: "weir can't read the existing rows of DETAIL while the meter's SQL fails for a saved row",
+				advice: "Correct that row or the SQL, or dismiss the row: see the problem tables.unreadable. " +
+					"`SELECT data FROM weir.waiting_usage WHERE reason = 'unreadable'` shows the saved rows. " + ownerMigrates,
+			},
 			"not_applied": {
 				what:   "the database lacks DETAIL",
 				advice: ownerMigrates + " Events from before then are billed only if the meter has a `since`.",
@@ -126,6 +131,15 @@ var reasons = map[string]reason{
 			"reinserted": {
 				what:   "rows were deleted, inserted again with another value or tenant, and billed both times",
 				advice: "Billing refunds the amount of the first charge. If both are real usage, dismiss it.",
+			},
+			"maybe_repeated": {
+				what: "one transaction has billed rows a second time, and today's settings give them only one of the two amounts",
+				advice: "If the rows were deleted and inserted again, bill the difference, which refunds the second charge. " +
+					"If their usage has doubled and the price is lower now, dismiss it.",
+			},
+			"admitted": {
+				what:   "running rows have come to match `where` through a lookup, as when an account leaves the free plan",
+				advice: "Billing charges them from when weir saw that. If they stay free, dismiss it.",
 			},
 			"copied_row": {
 				what:   "rows seem to have been billed again under a new id",
@@ -221,6 +235,14 @@ var reasons = map[string]reason{
 			"earlier_settings": {what: "events were changed that earlier settings have billed, at a cost that weir can't tell"},
 		},
 	},
+	stopped: {
+		title:       "New rows have no quantity",
+		needsRepair: true,
+		general: cause{
+			what:   "new rows have no quantity",
+			advice: "Correct the meter's `value` in usage.tables, and a relay offers the rows for billing.",
+		},
+	},
 	"level": {
 		title: "A recorded level was changed",
 		general: cause{
@@ -298,6 +320,9 @@ func (b Backlog) Advice() string {
 func (b Backlog) Loss() string {
 	if b.Reason == "unknown" {
 		return "removes this notice, and weir will never bill the difference"
+	}
+	if b.Reason == stopped {
+		return "ends the warning: rows without a quantity stay unbilled, and weir warns again only if their share rises much further"
 	}
 	usage := b.Usage()
 	var rows int64

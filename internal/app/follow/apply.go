@@ -90,15 +90,32 @@ func refusal(err error) error {
 // ToConfirm lists. The application waits behind it for at most lockTimeout at a time.
 func (s Settings) Apply(
 	ctx context.Context, db *connect.Pool, confirmed bool, lockTimeout time.Duration,
-) (applied []string, err error) {
+) ([]string, error) {
+	outcome, err := s.ApplyAndReport(ctx, db, confirmed, lockTimeout)
+	return outcome.Applied, err
+}
+
+// Outcome is what applying the settings has done.
+type Outcome struct {
+	Applied []string // the names of settings
+	// Warnings are sentences about what weir has found in the tables' rows. They aren't stored, so show them.
+	Warnings []string
+}
+
+// ApplyAndReport is Apply for a person.
+func (s Settings) ApplyAndReport(
+	ctx context.Context, db *connect.Pool, confirmed bool, lockTimeout time.Duration,
+) (outcome Outcome, err error) {
 	if s.Absent() {
-		return nil, nil
+		return outcome, nil
 	}
 	const sql = `SELECT weir.configure($1::text::jsonb, $2)`
-	if applied, err = patiently(ctx, db, lockTimeout, sql, s.document(), confirmed); err == nil {
-		_, err = patiently(ctx, db, lockTimeout, `SELECT weir.catch_up()::text`)
+	outcome.Applied, err = patiently(ctx, db, lockTimeout, sql, s.document(), confirmed)
+	if err != nil {
+		return outcome, refusal(err)
 	}
-	return applied, refusal(err)
+	outcome.Warnings, err = patiently(ctx, db, lockTimeout, `SELECT weir.catch_up_tables()`)
+	return outcome, refusal(err)
 }
 
 const (

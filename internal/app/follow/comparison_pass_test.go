@@ -207,3 +207,38 @@ func TestComparisonSaysWhatItCantCompare(t *testing.T) {
 		a.reports("")
 	}
 }
+
+func TestComparisonSumsDeletedRows(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(events)
+	a.exec(fourJobs + `; INSERT INTO jobs VALUES (5, 7), (6, 30); UPDATE jobs SET n = 0 WHERE id = 6; DELETE FROM jobs WHERE id > 3`)
+	a.unseen(`UPDATE jobs SET id = 501 WHERE id = 1`)
+	a.compare()
+	a.reports("")
+	if c := a.comparison(); c.Result.Deleted != "107" || c.Differs() || !strings.Contains(c.Verdict(), "107") {
+		t.Errorf("%q: %+v", c.Verdict(), c.Result)
+	}
+
+	t.Log("a row that is written during a pass isn't a deleted one")
+	pass := a.beginPass()
+	a.exec(`SELECT weir.continue_comparison(` + pass + `, 100)`)
+	a.exec(`INSERT INTO jobs VALUES (8, 1000)`)
+	a.exec(`SELECT weir.finish_comparison(` + pass + `)`)
+	a.is(`SELECT result ->> 'deleted' FROM weir.comparisons`, "107")
+}
+
+func TestRowsThatMayBeRepeatedWaitForAPerson(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(events)
+	a.exec(`INSERT INTO jobs SELECT generate_series(1, 6), 2`)
+	a.exec(reinsert)
+	a.follow(sumOf("coalesce(n, 0)"))
+	for range 2 {
+		a.compare()
+		a.is(`SELECT DISTINCT usage ->> 'cause' FROM weir.waiting_usage`, "maybe_repeated")
+		a.bills("a 24 !missed")
+	}
+	a.decide("missed", true)
+	a.compare()
+	a.bills("a 12")
+}

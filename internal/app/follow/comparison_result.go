@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -36,7 +37,8 @@ type Comparison struct {
 type Result struct {
 	From         time.Time  `json:"from"` // earlier rows weren't compared
 	Rows         int64      `json:"rows"`
-	Total        string     `json:"total"` // of their values, by today's settings and lookups
+	Total        string     `json:"total"`             // of their values, by today's settings and lookups
+	Deleted      string     `json:"deleted,omitempty"` // what stays billed for rows that are gone; "" if nothing
 	OverBudget   bool       `json:"over_budget"`
 	FailedRows   int64      `json:"failed_rows"`   // the settings' SQL fails for them
 	LookedUp     bool       `json:"looked_up"`     // an unchanged row may have another value than it was billed
@@ -118,6 +120,13 @@ func (c Comparison) differences() (all []string) {
 
 // Verdict says in a few words whether the table agrees with its usage.
 func (c Comparison) Verdict() string {
+	if c.Compared() && c.Result.Deleted != "" {
+		return c.agreement() + "; deleted rows stay billed for " + units.Thousands(c.Result.Deleted)
+	}
+	return c.agreement()
+}
+
+func (c Comparison) agreement() string {
 	switch {
 	case c.Differs():
 		return "differs: " + strings.Join(c.differences(), ", ")
@@ -148,7 +157,7 @@ func (c Comparison) Omitted() string {
 		all = append(all, units.Plural(r.FailedRows, "row")+" for which the settings' SQL fails")
 	}
 	if r.LookedUp && c.HasUntil {
-		all = append(all, "rows that a lookup has moved into or out of where")
+		all = append(all, "rows that a lookup has moved out of where")
 	} else if r.LookedUp {
 		all = append(all, "amounts that a changed price or plan would explain")
 	}
@@ -212,8 +221,10 @@ func (c Comparison) findings() (all []health.Problem) {
 	if c.Result != nil && c.Result.Stopped != nil {
 		rows := c.Result.Stopped
 		p := health.New("tables.stopped", health.Warn,
-			"if the quantity is in another column now, correct "+value+" and run `weir migrate up`; "+
-				"a relay then offers the rows within usage.keep for billing",
+			"if the quantity is in another column or under another key now, correct "+value+" and run `weir migrate up`; "+
+				"a relay then offers the rows within usage.keep for billing. If the rows are meant to have none, run "+
+				"`weir usage settle --table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. "+
+				"If you repair the application instead, this ends within a day",
 			"new rows of %s bill nothing for `%s`: its value is NULL or 0 in %s since %s, such as `%s`",
 			c.Table, c.Meter, units.Plural(rows.Rows, "row"), minute(rows.Since), rows.Key)
 		p.Since = &rows.Since

@@ -69,7 +69,19 @@ const (
 	upgrade  = `UPDATE weir.followed_meters SET upgraded_at = now()`
 	// seenYesterday lets a day pass since the comparison saw a new size.
 	seenYesterday = `UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('at', now() - interval '24h')`
+	// admittedYesterday does the same for a running row that a lookup has admitted.
+	admittedYesterday = `UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('began', now() - interval '24h')`
 )
+
+// correcting returns a trigger of the application's that updates each new row, once for each assignment.
+func correcting(assignments ...string) string {
+	var body strings.Builder
+	for _, assignment := range assignments {
+		body.WriteString(`UPDATE jobs SET ` + assignment + ` WHERE id = NEW.id;`)
+	}
+	return `CREATE FUNCTION correct() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN ` + body.String() + ` RETURN NULL; END$$;
+		CREATE TRIGGER correct AFTER INSERT ON jobs FOR EACH ROW EXECUTE FUNCTION correct()`
+}
 
 func sumOf(value string) string {
 	return `tenant: account, at: at, where: ok, meters: {sum: {value: "` + value + `"}}`
@@ -137,6 +149,28 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO jobs VALUES (1, 100); UPDATE rates SET rate = 1 → a 600`},
 	"a row doubles and its price halves": {tables: plans, entry: priced, lines: `
 		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = 200; UPDATE plans SET price = 1 → a 400`},
+	"six rows double and their price halves": {tables: plans, entry: priced, lines: `
+		INSERT INTO jobs SELECT generate_series(1, 6), 1; UPDATE jobs SET n = 2 → a 24
+		UPDATE plans SET price = 1 → a 24`},
+	"six rows double and new settings halve their price": {entry: sumOf("2 * n"), lines: `
+		INSERT INTO jobs SELECT generate_series(1, 6), 1; UPDATE jobs SET n = 2 → a 24
+		follow ` + sumOf("n") + ` → a 24`},
+	"the application's trigger corrects a new row": {entry: byRate, tables: rateTables + correcting(`n = n / 10`), lines: `
+		INSERT INTO jobs VALUES (1, 100) → a 30
+		INSERT INTO jobs VALUES (2, 100), (3, 10); UPDATE rates SET rate = 5 → a 63
+		UPDATE jobs SET ok = false →`},
+	"the application's trigger raises, lowers and moves a new row": {entry: byRate,
+		tables: rateTables + correcting(`n = n + 20`, `n = 50`, `account = 'b'`), lines: `
+		INSERT INTO jobs VALUES (1, 100) → b 150
+		UPDATE jobs SET ok = false →`},
+	"the application's trigger corrects a row with a parent": {entry: lookup, tables: plain + chats + `;` + correcting(`n = n / 10`), lines: `
+		INSERT INTO jobs VALUES (1, 100) → b 10`},
+	"the application's trigger corrects a row that has ended": {entry: spans, tables: plain + correcting(`n = n / 10`), lines: `
+		INSERT INTO jobs VALUES (1, 100, 'a', now() - interval '10h', now() - interval '5h') → a 50
+		INSERT INTO jobs VALUES (2, 10, 'b', now() - interval '10h') → a 50, b 10
+		DELETE FROM jobs → a 50, b 10`},
+	"a row with a price falls and is moved before a relay looks": {tables: rateTables, entry: byRate, lines: `
+		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = 50; ` + reinsert + ` → a 150 !taken_back`},
 	"corrections keep their dimensions": {entry: events + `, dimensions: "jsonb_build_object('size', id)"`, lines: `
 		INSERT INTO jobs VALUES (1, 100), (2, 10) → a 110
 		` + reinsert + ` → a 110 !taken_back
@@ -300,8 +334,21 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		bill missed → a 25, b 50`},
 	"a running row's plan changes": {tables: plans, entry: ifPaid + `until: ended, meters: {time_weighted: {value: n}}`, lines: `
 		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = false → a 10
-		INSERT INTO jobs VALUES (2, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = true → a 10
+		INSERT INTO jobs VALUES (2, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = true → a 10 !missed
+		bill missed → a 10
 		DELETE FROM jobs → a 10`},
+	"a lookup admits running rows": {tables: plans + `UPDATE plans SET paid = false`,
+		entry: ifPaid + `until: ended, meters: {time_weighted: {value: n}}`, lines: `
+		INSERT INTO jobs (id, n, account, at) SELECT i, 1, chr(96 + i), now() - interval '100h' FROM generate_series(1, 3) i →
+		UPDATE plans SET paid = true → !missed
+		` + admittedYesterday + ` → !missed
+		UPDATE jobs SET ended = now() - interval '4h' WHERE id = 2; UPDATE jobs SET ok = false WHERE id = 3 → !missed
+		bill missed → a 24, b 20
+		DELETE FROM jobs → a 24, b 20`},
+	"an admitted running row is dismissed": {tables: plans + `UPDATE plans SET paid = false`,
+		entry: ifPaid + `until: ended, meters: {time_weighted: {value: n}}`, lines: `
+		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '10h'); UPDATE plans SET paid = true → !missed
+		dismiss missed →`},
 	"an offered row is gone": {entry: spans, lines: `
 		unseen INSERT INTO jobs VALUES (1, 1) → !missed
 		unseen DELETE FROM jobs →`},

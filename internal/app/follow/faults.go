@@ -27,7 +27,7 @@ type fault struct {
 	Detail string
 }
 
-// ReadFaults checks the triggers' role, and whether they read what a SELECT reads.
+// ReadFaults checks the triggers' role, whether they read what a SELECT reads, and whether rows get past them.
 func ReadFaults(ctx context.Context, db fetch.DB) (Faults, error) {
 	follows, err := fetch.Value[bool](ctx, db, "check the triggers", `SELECT EXISTS (SELECT FROM weir.followed_meters)`)
 	if err != nil || !follows {
@@ -54,6 +54,12 @@ func (all *Faults) add(f fault) {
 	case "altered":
 		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, MigrateUp,
 			"%s don't know today's type or expression of %s, so bills may be wrong", triggers, f.Detail))
+	case "inherited", "partition", "not_a_table", "replicated":
+		all.Problems = append(all.Problems, unseenWrites(f))
+	case "new_schema":
+		all.Problems = append(all.Problems, unfollowed(f, health.Bad))
+	case "namesake":
+		all.Problems = append(all.Problems, unfollowed(f, health.Warn))
 	case "owner":
 		all.Warnings = append(all.Warnings, Warning{
 			Text: triggers + " run as " + f.Role + ", and writes will fail if that role loses its rights",
@@ -79,4 +85,35 @@ func (all *Faults) add(f fault) {
 			Fix: "store the priced amount in the row and bill that column, or give a table of events a primary key",
 		})
 	}
+}
+
+// unseenWrites explains a row of weir.unseen_writes.
+func unseenWrites(f fault) health.Problem {
+	var why, fix string
+	switch f.Kind {
+	case "inherited":
+		why = "other tables inherit from it: " + f.Detail
+		fix = "end that with `ALTER TABLE … NO INHERIT …`. Then move each child's rows into the table, which bills them, " +
+			"or give the child an entry of its own in usage.tables, with a `since`. Partitions need neither"
+	case "partition":
+		why = "it has become a partition of " + f.Detail
+		fix = "name that table in usage.tables." + f.Source + ".table, and " + MigrateUp
+	case "replicated":
+		why = "logical replication writes to " + f.Detail
+		fix = "follow the table on the publisher instead, or take it out of the subscription"
+	default:
+		why = "these are views, foreign or distributed tables: " + f.Detail
+		fix = "keep the billed rows in ordinary tables, or have the application insert their usage into weir.usage"
+	}
+	return health.New("tables.unseen", health.Bad, fix,
+		"the triggers of the table %s don't see all writes, so usage may be unbilled, since %s", f.Source, why)
+}
+
+// unfollowed explains a row of weir.unfollowed_namesakes.
+func unfollowed(f fault, level health.Level) health.Problem {
+	return health.New("tables.unfollowed", level,
+		"add an entry for each to usage.tables, with a `since` for its existing rows, and run `weir migrate up`. "+
+			"docs/following.md has a recipe for a schema for each tenant, which needs no entries. If a table isn't meant "+
+			"to be billed, put `weir: not billed` into its comment, or into its schema's",
+		"these tables have rows, and the name and columns of usage.tables.%s, but nothing bills them: %s", f.Source, f.Detail)
 }

@@ -22,6 +22,7 @@
      GROUP BY source, reason, cause, meter, tenant, free, sign(amount)
 ), tables AS (
     SELECT m.*, weir.is_followed(m) AS followed,
+           unread IS NOT NULL AND (source, 'unreadable', meter) IN (SELECT source, reason, meter FROM kinds) AS held_back,
            (SELECT c.oid
               FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, parse_ident(mapping ->> 'table') name
              WHERE nspname = name[1]::name AND relname = name[2]::name) AS present
@@ -57,7 +58,8 @@ SELECT p.source, p.reason, CASE WHEN l.names IS NULL THEN p.cause ELSE 'column_g
 SELECT source, reason, 'not_read', meter, '', '', rows - $2, NULL, '', '', NULL, false FROM kinds WHERE rows > $2
  UNION ALL
 SELECT source, 'unrecorded',
-       CASE WHEN followed THEN 'rows_unread'
+       CASE WHEN followed AND held_back THEN 'held_back'
+            WHEN followed THEN 'rows_unread'
             WHEN present IS NULL THEN 'table_gone'
             WHEN triggers.states && '{D,R}' THEN 'triggers_disabled'
             WHEN triggers.states && '{O}' THEN 'triggers_were_disabled'
@@ -66,7 +68,8 @@ SELECT source, 'unrecorded',
   FROM tables, LATERAL (SELECT array_agg(tgenabled::text) AS states
                           FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
                          WHERE proname = ('table_' || source)::name AND pronamespace = 'weir'::regnamespace) triggers
- WHERE NOT followed OR unread IS NOT NULL AND (trusted_at > now() - interval '1 hour') IS NOT TRUE -- a backfill gets an hour
+ WHERE NOT followed OR held_back
+    OR unread IS NOT NULL AND (trusted_at > now() - interval '1 hour') IS NOT TRUE -- a backfill gets an hour
  UNION ALL
 SELECT key, 'unrecorded', 'not_applied', name, '', '', 0, NULL, format('usage.tables.%s.meters.%s', key, name), '', NULL, false
   FROM jsonb_each($1::text::jsonb -> 'tables'), jsonb_object_keys(value) name

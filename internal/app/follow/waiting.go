@@ -34,6 +34,8 @@ type Waiting struct {
 const (
 	// unrecorded is the reason of usage that no trigger has seen. It has no rows in weir.waiting_usage.
 	unrecorded = "unrecorded"
+	// stopped is the reason for which a person dismisses the problem tables.stopped. It has no such rows either.
+	stopped = "stopped"
 	// notRead is the cause of the rows beyond mostRows.
 	notRead = "not_read"
 	// otherCause selects the rows that have no cause.
@@ -77,6 +79,7 @@ const describedSQL = `
            CASE WHEN reason = 'resized'
                 THEN format('size %s to %s', trim_scale((usage ->> 'level')::numeric - (usage ->> 'value')::numeric),
                             trim_scale((usage ->> 'level')::numeric))
+                WHEN reason = 'stopped' THEN format('none in %s rows', usage ->> 'rows')
                 ELSE '' END AS sizes,
            CASE WHEN reason = 'invalid' THEN
                 CASE WHEN coalesce(usage ->> 'tenant_key', '') = '' AND data IS NOT NULL THEN 'no_parent'
@@ -136,6 +139,7 @@ func (s Settings) backlogs(ctx context.Context, db fetch.DB, limit int) ([]Backl
 	if err != nil {
 		return nil, err
 	}
+	nameHoldingRows(found)
 	var gaps, setAside []Backlog
 	for _, b := range split(found, func(w Waiting) string { return w.Source + " " + w.Reason }) {
 		if b.SetAside() {

@@ -57,6 +57,9 @@ var burstStories = map[string]struct {
 		steps: []string{burstOfModel}, result: "!unpriced"},
 	"a price comes late": {tables: rateTables, entry: byRate,
 		steps: []string{burstOfModel, `INSERT INTO rates VALUES ('new', 5)`}, result: "!missed"},
+	"a third of the newer rows lose their quantity": {
+		steps: []string{`INSERT INTO jobs SELECT i, CASE WHEN i % 3 > 0 OR i > $rows * 0.6 THEN 1 END, 'a', now() - i * interval '4 min'
+			FROM generate_series(1, $rows) i`}, result: "a 800 !stopped"},
 	"a data migration rewrites the rows": {
 		steps: []string{burst, `SET LOCAL weir.moving = on; UPDATE jobs SET n = id % 2`}, result: "a 100000"},
 	"tenants come late": {tables: plain + chats, entry: lookup,

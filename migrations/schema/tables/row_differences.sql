@@ -6,6 +6,7 @@
 --   earlier_settings  those billed nothing for the row
 --   moved_column      a part of its quantity was in a column that those didn't read
 --   reinserted        a repriced row was deleted and inserted again. Its value is what it has cost since
+--   maybe_repeated    a repriced row was billed twice its value, and nothing tells whether it was inserted again
 --   copied_row        the row has vanished, and was billed again under another key
 --   differs           nothing explains it
 CREATE UNLOGGED TABLE weir.row_differences (

@@ -81,8 +81,21 @@ func audit(ctx context.Context, a *kit.App) error {
 			drifts++
 		}
 	}
+	var faults follow.Faults
+	if len(tables) > 0 {
+		faults, err = follow.ReadFaults(ctx, a.DB)
+		if err != nil {
+			return err
+		}
+	}
 	w := a.Result(all)
 	printComparisons(w, tables, a.DB.Settings.Usage.Comparison)
+	for _, p := range faults.Problems { // no comparison can see the rows that get past the triggers
+		w.Say("NOT COMPARED: %s. weir doctor says what to do.\n", p.Text)
+		if p.Fails() {
+			drifts++
+		}
+	}
 	t := w.Table("SOURCE", "METER", "ROWS", "TOTAL", "EMITTED", "IN ITEMS", "ACCEPTED", "HELD", "ROWS AND WINDOWS")
 	for _, m := range all {
 		t.Row(m.Source, m.Meter, m.Rows, m.Total, m.Emitted, m.ItemsValue, m.AcceptedValue, m.Held, m.verdict())
@@ -145,6 +158,9 @@ func printComparisons(w kit.Text, tables []follow.Comparison, config follow.Comp
 	for _, c := range tables {
 		if p, found := c.StaysBilled(); found {
 			w.Say("%s: %s.", strings.ReplaceAll(p.Text, "`", ""), p.Fix)
+		}
+		if c.Compared() && c.Result.Deleted != "" {
+			w.Say("Deleting a row refunds nothing. If the deleted rows of %s were duplicates, see Corrections in docs/usage.md.", c.Table)
 		}
 		if c.TakenBack != "" {
 			w.Say("%s of %s were billed twice and taken back in the last week: weir usage repeats --table %s", c.TakenBack, c.Meter, c.Source)

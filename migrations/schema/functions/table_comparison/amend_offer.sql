@@ -23,6 +23,9 @@ BEGIN
     END IF;
     offered := weir.stored_reading(offer.usage);
     new.tenant_key := coalesce(new.tenant_key, offered.tenant_key);
+    IF offer.usage ->> 'cause' = 'admitted' THEN -- the time before the offer stays free
+        new.began := offered.began;
+    END IF;
     IF old.value IS NOT DISTINCT FROM new.value THEN -- a new price isn't part of this change
         new.value := offered.value;
     END IF;

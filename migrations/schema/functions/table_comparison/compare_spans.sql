@@ -1,6 +1,6 @@
 -- Compares the rows of a pass that have a start and an end with weir.spans, and sets two kinds of difference aside:
 --
---   missed   a row that was never billed, as when its price came late
+--   missed   a row that was never billed, as when its price came late; or a running row that a lookup admits by now
 --   resized  a running row that has another level now, or has ended unseen
 --
 -- A row that a lookup has put outside the filter, or left without a value, goes on as it began.
@@ -10,10 +10,11 @@ CREATE OR REPLACE FUNCTION weir.compare_spans(m weir.followed_meters, c weir.com
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    by_clock  boolean := weir.reads_clock(m.mapping);
-    varies    boolean := weir.varies(m.mapping) OR by_clock;
-    looked_up boolean := weir.has_lookup(m.mapping ->> 'value');
-    gone      bigint[];
+    by_clock      boolean := weir.reads_clock(m.mapping);
+    varies        boolean := weir.varies(m.mapping) OR by_clock;
+    looked_up     boolean := weir.has_lookup(m.mapping ->> 'value');
+    filter_varies boolean := weir.has_lookup(m.mapping ->> 'where');
+    gone          bigint[];
 BEGIN
     IF c.next_page = 0 AND NOT c.resumed AND c.rows_failed = 0 THEN -- a row that was deleted during its pass must not run on
         SELECT array_agg(id) INTO gone
@@ -50,15 +51,22 @@ BEGIN
          WHERE pass = c.pass AND tenant_key IS NOT NULL AND abs(value) < 1e29 AND moving IS NOT TRUE
            AND r.seen_at IS NOT DISTINCT FROM s.seen_at -- no trigger has seen the row since it was read
            AND NOT EXISTS (SELECT FROM weir.waiting_usage w WHERE w.meter = m.meter AND usage ->> 'key' = r.key)
+    ), unbilled AS (
+        SELECT *, CASE WHEN pieces IS NULL AND unpriced THEN 'late_price'
+                       WHEN pieces IS NULL AND seen IS NULL AND NOT varies AND at >= m.mapped_from THEN 'differs'
+                       -- Its account has left the free plan, say. Nobody knows when, so its past stays free.
+                       WHEN filter_varies AND NOT by_clock AND until > now() + interval '1 hour' THEN 'admitted' END AS cause
+          FROM rows
+         WHERE seen ->> 'value' IS NULL AND value <> 0 AND until > greatest(at, m.began) AND decided IS NOT TRUE
     ), missed AS (
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
-        SELECT m.source, m.meter, CASE WHEN at < m.upgraded_at THEN 'before_upgrade' ELSE 'missed' END,
-               jsonb_build_object('meter', m.meter, 'kind', 'span', 'began', m.began, 'key', key, 'tenant_key', tenant_key,
-                                  'value', value, 'at', at, 'until', until, 'dimensions', dimensions, 'compared', true,
-                                  'cause', CASE WHEN unpriced THEN 'late_price' ELSE 'differs' END), clock_timestamp()
-          FROM rows
-         WHERE pieces IS NULL AND seen ->> 'value' IS NULL AND value <> 0 AND until > greatest(at, m.began) AND decided IS NOT TRUE
-           AND (unpriced OR seen IS NULL AND NOT varies AND at >= m.mapped_from)
+        SELECT m.source, m.meter, CASE WHEN at < m.upgraded_at AND cause <> 'admitted' THEN 'before_upgrade' ELSE 'missed' END,
+               jsonb_build_object('meter', m.meter, 'kind', 'span', 'key', key, 'tenant_key', tenant_key, 'value', value,
+                                  'began', CASE cause WHEN 'admitted' THEN greatest(c.began_at, m.began) ELSE m.began END,
+                                  'at', at, 'until', until, 'dimensions', dimensions, 'compared', true, 'cause', cause),
+               clock_timestamp()
+          FROM unbilled
+         WHERE cause IS NOT NULL
     ), running AS (
         SELECT key, seen, dismissed_level, coalesce(offer ->> 'level', seen ->> 'value')::numeric AS billed_level,
                CASE WHEN until > c.began_at THEN value ELSE 0 END AS level,

@@ -15,6 +15,9 @@ DECLARE
     inputs    text;
     numbers   text;
     filled    text;
+    json_keys text;
+    number_keys_path constant text := -- goes three levels deep
+        'strict $.**{0 to 2} ? (@.type() == "object").keyvalue() ? (@.value.type() == "number" && @.value > 0).key';
 BEGIN
     IF m.mapping ->> 'kind' = 'span' THEN
         recent_by := sql ->> 'until';
@@ -37,10 +40,18 @@ BEGIN
       INTO filled
       FROM weir.quantity_columns(m)
      WHERE m.mapping ->> 'kind' = 'sum';
+    SELECT string_agg(format($keys$(SELECT coalesce(bit_or(1::bigint << (hashtext(weir_key::text) & 63)), 0)
+                                      FROM jsonb_path_query(%I::jsonb, %L) weir_key)$keys$, name, number_keys_path), ' | ')
+      INTO json_keys
+      FROM weir.quantity_columns(m)
+     WHERE m.mapping ->> 'kind' = 'sum' AND is_read AND NOT is_number;
+    IF json_keys IS NOT NULL THEN -- like the value, it reads no document outside the filter
+        json_keys := format(E'CASE WHEN (%s\n) THEN %s END', sql ->> 'where', json_keys);
+    END IF;
     -- A line ends after each piece of the settings, which may end in a comment.
     RETURN format($query$
         SELECT array_agg(ROW($1, at, until, %1$s, inside, excluded, key, tenant_key, dimensions, value, inputs,
-                             written_by, filled)::weir.compared_rows)
+                             written_by, filled, number_keys)::weir.compared_rows)
           FROM (SELECT (%2$s
                        )::timestamptz AS at, (%3$s
                        )::timestamptz AS until, (%4$s
@@ -48,12 +59,14 @@ BEGIN
                        )::text AS tenant_key, (%8$s
                        )::jsonb AS dimensions, CASE WHEN (%4$s
                        ) THEN (%9$s
-                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by, (%15$s)::bigint AS filled
+                       )::numeric END AS value, %10$s AS inputs, xmin AS written_by, (%15$s)::bigint AS filled,
+                       (%16$s)::bigint AS number_keys
                   FROM %11$s %12$I
                  WHERE %13$s AND (%14$s
                        )::timestamptz >= $2) r$query$,
         seen_at, sql ->> 'at', sql ->> 'until', sql ->> 'where', weir.own_filter(sql ->> 'where'), m.row_key,
         sql ->> 'tenant', sql ->> 'dimensions', sql ->> 'value', coalesce(inputs, quote_literal('')),
-        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by, coalesce(filled, '0'));
+        m.mapping ->> 'table', (parse_ident(m.mapping ->> 'table'))[2], condition, recent_by, coalesce(filled, '0'),
+        coalesce(json_keys, '0'));
 END
 $function$;

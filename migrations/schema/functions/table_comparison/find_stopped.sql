@@ -1,8 +1,7 @@
--- Describes the newest rows of a pass if they have stopped getting a quantity, as when the application writes it into
--- another column. Otherwise it returns NULL.
+-- Describes the newest rows of a pass if all or most have stopped getting a quantity, as when the application writes it
+-- into another column. Otherwise it returns NULL.
 --
--- A row is empty if it is inside the filter, its own columns give it NULL or 0, and it was never billed. Failed streams
--- leave some rows so, and most rows are empty for a meter that is rarely used. So only a change counts.
+-- Failed streams leave some rows empty, and most rows are empty for a meter that is rarely used. So only a change counts.
 --
 -- Queued jobs and a burst of cache hits are such a change too. So it must last for hours, unless the empty rows fill
 -- a column that the others don't.
@@ -19,24 +18,13 @@ DECLARE
     stopped   boolean;
     lasts     boolean;
 BEGIN
-    IF NOT EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND inside AND coalesce(value, 0) = 0) THEN
-        RETURN NULL;
-    END IF;
     SELECT coalesce(avg(inserted_at - at), '0') INTO delay
       FROM (SELECT * FROM weir.usage WHERE meter = m.meter AND inserted_at - at BETWEEN '0' AND '1 hour' LIMIT 1000) sample;
 
-    WITH rows AS (
-        SELECT r.key, r.at, r.value, filled,
-               coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL
-               AND (NOT looked_up OR weir.lacks_own_input(inputs) AND inputs NOT IN (
-                   SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0)) AS empty
-          FROM weir.compared_rows r
-          LEFT JOIN weir.row_differences d USING (pass, key, at)
-          LEFT JOIN (SELECT DISTINCT key, at FROM weir.usage WHERE meter = m.meter AND value < 0) refunded USING (key, at)
-         WHERE pass = c.pass AND inside AND r.at BETWEEN c.rows_from AND c.began_at
-           AND NOT EXISTS (SELECT FROM weir.row_notes WHERE (meter, key, note) = (m.meter, r.key, 'moving'))
-    ), counted AS (
-        SELECT * FROM rows WHERE NOT empty OR at <= c.began_at - 2 * delay AND (at < m.remapped_at) IS NOT TRUE
+    WITH counted AS (
+        SELECT *
+          FROM weir.rows_with_quantities(m, c, looked_up)
+         WHERE NOT empty OR at <= c.began_at - 2 * delay AND (at < m.remapped_at) IS NOT TRUE
     ), placed AS ( -- the run is the empty rows after the last filled one
         SELECT *, at > (SELECT coalesce(max(at), '-infinity') FROM counted WHERE NOT empty) AS in_run,
                at > (SELECT max(at) - interval '24 hours' FROM counted) AS in_last_day
@@ -64,14 +52,17 @@ BEGIN
                AND (2 * n.run >= n.day OR n.run >= 20 AND n.newest - n.run_from > interval '3 hours');
     END IF;
     IF stopped THEN
-        RETURN jsonb_build_object('rows', n.run, 'since', n.run_from, 'key', n.run_key);
+        RETURN jsonb_build_object('rows', n.run, 'since', n.run_from, 'key', n.run_key, 'share', 1,
+                                  'usual_share', CASE WHEN n.run < n.rows THEN usual ELSE 0 END);
     END IF;
 
     -- Some writers still fill the column: half of the last day is empty, after under a fifth before.
     lasts := n.day_quartiles[2] - n.day_quartiles[1] > interval '90 min';
     IF (lasts OR n.other_column) AND n.day_empty >= 20 AND 2 * n.day_empty >= n.day
        AND n.rows - n.day >= 20 AND 5 * (n.empty - n.day_empty) < n.rows - n.day THEN
-        RETURN jsonb_build_object('rows', n.day_empty, 'since', n.day_from, 'key', n.day_key);
+        RETURN jsonb_build_object('rows', n.day_empty, 'since', n.day_from, 'key', n.day_key,
+                                  'share', n.day_empty::float8 / n.day,
+                                  'usual_share', (n.empty - n.day_empty)::float8 / (n.rows - n.day));
     END IF;
     RETURN NULL;
 END

@@ -28,6 +28,7 @@ DECLARE
     m       weir.followed_meters;
     partial boolean;
     summary jsonb;
+    deleted numeric;
     kept    bigint;
 BEGIN
     SELECT * INTO c FROM weir.comparisons WHERE pass = pass_id FOR UPDATE;
@@ -46,7 +47,7 @@ BEGIN
 
     IF m.mapping ->> 'kind' <> 'span' THEN
         PERFORM weir.find_differences(m, c);
-        summary := summary || jsonb_build_object('stopped', weir.find_stopped(m, c));
+        summary := summary || weir.judge_empty_rows(m, c);
         IF NOT partial AND c.rows_failed = 0 THEN
             PERFORM weir.find_copied_rows(m, c);
         END IF;
@@ -58,7 +59,10 @@ BEGIN
         PERFORM weir.compare_spans(m, c);
     ELSE
         PERFORM weir.excuse_differences(m, c);
-        PERFORM weir.cover_differences(c.pass);
+        deleted := weir.cover_and_sum_deleted(m, c);
+        IF NOT partial AND c.rows_failed = 0 AND deleted > 0 THEN -- rows that weren't read look deleted too
+            summary := summary || jsonb_build_object('deleted', trim_scale(deleted)::text);
+        END IF;
         PERFORM weir.take_back_repeats(m, c);
         PERFORM weir.offer_differences(m, c.pass, c.began_at);
         PERFORM weir.withdraw_repeats(m, c);

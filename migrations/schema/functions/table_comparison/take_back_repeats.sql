@@ -2,8 +2,8 @@
 --
 -- A row that is deleted and inserted again, as by pg_partman, gets an entry that repeats all of its earlier usage:
 -- 60, 40, and then 100. A row that doubles has such an entry too, but no surplus. If its price then halves, it seems to
--- have one. So unless their shares show the second INSERT, repriced rows count only if one transaction has repeated at
--- least five.
+-- have one. So a repriced row is never taken back unless its shares show the second INSERT, which makes it reinserted.
+-- Where there are no shares to tell, and one transaction has repeated at least five rows, a person is asked.
 CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir.comparisons)
  RETURNS void
  LANGUAGE plpgsql
@@ -27,21 +27,31 @@ BEGIN
           FROM (SELECT key, at, tenant_key, dimensions, sum(value) AS value FROM entries GROUP BY 1, 2, 3, 4) sums
          WHERE value > 0
          GROUP BY key, at
-    ), noted AS (
-        UPDATE weir.row_differences d SET payers = p.payers FROM paid p WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at)
     ), repeated AS (
-        SELECT key, at, surplus, cause, count(*) OVER (PARTITION BY max(xact)) AS together
+        SELECT key, at, surplus, cause, max(inserted_at) AS repeated_at, count(*) OVER (PARTITION BY max(xact)) AS together
           FROM entries
          WHERE repeats AND offered IS NULL AND cause IN ('differs', 'reinserted', 'repriced')
            AND (value = surplus OR value = row_value AND surplus % nullif(value, 0) = 0)
          GROUP BY key, at, surplus, cause
         HAVING (min(inserted_at) < m.upgraded_at) IS NOT TRUE -- somebody may have refunded that by hand
+    ), doubtful AS ( -- the pass before would have taken back what was repeated until then
+        SELECT key, at
+          FROM repeated
+         WHERE cause = 'repriced' AND together >= 5 AND (at < m.remapped_at OR NOT weir.varies(m.mapping))
+           AND (repeated_at < c.compared_at) IS NOT TRUE
+    ), noted AS (
+        UPDATE weir.row_differences d
+           SET payers = p.payers,
+               cause = CASE WHEN doubtful.key IS NULL THEN d.cause ELSE 'maybe_repeated' END
+          FROM paid p
+          LEFT JOIN doubtful USING (key, at)
+         WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at)
     )
     INSERT INTO weir.repeated_usage (source, meter, key, at, tenant_key, dimensions, value, taken_at)
     SELECT m.source, m.meter, key, at, payers -> 0 ->> 'tenant_key', payers -> 0 -> 'dimensions', surplus, moment
       FROM repeated
       JOIN paid USING (key, at)
-     WHERE jsonb_array_length(payers) = 1 AND (cause <> 'repriced' OR together >= 5);
+     WHERE jsonb_array_length(payers) = 1 AND cause <> 'repriced';
 
     PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, 'approved')
        FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r

@@ -27,6 +27,7 @@ DECLARE
     expired       boolean := old.at < now() - interval '90 days'; -- its shares may have been removed
     old_value     numeric := coalesce(old.value, 0);
     new_value     numeric := coalesce(new.value, 0);
+    late_insert   tid := weir.overtaken_insert(w, old);
     noted         record;
     evidence      text;
     unshared      weir.reading; -- what was billed beyond the shares
@@ -42,7 +43,7 @@ BEGIN
            array_agg(weir.new_reading(meter, new.kind, key, tenant_key, at, dimensions, value) ORDER BY noted_at) AS shares
       INTO noted
       FROM weir.row_shares
-     WHERE (key, meter) = (old.key, w.meter) AND noted_at <= w.noted_at
+     WHERE (key, meter) = (old.key, w.meter) AND (noted_at <= w.noted_at OR ctid = late_insert)
        AND (row_at = old.at OR predates AND original.at IS DISTINCT FROM old.at);
     evidence := weir.evidence_of_bill(m, billed_by, old, original, predates, expired, noted.whole, noted.billed);
 

@@ -17,7 +17,7 @@ BEGIN
         END IF;
 
         IF handling = 'usual' THEN
-            IF new.kind IN ('sum', 'count') THEN
+            IF new.kind IN ('sum', 'count', 'span') THEN
                 new.inserted := true;
             END IF;
             -- A new event is billed even if it is dated a little before billing began. A person decides on an older one.

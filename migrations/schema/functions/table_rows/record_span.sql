@@ -33,6 +33,11 @@ BEGIN
     IF moment < now() AND moment < known.seen_at THEN -- the change has waited, and a later one is recorded
         RETURN;
     END IF;
+    -- If a trigger of the application's updates a new row, weir sees that before the INSERT, whose reading is outdated.
+    IF n.inserted AND pg_trigger_depth() > 0 AND known.seen_at >= statement_timestamp() THEN
+        RETURN;
+    END IF;
+    n.inserted := NULL;
     o := weir.stored_reading(known.seen);
     IF change = 'deleted' THEN
         n := o;

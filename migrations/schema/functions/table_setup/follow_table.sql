@@ -37,11 +37,7 @@ BEGIN
       INTO keys
       FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
      WHERE indrelid = target AND coalesce(indexrelid = key_index, indisprimary);
-    IF EXISTS (SELECT FROM pg_class
-                WHERE oid = target AND (relispartition OR relkind = 'r' AND oid IN (SELECT inhparent FROM pg_inherits))
-                   OR oid = ANY (target || ARRAY(SELECT relid FROM pg_partition_tree(target)))
-                      AND (relkind NOT IN ('r', 'p') OR oid IN (SELECT srrelid FROM pg_subscription_rel)))
-       OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = target AND tgfoid = to_regproc('citus_truncate_trigger')) THEN
+    IF EXISTS (SELECT FROM weir.unseen_writes(target)) THEN
         RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/following.md', target;
     ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
         RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';

@@ -7,6 +7,8 @@
 --   superuser    their role is a superuser, and this owner of the table isn't
 --   today_price  this meter looks up a price, and can't tell what one row has cost
 --   zero_price   this meter multiplies by coalesce(a lookup, 0), so a missing price looks like a free one
+--
+-- weir.unseen_writes and weir.unfollowed_namesakes add theirs.
 CREATE OR REPLACE FUNCTION weir.trigger_faults()
  RETURNS TABLE(source text, role text, fault text, detail text)
  LANGUAGE sql
@@ -34,6 +36,8 @@ SELECT DISTINCT m.source, proowner::regrole::text, f.fault, f.detail COLLATE "C"
          FROM pg_roles runs, pg_roles owns
         WHERE (runs.oid, owns.oid) = (nspowner, relowner) AND nspowner = proowner AND runs.rolsuper AND NOT owns.rolsuper
         UNION ALL
+       SELECT fault, detail FROM weir.unseen_writes(c.oid)
+        UNION ALL
        SELECT 'zero_price', m.meter
          FROM regexp_replace(mapping ->> 'value', '[[:space:]]', '', 'g') squeezed
         WHERE mapping ->> 'kind' IN ('sum', 'span')
@@ -44,5 +48,7 @@ SELECT DISTINCT m.source, proowner::regrole::text, f.fault, f.detail COLLATE "C"
           AND (mapping ->> 'kind' IN ('counters', 'period_counters', 'lifetime_counters')
                OR mapping ->> 'kind' = 'sum' AND NOT weir.has_primary_key(m))) f (fault, detail)
  WHERE f.detail IS NOT NULL
+ UNION ALL
+SELECT source, '', fault, detail FROM weir.unfollowed_namesakes()
  ORDER BY 1, 3, 4
 $function$;
