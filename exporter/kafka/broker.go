@@ -15,8 +15,12 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
-// probeTime is how long a broker may take to answer a question that needs no work. After it, the broker is away.
-const probeTime = 2 * time.Second
+const (
+	// probeTime is how long a broker may take to answer a question that needs no work. After it, the broker is away.
+	probeTime = 2 * time.Second
+	// slownessMemory is how long a broker that has answered late gets more time than that.
+	slownessMemory = time.Minute
+)
 
 // broker is the connections to one address, and what they have shown.
 //
@@ -35,9 +39,10 @@ type broker struct {
 	closed    bool
 	progress  time.Time // when a place was last freed, or the first was taken
 	throttled time.Time // until when a quota forbids more records
-	absence   error     // why the last probe failed; nil if it didn't
+	absence   error     // why the last probe has failed or is late; otherwise nil
 	probing   bool
-	probed    time.Time // when the last probe ended
+	probed    time.Time     // when the last probe ended
+	probeTook time.Duration // how long the last one took that had an answer
 }
 
 func newBroker(c *cluster, address string) *broker {
@@ -112,6 +117,9 @@ func (b *broker) silence(d time.Duration) error {
 }
 
 // probe finds out in the background whether the broker is away.
+//
+// It goes on waiting for an answer that is late. If that comes, the broker is only slow, and the next probe allows for that.
+// Otherwise weir would give up each request to such a broker.
 func (b *broker) probe() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -119,13 +127,31 @@ func (b *broker) probe() {
 		return
 	}
 	b.probing = true
+	limit := probeTime
+	if time.Since(b.probed) < slownessMemory {
+		limit = max(limit, 2*b.probeTook)
+	}
+	began := time.Now()
+	answer := make(chan error, 1)
+	crash.Go(func() { answer <- b.ping(b.cluster.life, b.cluster.settings.Timeout) })
 	crash.Go(func() {
-		err := b.ping(b.cluster.life, probeTime)
+		var err error
+		select {
+		case err = <-answer:
+		case <-time.After(limit):
+			b.mu.Lock()
+			b.absence = b.silence(limit)
+			b.mu.Unlock()
+			err = <-answer
+		}
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.absence = err
 		b.probing = false
 		b.probed = time.Now()
+		if err == nil {
+			b.probeTook = time.Since(began)
+		}
 	})
 }
 

@@ -264,3 +264,14 @@ func TestTopicWasJustCreated(t *testing.T) {
 	accept(t, e, item)
 	c.arrived(t, item, 1)
 }
+
+// A broker that needs longer for each answer than a probe allows at first still gets its records.
+func TestSlowBrokerIsNotGivenUpForEver(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	c := newTrio(t)
+	e := c.exporter(t)
+	accept(t, e, itemForEach()...)
+	defer c.proxies[0].Put(proxy.Harm{Delay: 2500 * time.Millisecond}, proxy.ToClient)()
+	accept(t, e, itemsFor(0)...)
+}
