@@ -46,7 +46,7 @@ type Settings struct {
 	MaxMessage int64 `yaml:"max_message"`
 	// Maximum number of items in one call.
 	Batch int `yaml:"batch"`
-	// Maximum number of calls in flight. Each has connections of its own.
+	// Maximum number of calls in flight. No broker gets all of them, so that the lane goes on if one hangs.
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
