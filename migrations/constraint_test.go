@@ -82,6 +82,8 @@ var rows = map[string]map[string]string{
 	"usage_events":  {"source": "'s'", "event_id": "'e'", "content": "1", "at": "now()"},
 	"subscriptions": {"name": "'orders'", "snapshot": "'3:3:'"},
 	"staged_rows":   {"subscription": "'orders'", "key": "'1'", "xact": "'3'"},
+	"outbox_tables": {"name": "'events'", "settings": "'{}'", "relation": "'public.events'", "key": "'id'", "timed": "false"},
+	"held_rows":     {"subscription": "'events'", "line": "'row 1'", "key": "'1'", "error": "'e'", "locked": "false", "retry_at": "now()"},
 	"views":         {"view": "'source_calls'", "mark": "'weir_xact'"},
 	"tallies":       {"view": "'source_calls'", "mark": "'3'", "rows": "1"},
 	"escaped_rows":  {"view": "'source_calls'", "what": "'copied'", "relation": "'weir.usage'", "mark": "'3'", "data": "'{}'"},
@@ -110,6 +112,9 @@ func insert(table string, set ...string) string {
 	room := ""
 	if table == "home" || table == "usage_memory" { // has one row already, and no room for a second
 		room = "DELETE FROM weir." + table + "; "
+	}
+	if table == "held_rows" {
+		room = insert("outbox_tables") + " ON CONFLICT DO NOTHING; "
 	}
 	if table == "staged_rows" {
 		room = insert("subscriptions") + " ON CONFLICT DO NOTHING; "
@@ -333,6 +338,10 @@ var violations = map[string][]string{
 	"staged_rows_pkey":                       {twice(insert("staged_rows", "position = 7"))},
 	"staged_rows_subscription_fkey":          {insert("staged_rows", "subscription = 'other'")},
 	"staged_rows_error_check":                {insert("staged_rows", "error = 'e'"), insert("staged_rows", "retry_at = now()")},
+	"outbox_tables_pkey":                     {twice(insert("outbox_tables"))},
+	"outbox_tables_name_is_a_lowercase_word": {insert("outbox_tables", "name = 'Events'")},
+	"held_rows_pkey":                         {twice(insert("held_rows"))},
+	"held_rows_subscription_fkey":            {insert("held_rows", "subscription = 'other'")},
 
 	"views_pkey":              {twice(insert("views"))},
 	"tallies_pkey":            {twice(insert("tallies", "id = 7"))},
