@@ -190,3 +190,19 @@ subscriptions:
 	owner.run("run", "--once").wants(exitOK)
 	finds(t, h.db, `SELECT payload ->> 'value' FROM weir.items ORDER BY 1`, "1 2")
 }
+
+// A subscription with a mark still works on an outbox table, and weir doctor says that its keys shuffle the rows.
+func TestDoctorWarnsOfAMarkedOutbox(t *testing.T) {
+	pgtest.Long(t)
+	table := blocks(t, repository+ownOutboxPage, "## Let weir empty the table")[0].text
+	c, _, _ := withTables(t, table+`
+ALTER TABLE event_outbox ADD weir_events xid8 UNIQUE DEFAULT pg_current_xact_id();
+CREATE VIEW weir.subscription_events AS
+SELECT outbox_id AS key, weir_events AS xact, 'events' AS exporter, 'app' AS tenant_key, event_id::text AS subject_ref,
+       'live' AS mode, '1' AS mapping_version, payload, aggregate_id::text AS order_key
+  FROM event_outbox;
+SELECT weir.subscribe('events')`, nullLanes+"subscriptions: {events: {}}\n")
+	if output := c.run("doctor", "--offline").stdout; !strings.Contains(output, "in the order of their key, which is a uuid") {
+		t.Errorf("no warning in:\n%s", output)
+	}
+}
