@@ -149,6 +149,9 @@ func (a *Arena) database(ctx context.Context, name string) error {
 	statements := []string{a.pages.grants}
 	if !a.options.blows {
 		statements = append(statements, meteringSQL)
+		if err := createOutboxTable(ctx, owner); err != nil {
+			return err
+		}
 	}
 	return run(ctx, owner, append(statements, a.options.Schema...)...)
 }

@@ -128,6 +128,12 @@ func (tx *Transaction) enqueue(ctx context.Context, t pgx.Tx, items []Item) erro
 			}
 			continue
 		}
+		if tx.ViaTable && items[i].fitsOutboxTable() {
+			if err := insertEvent(ctx, t, items[i]); err != nil {
+				return err
+			}
+			continue
+		}
 		if items[i].Flaw == noValue {
 			if _, err := t.Exec(ctx, plainSQL, item.TenantKey, item.SubjectRef, item.Mode, item.MappingVersion, item.Payload, item.OrderKey); err != nil {
 				return err

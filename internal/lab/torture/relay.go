@@ -93,7 +93,7 @@ lanes:
     type: 'null'
   stripe:
     order: %s
-%s`, url, replicationURL, w.slot(), lease, backoffBase, backoffCap, p.Attempts, p.Horizon, listen, usageMeter, p.Order, w.laneYAML(caller, lane))
+%s`, url, replicationURL, w.slot(), lease, backoffBase, backoffCap, p.Attempts, p.Horizon, listen, usageMeter, p.Order, w.laneYAML(caller, lane)+outboxTableYAML)
 }
 
 // laneConfig is what trials change in the settings of the lane.

@@ -101,6 +101,9 @@ func (w *world) patience() time.Duration {
 
 // unsettled returns what is not finished, or "".
 func (w *world) unsettled(ctx context.Context) string {
+	if left := w.eventsLeft(ctx); left != "" { // first, since its rows become open items
+		return left
+	}
 	counts, err := w.count(ctx)
 	if err != nil {
 		return err.Error()

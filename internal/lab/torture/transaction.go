@@ -20,6 +20,7 @@ type Transaction struct {
 	Linger   time.Duration // between the last statement and the commit, so that ids commit late
 	Rollback bool
 	SQL      string // the documented statement that enqueues each item; "" for package outbox
+	ViaTable bool   // the items that fit go through the plain outbox table
 	Last     bool   // it comes after all faults
 }
 
@@ -110,7 +111,7 @@ func (p *Plan) drawProducers(r *rand.Rand) [][]Transaction {
 
 // drawTransaction draws a transaction of new items. It may roll back, commit late, or enqueue a known item again.
 func drawTransaction(r *rand.Rand, items func(n int) []Item, known func() Item) Transaction {
-	tx := Transaction{Pause: upTo(r, 80*time.Millisecond), Items: items(1 + r.IntN(6))}
+	tx := Transaction{Pause: upTo(r, 80*time.Millisecond), Items: items(1 + r.IntN(6)), ViaTable: true}
 	switch r.IntN(12) {
 	case 0:
 		tx.Rollback = true
