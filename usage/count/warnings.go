@@ -39,7 +39,7 @@ func ReadWarnings(ctx context.Context, db Queryer) ([]Warning, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []Warning
+	all := []Warning{} // not nil, which JSON would show as null
 	for _, w := range found {
 		if w.Kind != "has_levels" {
 			all = append(all, w)
