@@ -49,6 +49,8 @@ type Status struct {
 
 	// Provider names the billing provider of a lane.
 	Provider func(lane string) string `json:"-"`
+
+	allStandBy bool // something other than a relay has the slot
 }
 
 // Status returns an overview. It takes the number of items from the last checkpoint, or with recount, from the table.
@@ -99,7 +101,7 @@ func (db *Database) Status(ctx context.Context, recount bool) (s *Status, err er
 	if err := db.health(ctx, s); err != nil {
 		return nil, err
 	}
-	s.Stale = s.Counted == "checkpoint" && (!s.Slot.Active || s.Lag > 0)
+	s.Stale = s.Counted == "checkpoint" && (!s.Slot.Active || s.Lag > 0 || s.allStandBy)
 	s.Relay = AskRelay(ctx, db.Settings)
 	return s, nil
 }
@@ -117,6 +119,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Problems(), map[string]int64{}
 	s.Usage = o.Usage
 	s.Lag = o.Lag().Seconds()
+	s.allStandBy = o.Flow != nil && o.AllStandBy()
 	for _, l := range o.Lanes {
 		if l.HaltedBy != 0 {
 			s.Halted[l.Lane] = l.HaltedBy

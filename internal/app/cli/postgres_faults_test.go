@@ -38,6 +38,9 @@ func TestHungWalsenderIsNoticed(t *testing.T) {
 		return err
 	})
 	c.run("doctor", "--offline").wants(exitFindings, "no relay streams", "probably hangs")
+	if out := c.run("status").stdout; !strings.Contains(out, "OUT OF DATE") {
+		t.Errorf("the status shows old counts as current:\n%s", out)
+	}
 
 	resume()
 	must(standby.AwaitStreaming(t.Context()))

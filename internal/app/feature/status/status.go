@@ -77,7 +77,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
 	t.PrintOr("No items yet.")
 	switch {
-	case s.Stale && s.Slot.Active:
+	case s.Stale && s.Slot.Active && s.Lag > 0:
 		w.Say("\nThese counts are %s old: the relay is that far behind the WAL, and finds new items in the table meanwhile. To count the table: weir status --count",
 			units.Age(seconds(s.Lag)))
 	case s.Stale:

@@ -89,7 +89,7 @@ func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (r
 	if s.Stale {
 		label += " *"
 	}
-	if s.Stale && s.Slot.Active {
+	if s.Stale && s.Slot.Active && s.Lag > 0 {
 		label += " " + units.Age(seconds(s.Lag))
 	}
 	items := map[machine.State]int64{}
