@@ -53,6 +53,8 @@ type State struct {
 	SearchAt time.Time `json:"search_at,omitzero"`
 	// Cancelled are the customers that were Unnamed while their subscription ran. Cancelling it ends that problem.
 	Cancelled []string `json:"cancelled,omitempty"`
+	// Trials says of the subscriptions that ended without a tenant whether each was only a trial, by their ids.
+	Trials map[string]bool `json:"trials,omitempty"`
 	// Woken is when free usage was last searched for some that has got a payer unnoticed.
 	Woken time.Time `json:"woken,omitzero"`
 	// Hurried is until when the share of early rounds is used up: see Learner.Hurry.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file finds the payers that the application has forgotten, whose usage would pass for free.
@@ -85,10 +84,7 @@ func (all namings) of(names ...string) (naming, bool) {
 
 // namings reads all databases. It returns nil if the lane has opted in in none.
 func (r *round) namings(ctx context.Context) (namings, error) {
-	databases := []machine.DB{r.DB}
-	for _, d := range r.Databases[min(1, len(r.Databases)):] {
-		databases = append(databases, d.DB)
-	}
+	databases := r.allDatabases()
 	var err error
 	opted := false
 	soon, cancel := context.WithTimeout(ctx, checkWithin)
@@ -124,23 +120,23 @@ type subscriber struct {
 	Added           time.Time
 	Begins          time.Time  // its current period; for one that has ended, the same as Added
 	Ended           *time.Time // nil while it runs
+	Subscription    string     // its id, once it has ended
 }
 
 // subscribersSQL returns the running subscriptions, and then those that have ended lately. It leaves out the ended ones
-// that began before the application said who pays, or were too short for it to store their customer.
+// that began before the application said who pays.
 const subscribersSQL = `
-(SELECT customer, meter, min(added), max(begins), NULL::timestamptz
+(SELECT customer, meter, min(added), max(begins), NULL::timestamptz, ''
    FROM weir.periods
   WHERE exporter = $1 AND item <> '' AND begins <= now() AND now() < ends
   GROUP BY 1, 2
   ORDER BY 3, 1, 2)
  UNION ALL
-(SELECT customer, meter, min(added), min(added), max(ends)
+(SELECT customer, meter, min(added), min(added), max(ends), subscription
    FROM weir.periods
   WHERE exporter = $1 AND item <> ''
   GROUP BY 1, 2, subscription
  HAVING max(ends) BETWEEN now() - interval '35 days' AND now()
-    AND max(ends) - min(added) >= interval '1 hour'
     AND min(added) > (SELECT min(noted_at) FROM weir.payers WHERE hashtext(exporter) = hashtext($1) AND exporter = $1)
   ORDER BY 3, 1, 2)`
 
@@ -174,8 +170,8 @@ func (r *round) findUnnamed(ctx context.Context) error {
 		}
 	}
 	r.state.noteCancelled(subscribers)
-	r.state.Unnamed = nil
-	r.state.Searched = r.now
+	r.state.forgetTrials(subscribers)
+	var unnamed []Unnamed
 	found := map[string]bool{}
 	for _, p := range subscribers {
 		if p.Ended != nil && slices.Contains(r.state.Cancelled, p.Customer) {
@@ -188,11 +184,23 @@ func (r *round) findUnnamed(ctx context.Context) error {
 		}
 		u.Meter = meters[p.Meter]
 		u.Ended = p.Ended
-		if suspect && u.Meter != "" && !found[u.Customer] && len(found) < maxUnnamed && !named.excuse(&u, p.Begins) {
-			found[u.Customer] = true
-			r.state.Unnamed = append(r.state.Unnamed, u)
+		if !suspect || u.Meter == "" || found[u.Customer] || len(found) >= maxUnnamed || named.excuse(&u, p.Begins) {
+			continue
 		}
+		if p.Ended != nil {
+			owed, err := r.mayBeOwed(ctx, p)
+			if err != nil {
+				return err
+			}
+			if !owed {
+				continue
+			}
+		}
+		found[u.Customer] = true
+		unnamed = append(unnamed, u)
 	}
+	r.state.Unnamed = unnamed
+	r.state.Searched = r.now
 	return nil
 }
 

@@ -1,0 +1,33 @@
+package evidence
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	sdk "github.com/stripe/stripe-go/v82"
+
+	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/usage/periods"
+)
+
+// OnlyTrial tells package periods whether a subscription has ended within the trial that it began with.
+func (r subscriptions) OnlyTrial(ctx context.Context, id string) (bool, error) {
+	var s struct {
+		subscriptionJSON
+		TrialEnd int64 `json:"trial_end"`
+	}
+	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
+	if api.Refused(err, http.StatusNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, permitted(err, "subscription_read")
+	}
+	// An item shows only its last period. If that isn't its first, a paid one may lie before it.
+	mayBePaid := func(it periods.Item) bool {
+		return it.Begins.After(second(s.Created+1)) || it.Ends.After(second(s.TrialEnd))
+	}
+	items := s.state().Items
+	return len(items) > 0 && !slices.ContainsFunc(items, mayBePaid), nil
+}
