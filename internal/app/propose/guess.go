@@ -74,9 +74,13 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 	}
 	r := c.route(ctx, from, customers)
 	explained := r.customer != nil && (p.Tenant == "" || named != nil)
-	if !explained && p.Tenant != "" && p.Customer != "" {
+	if p.TenantIn != "" {
+		if err := p.joinByGivenKey(ctx); err != nil {
+			return err
+		}
+	} else if !explained && p.Tenant != "" && p.Customer != "" {
 		for customer := range customers {
-			if byKey, found := p.findKey(ctx, p.sampleTenants(ctx, p.Tenant), customer); found {
+			if byKey, found := p.findKey(ctx, customer); found {
 				p.joinBy(byKey)
 			}
 		}
@@ -84,6 +88,8 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 	switch {
 	case p.View != "" && p.Tenant == "":
 		return action.Inputf("--customers-from needs --tenant: the SQL that gives a row's tenant_key in that view")
+	case p.viewSQL != "" && named != nil:
+		p.TenantSQL = named.SQL
 	case p.View != "" || p.viewSQL != "":
 		p.TenantSQL = p.Tenant
 	case !explained:

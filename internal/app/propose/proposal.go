@@ -26,6 +26,7 @@ type Answers struct {
 	Key         string  `json:"key,omitempty"`
 	ExpireAfter string  `json:"expire_after,omitempty"`
 	Tenant      string  `json:"tenant"`
+	TenantIn    string  `json:"tenant_in,omitempty"` // filled in only if several columns have the tenants
 	Customer    string  `json:"customer,omitempty"`
 	View        string  `json:"customers_from,omitempty"`
 	At          string  `json:"at"`
@@ -122,7 +123,8 @@ func (a Answers) RowFlags() (args []string) {
 // pairs returns each answer as it stands on a command line.
 func (a Answers) pairs() (pairs []string) {
 	args := slices.Concat(
-		Flags("--table", a.Table, "--tenant", a.Tenant, "--customer", a.Customer, "--customers-from", a.View),
+		Flags("--table", a.Table, "--tenant", a.Tenant, "--tenant-in", a.TenantIn),
+		Flags("--customer", a.Customer, "--customers-from", a.View),
 		Flags("--at", a.At, "--until", a.Until, "--rows", a.Rows),
 		Flags("--day", a.Day, "--period-start", a.PeriodStart, "--period-end", a.PeriodEnd), a.RowFlags(),
 		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced),

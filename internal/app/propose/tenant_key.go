@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/attach"
 )
 
@@ -28,26 +29,84 @@ func (p *Proposal) sampleTenants(ctx context.Context, sql string) []string {
 	return p.catalog.sample(ctx, p.table, qualified)
 }
 
-// findKey returns the route from the key that has the most of some tenants to a customer. Of keys that have equally
-// many, it prefers one with the name of the tenant's column, and then the primary key of the customer's table. Without
-// any evidence it returns that, and found is false only if there is none.
-func (p *Proposal) findKey(ctx context.Context, tenants []string, customer *column) (best route, found bool) {
-	routes := p.catalog.routesFromKeys(ctx, customer, p.Tenant)
-	matches := p.catalog.countMatches(ctx, routes, tenants)
-	var most int
-	for _, r := range routes {
-		if n := matches[r.key()]; n > most {
-			best = r
-			most = n
-		}
-	}
-	if most > 0 {
-		return best, true
+// findKey returns the route to a customer from the key that has the rows' tenants. Without any evidence it takes the
+// primary key of the customer's table, and found is false only if there is none.
+func (p *Proposal) findKey(ctx context.Context, customer *column) (best route, found bool) {
+	tenants := p.sampleTenants(ctx, p.Tenant)
+	if routes := p.keysWith(ctx, tenants, customer, 0); len(routes) > 0 {
+		return p.chooseKey(routes), true
 	}
 	if key := customer.table.key(); key != nil {
 		return route{path: []*column{{refers: key}}, customer: customer}, true
 	}
 	return route{}, false
+}
+
+// keysWith returns the routes from the keys that have more than a number of some tenants, the likeliest first. It leaves
+// out a key that has under half as many as the best, and one that only repeats another by referring to it.
+func (p *Proposal) keysWith(ctx context.Context, tenants []string, customer *column, moreThan int) (found []route) {
+	routes := p.catalog.routesFromKeys(ctx, customer, p.Tenant)
+	matches := p.catalog.countMatches(ctx, routes, tenants)
+	slices.SortStableFunc(routes, func(a, b route) int { return cmp.Compare(matches[b.key()], matches[a.key()]) })
+	for _, r := range routes {
+		repeats := func(other route) bool { return other.key().refers == r.key() || r.key().refers == other.key() }
+		n := matches[r.key()]
+		if n > moreThan && 2*n >= matches[routes[0].key()] && !slices.ContainsFunc(found, repeats) {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+// chooseKey goes by the names if several keys have the tenants, as small numbers do by chance. If the names don't
+// tell, it asks.
+func (p *Proposal) chooseKey(routes []route) route {
+	if len(routes) == 1 {
+		return routes[0]
+	}
+	named := slices.DeleteFunc(slices.Clone(routes), func(r route) bool { return !r.key().isMeantBy(p.Tenant) })
+	if len(named) > 0 {
+		routes = named
+	}
+	chosen := routes[0]
+	if len(routes) > 1 {
+		q := Question{About: "tenant", Text: "Several columns have the values of " + p.Tenant + ". Which does it refer to?"}
+		for _, r := range routes {
+			text := "the " + r.key().Name + " of its " + singular(r.key().table.noun())
+			q.Options = append(q.Options, option(Answers{TenantIn: r.key().fullName()}, text))
+		}
+		chosen = routes[p.decide(q)]
+	}
+	p.TenantIn = chosen.key().fullName()
+	return chosen
+}
+
+// isMeantBy reports whether the name of a tenant's column points to a key, as member_ext does to ext. Since any kind of
+// key may end in _id, only member_id points to members.id.
+func (c *column) isMeantBy(tenantName string) bool {
+	name := words(tenantName)
+	if c.words == "id" {
+		return name == singular(c.table.noun())+"_id"
+	}
+	return name == c.words || strings.HasSuffix(name, "_"+c.words)
+}
+
+func (c *column) fullName() string { return unquoted(c.table.SQL) + "." + c.Name }
+
+// joinByGivenKey joins by the column that --tenant-in names.
+func (p *Proposal) joinByGivenKey(ctx context.Context) error {
+	if p.Tenant == "" || p.Customer == "" {
+		return action.Inputf("--tenant-in needs --tenant and --customer")
+	}
+	dot := strings.LastIndex(p.TenantIn, ".")
+	key := p.catalog.table(p.TenantIn[:max(dot, 0)]).column(p.TenantIn[dot+1:])
+	r := route{path: []*column{{refers: key}}, customer: p.catalog.customerColumn(p.Customer)}
+	if key == nil || !p.catalog.join(ctx, &r) {
+		return action.Inputf("--tenant-in: write TABLE.COLUMN, with a column of the table of --customer, " +
+			"or a unique column of a table that is linked to it")
+	}
+	p.joinBy(r)
+	return nil
 }
 
 // routesFromKeys returns a route for each column that may name a tenant of a customer, the likeliest first. They are in
@@ -88,7 +147,7 @@ func (c *column) mayNameTenant(tenantName string) bool {
 	case "text", "uuid":
 		return len(c.Labels) == 0
 	case "number":
-		return c.Unique || c.Name == tenantName || c.words == "id" || strings.HasSuffix(c.words, "_id") && c.refers == nil ||
+		return c.Unique || c.isMeantBy(tenantName) || c.words == "id" || strings.HasSuffix(c.words, "_id") && c.refers == nil ||
 			c.namesTenant() && !c.table.hasTenants()
 	}
 	return false
@@ -133,9 +192,8 @@ func (p *Proposal) tryLink(ctx context.Context, r route) route {
 	if 2*known >= len(tenants) {
 		return r
 	}
-	other, found := p.findKey(ctx, tenants, r.customer)
-	if found && p.catalog.countMatches(ctx, []route{other}, tenants)[other.key()] > known {
-		return other
+	if better := p.keysWith(ctx, tenants, r.customer, known); len(better) > 0 {
+		return p.chooseKey(better)
 	}
 	return r
 }
@@ -143,5 +201,5 @@ func (p *Proposal) tryLink(ctx context.Context, r route) route {
 // joinBy makes the query that says who pays from a route.
 func (p *Proposal) joinBy(r route) {
 	p.viewSQL = r.viewSQL()
-	p.TenantKey = unquoted(r.key().table.SQL) + "." + r.key().Name
+	p.TenantKey = r.key().fullName()
 }

@@ -179,3 +179,37 @@ func TestWhichRowsAreReadings(t *testing.T) {
 		})
 	}
 }
+
+// Both columns of members have the tenants 2 and 3, and the wrong one bills B for the usage of A.
+func TestSeveralKeysHaveTheTenants(t *testing.T) {
+	app := newApplication(t)
+	app.create(t, `CREATE TABLE members (id int PRIMARY KEY, ext int, stripe_id text);
+		INSERT INTO members VALUES (1, 2, 'cus_A'), (2, 3, 'cus_B'), (3, 1, NULL);
+		CREATE TABLE exports (member_ext int, author int, credits int, created_at timestamptz);
+		INSERT INTO exports VALUES (2, 2, 20, now()), (3, 3, 200, now())`)
+	const right = "cus_B [200], cus_A [20]"
+	given := Answers{Table: "exports", Tenant: "member_ext", Customer: "members.stripe_id"}
+	if p := app.propose(t, given, Site{}); p.bills() != right || p.unsureAbout("tenant") {
+		t.Errorf("by its name, %s bills %s, and asks %+v", p.TenantKey, p.bills(), p.Unsure)
+	}
+
+	app.Exec(t, `CREATE UNIQUE INDEX ON members (ext)`)
+	given.Tenant = "author"
+	p := app.propose(t, given, Site{})
+	if !strings.Contains(fmt.Sprint(p.Unsure), "--tenant-in public.members.ext") {
+		t.Errorf("it joins by %s, and asks %+v", p.TenantKey, p.Unsure)
+	}
+	second := func(q Question) (int, bool) { return 1, q.About == "tenant" }
+	p = app.propose(t, given, Site{Ask: second})
+	again := app.propose(t, p.Answers, Site{})
+	if p.bills() != right || again.bills() != right || again.unsureAbout("tenant") {
+		t.Errorf("the answer bills %s, and %s bills %s", p.bills(), p.Command(), again.bills())
+	}
+
+	for _, wrong := range []string{"ext", "members.missing", "exports.author"} {
+		given.TenantIn = wrong
+		if _, err := New(t.Context(), app.pool, given, Site{}); err == nil || !strings.Contains(err.Error(), "--tenant-in") {
+			t.Errorf("--tenant-in %s: got %v", wrong, err)
+		}
+	}
+}

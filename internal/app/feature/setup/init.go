@@ -61,6 +61,7 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.Key, "key", "", "`column` or SQL of the thing whose level a reading gives, such as a volume")
 	c.StringVar(&given.ExpireAfter, "expire-after", "", "`duration` for which a reading counts at most, or 0 for no limit")
 	c.StringVar(&given.Tenant, "tenant", "", "`column` that leads to a row's tenant, or the tenant's SQL")
+	c.StringVar(&given.TenantIn, "tenant-in", "", "`table.column` that --tenant refers to, if no foreign key says so")
 	c.StringVar(&given.Customer, "customer", "",
 		"`table.column` with the provider's id of each customer; may end in ->>'key'")
 	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
