@@ -190,16 +190,9 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 	if p.Settings != s.text {
 		fmt.Fprintf(w, "# %s:\n%s\n", s.file, s.settings.Redact(p.Settings))
 	}
-	rows := "each new row of " + p.Table
-	if p.Since != "" {
-		rows = "each row of " + p.Table + " since " + p.Since
-	}
-	if p.At == "" {
-		rows = "what the counters of " + p.Table + " gain"
-	}
 	conditions := propose.Flags("where", p.Where, "once", p.Final)
 	t := w.Table()
-	t.Row("Usage", strings.Join(append([]string{rows}, conditions...), " "))
+	t.Row("Usage", strings.Join(append([]string{describeRows(p.Answers)}, conditions...), " "))
 	for _, m := range p.Meters {
 		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.AggregateOf(m), m.Value))
 	}
@@ -222,6 +215,21 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 	t.PrintBetween("", "\n")
 	showAlternatives(w, p)
 	showTrial(w, p)
+}
+
+// describeRows says what of the table is billed.
+func describeRows(a propose.Answers) string {
+	switch {
+	case a.At == "":
+		return "what the counters of " + a.Table + " gain"
+	case a.Until != "" && a.Since != "":
+		return "the time that each row of " + a.Table + " runs since " + a.Since
+	case a.Until != "":
+		return "the time that each row of " + a.Table + " runs"
+	case a.Since != "":
+		return "each row of " + a.Table + " since " + a.Since
+	}
+	return "each new row of " + a.Table
 }
 
 // showAlternatives prints the next best tables, and the questions that nobody has answered.
