@@ -49,6 +49,11 @@ var reasons = map[string]reason{
 				advice: "If it was renamed, correct `table` in usage.tables; otherwise remove its entry. " + ownerMigrates,
 			},
 			"rows_unread": {what: "weir hasn't read the existing rows of DETAIL", advice: ownerMigrates},
+			"read_failed": {
+				what: "`weir migrate up` has failed to read the existing rows of DETAIL",
+				advice: ownerMigrates + " It says what to correct, and must then run again. " +
+					"Until it succeeds, the existing rows wait unbilled.",
+			},
 			heldBack: {
 				what: "weir can't read the existing rows of DETAIL while the meter's SQL fails for a saved row",
 				advice: "Correct that row or the SQL, or dismiss the row: see the problem tables.unreadable. " +

@@ -115,7 +115,24 @@ func (s Settings) ApplyAndReport(
 		return outcome, refusal(err)
 	}
 	outcome.Warnings, err = patiently(ctx, db, lockTimeout, `SELECT weir.catch_up_tables()`)
-	return outcome, refusal(err)
+	if failure, refused := errors.AsType[*pgconn.PgError](err); refused {
+		return outcome, errors.Join(refusal(err), noteFailedCatchUp(ctx, db, lockTimeout, failure))
+	}
+	return outcome, err
+}
+
+const noteFailureSQL = `
+UPDATE weir.followed_meters SET failed_row = $1 WHERE unread IS NOT NULL OR admitted IS NOT NULL RETURNING source`
+
+// noteFailedCatchUp makes a problem of the rows that still wait, which would otherwise look like a backfill under way.
+// One row fails the catch-up of all tables. The error's message isn't stored, since it may quote that row.
+func noteFailedCatchUp(ctx context.Context, db *connect.Pool, lockTimeout time.Duration, failure *pgconn.PgError) error {
+	var rowQuery string
+	if failure.Code == "P0001" && failure.TableName != "" { // weir.catch_up_tables has found the row
+		rowQuery = failure.Detail
+	}
+	_, err := patiently(ctx, db, lockTimeout, noteFailureSQL, rowQuery)
+	return err
 }
 
 const (

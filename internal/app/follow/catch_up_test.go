@@ -49,6 +49,10 @@ func TestExistingRowThatFailsACatchUpIsNamed(t *testing.T) {
 	a := newApp(t, partitioned+`INSERT INTO jobs SELECT i, CASE i WHEN 170 THEN 0 ELSE 100 END FROM generate_series(-100, 200) i`)
 	query := a.refuses(sinceLongAgo, "SELECT * FROM")
 	a.is(`SELECT id::text FROM (`+query+`) shown`, "170")
+	problems, err := a.settings.Problems(t.Context(), a.relay)
+	if err != nil || len(problems) != 1 || !problems[0].Fails() || !strings.Contains(problems[0].Text, query) {
+		t.Fatalf("got %+v, %v, want a failure that names the row", problems, err)
+	}
 	a.exec(`SET LOCAL weir.moving = on; UPDATE jobs SET n = 100 WHERE id = 170`)
 	a.follow(sinceLongAgo)
 	a.upkeep()

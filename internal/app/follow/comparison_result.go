@@ -3,6 +3,7 @@ package follow
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,8 @@ type Comparison struct {
 	Result     *Result    `json:"result"` // nil if there is none for the present settings
 	// Waiting is the number of the meter's changes that wait for a person, whoever has set them aside.
 	Waiting int64 `json:"waiting"`
+	// WaitingFree is how many of those are of tenants who don't pay, and need nobody.
+	WaitingFree int64 `json:"waiting_free,omitempty" db:"-"`
 	// TakenBack is what rows were billed a second time in the last week; "" if nothing.
 	TakenBack string `json:"taken_back,omitempty"`
 	// ChangingRow is the key of an event from before billing began that keeps changing.
@@ -79,14 +82,43 @@ SELECT source, mapping ->> 'table', meter, mapping ->> 'kind' = 'span', coalesce
   LEFT JOIN weir.comparisons USING (source, meter)
   LEFT JOIN (SELECT source, meter, count(*) AS waiting
                FROM weir.waiting_usage
-              WHERE reason NOT IN ('posted', 'pending', 'approved', 'moving', 'late', 'locked')
+              WHERE reason <> ALL ($1::text[])
               GROUP BY source, meter) w USING (source, meter),
        coalesce(settings = weir.settings_digest(m), false) same_settings
  ORDER BY source, meter`
 
+// relayReasons are the reasons of weir.waiting_usage that need no person.
+var relayReasons = []string{"posted", "pending", "approved", "moving", "late", "locked"}
+
 // ReadComparisons returns the stored results. It reads no table of the application's.
 func ReadComparisons(ctx context.Context, db fetch.DB) ([]Comparison, error) {
-	return fetch.Structs[Comparison](ctx, db, "read weir.comparisons", comparisonsSQL)
+	all, err := storedComparisons(ctx, db)
+	if err != nil || !slices.ContainsFunc(all, func(c Comparison) bool { return c.Waiting > 0 }) {
+		return all, err
+	}
+	backlogs, err := Settings{}.Backlogs(ctx, db)
+	for i := range all {
+		all[i].countFree(backlogs)
+	}
+	return all, err
+}
+
+// storedComparisons leaves out WaitingFree, which is expensive.
+func storedComparisons(ctx context.Context, db fetch.DB) ([]Comparison, error) {
+	return fetch.Structs[Comparison](ctx, db, "read weir.comparisons", comparisonsSQL, relayReasons)
+}
+
+func (c *Comparison) countFree(backlogs []Backlog) {
+	for _, b := range backlogs {
+		if b.Source != c.Source || b.AwaitsRepair() || slices.Contains(relayReasons, b.Reason) {
+			continue
+		}
+		for _, w := range b.Waiting {
+			if w.Free && w.Meter == c.Meter {
+				c.WaitingFree += w.Rows
+			}
+		}
+	}
 }
 
 // obstacles explains the results of weir.comparison_obstacle.
@@ -94,6 +126,7 @@ var obstacles = map[string]string{
 	"counters":    "a counter doesn't show what it has gained",
 	"aggregate":   "only sums, counts and rows with until can be compared",
 	"no_key":      "the table has no primary key",
+	"shared_rows": "the table has a child by inheritance, or has become a partition",
 	"unrecorded":  "the table waits for weir migrate up",
 	"unread_rows": "some of its rows wait unread",
 	"copy":        "this database is a copy whose usage isn't adopted",
@@ -106,8 +139,8 @@ func (c Comparison) Compared() bool { return c.Obstacle == "" && c.Result != nil
 func (c Comparison) Differs() bool { return len(c.differences()) > 0 }
 
 func (c Comparison) differences() (all []string) {
-	if c.Waiting > 0 {
-		all = append(all, units.Plural(c.Waiting, "unbilled change"))
+	if owed := c.Waiting - c.WaitingFree; owed > 0 {
+		all = append(all, units.Plural(owed, "unbilled change"))
 	}
 	if c.Compared() && c.Result.Unpriced != nil {
 		all = append(all, units.Plural(c.Result.Unpriced.Rows, "row")+" without a price")
@@ -134,6 +167,8 @@ func (c Comparison) agreement() string {
 		return "not compared"
 	case c.Result.EarlierBills != nil && c.Result.EarlierBills.likelyOvercharge():
 		return "agrees, except for what earlier settings have billed"
+	case c.WaitingFree > 0:
+		return "agrees, except for " + units.Plural(c.WaitingFree, "change") + " of tenants who don't pay"
 	case c.Result.OverBudget || c.Result.FailedRows > 0 || c.Result.LookedUp || c.Result.SettingsFrom != nil:
 		return "agrees as far as compared"
 	}
@@ -194,7 +229,7 @@ func ComparisonProblems(ctx context.Context, db fetch.DB, config ComparisonConfi
 	if !config.Enabled {
 		return nil, nil
 	}
-	comparisons, err := ReadComparisons(ctx, db)
+	comparisons, err := storedComparisons(ctx, db)
 	for _, c := range comparisons {
 		for _, p := range append(c.findings(), c.shortfalls()...) {
 			p.Meter = c.Meter

@@ -94,10 +94,12 @@ func unseenWrites(f fault) health.Problem {
 	case "inherited":
 		why = "other tables inherit from it: " + f.Detail
 		fix = "end that with `ALTER TABLE … NO INHERIT …`. Then move each child's rows into the table, which bills them, " +
-			"or give the child an entry of its own in usage.tables, with a `since`. Partitions need neither"
+			"or give the child an entry of its own in usage.tables, with a `since`. Do neither with rows that are billed " +
+			"already, or that `weir queue` offers: move those after `SET LOCAL weir.moving = on`"
 	case "partition":
 		why = "it has become a partition of " + f.Detail
-		fix = "name that table in usage.tables." + f.Source + ".table, and " + MigrateUp
+		fix = "name that table in usage.tables." + f.Source + ".table, and " + MigrateUp +
+			". Keep the entry's name, by which weir knows the rows that it has billed"
 	case "replicated":
 		why = "logical replication writes to " + f.Detail
 		fix = "follow the table on the publisher instead, or take it out of the subscription"
@@ -112,8 +114,10 @@ func unseenWrites(f fault) health.Problem {
 // unfollowed explains a row of weir.unfollowed_namesakes.
 func unfollowed(f fault, level health.Level) health.Problem {
 	return health.New("tables.unfollowed", level,
-		"add an entry for each to usage.tables, with a `since` for its existing rows, and run `weir migrate up`. "+
-			"docs/following.md has a recipe for a schema for each tenant, which needs no entries. If a table isn't meant "+
-			"to be billed, put `weir: not billed` into its comment, or into its schema's",
+		"if a table holds copies or moved rows, or isn't meant to be billed, put `weir: not billed` into its comment, or "+
+			"into its schema's: an entry would bill such rows twice. Only if its rows were never billed, add an entry to "+
+			"usage.tables, with a `since` for them, and run `weir migrate up`. If that lists them as unbilled, "+
+			"`weir usage settle --table ENTRY --why missed` bills them. docs/following.md has a recipe for a schema for "+
+			"each tenant, which needs no entries",
 		"these tables have rows, and the name and columns of usage.tables.%s, but nothing bills them: %s", f.Source, f.Detail)
 }

@@ -17,7 +17,8 @@
       FROM described
 ), parts AS (
     SELECT source, reason, cause, meter, tenant, free, sum(amount) AS amount, count(*) AS rows, min(noted_at) AS since,
-           CASE WHEN min(id) = min(min(id)) OVER (PARTITION BY source, reason, cause) THEN min(id) END AS example
+           CASE WHEN row_number() OVER (PARTITION BY source, reason, cause ORDER BY free, min(id)) = 1 -- a payer's, if any
+                THEN min(id) END AS example
       FROM judged
      GROUP BY source, reason, cause, meter, tenant, free, sign(amount)
 ), tables AS (
@@ -59,16 +60,19 @@ SELECT source, reason, 'not_read', meter, '', '', rows - $2, NULL, '', '', NULL,
  UNION ALL
 SELECT source, 'unrecorded',
        CASE WHEN followed AND held_back THEN 'held_back'
+            WHEN followed AND failed_row IS NOT NULL THEN 'read_failed'
             WHEN followed THEN 'rows_unread'
             WHEN present IS NULL THEN 'table_gone'
             WHEN triggers.states && '{D,R}' THEN 'triggers_disabled'
             WHEN triggers.states && '{O}' THEN 'triggers_were_disabled'
             ELSE 'triggers_missing' END,
-       meter, '', '', 0, NULL, mapping ->> 'table', '', NULL, false
+       meter, '', '', 0, NULL,
+       concat(mapping ->> 'table', CASE WHEN followed AND failed_row <> '' THEN format(' (see the row `%s`)', failed_row) END),
+       '', NULL, false
   FROM tables, LATERAL (SELECT array_agg(tgenabled::text) AS states
                           FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
                          WHERE proname = ('table_' || source)::name AND pronamespace = 'weir'::regnamespace) triggers
- WHERE NOT followed OR held_back
+ WHERE NOT followed OR held_back OR failed_row IS NOT NULL
     OR unread IS NOT NULL AND (trusted_at > now() - interval '1 hour') IS NOT TRUE -- a backfill gets an hour
  UNION ALL
 SELECT key, 'unrecorded', 'not_applied', name, '', '', 0, NULL, format('usage.tables.%s.meters.%s', key, name), '', NULL, false

@@ -31,6 +31,25 @@ func TestChildByInheritance(t *testing.T) {
 	a.bills("a 5000")
 }
 
+func TestChildWithItsOwnEntryIsOfferedOnce(t *testing.T) {
+	pgtest.Long(t)
+	a := newApp(t, plain)
+	a.follow(events)
+	a.exec(`INSERT INTO jobs VALUES (1, 70); CREATE TABLE child () INHERITS (jobs); INSERT INTO child VALUES (2, 1000)`)
+	a.must(a.comparer().All(t.Context()))
+	a.waits()
+
+	a.exec(`ALTER TABLE child NO INHERIT jobs, ADD PRIMARY KEY (id)`)
+	entry := a.settings.Tables["jobs"]
+	entry.Meters = map[string]Meter{"sum": {Value: "n", Since: time.Now().Add(-time.Hour)}}
+	a.settings.Tables["child"] = entry
+	_, err := a.settings.Apply(t.Context(), a.owner, false, time.Second)
+	a.must(err)
+	a.must(a.comparer().All(t.Context()))
+	a.exec(`SELECT weir.settle_waiting(entry, 'missed', 'infinity', true) FROM unnest('{jobs,child}'::text[]) entry`)
+	a.bills("a 1070")
+}
+
 func TestTableBecomesAPartition(t *testing.T) {
 	pgtest.Long(t)
 	a := newApp(t, plain)
@@ -38,6 +57,8 @@ func TestTableBecomesAPartition(t *testing.T) {
 	a.exec(`CREATE TABLE all_jobs ` + columns + ` PARTITION BY RANGE (id); ALTER TABLE all_jobs ATTACH PARTITION jobs DEFAULT;
 		INSERT INTO all_jobs VALUES (1, 100)`)
 	a.onlyFault("tables.unseen", health.Bad, "public.all_jobs")
+	a.must(a.comparer().All(t.Context()))
+	a.waits("unrecorded/triggers_missing [] unknown") // and no offer
 	a.follow(`table: public.all_jobs, ` + events)
 	a.hasFaults()
 	a.decide("missed", true)
@@ -85,6 +106,17 @@ func TestNamesakesThatNeedNoEntry(t *testing.T) {
 	a.onlyFault("tables.unfollowed", health.Warn, ": demo.jobs")
 	a.exec(`COMMENT ON SCHEMA demo IS 'For sales. weir: not billed'`)
 	a.hasFaults()
+}
+
+func TestTenantsAndArchivesAreToldApart(t *testing.T) {
+	a := newApp(t, `CREATE SCHEMA acme; CREATE TABLE acme.jobs `+columns)
+	a.follow(`table: acme.jobs, ` + events)
+	a.exec(`INSERT INTO acme.jobs VALUES (1, 10); CREATE SCHEMA backup; CREATE TABLE backup.jobs AS TABLE acme.jobs`)
+	a.hasFaults()
+
+	a.exec(`CREATE SCHEMA history; CREATE TABLE history.jobs ` + columns + `; INSERT INTO history.jobs VALUES (1, 11);
+		CREATE SCHEMA cold; CREATE TABLE cold.jobs AS TABLE acme.jobs`)
+	a.onlyFault("tables.unfollowed", health.Warn, ": cold.jobs, history.jobs")
 }
 
 // The manual's SQL runs as written. It also replaces the entry of a tenant while others are still followed.

@@ -3,6 +3,7 @@ package follow
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -100,4 +101,34 @@ func TestCausesAreSettledApart(t *testing.T) {
 		a.must(err)
 	}
 	a.bills("a 57")
+}
+
+func TestRowsOfFreeTenantsAreNoDifference(t *testing.T) {
+	a := newApp(t, plain+`INSERT INTO weir.payers (tenant_key, exporter, noted_at, since, listed, customer, paying)
+		SELECT tenant, exporter, '2020-01-01Z', '2020-01-01Z', true, 'cus_' || tenant, tenant = 'a'
+		  FROM unnest('{a,b}'::text[]) tenant, weir.meters WHERE meter = 'sum'`)
+	verdictIs := func(want string, differs bool) {
+		t.Helper()
+		all, err := ReadComparisons(t.Context(), a.relay)
+		if err != nil || all[0].Verdict() != want || all[0].Differs() != differs {
+			t.Fatalf("got %+v, %v, want %q", all, err, want)
+		}
+	}
+	exampleIs := func(want string) {
+		t.Helper()
+		problems, err := a.settings.Problems(t.Context(), a.relay)
+		if err != nil || len(problems) != 1 || !strings.Contains(problems[0].Text, want) {
+			t.Fatalf("got %+v, %v, want the row %s", problems, err, want)
+		}
+	}
+	a.follow(events)
+	a.exec(`SET LOCAL session_replication_role = replica; INSERT INTO jobs VALUES (1, 900, 'b'), (2, 33, 'a')`)
+	a.compare()
+	verdictIs("differs: 1 unbilled change", true)
+	exampleIs("jobs:2")
+
+	_, err := Selection{Source: "jobs", Reason: "loaded", Until: time.Now(), Tenant: "a"}.Settle(t.Context(), a.owner, true)
+	a.must(err)
+	verdictIs("agrees, except for 1 change of tenants who don't pay", false)
+	exampleIs("jobs:1")
 }

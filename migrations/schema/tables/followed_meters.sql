@@ -19,6 +19,7 @@ CREATE TABLE weir.followed_meters (
     resolved    jsonb,                                                       -- the mapping's pieces that weir.resolve_mapping has spelt out
     special     jsonb,                                                       -- its weir.special_columns at that time
     misread     text,                                                        -- why triggers can't read what a SELECT does
+    failed_row  text,                                                        -- if reading the existing rows has failed: a query for the row to blame, or ''
 
     CONSTRAINT followed_meters_pkey PRIMARY KEY (source, meter)
 );

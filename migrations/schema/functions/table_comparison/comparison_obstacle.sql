@@ -13,6 +13,10 @@ BEGIN
         RETURN 'aggregate';
     ELSIF NOT weir.has_primary_key(m) THEN
         RETURN 'no_key';
+    ELSIF EXISTS (SELECT FROM weir.named_objects(m.mapping ->> 'table')
+                    JOIN pg_class c ON (relnamespace, relname) = (namespace, object_name), weir.unseen_writes(c.oid)
+                   WHERE fault IN ('inherited', 'partition')) THEN
+        RETURN 'shared_rows'; -- the repair bills or offers those rows too, perhaps under another entry's name
     ELSIF m.unread IS NOT NULL OR m.admitted IS NOT NULL OR NOT weir.is_followed(m) THEN
         RETURN 'unrecorded';
     ELSIF EXISTS (SELECT FROM weir.waiting_usage WHERE columns IS NOT NULL AND (source, meter) = (m.source, m.meter)) THEN

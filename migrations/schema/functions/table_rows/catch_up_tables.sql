@@ -22,6 +22,7 @@ DECLARE
     trimmed timestamptz; -- weir.usage has all that was recorded later
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    UPDATE weir.followed_meters SET failed_row = NULL WHERE failed_row IS NOT NULL; -- another failure undoes this
     PERFORM weir.record_postponed();
     PERFORM weir.find_tenants(true);
     FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.is_followed(f) LOOP
@@ -117,7 +118,8 @@ EXCEPTION WHEN OTHERS THEN
             RAISE EXCEPTION 'usage.tables.%.meters.%: weir can''t read the existing rows, since the SQL fails for one: %. '
                             'Correct the SQL, or correct the row after SET LOCAL weir.moving = on, and run weir migrate up again. '
                             'This shows the row: %',
-                            m.source, m.meter, SQLERRM, culprit;
+                            m.source, m.meter, SQLERRM, culprit
+                  USING TABLE = m.source, DETAIL = culprit;
         END IF;
     END LOOP;
     RAISE;
