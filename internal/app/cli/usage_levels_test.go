@@ -38,6 +38,11 @@ func TestRunBillsLevels(t *testing.T) {
 	db.Exec(t, `UPDATE weir.windows SET total = total + 1`)
 	c.run("usage", "audit").wants(exitFindings, "1 series differ from level × time")
 	for _, step := range steps[1:] {
-		db.Exec(t, step.text)
+		if step.language == "yaml" {
+			configure(t, c, step.text)
+			c.run("run", "--once").wants(exitOK)
+		} else {
+			db.Exec(t, step.text)
+		}
 	}
 }
