@@ -34,6 +34,7 @@ func TestAuditShowsWhatTheTableHides(t *testing.T) {
 	c.run("usage", "audit", "--compare").wants(exitFindings, "30 new rows without a quantity", "deleted rows stay billed for 40")
 
 	dismiss := []string{"usage", "settle", "--table", "calls", "--why", "stopped", "--dismiss"}
+	c.run("run", "--once").wants(exitOK) // or doctor fails for usage that nobody counts
 	c.run("doctor").wants(exitOK, "weir usage settle --table calls --why stopped --dismiss")
 	c.run(dismiss...).wants(exitOK, "none in 30 rows", "ends the warning")
 	var preview struct{ Token string }
