@@ -115,8 +115,9 @@ type Limits struct {
 	// Deprecated: set Concurrency. The relay reads Calls only if Concurrency is 0, and weir's exporters leave it 0.
 	Calls int
 	// Initial is for a receiver that may be too small for Concurrency. Until a response shows how fast the receiver is,
-	// and again after a quiet time, the lane makes only so many calls at once. It also makes fewer calls if the receiver
-	// refuses some as full. 0 means Concurrency.
+	// the lane makes only so many calls at once, and after a quiet time at most so many or 4. It also makes fewer calls if
+	// the receiver refuses some as full, and pauses for longer and longer while they time out. 0 is for a large provider,
+	// which gets Concurrency calls from the start.
 	Initial int
 	// Batch bounds the items of one call. At least 1.
 	Batch int

@@ -15,6 +15,8 @@ const (
 	recheckEvery = 15 * time.Second
 	// outageCheckEvery is the least time between two checks of a provider that fails for the lane's few items.
 	outageCheckEvery = time.Minute
+	// After a check that has timed out, and may still be in the provider's queue, there is none for so many timeouts.
+	timeoutsAfterLateCheck = 4
 )
 
 // errNoCheck is the result of a check for an exporter that has none.
@@ -25,14 +27,19 @@ var errNoCheck = errors.New("the exporter has no check, so only an item can end 
 // It begins a pause if too few items wait to tell an outage from their own fault. And it ends a pause that no item can end:
 // after a fix, another relay may send all items, and this one would report the pause until it next gets one.
 func (s *sender) rechecking() job.Job {
-	var checked time.Time
+	var checked, notBefore time.Time
 	return job.Job{First: recheckEvery, Every: recheckEvery, Run: job.Infallible(func(ctx context.Context) {
+		began := time.Now()
 		switch {
+		case began.Before(notBefore):
 		case s.flow.MayBeDown() && time.Since(checked) >= outageCheckEvery:
 			checked = time.Now()
 			s.checkForOutage(ctx)
 		case time.Since(s.progress.sent.get()) >= recheckEvery:
 			s.recheck(ctx)
+		}
+		if s.limits.Initial > 0 && time.Since(began) >= s.limits.Timeout {
+			notBefore = time.Now().Add(timeoutsAfterLateCheck * s.limits.Timeout)
 		}
 	})}
 }

@@ -38,8 +38,8 @@ const (
 	dialTime  = 5 * time.Second
 	maxHeader = 64 << 10 // of a response
 
-	// Unless the settings say how many calls the receiver takes, a lane begins with few: it may have a single worker.
-	initialCalls       = 4
+	// Unless the settings say how many calls the receiver takes, a lane begins with one: it may have a single worker.
+	initialCalls       = 1
 	defaultConcurrency = 32
 )
 
@@ -65,6 +65,7 @@ func New(s Settings) (*Exporter, error) {
 func (e *Exporter) Limits() exporter.Limits {
 	limits := exporter.Limits{
 		Concurrency: e.settings.Concurrency,
+		Initial:     e.settings.Concurrency,
 		Batch:       1,
 		Rate:        e.settings.Rate,
 		Timeout:     e.settings.Timeout,

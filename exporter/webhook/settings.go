@@ -38,7 +38,7 @@ type Settings struct {
 	Repeat bool `yaml:"repeat"`
 	// Largest body. Items with a larger one are rejected; envelopes are quarantined.
 	MaxBody int64 `yaml:"max_body"`
-	// Maximum number of calls in flight. 0: 4 at first, then as many as the receiver answers in time, up to 32, and more if
+	// Maximum number of calls in flight. 0: 1 at first, then as many as the receiver answers in time, up to 32, and more if
 	// slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
 	// Maximum number of calls a second. 0: no limit.

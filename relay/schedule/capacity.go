@@ -20,6 +20,8 @@ const (
 	slowGrowth = 1.5
 	// recentResponses is about how many responses tell how long a call takes now.
 	recentResponses = 4
+	// If responses vary by themselves, it takes at least variedResponses to tell whether even the quickest is delayed.
+	variedResponses = 32
 	// After n responses since the last overload, each raises the ceiling by n/regrowth. So the first further call takes
 	// about 45 responses, and 30 further calls take about 250.
 	regrowth = 1024
@@ -27,9 +29,13 @@ const (
 	// provenPart of the calls that the provider has managed at once within provenFor timeouts.
 	provenPart = 0.6
 	provenFor  = 4
-	// A receiver that may be small gets at most boldest times as many calls as it has managed at once: a quick response to
-	// a single call says little about a burst. Calls that are still in flight come on top, since they may hang.
-	boldest = 8
+	// A receiver that may be small gets at most boldest times as many calls as it has just managed at once: a quick response
+	// to a single call says little about a burst. Calls that are still in flight come on top, since they may hang.
+	boldest = 6
+	// After an idle moment it gets at most afterIdle calls, since it may have become slow meanwhile.
+	afterIdle = 4
+	// A receiver is quick if its responses take at most one in quickPart of the deadline.
+	quickPart = 15
 	// shortestDeadline is the least time after which a failure looks like the timeout of a proxy.
 	shortestDeadline = time.Second
 	// codeUnavailable is how an HTTP server refuses a call for which it has no room.
@@ -63,6 +69,7 @@ type capacity struct {
 
 	responses []response    // the latest ones, oldest first
 	mean      time.Duration // of the recent ones
+	quick     bool          // they and the latest one were quick
 	fastest   time.Duration // how long a call takes without a queue
 	proven    int           // the most calls that were answered during one, lately
 	provenAt  time.Time
@@ -114,14 +121,32 @@ func (c *capacity) isRefusing() bool {
 	return c.refusals > 0
 }
 
-// expire forgets the window if no response has come for a timeout: the provider may have changed since.
-func (c *capacity) expire(now time.Time) {
+// isQuick reports whether the latest responses were quick. Before the first one, they weren't.
+func (c *capacity) isQuick() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n := len(c.responses); n > 0 && now.Sub(c.responses[n-1].at) > c.limits.Timeout {
+	return c.quick
+}
+
+// expire shrinks the window of an idle lane, and forgets it if no response has come for a timeout: the provider may have
+// changed since.
+func (c *capacity) expire(inFlight int, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.responses) == 0 {
+		return
+	}
+	age := now.Sub(c.responses[len(c.responses)-1].at)
+	forgotten := age > c.limits.Timeout
+	if forgotten {
 		c.responses = nil
 		c.growQuickly()
-		c.window = cmp.Or(c.limits.Initial, unlimited)
+	}
+	switch {
+	case c.limits.Initial == 0 && forgotten:
+		c.window = unlimited
+	case c.limits.Initial > 0 && (forgotten || inFlight == 0 && age > max(silent, c.mean)):
+		c.window = max(c.limits.Initial, min(c.window, afterIdle))
 	}
 }
 
@@ -145,7 +170,12 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	took = max(took, time.Microsecond)
+	first := c.mean == 0
 	c.remember(took, now)
+	c.quick = max(took, c.mean) <= c.deadline/quickPart
+	if first && c.quick && c.refusals == 0 { // earlier calls didn't time out because they were too many
+		c.growQuickly()
+	}
 	if took > c.deadline {
 		c.deadline = c.limits.Timeout
 	}
@@ -160,9 +190,12 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 	}
 	window := math.Round(float64(answered) * c.growth(took, now))
 	if c.limits.Initial > 0 {
-		window = min(window, float64(boldest*c.proven+max(0, inFlight-1)))
+		window = min(window, float64(max(c.limits.Initial, boldest*answered)+max(0, inFlight-1)))
 	}
-	c.window = max(c.leastWindow(now), int(min(window, unlimited)))
+	if c.limits.Initial > 0 && answered == 1 && !alone && took > c.deadline/aimPart {
+		window = min(window, float64(c.window)) // the other calls in flight will show whether it works on several at once
+	}
+	c.window = max(c.leastWindow(took, now), int(min(window, unlimited)))
 
 	c.refusals = 0
 	c.streak++
@@ -171,13 +204,21 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 	c.batch = max(c.batch, int(min(fitting, float64(c.limits.Batch))))
 }
 
-// leastWindow returns how few calls slow responses may leave. If the calls of a large provider overtake each other,
-// only one of its servers may be slow. mu must be held.
-func (c *capacity) leastWindow(now time.Time) int {
-	if c.limits.Initial > 0 || now.Sub(c.reordered) > provenFor*c.limits.Timeout {
-		return 1
+// leastWindow returns how few calls slow responses may leave. If calls overtake each other, the provider has several
+// workers, and only one of them may be slow. mu must be held.
+func (c *capacity) leastWindow(took time.Duration, now time.Time) int {
+	if c.reorders(now) {
+		return limiterLeast
 	}
-	return limiterLeast
+	if c.ceiling == unlimited && c.fastest > c.deadline/aimPart && took < 2*c.fastest {
+		return min(c.window, limiterLeast) // nothing has timed out, and it takes a few calls to see any overtaken
+	}
+	return 1
+}
+
+// reorders reports whether calls have lately overtaken each other. mu must be held.
+func (c *capacity) reorders(now time.Time) bool {
+	return now.Sub(c.reordered) <= provenFor*c.limits.Timeout
 }
 
 // remember adds a response. mu must be held.
@@ -203,13 +244,17 @@ func (c *capacity) since(at time.Time) []response {
 // held.
 func (c *capacity) growth(took time.Duration, now time.Time) float64 {
 	byAim := float64(c.deadline/aimPart) / float64(max(took, c.mean))
+	if c.quick {
+		return max(byAim, boldest)
+	}
 	if byAim >= slowGrowth {
 		return byAim
 	}
 	// If calls overtake each other, they differ by themselves. A queue would delay even the quickest.
 	quickest := took
-	if began := now.Add(-took); c.reordered.After(began) {
-		for _, r := range c.since(began) {
+	if c.reorders(now) {
+		n := max(len(c.since(now.Add(-took))), variedResponses)
+		for _, r := range c.responses[max(0, len(c.responses)-n):] {
 			quickest = min(quickest, r.took)
 		}
 	}
@@ -245,7 +290,7 @@ func (c *capacity) timedOut(took time.Duration, items, inFlight, limit int) {
 
 // refused learns from a call that the provider has refused, and reports whether the lane's other calls had filled it. A
 // large provider refuses calls for their rate rather than their number, which is the limiter's concern.
-func (c *capacity) refused(took time.Duration, inFlight, limit int, now time.Time) (full bool) {
+func (c *capacity) refused(health exporter.Health, took time.Duration, inFlight, limit int, now time.Time) (full bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.limits.Initial == 0 {
@@ -259,6 +304,9 @@ func (c *capacity) refused(took time.Duration, inFlight, limit int, now time.Tim
 	switch {
 	case inFlight <= 1: // the provider is down, or others have filled it
 		c.growQuickly()
+		return false
+	case first && health == exporter.RateLimited: // the lane pauses, so no second refusal would confirm it
+		c.lowerCeiling(inFlight, limit)
 		return false
 	case first: // that may be chance; a full provider refuses the next call too
 		return false

@@ -82,7 +82,7 @@ func TestProbesGoRound(t *testing.T) {
 	}
 }
 
-// Items without a key may fail one by one. After a failure they go newest first, and those that have failed go last.
+// Items without a key may fail one by one. Probes take the newest first, and those that have failed last.
 func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
 	q := NewQueue(QueueBound)
 	for id := range int64(4) {
@@ -95,7 +95,7 @@ func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
 		q.Tried(Unkeyed("t"), true)
 		q.Turn(Unkeyed("t"), w)
 	}
-	if want := []int64{0, 3, 2, 1, 0, 3}; !slices.Equal(order, want) {
+	if want := []int64{3, 2, 1, 0, 3, 2}; !slices.Equal(order, want) {
 		t.Errorf("want %v, got %v", want, order)
 	}
 }

@@ -32,7 +32,8 @@
 //
 // A lane has no more calls in flight than its provider answers in a fifth of the timeout, so that they don't time out in
 // the provider's queue: see capacity. While no call gets a response, further ones begin at growing intervals: see
-// silence.go. After a batch has timed out, batches are half as large.
+// silence.go. Once they time out, a receiver that may be small gets one call at a time, after pauses that double: see
+// backoff. After a batch has timed out, batches are half as large.
 //
 // # When the provider fails
 //

@@ -33,6 +33,7 @@ type Flow struct {
 	shared *Rate
 	*limiter
 	capacity *capacity
+	backoff  backoff
 	breaker
 	isolation
 	flights
@@ -81,11 +82,19 @@ func (f *Flow) Limit() int { return min(f.limiter.Limit(), f.capacity.calls()) }
 
 // Room returns how many items may be claimed at now.
 func (f *Flow) Room(now time.Time) Permit {
-	f.capacity.expire(now)
+	_, inFlight := f.Held()
+	f.capacity.expire(inFlight, now)
 	limit := f.Limit()
 	f.isolation.share(min(f.limits.Concurrency/probePart, limit/hangingPart))
-	_, inFlight := f.Held()
 	calls := limit - inFlight
+	switch at, single := f.backoff.next(); {
+	case now.Before(at):
+		return Permit{Again: at}
+	case single && inFlight > 0:
+		return Permit{}
+	case single:
+		calls = 1
+	}
 	if f.breaker.isOpen() {
 		if at := f.refusedProbeAt(); now.Before(at) {
 			return Permit{Again: at}
@@ -352,7 +361,8 @@ func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
 	}
 	n.Was = f.breaker.paused()
 	f.breaker.record(c.Domain, &ofAll, outcomes, c.Probe, now)
-	if n.Stuck && f.unexplained(isolateAfter) >= quietThreshold {
+	backsOff := ofAll.Health == exporter.Unreachable && f.backoff.pausesLane(f.limits.Timeout, now)
+	if backsOff || n.Stuck && f.unexplained(isolateAfter) >= quietThreshold {
 		f.breaker.openNow(now)
 	}
 	n.Paused = f.breaker.paused()
@@ -378,10 +388,12 @@ func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.
 	switch {
 	case health == exporter.Healthy && slices.ContainsFunc(outcomes, isHealthy):
 		f.capacity.responded(c.Took, items, inFlight, now)
+		f.backoff.responded(f.capacity.isQuick())
 	case health == exporter.Unreachable && f.capacity.ranOutOfTime(o, c.Took, now):
 		f.capacity.timedOut(c.Took, items, inFlight, limit)
+		f.backOff(c, outcomes, now)
 	case health == exporter.RateLimited, health == exporter.Unreachable && o.Code == codeUnavailable:
-		full = f.capacity.refused(c.Took, inFlight, limit, now)
+		full = f.capacity.refused(health, c.Took, inFlight, limit, now)
 	}
 	f.limiter.record(health, c.Took, inFlight, now)
 

@@ -87,11 +87,11 @@ func TestPoisonedItem(t *testing.T) {
 func TestProbesOfASilentReceiverAreSpaced(t *testing.T) {
 	s := newSimulation(webhookLimits, 1, receiver{fault: func(int, time.Duration) *exporter.Outcome { return &noResponse }})
 	s.enqueue(0, 250, 0)
-	s.run(time.Minute)
+	s.run(3 * time.Minute)
 	before := s.sent
-	s.run(2 * time.Minute)
-	if calls := s.sent - before; calls < 12 || calls > 16 || s.relays[0].paused() != Unreachable {
-		t.Errorf("%d calls in a minute, paused for %q; want one every %v", calls, s.relays[0].paused(), longestGap)
+	s.run(13 * time.Minute)
+	if calls := s.sent - before; calls < 6 || calls > 8 || s.relays[0].paused() != Unreachable {
+		t.Errorf("%d calls in ten minutes, paused for %q; want one in five or six timeouts", calls, s.relays[0].paused())
 	}
 }
 

@@ -3,7 +3,8 @@ package schedule
 import "time"
 
 // If no call in flight gets a response, the provider may be down, hang for just those items, or still be working on them.
-// Only a further call can tell, but in the last case it makes the provider's queue longer. This file spaces such calls.
+// Only a further call can tell, but in the last case it makes the provider's queue longer. This file spaces such calls
+// until they time out. For a small receiver, backoff takes over then.
 
 const (
 	// A provider is silent after silentUsual usual durations without a response, and at least after silent. Before its
@@ -14,10 +15,7 @@ const (
 
 	// longestGap is the longest time between two calls to a silent provider that used to respond quickly.
 	longestGap = 4 * time.Second
-	// A receiver that may be small (Limits.Initial) could need longer than that for each call, and would never empty its
-	// queue. So its gap is at least one in longSilencePart of the silence, up to the timeout.
-	longSilencePart = 30
-	// longestRefusedGap is the longest time between two probes of such a receiver while it refuses them at once.
+	// longestRefusedGap is the longest time between two probes of a small receiver while it refuses them at once.
 	longestRefusedGap = 2 * time.Second
 )
 
@@ -57,6 +55,9 @@ func (f *Flow) extraCallAt(limit, inFlight int, now time.Time) time.Time {
 		return f.flights.giveUp(limit, usual, f.limits.Timeout, now)
 	}
 	again := f.flights.giveUpOvertaken(limit, usual, now)
+	if f.limits.Initial > 0 && inFlight > limit && !f.capacity.isQuick() {
+		return earliest(again, now.Add(f.limits.Timeout)) // it may have room for hardly any call, so one further call is enough
+	}
 	succeeded := f.breaker.Succeeded()
 
 	f.mu.Lock()
@@ -64,8 +65,9 @@ func (f *Flow) extraCallAt(limit, inFlight int, now time.Time) time.Time {
 	since := latest(f.busySince, succeeded)
 	silence := f.lastSent.Sub(since)
 	gap := silenceGap(silence, usual)
-	if f.limits.Initial > 0 {
-		gap = max(gap, min(silence/longSilencePart, f.limits.Timeout))
+	wait := silentAfter(usual, f.limits.Timeout)
+	if f.limits.Initial == 1 && usual == 0 {
+		wait = silent // one item that hangs has stopped the whole lane
 	}
-	return earliest(again, latest(since.Add(silentAfter(usual, f.limits.Timeout)), f.lastSent.Add(gap)))
+	return earliest(again, latest(since.Add(wait), f.lastSent.Add(gap)))
 }

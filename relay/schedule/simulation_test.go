@@ -48,7 +48,7 @@ var (
 
 // The default limits of some destinations.
 var (
-	webhookLimits = exporter.Limits{Concurrency: 32, Initial: 4, Batch: 1, Timeout: 15 * time.Second}
+	webhookLimits = exporter.Limits{Concurrency: 32, Initial: 1, Batch: 1, Timeout: 15 * time.Second}
 	stripeLimits  = exporter.Limits{Concurrency: 64, Batch: 1, Rate: 475, Timeout: 30 * time.Second}
 	kafkaLimits   = exporter.Limits{Concurrency: 4, Batch: 500, Timeout: 15 * time.Second}
 	batchLimits   = exporter.Limits{Concurrency: 8, Batch: 100, Timeout: 30 * time.Second}
@@ -138,12 +138,26 @@ func (s *simulation) run(until time.Duration) {
 		s.endCalls()
 		s.wake()
 		for _, r := range s.relays {
+			s.recheck(r)
 			for s.at >= r.starts && s.claim(r) {
 			}
 		}
 		if slices.ContainsFunc(s.relays, func(r *simRelay) bool { return r.paused() != "" }) {
 			s.paused += tick
 		}
+	}
+}
+
+// recheck resumes a paused relay that has sent nothing for a while, as a lane does if its check passes. A receiver without
+// a fault passes at once, however long its queue is.
+func (s *simulation) recheck(r *simRelay) {
+	const every = 15 * time.Second
+	if s.fault != nil || s.at%every != 0 || s.now().Sub(r.lastSent) < every {
+		return
+	}
+	_, calls := r.Held()
+	if reason, next := r.Paused(s.now()); reason != "" && !next.After(s.now()) && calls == 0 {
+		r.Resume()
 	}
 }
 

@@ -36,7 +36,6 @@ type turn struct {
 	room  int    // how many more ids may be chosen from this key
 	asked uint64 // the take for which room is valid
 
-	probed bool // one of its ids was chosen as a probe, which may still hang
 }
 
 func (t *turn) len() int { return len(t.again) + len(t.wakes) }
@@ -169,8 +168,7 @@ func (s *turns) choose(n int, probe bool, room func(key string) int) (out []Wake
 		if t == nil {
 			break
 		}
-		w := t.pop(s.takesNewest(t.key) || probe && t.probed && IsUnkeyed(t.key))
-		t.probed = t.probed || probe
+		w := t.pop(s.takesNewest(t.key) || probe && IsUnkeyed(t.key))
 		out = append(out, w.wake())
 		delete(s.has, w.id)
 		t.room--
