@@ -207,14 +207,17 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 // leastWindow returns how few calls slow responses may leave. If calls overtake each other, the provider has several
 // workers, and only one of them may be slow. mu must be held.
 func (c *capacity) leastWindow(took time.Duration, now time.Time) int {
-	if c.reorders(now) {
+	if c.reorders(now) && (c.limits.Initial == 0 || c.isAlwaysSlow()) {
 		return limiterLeast
 	}
-	if c.ceiling == unlimited && c.fastest > c.deadline/aimPart && took < 2*c.fastest {
+	if c.ceiling == unlimited && c.isAlwaysSlow() && took < 2*c.fastest {
 		return min(c.window, limiterLeast) // nothing has timed out, and it takes a few calls to see any overtaken
 	}
 	return 1
 }
+
+// isAlwaysSlow reports whether a call takes longer than it should even without a queue. mu must be held.
+func (c *capacity) isAlwaysSlow() bool { return c.fastest > c.deadline/aimPart }
 
 // reorders reports whether calls have lately overtaken each other. mu must be held.
 func (c *capacity) reorders(now time.Time) bool {
@@ -252,11 +255,15 @@ func (c *capacity) growth(took time.Duration, now time.Time) float64 {
 	}
 	// If calls overtake each other, they differ by themselves. A queue would delay even the quickest.
 	quickest := took
-	if c.reorders(now) {
-		n := max(len(c.since(now.Add(-took))), variedResponses)
-		for _, r := range c.responses[max(0, len(c.responses)-n):] {
-			quickest = min(quickest, r.took)
-		}
+	n := 0
+	if began := now.Add(-took); c.reordered.After(began) {
+		n = len(c.since(began))
+	}
+	if c.reorders(now) && c.isAlwaysSlow() { // of any other provider, earlier responses may be from better times
+		n = max(n, variedResponses)
+	}
+	for _, r := range c.responses[max(0, len(c.responses)-n):] {
+		quickest = min(quickest, r.took)
 	}
 	unqueued := min(1, float64(max(c.fastest, c.deadline/aimPart))/float64(quickest))
 	return max(byAim, slowGrowth*unqueued*unqueued)

@@ -123,7 +123,7 @@ func TestHangingItemsDelayNoLaterOne(t *testing.T) {
 func TestBurstAtAReceiverThatHasBecomeSlow(t *testing.T) {
 	for _, tt := range []struct{ workers, items int }{{5, 100}, {2, 80}} {
 		for _, trickle := range []int{0, 20} {
-			s := newSimulation(webhookLimits, 2, receiver{workers: many, service: tick})
+			s := newSimulation(webhookLimits, 2, receiver{workers: many, service: 2 * tick, spread: 0.9})
 			s.enqueue(second, 600, 0)
 			s.run(time.Minute)
 			for i := range trickle {
