@@ -253,9 +253,10 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 func (s *simulation) claim(r *simRelay) bool {
 	permit := r.Room(s.now())
 	var items []*simItem
-	if last := len(s.ready) - 1; permit.Probe && last >= 0 {
-		items = append(items, s.ready[last])
-		s.ready = s.ready[:last]
+	if permit.Probe && len(s.ready) > 0 { // as Queue.ChooseProbe does: the newest item, and not the latest retry
+		newest := slices.MaxFunc(s.ready, func(a, b *simItem) int { return cmp.Compare(a.id, b.id) })
+		items = append(items, newest)
+		s.ready = slices.DeleteFunc(s.ready, func(it *simItem) bool { return it == newest })
 	}
 	for len(items) < permit.Items && len(s.ready) > 0 {
 		it := s.ready[0]
