@@ -43,13 +43,14 @@ func (q *keyQueue) room() int {
 }
 
 // wait returns how long an item has to wait that goes back to the table: until those that wait here, and those that
-// went back before it, have been sent.
+// went back before it, have been sent. A slow call counts as queueSpan, since the next ones may be quick again.
 func (q *keyQueue) wait(now time.Time) time.Duration {
-	behind := now.Add(time.Duration(len(q.waiting)+1) * q.took)
+	pace := min(q.took, queueSpan)
+	behind := now.Add(time.Duration(len(q.waiting)+1) * pace)
 	if q.free.Before(behind) {
 		q.free = behind
 	}
-	q.free = q.free.Add(q.took)
+	q.free = q.free.Add(pace)
 	return q.free.Sub(now)
 }
 
