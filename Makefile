@@ -222,7 +222,7 @@ releases: need-tests ## Check that programs and data of the latest release still
 	GOBIN=$(CURDIR)/bin/tools $(GO) install $(APIDIFF)
 	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -vet=off -count=1 -timeout 80m ./internal/lab/releases $(TESTFLAGS)
 
-screenshots: need-tests ## Take the pictures of docs/console.md anew
+screenshots: need-tests ## Take the pictures of docs/operate/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
 	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
 

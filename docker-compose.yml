@@ -10,7 +10,7 @@
 #   http://127.0.0.1:9090/alerts             Prometheus
 #   http://127.0.0.1:12111/_sandbox/summary  what the sandbox has billed
 #
-# Password, key and token are no secrets, so ports are open to this machine only. docs/deployment.md is about production.
+# Password, key and token are no secrets, so ports are open to this machine only. docs/operate/deployment.md is about production.
 name: weir
 
 x-weir: &weir

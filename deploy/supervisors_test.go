@@ -16,7 +16,7 @@ func TestSupervisorsWaitForAStop(t *testing.T) {
 		d, _ := time.ParseDuration(string(found[1]) + "s")
 		return d
 	}
-	need := 2*seconds("../internal/app/config/reference.md", "`WEIR_RELAY_SHUTDOWN_GRACE` | `") + 10*time.Second
+	need := 2*seconds("../docs/reference/settings.md", "`WEIR_RELAY_SHUTDOWN_GRACE` | `") + 10*time.Second
 	for path, setting := range map[string]string{
 		"../docker-compose.yml": "stop_grace_period: ",
 		"systemd/weir.service":  "TimeoutStopSec=",

@@ -13,7 +13,7 @@ func TestHeadlineFigures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	measured, err := os.ReadFile("performance.md")
+	measured, err := os.ReadFile("reference/performance.md")
 	if err != nil {
 		t.Fatal(err)
 	}

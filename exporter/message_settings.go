@@ -3,7 +3,7 @@ package exporter
 // MessageSettings are the settings that webhook, Kafka, NATS, RabbitMQ and SQS lanes share.
 type MessageSettings struct {
 	// Whether a payload may be an envelope, which gives its message its own headers, content type and exact body: see
-	// docs/messages.md. Other payloads are sent as they are. false: envelopes are quarantined.
+	// docs/destinations/messages.md. Other payloads are sent as they are. false: envelopes are quarantined.
 	Envelopes bool `yaml:"envelopes"`
 	// Headers for every message: Name: value, each on a line.
 	Headers string `yaml:"headers" form:"headers"`

@@ -12,7 +12,7 @@ import (
 // The manual's query for an old job fails for a mistyped meter: "weir doesn't bill it" would have both bill it.
 func TestBillsAboutAMistypedMeter(t *testing.T) {
 	pgtest.LongCore(t)
-	page, err := os.ReadFile("../docs/cutover.md")
+	page, err := os.ReadFile("../docs/billing/cutover.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,12 +57,12 @@ func Privileges(ctx context.Context, db Queryer) ([]Privilege, error) {
 	return fetch.Structs[Privilege](ctx, db, "read the privileges", privilegesSQL)
 }
 
-// documented has the privileges that docs/roles.md grants, by object and role. A test writes it.
+// documented has the privileges that docs/operate/roles.md grants, by object and role. A test writes it.
 //
 //go:embed privileges.txt
 var documented string
 
-// Excess returns the privileges that roles have beyond those that docs/roles.md grants: to a relay's role or an
+// Excess returns the privileges that roles have beyond those that docs/operate/roles.md grants: to a relay's role or an
 // operator's their own, and to all those of producers, consumers and readers.
 func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	granted := map[string][]string{} // by object and documented role

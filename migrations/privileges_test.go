@@ -22,14 +22,14 @@ import (
 
 var update = flag.Bool("update", false, "rewrite privileges.txt")
 
-// documented are the roles of docs/roles.md.
+// documented are the roles of docs/operate/roles.md.
 var documented = []string{"weir_relay", "weir_stream", "weir_reader", "weir_consumer", "weir_operator", "app"}
 
-// asDocumented creates the roles of docs/roles.md and gives them their grants. Only the names are the
+// asDocumented creates the roles of docs/operate/roles.md and gives them their grants. Only the names are the
 // server's. It returns the name of each role.
 func asDocumented(t *testing.T, db *pgtest.DB) map[string]string {
 	t.Helper()
-	page, err := os.ReadFile("../docs/roles.md")
+	page, err := os.ReadFile("../docs/operate/roles.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func asDocumented(t *testing.T, db *pgtest.DB) map[string]string {
 	_, section, _ = strings.Cut(section, "```sql\n")
 	statements, _, found := strings.Cut(section, "```")
 	if !found {
-		t.Fatal("docs/roles.md has no SQL under Privileges")
+		t.Fatal("docs/operate/roles.md has no SQL under Privileges")
 	}
 	statements = strings.ReplaceAll(statements, "PASSWORD '…'", "PASSWORD 'secret'") +
 		strings.ReplaceAll(migrations.Roles{Producer: "app"}.SQL(), `"`, "")
@@ -93,7 +93,7 @@ func TestPrivilegesAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s isn't what the schema and docs/roles.md give %v: look at the difference, then run this test with -update.\n%s", golden, roles, got)
+		t.Errorf("%s isn't what the schema and docs/operate/roles.md give %v: look at the difference, then run this test with -update.\n%s", golden, roles, got)
 	}
 }
 
@@ -135,7 +135,7 @@ SELECT coalesce(array_agg(proname::text), '{}') FROM pg_proc
 	}
 }
 
-// What each role of docs/roles.md can do, and what it can't.
+// What each role of docs/operate/roles.md can do, and what it can't.
 func TestDocumentedRoles(t *testing.T) {
 	db := pgtest.Migrated(t)
 	roles := asDocumented(t, db)

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// grants is the one source of all privileges. docs/roles.md links to it, and privileges.txt is its effect.
+// grants is the one source of all privileges. docs/operate/roles.md links to it, and privileges.txt is its effect.
 //
 //go:embed grants.txt
 var grants string

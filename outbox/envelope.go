@@ -9,7 +9,7 @@ import (
 
 // Envelope is an Item.Payload that gives a message its own headers and exact bytes. It is for webhook, Kafka, NATS,
 // RabbitMQ and SQS lanes with the setting envelopes. The relay quarantines an item whose headers or body its destination
-// can't carry: see docs/messages.md.
+// can't carry: see docs/destinations/messages.md.
 type Envelope struct {
 	// Headers are sent besides weir's own and the lane's. Names and values are UTF-8 without line breaks.
 	Headers map[string]string

@@ -52,13 +52,13 @@ func (r *pass) weighLosses(ctx context.Context, findings []Comparison) (made int
 		f := &findings[i]
 		if f.Status == Differs && len(f.Candidates) == 0 && f.Side() == "provider" &&
 			slices.ContainsFunc(losses, func(l loss) bool { return !f.Hour.Before(l.From) && f.Hour.Before(l.To) }) {
-			f.Why = "it may have been sent before a failover lost those commits: see docs/failover.md"
+			f.Why = "it may have been sent before a failover lost those commits: see docs/operate/failover.md"
 		}
 	}
 	for _, f := range of {
 		if f.Status == Differs {
 			f.Why = "items are in doubt after a failover: the provider may keep another value, hour or customer under their identifiers. " +
-				"See docs/failover.md before you send anything again"
+				"See docs/operate/failover.md before you send anything again"
 		}
 	}
 	found, made, failure := r.findAll(ctx, items, r.sites[0].now)

@@ -20,9 +20,9 @@ type position struct {
 }
 
 var (
-	errUnknown = errors.New("the database doesn't have it: create its view and call weir.subscribe(), as docs/tables.md shows")
-	errRewound = errors.New("the server's transaction ids went backwards, as after pg_resetwal -x: it waits until they pass its cursor; see docs/tables.md")
-	errCopied  = errors.New("its rows carry transaction ids that this server hasn't given out, as after a dump: subscribe again, as docs/tables.md shows under Copies")
+	errUnknown = errors.New("the database doesn't have it: create its view and call weir.subscribe(), as docs/relay/tables.md shows")
+	errRewound = errors.New("the server's transaction ids went backwards, as after pg_resetwal -x: it waits until they pass its cursor; see docs/relay/tables.md")
+	errCopied  = errors.New("its rows carry transaction ids that this server hasn't given out, as after a dump: subscribe again, as docs/relay/tables.md shows under Copies")
 )
 
 var stateSQL = cursor.StateSQL(`'subscription_' || name`)

@@ -39,7 +39,7 @@ const (
 	longestRest = 10 * time.Millisecond
 )
 
-var errNotApplied = errors.New("the database doesn't have its settings: run weir migrate up, as docs/own-outbox.md shows")
+var errNotApplied = errors.New("the database doesn't have its settings: run weir migrate up, as docs/relay/own-outbox.md shows")
 
 // tableLockedError reports that a move has given way to a lock on a whole table, as of a migration. It is an ErrBusy.
 type tableLockedError struct{}

@@ -9,7 +9,7 @@ import (
 
 // The tests of outbox tables pass the settings as weir migrate up does: as JSON, with all defaults.
 
-// eventsSettings are for the table of docs/own-outbox.md. Its payloads have a field n, by which the tests know the rows.
+// eventsSettings are for the table of docs/relay/own-outbox.md. Its payloads have a field n, by which the tests know the rows.
 const eventsSettings = `"table": "public.event_outbox", "pending": "status = 'pending'", "order_by": "created_at",
 	"order_key": "aggregate_id", "set": "status = 'sent', sent_at = now()", "time_zone": "UTC"`
 

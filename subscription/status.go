@@ -52,7 +52,7 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
           FROM (SELECT left(key, 200) AS key, error FROM weir.staged_rows
                  WHERE subscription = s.name AND retry_at > '-infinity' ORDER BY position LIMIT 10) h),
        s.cut_at,
-       CASE WHEN m.filled IS NULL THEN format('no table of its view has the column weir_%s: add it, as docs/tables.md shows', s.name)
+       CASE WHEN m.filled IS NULL THEN format('no table of its view has the column weir_%s: add it, as docs/relay/tables.md shows', s.name)
             WHEN NOT m.filled THEN format('new rows aren''t marked: give weir_%s the default pg_current_xact_id(), and set it to DEFAULT in the rows that were missed', s.name)
             WHEN escapes.problem <> '' THEN escapes.problem
             WHEN NOT m.indexed THEN format('each cut reads the whole table: create an index on weir_%s', s.name)

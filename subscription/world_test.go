@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// world is a database with the table public.orders of docs/tables.md.
+// world is a database with the table public.orders of docs/relay/tables.md.
 type world struct {
 	*testing.T
 	app   *pgxpool.Pool
@@ -48,13 +48,13 @@ func (w world) subscribe() world {
 
 const order = `INSERT INTO public.orders (account, labels) VALUES ('cus_1', 1);`
 
-// documented returns the blocks of SQL in a section of docs/tables.md.
+// documented returns the blocks of SQL in a section of docs/relay/tables.md.
 func (w world) documented(heading string) []string { return w.documentedIn("tables.md", heading) }
 
 // documentedIn returns the blocks of SQL in a section of a page.
 func (w world) documentedIn(name, heading string) (blocks []string) {
 	w.Helper()
-	page, err := os.ReadFile("../docs/" + name)
+	page, err := os.ReadFile("../docs/relay/" + name)
 	if err != nil {
 		w.Fatal(err)
 	}

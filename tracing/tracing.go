@@ -4,7 +4,7 @@
 //	relay.Config{Hooks: tracing.Hooks(provider), …}
 //
 // The spans are made after the outcome is written, from the times that the relay has noted. So tracing changes nothing
-// about what is sent, and an attempt during which the relay dies has no spans. docs/tracing.md describes them.
+// about what is sent, and an attempt during which the relay dies has no spans. docs/operate/tracing.md describes them.
 package tracing
 
 import (

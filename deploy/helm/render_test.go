@@ -99,12 +99,12 @@ func installGroup(t *testing.T, values, group string) (r release) {
 	return r
 }
 
-// documented returns the values that docs/deployment.md shows.
+// documented returns the values that docs/operate/deployment.md shows.
 func documented(t *testing.T) string { return documentedAs(t, "deployment.md", "values.yaml") }
 
 func documentedAs(t *testing.T, file, name string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/" + file)
+	page, err := os.ReadFile("../../docs/operate/" + file)
 	must(t, err)
 	_, values, _ := strings.Cut(string(page), "```yaml\n# "+name+"\n")
 	values, _, _ = strings.Cut(values, "```")

@@ -1,4 +1,4 @@
-# With DBI: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+# With DBI: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 
 use JSON::PP;
 

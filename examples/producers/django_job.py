@@ -1,4 +1,4 @@
-# With Django: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+# With Django: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 # With several databases, the model, atomic and the cursor must all use the same one.
 
 import json

@@ -1,4 +1,4 @@
-// With Drizzle: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// With Drizzle: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 // The cast through text keeps a driver from encoding the JSON a second time.
 
 import { eq, sql } from "drizzle-orm"

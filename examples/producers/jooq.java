@@ -1,4 +1,4 @@
-// With jOOQ: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// With jOOQ: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 // payload is JSON already. Inside the transaction, use tx.dsl() and not db.
 
 void finish(DSLContext db, String tenant, String id, String payload) {

@@ -1,5 +1,5 @@
 <?php
-// With Laravel: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// With Laravel: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 
 use Illuminate\Support\Facades\DB;
 

@@ -1,4 +1,4 @@
-// With node-postgres: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// With node-postgres: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 // Take one client from the pool: each pool.query may use another connection.
 
 async function finish(pool, tenant, id, payload) {

@@ -1,5 +1,5 @@
 <?php
-// With PDO: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// With PDO: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 // It relies on PDO::ERRMODE_EXCEPTION, the default since PHP 8.
 
 function finish(PDO $db, string $tenant, string $id, array $payload): void

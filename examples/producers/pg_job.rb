@@ -1,4 +1,4 @@
-# With Ruby pg: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+# With Ruby pg: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 
 require "json"
 

@@ -1,4 +1,4 @@
--- With psql: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+-- With psql: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 -- Set the variables with --set tenant=acme and so on.
 
 \set ON_ERROR_STOP on

@@ -1,4 +1,4 @@
-# With psycopg: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+# With psycopg: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 # Connect with autocommit=True. Otherwise an earlier query has begun a transaction, and this block doesn't commit it.
 
 from psycopg.types.json import Jsonb

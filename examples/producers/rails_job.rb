@@ -1,4 +1,4 @@
-# With Rails: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+# With Rails: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 # Use execute: the query cache may answer select_value without asking Postgres. Write a BigDecimal with to_s("F").
 
 def finish(tenant, id, payload)

@@ -1,4 +1,4 @@
-// With Spring: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+// With Spring: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 // payload is JSON already. @Transactional works too, but not for a call from within the same class.
 
 class Jobs {

@@ -1,4 +1,4 @@
-# With SQLAlchemy: marks a job as done and enqueues its usage, in one transaction. See docs/producers.md.
+# With SQLAlchemy: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
 
 from sqlalchemy import cast, func, select
 from sqlalchemy.dialects.postgresql import JSONB

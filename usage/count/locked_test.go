@@ -295,7 +295,7 @@ func TestLockedTableIsLoggedSoon(t *testing.T) {
 	}
 }
 
-// docs/billing-periods.md advises to reload customers and edges by DELETE: meanwhile usage is billed by those from before.
+// docs/billing/periods.md advises to reload customers and edges by DELETE: meanwhile usage is billed by those from before.
 func TestReloadByDeleteHoldsNothing(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)

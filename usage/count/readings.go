@@ -131,7 +131,7 @@ func (m meterReadings) judgeIdleKeys(meter string, idle []keyReadings, round tim
 			Problem: fmt.Sprintf("all readings of %s have stopped, so the job that records them seems to have died: "+
 				"they came every %s until %s, and the last levels are still billed", meter, units.Age(round), timestamp(m.Latest)),
 			Fix: "restart the job, and record the missing readings with their true times; for things that are gone, " +
-				"record a level of 0: see Regular readings in docs/levels.md",
+				"record a level of 0: see Regular readings in docs/billing/levels.md",
 		})
 	}
 	tenants := slices.SortedFunc(maps.Keys(leftOut), func(a, b string) int {
@@ -165,7 +165,7 @@ func stoppedKeysWarning(meter, tenant string, keys []keyReadings, round time.Dur
 			tenant, units.Plural(len(keys), "key"), meter, strings.Join(named, ", ")),
 		Fix: fmt.Sprintf("if they are gone, record a level of 0 for each, dated when it went, which refunds the time since; "+
 			"then set usage.meters.%s.expire_after to %s or so. If one still exists, record its level again. "+
-			"See Regular readings in docs/levels.md", meter, units.Duration(2*round.Round(time.Minute))),
+			"See Regular readings in docs/billing/levels.md", meter, units.Duration(2*round.Round(time.Minute))),
 	}
 }
 

@@ -21,7 +21,7 @@ func stopped(source string, state cursor.State) error {
 	case cursor.Copied:
 		return &CopiedError{source}
 	case cursor.Rewound:
-		return errors.New("nothing is counted, since the server's transaction ids went backwards: counting resumes when they pass the cursor; see docs/tables.md")
+		return errors.New("nothing is counted, since the server's transaction ids went backwards: counting resumes when they pass the cursor; see docs/relay/tables.md")
 	}
 	return nil
 }

@@ -73,13 +73,13 @@ func (w *Warning) describe(at string, number int64) {
 		w.Fix = "unless you have done so, record each level again, dated at the hour of the change; this warning ends after 7 days"
 	case "future":
 		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s: it is missing from the current bill", whose, at)
-		w.Fix = "check the producer's clock and unit of time, then correct the usage: see Corrections in docs/usage.md"
+		w.Fix = "check the producer's clock and unit of time, then correct the usage: see Corrections in docs/billing/usage.md"
 	case "max_series":
 		w.Problem = fmt.Sprintf("%s in %d series of one window, more than max_series, since %s: those windows aren't billed", whose, number, at)
 		w.Fix = "weir usage series --tenant shows them; use fewer dimensions, or raise max_series if the provider takes more"
 	case "negative_level":
 		w.Problem = fmt.Sprintf("%s with a negative level, counted at %s: it lowers the bill for as long as it holds", whose, at)
-		w.Fix = "record each key's new level, not the difference: see Corrections in docs/levels.md; this warning ends after 7 days"
+		w.Fix = "record each key's new level, not the difference: see Corrections in docs/billing/levels.md; this warning ends after 7 days"
 	case "no_key":
 		w.Problem = fmt.Sprintf("%s without any key, most recently at %s: the meter counts unique keys, so it bills nothing", whose, at)
 		w.Fix = "record the usage again with its key"
@@ -103,6 +103,6 @@ func timeZoneWarning(s shiftedView) Warning {
 		Problem: fmt.Sprintf("the newest rows of %s are dated %g hours %s they were written, as by a wrong "+
 			"time zone: usage may be billed in another period, or not at all", s.view, s.by.Abs().Hours(), direction),
 		Fix: "correct the zone of the column at with CREATE OR REPLACE VIEW, or in the application; " +
-			"rows that are counted keep their time: see Corrections in docs/usage.md",
+			"rows that are counted keep their time: see Corrections in docs/billing/usage.md",
 	}
 }

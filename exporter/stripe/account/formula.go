@@ -41,7 +41,7 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 	if p := m.Problem(ev.Meter, ev.Keys); p != nil || !needsFormula(ev) {
 		return p
 	}
-	const another = "replace it (docs/cutover.md#your-stripe-meter if it has subscribers), then requeue"
+	const another = "replace it (docs/billing/cutover.md#your-stripe-meter if it has subscribers), then requeue"
 	switch {
 	case ev.Aggregate != "" && m.Formula != FormulaFor(ev.Aggregate):
 		return payload.Problemf("meter_formula", "meter %q has the formula %s, and the windows of aggregate %s need %s: %s",
@@ -57,9 +57,9 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 
 // Unfit returns why the active meter would bill the windows of u wrongly and what to do, or "".
 func (m *Meter) Unfit(u Use) (why, fix string) {
-	fix = "a Stripe meter can't be changed, so move to a new one at a renewal, with the steps in docs/cutover.md#your-stripe-meter"
+	fix = "a Stripe meter can't be changed, so move to a new one at a renewal, with the steps in docs/billing/cutover.md#your-stripe-meter"
 	if m.Formula == "count" && m.Window == "" && (u.Aggregate == "count" || u.Aggregate == "sum") {
-		fix = "keep it, and send an event for each row with a table subscription instead: see docs/cutover.md#your-stripe-meter"
+		fix = "keep it, and send an event for each row with a table subscription instead: see docs/billing/cutover.md#your-stripe-meter"
 	}
 	switch need := FormulaFor(u.Aggregate); {
 	case m.Formula != need:

@@ -176,7 +176,7 @@ func (db *Database) Findings(ctx context.Context) (found []health.Problem) {
 		p := health.Problem{Code: "gap.unverified", Text: g.Text}
 		if g.Link == Invoiced && o.Invoices.of(g.Lane).Problem != "" {
 			p.Level = health.Warn
-			p.Fix = "relays try again by themselves: see docs/invoices.md for the permissions and requests that they need"
+			p.Fix = "relays try again by themselves: see docs/billing/invoices.md for the permissions and requests that they need"
 		}
 		found = append(found, p)
 	}

@@ -30,7 +30,7 @@ type advice struct {
 	mend  string // a statement in the fix, which helps when it is pasted
 }
 
-// The roles are those of docs/roles.md: weir_relay for database.url, weir_stream for database.replication_url.
+// The roles are those of docs/operate/roles.md: weir_relay for database.url, weir_stream for database.replication_url.
 var advices = []advice{
 	{"a limit on the role", `ALTER ROLE weir_relay CONNECTION LIMIT 0`, "database", "role has a limit", `ALTER ROLE weir_relay CONNECTION LIMIT -1`},
 	{"a limit on the database", `ALTER DATABASE app CONNECTION LIMIT 0`, "database", "database has a limit", `ALTER DATABASE app CONNECTION LIMIT -1`},

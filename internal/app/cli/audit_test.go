@@ -13,7 +13,7 @@ import (
 func TestAuditReachesEveryOutput(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/operate/roles.md"), func(s *site) string { return s.db.Name() })
 	s.env = append(s.env, "WEIR_REPLICATION_STATUS_INTERVAL=200ms")
 	s.enqueue("deleted")
 	s.start()

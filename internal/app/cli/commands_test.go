@@ -160,14 +160,14 @@ func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	found := map[string]bool{}
 	for _, path := range []string{
-		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/configuration.md", "docs/deployment.md",
-		"docs/failover.md", "docs/hosts.md", "docs/install.md", "docs/metrics.md", "docs/monitoring.md",
-		"docs/performance.md", "docs/reconcile.md", "docs/relays.md", "docs/roles.md", "docs/runbook.md",
+		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/operate/configuration.md", "docs/operate/deployment.md",
+		"docs/operate/failover.md", "docs/operate/hosts.md", "docs/operate/install.md", "docs/reference/metrics.md", "docs/operate/monitoring.md",
+		"docs/reference/performance.md", "docs/billing/reconcile.md", "docs/operate/relays.md", "docs/operate/roles.md", "docs/runbook.md",
 		"docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",
-		"docs/slot.md", "internal/app/config/reference.md", "internal/lab/bench/README.md",
-		"docs/guide/1-tutorial.md", "docs/guide/2-how-it-works.md", "docs/guide/3-recording.md",
-		"docs/guide/4-customers.md", "docs/guide/5-testing.md", "docs/guide/6-going-live.md",
-		"docs/guide/7-watching.md", "docs/guide/8-fixing.md",
+		"docs/relay/slot.md", "docs/reference/settings.md", "internal/lab/bench/README.md",
+		"docs/start/1-tutorial.md", "docs/start/2-how-it-works.md", "docs/start/3-recording.md",
+		"docs/start/4-customers.md", "docs/start/5-testing.md", "docs/start/6-going-live.md",
+		"docs/start/7-watching.md", "docs/start/8-fixing.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {

@@ -164,11 +164,11 @@ func TestDoctorProbesTheRole(t *testing.T) {
 // ingesting are the flags of a relay that takes usage over HTTP.
 var ingesting = []string{"--set", "usage.ingest.listen=127.0.0.1:1", "--set", "usage.ingest.token=" + strings.Repeat("0", 32)}
 
-// The privileges that docs/roles.md names are enough for the relay, and doctor says so.
+// The privileges that docs/operate/roles.md names are enough for the relay, and doctor says so.
 func TestDoctorTakesTheDocumentedRoles(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
-	grants := documentedGrants(t, repository+"/docs/roles.md")
+	grants := documentedGrants(t, repository+"/docs/operate/roles.md")
 	role := db.Name() + "_relay"
 	db.Exec(t, `CREATE ROLE `+role+` LOGIN REPLICATION PASSWORD 'secret'`)
 	t.Cleanup(func() {

@@ -121,7 +121,7 @@ func libpqURL(t *testing.T, db *pgtest.DB) string {
 	return u.String()
 }
 
-// The configurations that docs/configuration.md shows are read as they stand there, and its variables too.
+// The configurations that docs/operate/configuration.md shows are read as they stand there, and its variables too.
 func TestDocumentedConfiguration(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -132,9 +132,9 @@ func TestDocumentedConfiguration(t *testing.T) {
 		}
 		return path
 	}
-	for _, path := range []string{repository + "/docs/configuration.md", repository + "/docs/destinations/stripe.md", repository + "/README.md"} {
+	for _, path := range []string{repository + "/docs/operate/configuration.md", repository + "/docs/destinations/stripe.md", repository + "/README.md"} {
 		for _, b := range blocks(t, path, "") {
-			if b.language == "sh" && path == repository+"/docs/configuration.md" {
+			if b.language == "sh" && path == repository+"/docs/operate/configuration.md" {
 				db := pgtest.Migrated(t)
 				s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t), "WEIR_STRIPE_URL=http://127.0.0.1:1")
 				s.serve(strings.NewReplacer("postgres://weir:…@db.internal/app", sanitize.Argument(db.URL()), "rk_live_…", "rk_test_weir", "weir run", "exec weir run").Replace(b.text))

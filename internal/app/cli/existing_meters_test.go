@@ -53,14 +53,14 @@ func TestInitNamesTheSettingForAMetersOwnKeys(t *testing.T) {
 
 // cutoverPage returns the first match of a pattern in the page.
 func cutoverPage(pattern string) string {
-	return regexp.MustCompile(pattern).FindString(textOf(repository + "/docs/cutover.md"))
+	return regexp.MustCompile(pattern).FindString(textOf(repository + "/docs/billing/cutover.md"))
 }
 
 func TestTableSubscriptionKeepsACountMeter(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "requests", Formula: sandbox.FormulaCount}}})
-	steps := blocks(t, repository+"/docs/tables.md", "## From a table to its items")
+	steps := blocks(t, repository+"/docs/relay/tables.md", "## From a table to its items")
 	since := time.Now().Add(-time.Hour).Format(time.RFC3339)
 	payload := strings.Replace(cutoverPage(`(?s)CASE WHEN.*?END`), "2026-03-02T09:00:00Z", since, 1)
 	db.Exec(t, steps[0].text+strings.Replace(steps[1].text, " CONCURRENTLY", "", 1))

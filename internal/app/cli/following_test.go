@@ -45,7 +45,7 @@ func confirmMigration(c *cli, preview ...string) {
 
 // The page's settings reach a database through the printed SQL, and later edits through weir migrate up.
 func TestSettingsSayWhatIsBilled(t *testing.T) {
-	page := blocks(t, repository+"/docs/following.md", "")[0].text
+	page := blocks(t, repository+"/docs/billing/following.md", "")[0].text
 	c, db, edit := withTables(t, `CREATE TABLE chats AS SELECT 1 AS id, 'cus_1' AS account_id;
 		CREATE TABLE messages (chat_id int, input_tokens int, output_tokens int, refunded bool, created_at date)`, page)
 	const message = `INSERT INTO messages VALUES (1, 400, 100, false, now() - interval '1d')`
@@ -83,14 +83,14 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 	c.run("usage", "attach", "public.messages").wants(exitFailed, "--map key=")
 }
 
-// The steps of docs/changing.md bill nothing again, and lose no row that arrives between a migration and its settings.
+// The steps of docs/billing/changing.md bill nothing again, and lose no row that arrives between a migration and its settings.
 func TestChangingPage(t *testing.T) {
 	pgtest.Long(t)
 	c, db, edit := withTables(t, tutorial(t)[0].text, textOf(repository+"/examples/saas/weir.yaml"))
 	c.run("migrate", "up").wants(exitOK)
 	db.Exec(t, `INSERT INTO requests (account_id, input_tokens, output_tokens) VALUES (1, 1634, 0)`)
 	meter := "input_tokens:\n          value: input_tokens\n"
-	for _, step := range blocks(t, repository+"/docs/changing.md", "") {
+	for _, step := range blocks(t, repository+"/docs/billing/changing.md", "") {
 		if step.language == "yaml" {
 			edit(meter, step.text)
 			meter = step.text
@@ -152,7 +152,7 @@ func TestRelayFindsALateParent(t *testing.T) {
 	c, db, _ := withTables(t, `CREATE TABLE chats (id int PRIMARY KEY, account_id text);
 		CREATE TABLE messages (chat_id int REFERENCES chats DEFERRABLE INITIALLY DEFERRED, input_tokens int,
 			output_tokens int, refunded bool, created_at timestamptz)`,
-		blocks(t, repository+"/docs/following.md", "")[0].text)
+		blocks(t, repository+"/docs/billing/following.md", "")[0].text)
 	c.run("migrate", "up").wants(exitOK)
 	db.Exec(t, `INSERT INTO messages VALUES (1, 400, 100, false, now()); INSERT INTO chats VALUES (1, 'cus_1')`)
 	c.run("test", "billed").wants(exitOK, "cus_1", "500")
@@ -202,7 +202,7 @@ func TestFrameworksNeedNoPatch(t *testing.T) {
 				"WEIR_STRIPE_URL=http://127.0.0.1:1",
 				"INIT=weir init --old-job no --apply",
 				"DEPLOY=sed -i 's/value: input_tokens/value: tokens/' weir.yaml && weir migrate up",
-				"BILL="+blocks(t, repository+"/docs/guide/5-testing.md", "")[0].text)
+				"BILL="+blocks(t, repository+"/docs/start/5-testing.md", "")[0].text)
 			if file == "drizzle.sh" {
 				install := exec.CommandContext(t.Context(), "npm", "install", "--prefix", s.dir, "--no-audit",
 					"drizzle-kit@0.31.11", "drizzle-orm@0.45.4", "pg@8")

@@ -115,7 +115,7 @@ func (d *deployment) follow(steps ...block) {
 func TestGuideInProduction(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	guide := repository + "/docs/guide/"
+	guide := repository + "/docs/start/"
 	goingLive := guide + "6-going-live.md"
 	d := newDeployment(t)
 	for _, heading := range regexp.MustCompile(`(?m)^## \d\. .*`).FindAllString(textOf(goingLive), -1) {
@@ -158,7 +158,7 @@ func TestGuideInProduction(t *testing.T) {
 		d.run(confirmation[0])
 	}
 
-	gauges := blocks(t, repository+"/docs/monitoring.md", "## Lag and states")
+	gauges := blocks(t, repository+"/docs/operate/monitoring.md", "## Lag and states")
 	d.follow(gauges[0])
 	d.prints(regexp.MustCompile(` \S+\n`).ReplaceAllString(gauges[1].text, "…")) // the series, whatever their values
 }

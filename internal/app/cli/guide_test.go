@@ -70,7 +70,7 @@ func textOf(path string) string {
 	return string(text)
 }
 
-func tutorial(t *testing.T) []block { return blocks(t, repository+"/docs/guide/1-tutorial.md", "") }
+func tutorial(t *testing.T) []block { return blocks(t, repository+"/docs/start/1-tutorial.md", "") }
 
 // The tutorial leads to a checked invoice with the installed program, prints what it says, and makes the files of
 // examples/saas.
@@ -111,7 +111,7 @@ func TestTutorial(t *testing.T) {
 func TestGuide(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	pages, err := filepath.Glob(repository + "/docs/guide/[1-5]-*.md")
+	pages, err := filepath.Glob(repository + "/docs/start/[1-5]-*.md")
 	must(err)
 	var steps []block
 	for _, page := range pages {
@@ -128,7 +128,7 @@ func TestGuide(t *testing.T) {
 func TestGuideSeats(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Exec(t, tutorial(t)[0].text+blocks(t, repository+"/docs/guide/3-recording.md", "## Seats")[0].text)
+	db.Exec(t, tutorial(t)[0].text+blocks(t, repository+"/docs/start/3-recording.md", "## Seats")[0].text)
 	var sessions sync.WaitGroup
 	for range 4 {
 		sessions.Go(func() {

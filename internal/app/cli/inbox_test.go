@@ -29,10 +29,10 @@ func inboxHolds(t *testing.T, db *pgtest.DB, want string) error {
 	return err
 }
 
-// inboxPage returns the code of docs/inbox.md, by its language.
+// inboxPage returns the code of docs/relay/inbox.md, by its language.
 func inboxPage(t *testing.T) map[string]string {
 	code := map[string]string{}
-	for _, b := range blocks(t, repository+"/docs/inbox.md", "") {
+	for _, b := range blocks(t, repository+"/docs/relay/inbox.md", "") {
 		code[b.language] = b.text
 	}
 	return code
@@ -114,7 +114,7 @@ func TestInboxPageStatement(t *testing.T) {
 // A relay prunes the consumers of its settings and no others, with the documented privileges.
 func TestRelayPrunesTheInbox(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/operate/roles.md"), func(s *site) string { return s.db.Name() })
 	settings := "lanes: {stripe: {type: null}}\nreplication: {enabled: false}\n" + inboxPage(t)["yaml"]
 	s.env = override(s.env, []string{"WEIR_CONFIG=" + saved(t.TempDir(), "weir.yaml", settings)})
 	s.db.Exec(t, handledSQL)

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-relay/weir/outbox"
 )
 
-// enqueueAsDocumented has the Go code of docs/messages.md.
+// enqueueAsDocumented has the Go code of docs/destinations/messages.md.
 func enqueueAsDocumented(ctx context.Context, tx pgx.Tx, body []byte) error {
 	_, err := outbox.Enqueue(ctx, tx, outbox.Item{
 		Exporter: "events", TenantKey: "acme", SubjectRef: "order:18", Mode: "live", MappingVersion: "1",
@@ -34,11 +34,11 @@ func enqueueAsDocumented(ctx context.Context, tx pgx.Tx, body []byte) error {
 	return err
 }
 
-// The examples of docs/messages.md bring their headers and bytes to a receiver.
+// The examples of docs/destinations/messages.md bring their headers and bytes to a receiver.
 func TestMessagesPage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := repository + "/docs/messages.md"
+	page := repository + "/docs/destinations/messages.md"
 	source, err := os.ReadFile(repository + "/internal/app/cli/messages_page_test.go")
 	must(err)
 	if !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), blocks(t, page, "## From Go")[0].text) {

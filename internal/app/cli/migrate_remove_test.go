@@ -125,11 +125,11 @@ func (h *host) leftNothing() {
 	h.run("migrate", "up").wants(exitOK)
 }
 
-// The commands of docs/footprint.md send all usage, and then leave nothing of weir.
+// The commands of docs/operate/footprint.md send all usage, and then leave nothing of weir.
 func TestRemovalAsDocumented(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(repository, "docs/footprint.md"))
+	page, err := os.ReadFile(filepath.Join(repository, "docs/operate/footprint.md"))
 	must(err)
 	h := newHost(t)
 	h.exec(h.app, `INSERT INTO calls VALUES ('acme'); INSERT INTO orders VALUES (1, 'acme'); INSERT INTO weir.usage (tenant_key, meter) VALUES ('acme', 'api')`)

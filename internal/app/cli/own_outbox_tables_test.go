@@ -10,7 +10,7 @@ import (
 
 const nullLanes = "lanes: {events: {type: 'null'}, hooks: {type: 'null'}, stripe: {type: 'null'}}\nreplication: {enabled: false}\n"
 
-const ownOutboxPage = "/docs/own-outbox.md"
+const ownOutboxPage = "/docs/relay/own-outbox.md"
 
 // Tables as common outbox libraries make them, each with rows that are pending and rows that aren't.
 func TestOutboxTablesOfLibraries(t *testing.T) {

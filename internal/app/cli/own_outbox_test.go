@@ -41,7 +41,7 @@ DO $$ BEGIN
     END LOOP;
 END $$`
 
-// docs/own-outbox.md leads from a table to Kafka as its steps stand there, with the roles of docs/roles.md. So does its trigger.
+// docs/relay/own-outbox.md leads from a table to Kafka as its steps stand there, with the roles of docs/operate/roles.md. So does its trigger.
 func TestOwnOutboxSteps(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -123,12 +123,12 @@ DELETE FROM outboxevent`)
 	})
 }
 
-// serverWithRoles is a server that has weir's schema, and the roles of docs/roles.md.
+// serverWithRoles is a server that has weir's schema, and the roles of docs/operate/roles.md.
 type serverWithRoles struct{ *postgres.Cluster }
 
 func newServerWithRoles(t *testing.T) serverWithRoles {
 	server := serverWithRoles{pgtest.Installed(t, nil)}
-	roles := blocks(t, repository+"/docs/roles.md", "## Privileges")[0].text + migrations.Roles{Producer: "app"}.SQL()
+	roles := blocks(t, repository+"/docs/operate/roles.md", "## Privileges")[0].text + migrations.Roles{Producer: "app"}.SQL()
 	execute(t, applicationPool(t, server.URL("postgres")), strings.ReplaceAll(roles, "'…'", "'a-long-secret'"))
 	return server
 }

@@ -88,7 +88,7 @@ func (s *shell) keep(script, says string) *output {
 func TestConsoleForATeam(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	steps := blocks(t, repository+"/docs/console.md", "## For a team")
+	steps := blocks(t, repository+"/docs/operate/console.md", "## For a team")
 	s := newShell(t, "WEIR_DATABASE_URL="+pgtest.Migrated(t).URL(), "WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m")
 	port := freePort(t)
 	here := strings.NewReplacer("/etc/weir", s.dir, "9465", port)

@@ -15,7 +15,7 @@ import (
 func TestDoctorNamesARefusedOutcome(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/operate/roles.md"), func(s *site) string { return s.db.Name() })
 	s.sql(`ALTER TABLE weir.deliveries ADD CONSTRAINT mine CHECK (id <> 2 OR state <> 'accepted')`)
 	for _, ref := range []string{"a", "b", "c"} {
 		s.enqueue(ref)
@@ -44,7 +44,7 @@ func TestDoctorNamesARefusedOutcome(t *testing.T) {
 // It runs alone: the server creates no slot, for any database, while the lock's transaction is open.
 func TestDoctorNamesWhoHasARowLocked(t *testing.T) {
 	pgtest.Long(t)
-	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/operate/roles.md"), func(s *site) string { return s.db.Name() })
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'a', 'test', '1', '{}')`,
 		`SET session_replication_role = replica`, `UPDATE weir.deliveries SET next_attempt_at = now() - interval '1 minute'`, `RESET session_replication_role`)
 	tx, err := s.db.Pool().Begin(t.Context())

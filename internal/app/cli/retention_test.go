@@ -12,7 +12,7 @@ import (
 
 // aged returns a site with a confirmed, an accepted and an uncertain item of 500 days ago, each with an attempt.
 func aged(t *testing.T) *site {
-	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/operate/roles.md"), func(s *site) string { return s.db.Name() })
 	s.env = append(s.env, "WEIR_REPLICATION_ENABLED=false")
 	s.run("run", "--once", "--set", "home=production").wants(exitOK) // or items older than the database would make it a copy
 	for _, state := range []machine.State{machine.Confirmed, machine.Accepted, machine.Uncertain} {

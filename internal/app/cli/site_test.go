@@ -20,7 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// site is a database with a relay of its own, whose role has what docs/roles.md grants.
+// site is a database with a relay of its own, whose role has what docs/operate/roles.md grants.
 type site struct {
 	*cli
 	db     *pgtest.DB

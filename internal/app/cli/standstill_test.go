@@ -77,7 +77,7 @@ UPDATE weir.deliveries SET from_state = state, state = 'uncertain', lease_owner 
 // tests keep this one waiting.
 func TestNothingStandsStillInSilence(t *testing.T) {
 	pgtest.Long(t)
-	grants := documentedGrants(t, repository+"/docs/roles.md")
+	grants := documentedGrants(t, repository+"/docs/operate/roles.md")
 	sites := make([]*site, len(standstills))
 	for i, tt := range standstills {
 		sites[i] = newSite(t, grants, func(s *site) string { return s.db.Name() })

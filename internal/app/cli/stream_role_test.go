@@ -19,11 +19,11 @@ import (
 )
 
 // The log is read by a role that has REPLICATION and nothing else, and the tables are written by one that
-// hasn't. The lines of pg_hba.conf are those of docs/roles.md.
+// hasn't. The lines of pg_hba.conf are those of docs/operate/roles.md.
 func TestStreamRole(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	documented := documentedRules(t, repository+"/docs/roles.md")
+	documented := documentedRules(t, repository+"/docs/operate/roles.md")
 	cluster := pgtest.Cluster(t, postgres.Options{})
 	admin, err := pgx.Connect(t.Context(), cluster.URL("postgres"))
 	if err != nil {
@@ -102,7 +102,7 @@ func TestStreamRole(t *testing.T) {
 	c.run("doctor", "--offline").wants(exitFindings, "CREATE ROLE weir_stream LOGIN REPLICATION")
 }
 
-// documentedRules are the lines for pg_hba.conf in docs/roles.md.
+// documentedRules are the lines for pg_hba.conf in docs/operate/roles.md.
 func documentedRules(t *testing.T, operation string) string {
 	t.Helper()
 	text, err := os.ReadFile(operation)
@@ -112,7 +112,7 @@ func documentedRules(t *testing.T, operation string) string {
 	_, rules, ok := strings.Cut(string(text), "```\n# pg_hba.conf")
 	rules, _, ends := strings.Cut(rules, "```")
 	if !ok || !ends {
-		t.Fatal("docs/roles.md has no lines for pg_hba.conf")
+		t.Fatal("docs/operate/roles.md has no lines for pg_hba.conf")
 	}
 	return "#" + rules
 }

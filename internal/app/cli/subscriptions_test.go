@@ -16,11 +16,11 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// docs/tables.md leads from a table to a bill as its steps stand there, with the roles of docs/roles.md.
+// docs/relay/tables.md leads from a table to a bill as its steps stand there, with the roles of docs/operate/roles.md.
 func TestSubscriptionSteps(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := repository + "/docs/tables.md"
+	page := repository + "/docs/relay/tables.md"
 	server := pgtest.Installed(t, nil)
 	owner, err := url.Parse(server.URL("postgres"))
 	if err != nil {
@@ -39,7 +39,7 @@ func TestSubscriptionSteps(t *testing.T) {
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "labels"}}})
 	listen := "127.0.0.1:" + freePort(t)
 	s := newShell(t, append(c.env, "WEIR_DATABASE_URL="+as("weir_relay"), "WEIR_DATABASE_REPLICATION_URL="+as("weir_stream"), "WEIR_HTTP_LISTEN="+listen)...)
-	roles := blocks(t, repository+"/docs/roles.md", "## Privileges")[0].text + migrations.Roles{Producer: "app"}.SQL()
+	roles := blocks(t, repository+"/docs/operate/roles.md", "## Privileges")[0].text + migrations.Roles{Producer: "app"}.SQL()
 	script := "set -e\ntrap 'kill $(jobs -p); wait' EXIT\n" + psql(strings.ReplaceAll(roles, "'…'", "'a-long-secret'"))
 	for _, step := range blocks(t, page, "## From a table to its items") {
 		switch step.language {

@@ -19,7 +19,7 @@ import (
 func TestTopFollowsARelay(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	s := newSite(t, documentedGrants(t, repository+"/docs/roles.md"), func(s *site) string { return s.db.Name() })
+	s := newSite(t, documentedGrants(t, repository+"/docs/operate/roles.md"), func(s *site) string { return s.db.Name() })
 	s.run("top", "--interval", "0").wants(exitUsage, "--interval")
 	s.run("top").wants(exitOK, "No relay runs", "lost –")
 

@@ -49,7 +49,7 @@ func collector(t *testing.T) (address string, said *output) {
 func TestTracingPage(t *testing.T) {
 	pgtest.Long(t)
 	const trace, producer = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
-	page, text := repository+"/docs/tracing.md", map[string]string{}
+	page, text := repository+"/docs/operate/tracing.md", map[string]string{}
 	for _, b := range blocks(t, page, "") {
 		text[b.language] = b.text
 	}

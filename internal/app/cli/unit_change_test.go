@@ -19,7 +19,7 @@ usage:
   tables: {requests: {tenant: account, at: at, meters: {input_tokens: {value: tokens_in}}}}`
 
 // After a column has changed its unit before the settings, each command says what is left to do, and the refund of
-// docs/changing.md makes the bill right.
+// docs/billing/changing.md makes the bill right.
 func TestRefundAfterAChangeOfUnit(t *testing.T) {
 	pgtest.Long(t)
 	c, db, edit := withTables(t, requestsSQL, requestsSettings)
@@ -32,7 +32,7 @@ func TestRefundAfterAChangeOfUnit(t *testing.T) {
 	t.Log(c.run("usage", "settle", "--table=requests", "--why=missed").wants(exitOK, "Check the settings first").stdout)
 
 	edit("value: tokens_in", "value: tokens_in / 1000")
-	migrated := c.run("migrate", "up").wants(exitOK, "4,000 of `input_tokens` stay billed", "docs/changing.md").stdout
+	migrated := c.run("migrate", "up").wants(exitOK, "4,000 of `input_tokens` stay billed", "docs/billing/changing.md").stdout
 	t.Log(migrated)
 	if strings.Contains(migrated, "NOT BILLED") {
 		t.Error("the older rows are still offered")
@@ -40,7 +40,7 @@ func TestRefundAfterAChangeOfUnit(t *testing.T) {
 	t.Log(c.run("usage", "audit").wants(exitOK, "4,000 of input_tokens stay billed").stdout)
 
 	times := regexp.MustCompile(`from (\S+) to (\S+),`).FindStringSubmatch(migrated)
-	refund := regexp.MustCompile(`(?s)    INSERT INTO weir.usage.*?;`).FindString(textOf(repository + "/docs/changing.md"))
+	refund := regexp.MustCompile(`(?s)    INSERT INTO weir.usage.*?;`).FindString(textOf(repository + "/docs/billing/changing.md"))
 	refund = strings.NewReplacer("2026-03-09T14:00:00Z", times[1], "2026-03-10T09:00:00Z", times[2]).Replace(refund)
 	db.Exec(t, refund+refund)
 	finds(t, db, `SELECT trim_scale(sum(value))::text FROM weir.usage`, "10")

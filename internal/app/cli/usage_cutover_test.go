@@ -78,7 +78,7 @@ func (b *billing) stripeURL() string {
 func TestCutoverPage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := blocks(t, repository+"/docs/cutover.md", "")
+	page := blocks(t, repository+"/docs/billing/cutover.md", "")
 	table, settings, setUp, query, compare, cutOver, back := page[0].text, page[1].text, page[2].text, page[3].text, page[4].text, page[6].text, page[7].text
 	now := time.Now().UTC().Truncate(time.Hour)
 	hour := func(n int) time.Time { return now.Add(time.Duration(n) * time.Hour) }

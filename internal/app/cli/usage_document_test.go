@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// docs/tables.md leads from a table of the application's to a bill, as its steps stand there. Only the database, the port
+// docs/relay/tables.md leads from a table of the application's to a bill, as its steps stand there. Only the database, the port
 // and Stripe are the test's.
 func TestUsageSteps(t *testing.T) {
 	pgtest.Long(t)
@@ -23,7 +23,7 @@ func TestUsageSteps(t *testing.T) {
 trap 'kill $(jobs -p); wait' EXIT
 psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
 `
-	for _, step := range blocks(t, repository+"/docs/tables.md", "## Attach a table") {
+	for _, step := range blocks(t, repository+"/docs/relay/tables.md", "## Attach a table") {
 		switch step.language {
 		case "sql":
 			script += "psql <<'SQL'\n" + step.text + "SQL\n"
@@ -47,7 +47,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 	}
 }
 
-// Each kind of drift reaches a person in every way that docs/usage.md names, and the runbook's statements end it.
+// Each kind of drift reaches a person in every way that docs/billing/usage.md names, and the runbook's statements end it.
 func TestUsageDriftIsTold(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()

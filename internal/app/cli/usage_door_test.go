@@ -18,7 +18,7 @@ func TestRunTakesOpenMeterEvents(t *testing.T) {
 	t.Parallel()
 	c, _ := onDatabase(t)
 	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "litellm_tokens"}}})
-	configure(t, c, strings.Replace(blocks(t, repository+"/docs/http.md", "## OpenMeter's producers")[0].text, "[model]", "[model], grace: 1ms", 1))
+	configure(t, c, strings.Replace(blocks(t, repository+"/docs/billing/http.md", "## OpenMeter's producers")[0].text, "[model]", "[model], grace: 1ms", 1))
 	address, token := "127.0.0.1:"+freePort(t), strings.Repeat("token000", 4)
 	c.env = append(c.env, "WEIR_USAGE_INGEST_LISTEN="+address, "WEIR_USAGE_INGEST_TOKEN="+token)
 	ctx, cancel := context.WithCancel(t.Context())

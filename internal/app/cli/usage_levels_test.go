@@ -8,13 +8,13 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// With the settings of docs/levels.md, Stripe bills level × time, and a late level corrects that. The page's SQL runs.
+// With the settings of docs/billing/levels.md, Stripe bills level × time, and a late level corrects that. The page's SQL runs.
 func TestRunBillsLevels(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	c, db := onDatabase(t)
 	s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "storage"}}})
-	page := repository + "/docs/levels.md"
+	page := repository + "/docs/billing/levels.md"
 	steps := blocks(t, page, "")
 	configure(t, c, steps[0].text)
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-4 * time.Hour)

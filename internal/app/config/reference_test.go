@@ -9,16 +9,25 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 )
 
-var update = flag.Bool("update", false, "write reference.md")
+var update = flag.Bool("update", false, "write reference.txt and the manual's page")
 
 // The reference is what the comments say, for every setting.
 func TestReference(t *testing.T) {
 	table := config.Table(config.Rows(t, lanes.Types()))
+	const page = "../../../docs/reference/settings.md"
 	if *update {
-		if err := os.WriteFile("reference.md", []byte(table), 0o644); err != nil {
-			t.Fatal(err)
+		for _, path := range []string{"reference.txt", page} {
+			if err := os.WriteFile(path, []byte(table), 0o644); err != nil {
+				t.Fatal(err)
+			}
 		}
-	} else if config.Reference() != table {
-		t.Error("reference.md isn't what the comments say: run go generate ./internal/app/config")
+		return
+	}
+	written, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if config.Reference() != table || string(written) != table {
+		t.Error("reference.txt or settings.md isn't what the comments say: run go generate ./internal/app/config")
 	}
 }

@@ -27,11 +27,11 @@ import (
 
 //go:generate go test -run TestMetricsReference -update .
 
-var update = flag.Bool("update", false, "write the table of docs/metrics.md")
+var update = flag.Bool("update", false, "write the table of docs/reference/metrics.md")
 
-// docs/metrics.md lists exactly the metrics that a relay registers.
+// docs/reference/metrics.md lists exactly the metrics that a relay registers.
 func TestMetricsReference(t *testing.T) {
-	const docs, mark = "../../../docs/metrics.md", "<!-- go generate ./internal/app/daemon writes the rest -->\n"
+	const docs, mark = "../../../docs/reference/metrics.md", "<!-- go generate ./internal/app/daemon writes the rest -->\n"
 	text, err := os.ReadFile(docs)
 	if err != nil {
 		t.Fatal(err)

@@ -44,7 +44,7 @@ func (d *Doctor) privileges(ctx context.Context) {
 		d.add("privileges", Fail, "have the schema's owner run weir migrate roles",
 			"the relays' role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(missing) > 0:
-		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/roles.md", pgx.Identifier{role}.Sanitize()),
+		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/operate/roles.md", pgx.Identifier{role}.Sanitize()),
 			"role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(commands) > 0:
 		d.add("privileges", Note, "", "role %s has all that weir run needs; %s", role, strings.Join(commands, ", "))
@@ -99,7 +99,7 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 		switch {
 		case d.failed(check, err):
 		case len(roles) > 0:
-			d.add(check, Warn, fmt.Sprintf("REVOKE INSERT ON %s FROM %s, then grant the columns that docs/roles.md lists", table.name, names),
+			d.add(check, Warn, fmt.Sprintf("REVOKE INSERT ON %s FROM %s, then grant the columns that docs/operate/roles.md lists", table.name, names),
 				"%s may insert every column of %s: %s", names, table.name, table.harm)
 		}
 	}
@@ -120,7 +120,7 @@ SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.gr
 		d.add(check, Warn, fmt.Sprintf("REVOKE CREATE ON SCHEMA weir FROM %[1]s; "+
 			"REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM %[1]s; REVOKE ALL ON ALL SEQUENCES IN SCHEMA weir FROM %[1]s; "+
 			"REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM %[1]s, "+
-			"then grant what docs/roles.md lists for it", role), "%s may do more than docs/roles.md grants: %s", role, strings.Join(beyond[role], "; "))
+			"then grant what docs/operate/roles.md lists for it", role), "%s may do more than docs/operate/roles.md grants: %s", role, strings.Join(beyond[role], "; "))
 	}
 	if len(d.findings) == before {
 		d.ok(check, "only the owner may choose the ids and times of items and usage")

@@ -74,7 +74,7 @@ const rehearsalCheck = "rehearsal"
 func (d *Doctor) hindered(ctx context.Context, step string, err error) {
 	fix, who := Explain(err), ""
 	if pgerr.Missing(err) {
-		fix = "GRANT it to the relay's role: docs/roles.md lists what the role needs"
+		fix = "GRANT it to the relay's role: docs/operate/roles.md lists what the role needs"
 	}
 	if fix == "" {
 		fix = "remove the cause that the message names: it also stops weir run"

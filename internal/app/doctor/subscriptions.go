@@ -37,14 +37,14 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			err = subscription.Rehearse(ctx, d.db, name)
 		}
 		if pgerr.Kind(err) != "" {
-			d.add(check, Fail, "compare its view and the grants with docs/tables.md", "%s: %s", name, pgerr.Text(err))
+			d.add(check, Fail, "compare its view and the grants with docs/relay/tables.md", "%s: %s", name, pgerr.Text(err))
 			continue
 		}
 		d.timeFilter(ctx, check, name)
 		d.unorderedKey(ctx, check, name)
 		switch {
 		case err != nil && err.Error() != s.Problem:
-			d.add(check, Fail, "see docs/tables.md", "%s: %v", name, err)
+			d.add(check, Fail, "see docs/relay/tables.md", "%s: %v", name, err)
 		case s.Problem != "" || s.Held > 0: // the check health reports these
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)
@@ -62,7 +62,7 @@ func (d *Doctor) timeFilter(ctx context.Context, check, name string) {
 		return
 	}
 	if clock != "" {
-		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, let weir empty the table, as docs/own-outbox.md shows",
+		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, let weir empty the table, as docs/relay/own-outbox.md shows",
 			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment is skipped for good", name, clock)
 	}
 }
@@ -73,7 +73,7 @@ func (d *Doctor) unorderedKey(ctx context.Context, check, name string) {
 	if d.failed(check, err) || kind == "" {
 		return
 	}
-	d.add(check, Warn, "make a serial column the view's key, or let weir empty the table, as docs/own-outbox.md shows",
+	d.add(check, Warn, "make a serial column the view's key, or let weir empty the table, as docs/relay/own-outbox.md shows",
 		"%s: rows that weir reads together become items in the order of their key, which is a %s. "+
 			"Unless such keys rise with each insert, items with one order_key are sent out of order", name, kind)
 }

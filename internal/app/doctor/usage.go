@@ -21,7 +21,7 @@ func (d *Doctor) usage(ctx context.Context) {
 		return
 	}
 	if len(missing) > 0 {
-		d.add(check, Fail, "GRANT them to the relay's role: see docs/roles.md", "the role lacks %s", strings.Join(missing, ", "))
+		d.add(check, Fail, "GRANT them to the relay's role: see docs/operate/roles.md", "the role lacks %s", strings.Join(missing, ", "))
 		return
 	}
 	d.series()

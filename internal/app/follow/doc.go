@@ -3,7 +3,7 @@
 //	settings ──weir.configure──▶ triggers ──weir.record_changes──▶ weir.usage
 //	                                                 └──▶ weir.waiting_usage ──Upkeep, or a person─────────┘
 //
-// SQL functions do the work, so another migration tool can apply the same settings. docs/following.md has the rules.
+// SQL functions do the work, so another migration tool can apply the same settings. docs/billing/following.md has the rules.
 //
 // # Invariants
 //

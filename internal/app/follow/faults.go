@@ -69,7 +69,7 @@ func (all *Faults) add(f fault) {
 		all.Warnings = append(all.Warnings, Warning{
 			Text: triggers + " run as the superuser " + f.Role + ", and so do any functions or views of " + f.Detail +
 				" that usage.tables uses",
-			Fix: "let a role that is no superuser own the schema weir and its objects: see docs/following.md",
+			Fix: "let a role that is no superuser own the schema weir and its objects: see docs/billing/following.md",
 		})
 	case "zero_price":
 		all.Warnings = append(all.Warnings, Warning{
@@ -117,7 +117,7 @@ func unfollowed(f fault, level health.Level) health.Problem {
 		"if a table holds copies or moved rows, or isn't meant to be billed, put `weir: not billed` into its comment, or "+
 			"into its schema's: an entry would bill such rows twice. Only if its rows were never billed, add an entry to "+
 			"usage.tables, with a `since` for them, and run `weir migrate up`. If that lists them as unbilled, "+
-			"`weir usage settle --table ENTRY --why missed` bills them. docs/following.md has a recipe for a schema for "+
+			"`weir usage settle --table ENTRY --why missed` bills them. docs/billing/following.md has a recipe for a schema for "+
 			"each tenant, which needs no entries",
 		"these tables have rows, and the name and columns of usage.tables.%s, but nothing bills them: %s", f.Source, f.Detail)
 }

@@ -23,7 +23,7 @@ import (
 //
 // weir can't tell that from a fault of the triggers, or from a new price. So it bills and refunds nothing by itself.
 
-const howToRefund = "see Change a column's unit in docs/changing.md"
+const howToRefund = "see Change a column's unit in docs/billing/changing.md"
 
 // comparedSQL returns how many rows the last comparison of each of a table's meters has read, and when the settings have
 // changed since, if they have.

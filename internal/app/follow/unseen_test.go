@@ -121,7 +121,7 @@ func TestTenantsAndArchivesAreToldApart(t *testing.T) {
 
 // The manual's SQL runs as written. It also replaces the entry of a tenant while others are still followed.
 func TestRecipeForASchemaForEachTenant(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/following.md")
+	manual, err := os.ReadFile("../../../docs/billing/following.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -79,7 +79,7 @@ func (in *Inspection) lostTimes(ctx context.Context) error {
 			level = health.Info
 		}
 		in.Add("doubt.lost_commits", level, "relays compare the provider's sums for the hours around then, of customers with other usage; for late usage of older hours, and any other customer or lane, "+
-			"look at what the destination received in that time (docs/failover.md). This notice ends after 3 days",
+			"look at what the destination received in that time (docs/operate/failover.md). This notice ends after 3 days",
 			"if commits were lost between %s and %s, items may have been sent that this database doesn't know",
 			from.UTC().Format(time.RFC3339), to.UTC().Format(time.RFC3339))
 		return nil

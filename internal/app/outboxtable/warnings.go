@@ -144,7 +144,7 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 	for _, mark := range facts.Marks {
 		all = append(all, Warning{
 			Text: fmt.Sprintf("the subscription %s reads %s too, so each row becomes an item twice", mark, e.Table),
-			Fix:  "end that subscription, as docs/tables.md shows, and mark the rows that it has sent",
+			Fix:  "end that subscription, as docs/relay/tables.md shows, and mark the rows that it has sent",
 		})
 	}
 	if len(facts.Unlisted) > 0 {

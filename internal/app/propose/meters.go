@@ -157,7 +157,7 @@ func (p *Proposal) withoutLevels(quantities []*column) []*column {
 	if level == nil || !p.counters() {
 		return quantities
 	}
-	p.Note("%s seems to be a level, of which a counter bills only the growth: see docs/levels.md.", level.Name)
+	p.Note("%s seems to be a level, of which a counter bills only the growth: see docs/billing/levels.md.", level.Name)
 	if others := slices.DeleteFunc(slices.Clone(quantities), isLevel); len(others) > 0 {
 		return others
 	}

@@ -53,7 +53,7 @@ func (p *Proposal) findTable(ctx context.Context, c catalog, customers map[*colu
 	ranked := c.rank(ctx, customers, p.site.hasTable)
 	if len(ranked) == 0 {
 		return errors.New("no table seems to have a row for each use: name one with --table, " +
-			"or record usage in weir's own table, as docs/guide/3-recording.md shows")
+			"or record usage in weir's own table, as docs/start/3-recording.md shows")
 	}
 	p.Candidates = ranked[:min(len(ranked), maxShown)]
 	chosen := 0

@@ -22,13 +22,13 @@ type waitingPlace struct {
 var waitingPlaces = []waitingPlace{
 	{Rows: `weir.deliveries WHERE state IN ('pending', 'leased')`, What: "items that aren't sent", Fix: "weir run --once sends them"},
 	{Rows: `weir.deliveries WHERE attention`, What: "items that wait for a person", Fix: "weir status shows them: send or abandon them"},
-	{Rows: `weir.windows WHERE next_at IS NOT NULL AND held IS NULL`, What: "windows with usage that is in no item", Fix: "flush them, as docs/footprint.md shows"},
+	{Rows: `weir.windows WHERE next_at IS NOT NULL AND held IS NULL`, What: "windows with usage that is in no item", Fix: "flush them, as docs/operate/footprint.md shows"},
 	{Rows: `weir.windows WHERE held IS NOT NULL`, What: "held windows", Fix: "weir usage status says why"},
 	{Rows: `weir.strays`, What: "groups of usage that are in no window", Fix: "weir usage status says why"},
 	{Rows: `weir.accruals WHERE next_at IS NOT NULL`, What: "series of levels that still accrue", Fix: "record the level 0 for them, and flush their tenants"},
 	{Rows: `weir.staged_rows`, What: "rows of subscriptions that are in no item", Fix: "weir subscriptions says why"},
 	{Rows: `weir.waiting_usage WHERE reason NOT IN ('posted', 'moving')`, What: "changes of followed tables that are unbilled", Fix: "weir doctor says why"},
-	{Rows: `weir.escaped_rows`, What: "changed or deleted rows that weir may have missed", Fix: "bill or dismiss them, as docs/tables.md shows"},
+	{Rows: `weir.escaped_rows`, What: "changed or deleted rows that weir may have missed", Fix: "bill or dismiss them, as docs/relay/tables.md shows"},
 }
 
 // behindCursorsSQL returns a waitingPlace for each cursor of the table %[1]s, whose relation is named by %[2]s.

@@ -69,7 +69,7 @@ func New(code string, level Level, fix, format string, args ...any) Problem {
 func Unchecked(what string, err error) Problem {
 	const format = "%s can't be checked: %s"
 	if pgerr.Missing(err) {
-		return New("unchecked.denied", Warn, "run weir migrate roles, or see docs/roles.md", format, what, pgerr.Text(err))
+		return New("unchecked.denied", Warn, "run weir migrate roles, or see docs/operate/roles.md", format, what, pgerr.Text(err))
 	}
 	fix := pgerr.Fix(err)
 	if fix == "" {

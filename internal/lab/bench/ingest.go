@@ -21,7 +21,7 @@ type way struct {
 	write func(ctx context.Context, conn *pgx.Conn, tenants []string) error
 }
 
-// ways are the ways that docs/usage.md recommends, and the worst one.
+// ways are the ways that docs/billing/usage.md recommends, and the worst one.
 var ways = []way{
 	hundreds("weir.usage"),
 	{"COPY of 1,000 rows", 1000, func(ctx context.Context, conn *pgx.Conn, tenants []string) error {

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package patroni runs weir on clusters of Patroni, behind HAProxy, as docs/patroni.md sets them up. It has only tests.
+// Package patroni runs weir on clusters of Patroni, behind HAProxy, as docs/operate/patroni.md sets them up. It has only tests.
 package patroni
 
 import (
@@ -17,13 +17,13 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// documented returns the block of docs/patroni.md that begins with a word.
+// documented returns the block of docs/operate/patroni.md that begins with a word.
 func documented(t *testing.T, word string) string {
-	page, err := os.ReadFile("../../../docs/patroni.md")
+	page, err := os.ReadFile("../../../docs/operate/patroni.md")
 	check(t, err)
 	found := regexp.MustCompile("(?s)```\\w+(\n *)(" + word + "[^`]*)```").FindSubmatch(page)
 	if found == nil {
-		t.Fatalf("no block of docs/patroni.md begins with %s", word)
+		t.Fatalf("no block of docs/operate/patroni.md begins with %s", word)
 	}
 	return strings.ReplaceAll(string(found[2]), string(found[1]), "\n")
 }

@@ -11,7 +11,7 @@
 //
 // About a quarter of the producers' items go through a plain outbox table, which the relays empty.
 //
-// Each part has its role from docs/roles.md: the schema's owner, the relays, their stream, the producers. Some
+// Each part has its role from docs/operate/roles.md: the schema's owner, the relays, their stream, the producers. Some
 // relays connect through a real PgBouncer. Operators act too, with weir's own commands: they hold, requeue, recover and
 // abandon items, mend broken ones, and adopt a copy of the database. Rare cases are dealt like cards, so that twenty
 // seeds in a row include all of them.

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The roles are those of docs/roles.md, with the grants that it links to, and the schema's owner. None of them is a
+// The roles are those of docs/operate/roles.md, with the grants that it links to, and the schema's owner. None of them is a
 // superuser; only the harness is.
 const (
 	ownerRole    = "weir_owner"
@@ -23,7 +23,7 @@ const (
 // pages are the statements that users copy from the documentation. The harness reads them there, so it always checks
 // the current text.
 type pages struct {
-	roles  string // docs/roles.md: creates the roles, once for a server
+	roles  string // docs/operate/roles.md: creates the roles, once for a server
 	grants string // migrations/grants.txt: gives them their privileges, in each database
 	insert string // README.md: $1 is the tenant, $2 the subject_ref, $3 the payload
 }
@@ -55,7 +55,7 @@ func readPages(sources string) (p pages, err error) {
 		}
 		p.insert = value.ReplaceAllLiteralString(p.insert, here)
 	}
-	privileges, err := block(filepath.Join(sources, "docs", "roles.md"), "CREATE ROLE "+relayRole)
+	privileges, err := block(filepath.Join(sources, "docs", "operate", "roles.md"), "CREATE ROLE "+relayRole)
 	if err != nil {
 		return p, err
 	}

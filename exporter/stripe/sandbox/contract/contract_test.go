@@ -44,7 +44,7 @@ func TestStripe(t *testing.T) {
 	switch {
 	case *replayFrom != "":
 	case !*atStripe:
-		t.Skip("runs only with -stripe or -replay: see docs/guide/6-going-live.md")
+		t.Skip("runs only with -stripe or -replay: see docs/start/6-going-live.md")
 	case !testKey.MatchString(key):
 		t.Fatal("WEIR_CONTRACT_KEY must be a test key, which begins with sk_test_ or rk_test_")
 	}

@@ -142,7 +142,7 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 			units.Plural(len(l.Comparisons), "hour"), units.Plural(l.Requests, "request"), count[reconcile.Agrees], count[reconcile.Differs],
 			count[reconcile.Unclear], count[reconcile.InFlight])
 		if n := count[reconcile.Forgotten]; n > 0 {
-			w.Say("%s can't be compared any more: see docs/retention.md.", units.Plural(n, "hour"))
+			w.Say("%s can't be compared any more: see docs/operate/retention.md.", units.Plural(n, "hour"))
 		}
 		// A meter that can't be compared is a finding if it was asked for by name.
 		differ += count[reconcile.Differs] + count[reconcile.Unclear] + min(l.Incomparable[r.Meter], 1)

@@ -271,7 +271,7 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 	}
 	switch {
 	case p.OldJob == "yes":
-		w.Say("Next: weir run. It sends nothing yet: docs/cutover.md shows how to compare it with your job.")
+		w.Say("Next: weir run. It sends nothing yet: docs/billing/cutover.md shows how to compare it with your job.")
 	case s.keyless:
 		w.Say("Next: give weir the key of %s, and run weir usage meters --apply and weir run.", s.provider)
 	default:

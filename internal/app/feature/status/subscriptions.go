@@ -41,7 +41,7 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 	for _, s := range all {
 		t.Row(s.Name, s.Items, s.Skipped, s.Waiting, s.Held, units.Age(time.Since(s.CutAt))+" ago")
 	}
-	t.PrintOr("There are no subscriptions. docs/own-outbox.md and docs/tables.md show how to make one.")
+	t.PrintOr("There are no subscriptions. docs/relay/own-outbox.md and docs/relay/tables.md show how to make one.")
 	for _, s := range all {
 		if s.Problem != "" {
 			w.Say("\n%s: %s", s.Name, s.Problem)

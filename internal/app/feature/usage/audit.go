@@ -108,7 +108,7 @@ func (a doubtedAudit) verdict() string {
 	verdict := "agrees"
 	switch {
 	case a.Misweighed > 0:
-		verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/levels.md", a.Misweighed)
+		verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/billing/levels.md", a.Misweighed)
 	case a.Removed() > 0:
 		verdict = fmt.Sprintf("%d counted rows are no longer in the table", a.Removed())
 	case a.Drift():
@@ -160,7 +160,7 @@ func printComparisons(w kit.Text, tables []follow.Comparison, config follow.Comp
 			w.Say("%s: %s.", strings.ReplaceAll(p.Text, "`", ""), p.Fix)
 		}
 		if c.Compared() && c.Result.Deleted != "" {
-			w.Say("Deleting a row refunds nothing. If the deleted rows of %s were duplicates, see Corrections in docs/usage.md.", c.Table)
+			w.Say("Deleting a row refunds nothing. If the deleted rows of %s were duplicates, see Corrections in docs/billing/usage.md.", c.Table)
 		}
 		if c.TakenBack != "" {
 			w.Say("%s of %s were billed twice and taken back in the last week: weir usage repeats --table %s", c.TakenBack, c.Meter, c.Source)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file has a meter that starts in shadow mode, and the old job of docs/cutover.md. The job is never late, so its
+// This file has a meter that starts in shadow mode, and the old job of docs/billing/cutover.md. The job is never late, so its
 // usage must be on the line.
 
 // weirs reports whether a tenant's usage of a time is weir's to report.

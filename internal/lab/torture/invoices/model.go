@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file is the model: what docs/usage.md, docs/levels.md and docs/billing-periods.md say that a customer owes.
+// This file is the model: what docs/billing/usage.md, docs/billing/levels.md and docs/billing/periods.md say that a customer owes.
 
 // line is a metered line that the provider must finalize.
 type line struct {

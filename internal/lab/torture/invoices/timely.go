@@ -50,7 +50,7 @@ func (p *plan) timely(r *row, l *line) bool {
 }
 
 // agesUnanswered reports whether a row's item may lose Stripe's answer from one time on, and then grow old before another.
-// After a time without a relay, its age counts from its usage: see "Old items" in docs/failover.md. If the hour's sum
+// After a time without a relay, its age counts from its usage: see "Old items" in docs/operate/failover.md. If the hour's sum
 // doesn't tell which of its old items have arrived, they wait for a person.
 func (p *plan) agesUnanswered(r *row, from, until time.Time) bool {
 	old := r.at.Truncate(time.Hour).Add(horizon + time.Hour)

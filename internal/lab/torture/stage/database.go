@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Each part has the role of docs/roles.md, with the privileges of weir migrate roles.
+// Each part has the role of docs/operate/roles.md, with the privileges of weir migrate roles.
 const (
 	RelayRole    = "weir_relay"
 	OperatorRole = "weir_operator"
