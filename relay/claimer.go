@@ -23,6 +23,7 @@ type claimer struct {
 	settler *settler // is only asked whether it has room
 
 	lastSource claimSource // of the latest ordinary claim
+	foundRuns  bool        // most items of the latest claim followed others
 	sieving    claimSieving
 	lost       lostClaims
 }
@@ -37,6 +38,7 @@ type claimed struct {
 	items  []machine.Item
 	commit map[int64]time.Time // when woken items committed, by the server's clock
 	more   bool                // there may be more to do at once
+	ahead  int                 // how many of the items have to wait for a slot
 
 	woken int // how many of the items wakes have found
 	swept int // how many of them sweeps have found
@@ -120,12 +122,14 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room s
 	case room.Probe:
 		got, err = c.claimProbe(ctx, store)
 	default:
-		got, err = c.claim(ctx, store, room.Items)
+		got, err = c.claim(ctx, store, room.Items+c.ahead(room))
+		got.ahead = max(0, firsts(got.items)-room.Items)
 	}
 	got.probe = room.Probe
 	if len(got.items) > 0 {
 		c.progress.claimed.set(time.Now())
 		c.sieving.claimed(got.items)
+		c.foundRuns = len(got.items) >= 2*firsts(got.items)
 	} else if room.Probe {
 		c.flow.CancelProbe()
 	}
@@ -134,6 +138,15 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room s
 	step := claimStep{items: len(got.items), more: got.more || sifting}
 	step.deferred = c.sender.send(ctx, got)
 	return step, err
+}
+
+// ahead returns how many items to claim besides those for free slots: see sender_ahead.go. Runs make claims large
+// anyway, and keep their slots for long.
+func (c *claimer) ahead(room schedule.Permit) int {
+	if c.foundRuns || !c.sender.mayClaimAhead() {
+		return 0
+	}
+	return room.Ahead
 }
 
 // claim claims up to n items, either by wakes or by a page of a sweep.

@@ -28,7 +28,7 @@ import (
 //
 // ORDER: free slots and rate-limit tokens, the claim, the call, the settle. Wakes that arrive during a claim form the
 // next claim, and outcomes that arrive during a settle the next settle. So batches grow with the load, and nothing
-// waits for a batch to fill.
+// waits for a batch to fill. Only for a quick receiver may the claim come before the slots: see sender_ahead.go.
 type lane struct {
 	*laneShared
 	claimer *claimer

@@ -56,7 +56,7 @@ type lease struct {
 // that went back only to wait for their key's turn.
 //
 // It doesn't wait for the calls. It may wait for tokens of the rate limit, but rarely does, since the claimer asks for no
-// more items than there are tokens.
+// more items than there are tokens. It also waits for the slots of items that were claimed ahead.
 func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 	now := time.Now()
 	s.flow.Claimed(c.items)
@@ -73,7 +73,7 @@ func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 	s.observers.emit(itemsReady{items: ready, commit: c.commit, at: now})
 	ready, c.runs = s.linkRuns(ready, now)
 	if s.keyed() {
-		return s.sendByKey(ctx, ready, c.lease)
+		return s.sendByKey(ctx, ready, c.lease, c.ahead)
 	}
 	for batch := range slices.Chunk(ready, s.limits.Batch) {
 		s.sendBatch(ctx, batch, c.lease)

@@ -42,10 +42,16 @@ type keyedItem struct {
 }
 
 // sendByKey sends each item, unless another one with its key is in flight. Then it waits for that one, or is handed back.
-// sendByKey returns the longest delay of those that went back to wait for their turn.
-func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease) (deferred time.Duration) {
-	for _, it := range items {
+// sendByKey returns the longest delay of those that went back to wait for their turn. The last ahead items have no slots yet.
+func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease, ahead int) (deferred time.Duration) {
+	withSlots := len(items) - ahead
+	until := time.Now().Add(slotWait)
+	for i, it := range items {
 		h := claimedItem{lease: on, item: it}
+		if i >= withSlots && !s.awaitSlot(ctx, until) {
+			s.handBack(h, 0, "the calls before it have failed, or become slow")
+			continue
+		}
 		key, first, delay := s.lineUp(ctx, h)
 		deferred = max(deferred, delay)
 		if first {

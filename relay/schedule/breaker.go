@@ -62,6 +62,7 @@ const ProbeReach = 100
 // Permit says how many items may be claimed.
 type Permit struct {
 	Items int
+	Ahead int       // further items for which slots will most likely be free in a moment
 	Probe bool      // the one item is a probe: the breaker is open, or no call in flight gets a response
 	Again time.Time // if Items is 0: when to ask again; zero: when something has changed
 	Rated bool      // the lane's own rate limit allows none

@@ -130,7 +130,27 @@ func (f *Flow) Room(now time.Time) Permit {
 	if full && permit.Items > 0 {
 		return Permit{Items: 1, Probe: true}
 	}
+	if permit.Items > 0 {
+		permit.Ahead = min(f.ahead(limit, now), max(0, f.fit()-permit.Items))
+	}
 	return permit
+}
+
+// These limit Permit.Ahead to the calls that usually end within aheadSpan, since a new item waits behind them.
+const (
+	aheadSpan = 50 * time.Millisecond
+	aheadMost = 256
+)
+
+// ahead returns how many calls will most likely end within aheadSpan, if limit are in flight. It is 0 for a provider that
+// is slower than that, fails, or has a rate.
+func (f *Flow) ahead(limit int, now time.Time) int {
+	usual := max(f.limiter.Usual(), f.capacity.latency())
+	if usual == 0 || f.rate != nil || f.Troubled(now) {
+		return 0
+	}
+	rounds := int(aheadSpan / usual)
+	return min(rounds*limit, aheadMost)
 }
 
 // turnLongest is how long a backlog waits for those of other databases.
