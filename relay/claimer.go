@@ -20,7 +20,7 @@ import (
 type claimer struct {
 	*laneShared
 	sender  *sender  // gets the claimed items, and knows which keys are in flight
-	settler *settler // is only asked whether it has room
+	settler *settler // is asked whether it has room, and told when items wait for its outcomes
 
 	lastSource claimSource // of the latest ordinary claim
 	foundRuns  bool        // most items of the latest claim followed others
@@ -258,6 +258,9 @@ func (c *claimer) lookUp(ctx context.Context, missing map[int64]schedule.Wake, s
 		return err
 	}
 	c.sweepAgainBehind(len(found))
+	if slices.ContainsFunc(found, func(s machine.ItemStatus) bool { return s.Behind }) {
+		c.settler.hurry()
+	}
 	if skipped {
 		found = c.siftSkipped(missing, found, time.Now())
 	}

@@ -96,6 +96,8 @@ const (
 	// acceptPause is for a few accepted items, for which nothing waits. A settle costs the server as much as twenty
 	// more items in it.
 	acceptPause = 100 * time.Millisecond
+	// linePause takes its place in an ordered lane, where another relay's items may wait without this one knowing.
+	linePause = 25 * time.Millisecond
 )
 
 // sharedPause is acceptPause for one of several relays in a process. Together they settle no more often than one would, as far
@@ -104,10 +106,14 @@ func sharedPause(relays int, lease time.Duration) time.Duration {
 	return min(time.Duration(relays)*acceptPause, 500*time.Millisecond, lease/20)
 }
 
-// gather waits for further outcomes if the last settle has just begun. Where items wait for others in their line, it
+// hurry says that an item waits in its line, so the outcomes of the calls in flight, and of the next claim, must not
+// linger. It never waits.
+func (s *settler) hurry() { s.outcomes.hurry(time.Now().Add(linePause + 2*s.flow.Usual())) }
+
+// gather waits for further outcomes if the last settle has just begun. While items wait for others in their line, it
 // doesn't: the next one is due when this one is settled.
 func (s *settler) gather(ctx context.Context, noMore <-chan struct{}, began time.Time, awaited bool) {
-	if s.ordered() {
+	if s.order == machine.StopTheLine {
 		return
 	}
 	// woken waits until a time, and reports whether signal came first.
@@ -127,13 +133,24 @@ func (s *settler) gather(ctx context.Context, noMore <-chan struct{}, began time
 		}
 		return false
 	}
-	until := began.Add(max(acceptPause, s.sharedPause))
-	if soon := time.Now().Add(acceptPause); s.sharedPause > acceptPause && soon.After(until) {
-		until = soon // the other calls of its claim end about now
-	}
+	until := s.lingerUntil(began)
 	for s.lingers(awaited) && woken(until, s.outcomes.added) {
 	}
-	woken(began.Add(settlePause), nil)
+	if !s.ordered() {
+		woken(began.Add(settlePause), nil)
+	}
+}
+
+// lingerUntil returns how long outcomes may linger after a settle that began at began.
+func (s *settler) lingerUntil(began time.Time) time.Time {
+	if s.ordered() {
+		return began.Add(linePause)
+	}
+	until := began.Add(max(acceptPause, s.sharedPause))
+	if soon := time.Now().Add(acceptPause); s.sharedPause > acceptPause && soon.After(until) {
+		return soon // the other calls of its claim end about now
+	}
+	return until
 }
 
 // lingers reports whether the outcomes that wait may do so for acceptPause. They may not if a crash would make their
@@ -293,6 +310,9 @@ func (s *settler) wakeSuccessors(ctx context.Context, batch []settlement) {
 	if err != nil {
 		s.log.Warn("next items in line not found; sweeping for them", "error", err)
 		s.queue.RequestSweep()
+	}
+	if len(ids) > 0 {
+		s.hurry() // others may wait behind these
 	}
 	for _, id := range ids {
 		s.queue.WakeHead(id)

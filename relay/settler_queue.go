@@ -23,23 +23,47 @@ type settleQueue struct {
 	taken   []settlement // the memory of what take returned last, to use again
 	writing int          // outcomes that are being written
 	since   time.Time    // when that began; zero if there are none
-	urgent  bool         // an outcome that waits isn't accepted, or there are enough
+	urgent  bool         // an outcome that waits isn't accepted or holds back a line, or there are enough
+	hurried time.Time    // until then, items are known to wait in their lines
 	quiet   bool         // from linger until take: only what is urgent wakes the writer
 }
 
 // add adds outcomes. It never waits.
 func (q *settleQueue) add(items []machine.Item, outcomes []exporter.Outcome) {
 	q.mu.Lock()
+	hurried := time.Now().Before(q.hurried)
 	for i := range items {
 		q.waiting = append(q.waiting, settlement{items[i], outcomes[i]})
 		q.waiting[len(q.waiting)-1].item.Payload = nil
-		q.urgent = q.urgent || outcomes[i].Kind != exporter.Accepted || len(q.waiting) >= settleEnough
+		if outcomes[i].Kind != exporter.Accepted || len(q.waiting) >= settleEnough || holdsLine(&items[i], hurried) {
+			q.urgent = true
+		}
 	}
 	quiet := q.quiet && !q.urgent
 	q.mu.Unlock()
-	if quiet {
-		return
+	if !quiet {
+		q.signal()
 	}
+}
+
+// holdsLine reports whether another item is likely to be due once this one is settled. A run may have ended at its limit.
+func holdsLine(it *machine.Item, hurried bool) bool {
+	inRun := it.Follows != 0
+	return !it.Followed && (inRun || hurried)
+}
+
+// hurry makes the outcomes that wait urgent, and until a time also those that may hold back a line.
+func (q *settleQueue) hurry(until time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.hurried = until
+	if len(q.waiting) > 0 {
+		q.urgent = true
+		q.signal()
+	}
+}
+
+func (q *settleQueue) signal() {
 	select {
 	case q.added <- struct{}{}:
 	default:
