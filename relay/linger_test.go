@@ -22,14 +22,29 @@ func TestOnlyAcceptedItemsLinger(t *testing.T) {
 		awaited bool
 		want    time.Duration
 	}{
-		"accepted":        {later: func(l *lane, _ chan struct{}) { add(l, 1, exporter.Accepted) }, want: acceptPause},
-		"a retry":         {before: func(l *lane) { add(l, 1, exporter.Retry) }, want: settlePause},
-		"a later retry":   {later: func(l *lane, _ chan struct{}) { add(l, 1, exporter.Retry) }, want: later},
-		"enough":          {later: func(l *lane, _ chan struct{}) { add(l, settleEnough, exporter.Accepted) }, want: later},
-		"a shutdown":      {later: func(_ *lane, done chan struct{}) { close(done) }, want: later},
-		"Drain":           {awaited: true, want: settlePause},
-		"repeat is false": {before: func(l *lane) { l.limits.Once = true }, want: settlePause},
-		"an ordered lane": {before: func(l *lane) { l.order = machine.PerKey }},
+		"accepted":                {later: func(l *lane, _ chan struct{}) { add(l, 1, exporter.Accepted) }, want: acceptPause},
+		"a retry":                 {before: func(l *lane) { add(l, 1, exporter.Retry) }, want: settlePause},
+		"a later retry":           {later: func(l *lane, _ chan struct{}) { add(l, 1, exporter.Retry) }, want: later},
+		"enough":                  {later: func(l *lane, _ chan struct{}) { add(l, settleEnough, exporter.Accepted) }, want: later},
+		"a shutdown":              {later: func(_ *lane, done chan struct{}) { close(done) }, want: later},
+		"Drain":                   {awaited: true, want: settlePause},
+		"repeat is false":         {before: func(l *lane) { l.limits.Once = true }, want: settlePause},
+		"stop_the_line":           {before: func(l *lane) { l.order = machine.StopTheLine }},
+		"nothing waits in a line": {before: func(l *lane) { l.order = machine.PerKey }, want: linePause},
+		"an item begins to wait": {want: linePause / 2, before: func(l *lane) {
+			l.order = machine.PerKey
+			time.AfterFunc(linePause/2, l.settler.hurry)
+		}},
+		"an item waits for a call": {before: func(l *lane) {
+			l.order = machine.PerKey
+			l.settler.outcomes.take()
+			l.settler.hurry()
+			add(l, 1, exporter.Accepted)
+		}},
+		"a run ends": {before: func(l *lane) {
+			l.order = machine.PerKey
+			l.settler.add([]machine.Item{{ID: 2, Follows: 1}}, []exporter.Outcome{{Kind: exporter.Accepted}})
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
