@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptrace"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -126,20 +124,11 @@ func (e *Exporter) request(ctx context.Context, item *machine.Item, body []byte,
 	return r, nil
 }
 
-// post sends a request once.
+// post sends a request once. With "repeat: false", a request that may have left needs a person, so it is worth a second
+// write to know whether its body has. Without a body, the head is the whole request.
 func (e *Exporter) post(r *http.Request) transmit.Response {
-	if r.ContentLength > 0 {
+	if !e.settings.Repeat && r.ContentLength > 0 {
 		return transmit.Do(e.transport, r)
 	}
-	// net/http takes the empty body that transmit wraps for one of unknown length, and would send it in chunks, which some
-	// servers refuse. It drops a Content-Length of ours only if the name is in its canonical case.
-	r.TransferEncoding = []string{"identity"}
-	r.Header["content-length"] = []string{"0"}
-
-	// The headers are the whole request, so an unread body doesn't prove that nothing has arrived.
-	var connected atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
-	response := transmit.Do(e.transport, r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
-	response.Sent = response.Sent || connected.Load()
-	return response
+	return transmit.DoWhole(e.transport, r)
 }

@@ -14,7 +14,9 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,15 +36,38 @@ const (
 
 // Do makes a request with a body.
 func Do(transport *http.Transport, r *http.Request) Response {
+	r, body := Once(r)
+	return roundTrip(transport, r, body.Withdraw)
+}
+
+// DoWhole is Do for a request whose body is empty, or a bytes.Reader. The head and the body leave in one write instead of
+// two, which saves both sides time. In exchange, the request counts as sent as soon as it has a connection.
+func DoWhole(transport *http.Transport, r *http.Request) Response {
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	r = r.WithContext(httptrace.WithClientTrace(r.Context(), trace))
+	r.GetBody = nil // see Once
+	if r.ContentLength == 0 {
+		// net/http may repeat a request without a body. But it takes an empty one for one of unknown length, and would send
+		// it in chunks, which some servers refuse. It drops a Content-Length of ours only if the name is in its canonical case.
+		r, _ = Once(r)
+		r.TransferEncoding = []string{"identity"}
+		r.Header["content-length"] = []string{"0"}
+	}
+	return roundTrip(transport, r, func() bool { return !connected.Load() })
+}
+
+// roundTrip makes a request. If that gets no response, it asks unsent whether provably nothing has left.
+func roundTrip(transport *http.Transport, r *http.Request, unsent func() bool) Response {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	r, body := Once(r.WithContext(ctx))
+	r = r.WithContext(ctx)
 	response, err := transport.RoundTrip(r)
 	if err != nil {
 		if cause := context.Cause(r.Context()); cause != nil && errors.Is(err, r.Context().Err()) {
 			err = cause
 		}
-		return Response{Sent: !body.Withdraw(), Err: err}
+		return Response{Sent: !unsent(), Err: err}
 	}
 	defer response.Body.Close()
 	defer time.AfterFunc(bodyTime, cancel).Stop()
