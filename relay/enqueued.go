@@ -1,6 +1,10 @@
 package relay
 
-import "github.com/weir-relay/weir/relay/schedule"
+import (
+	"slices"
+
+	"github.com/weir-relay/weir/relay/schedule"
+)
 
 // mostWakes is the largest transaction whose items get a wake each. A sweep finds those of a larger one, in turns with
 // other new items.
@@ -20,7 +24,13 @@ func (r *Relay) Enqueued(lane string, ids []int64) {
 		l.queue.RequestSweep()
 		return
 	}
-	r.waker.news.found(ids, l.queue.streaming.Load())
+	streaming := l.queue.streaming.Load()
+	if streaming {
+		// The stream is often quicker than the commit's reply, and a second wake would cost a claim that finds nothing.
+		announced := r.waker.news.highest.Load()
+		ids = slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return id <= announced })
+	}
+	r.waker.news.found(ids, streaming)
 	for _, id := range ids {
 		l.queue.Wake(schedule.Wake{ID: id, Swept: true})
 	}
