@@ -7,7 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
-// Policy says how often and for how long an item is tried.
+// Policy says how often and for how long an item is tried. In a relay.Config, set only the fields that you want to
+// change. Validate and NewStore need all of them: start from DefaultPolicy.
 type Policy struct {
 	// How long a claim holds an item. At least twice as long as the slowest send.
 	Lease time.Duration `yaml:"lease"`

@@ -31,7 +31,8 @@ type Config struct {
 	Pool DB
 	// Replication configures the stream of changes. If it is nil, the relay polls.
 	Replication *replication.Config
-	// Policy says how often and for how long an item is tried. Defaults to machine.DefaultPolicy.
+	// Policy says how often and for how long an item is tried. Each field that is 0 defaults to that of
+	// machine.DefaultPolicy; a default backoff is adjusted to fit the fields that are set.
 	Policy machine.Policy
 	// Lanes are the exporters, at least one.
 	Lanes []LaneConfig
@@ -128,7 +129,7 @@ func NewPool(ctx context.Context, url string, lanes, size int) (*connect.Pool, e
 }
 
 func (c Config) withDefaults() Config {
-	c.Policy = cmp.Or(c.Policy, machine.DefaultPolicy())
+	c.Policy = completePolicy(c.Policy)
 	if c.Owner == "" {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%s:%d", host, os.Getpid())
@@ -142,6 +143,19 @@ func (c Config) withDefaults() Config {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
+}
+
+// completePolicy gives each field that is 0 its default. No valid policy has such a field, except where a deprecated
+// field overrides it.
+func completePolicy(p machine.Policy) machine.Policy {
+	defaults := machine.DefaultPolicy()
+	p.Lease = cmp.Or(p.Lease, defaults.Lease)
+	p.MaxAttempts = cmp.Or(p.MaxAttempts, defaults.MaxAttempts)
+	p.Horizon = cmp.Or(p.Horizon, defaults.Horizon)
+	longest := min(defaults.BackoffMax, p.Horizon/2)
+	p.BackoffMax = cmp.Or(p.BackoffMax, max(longest, p.BackoffBase))
+	p.BackoffBase = cmp.Or(p.BackoffBase, min(defaults.BackoffBase, p.BackoffMax))
+	return p
 }
 
 func (c Config) validate() error {

@@ -212,7 +212,7 @@ func TestConfigIsChecked(t *testing.T) {
 		"two of one name":    func(c *Config) { c.Lanes = append(c.Lanes, c.Lanes[0]) },
 		"negative grace":     func(c *Config) { c.Grace = -1 },
 		"negative poll":      func(c *Config) { c.PollInterval = -1 },
-		"half a policy":      func(c *Config) { c.Policy.Lease = time.Minute },
+		"negative attempts":  func(c *Config) { c.Policy.MaxAttempts = -1 },
 		"unknown order":      func(c *Config) { c.Lanes[0].Order = "per_moon" },
 		"no calls":           limits(func(l *exporter.Limits) { l.Concurrency = 0 }),
 		"no batch":           limits(func(l *exporter.Limits) { l.Batch = 0 }),
