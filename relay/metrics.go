@@ -163,6 +163,9 @@ func newCodeLabels(e exporter.Exporter) codeLabels {
 	if coded, ok := e.(exporter.Coded); ok {
 		return slices.Concat(ownCodes, coded.Codes())
 	}
+	if _, ok := e.(exporter.Func); ok { // it may be from ExporterFunc
+		return slices.Concat(ownCodes, []string{codeFailed, codeDropped, codeCancelled, codeTimeout})
+	}
 	return ownCodes
 }
 
