@@ -27,6 +27,7 @@ type Relay struct {
 	counter  *checkpoint.Counter
 	waker    *waker
 	trouble  *troubles
+	unread   *unreadSources
 	stream   *replication.Stream // nil if the relay polls
 	lanes    []*lane
 
@@ -69,6 +70,7 @@ func New(c Config) (*Relay, error) {
 	r.lifeline = newLifeline(c)
 	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}
+	r.unread = newUnreadSources(c)
 	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, news: r.waker.news}
 	for _, lc := range c.Lanes {
