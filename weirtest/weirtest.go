@@ -15,6 +15,8 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,13 +64,23 @@ func Clone(t testing.TB, url, configFile string) *Database {
 // tenant or meter.
 func (d *Database) Billed(customer, meter string) decimal.Decimal {
 	d.t.Helper()
+	return total(d.lines(), customer, meter)
+}
+
+// lines counts all committed usage, and fails the test if any can't be billed.
+func (d *Database) lines() []rehearsal.Line {
+	d.t.Helper()
 	bill, err := rehearsal.Billed(d.t.Context(), d.db)
 	must(d.t, err)
 	for _, why := range bill.Unbilled {
 		d.t.Errorf("weirtest: not billed: %s", why)
 	}
+	return bill.Lines
+}
+
+func total(lines []rehearsal.Line, customer, meter string) decimal.Decimal {
 	quantity := decimal.Zero
-	for _, line := range bill.Lines {
+	for _, line := range lines {
 		if line.Customer == customer && line.Meter == meter {
 			quantity = quantity.Add(line.Quantity)
 		}
@@ -77,13 +89,37 @@ func (d *Database) Billed(customer, meter string) decimal.Decimal {
 }
 
 // AssertBilled fails the test unless Billed returns want: a number of any type, or a string such as "12.5".
+//
+// So that a misspelt meter can't pass with 0, it also fails for a meter that neither the configuration nor any item
+// names. If the configuration names no meters at all, any name may be right, and none is refused.
 func (d *Database) AssertBilled(customer, meter string, want any) {
 	d.t.Helper()
 	quantity, err := decimal.NewFromString(fmt.Sprint(want))
 	must(d.t, err)
-	if got := d.Billed(customer, meter); !got.Equal(quantity) {
+	lines := d.lines()
+	configured := eventNames(d.db.Settings)
+	hasItems := slices.ContainsFunc(lines, func(line rehearsal.Line) bool { return line.Meter == meter })
+	if len(configured) > 0 && !slices.Contains(configured, meter) && !hasItems {
+		d.t.Errorf("weirtest: no meter has the event name %q: use one of %q; "+
+			"for a meter that only your own items name, check the result of Billed instead", meter, configured)
+		return
+	}
+	if got := total(lines, customer, meter); !got.Equal(quantity) {
 		d.t.Errorf("weirtest: %s would be billed %s %s, want %s", customer, got, meter, quantity)
 	}
+}
+
+// eventNames returns the provider's names of the configured meters and features, sorted.
+func eventNames(c *config.Config) []string {
+	var names []string
+	for meter := range c.Usage.Meters {
+		names = append(names, c.Event(meter))
+	}
+	for lane := range c.Lanes {
+		names = slices.AppendSeq(names, maps.Values(c.Features(lane)))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func open(t testing.TB, url, configFile string) *Database {

@@ -67,6 +67,21 @@ func TestWrongAndHeldUsageFail(t *testing.T) {
 	}
 }
 
+func TestUnknownMeterFails(t *testing.T) {
+	t.Parallel()
+	f := &failing{TB: t}
+	w := weirtest.New(f, pgtest.Migrated(t).URL(), configured(t, "usage: {meters: {api: {event: tokens}}}"))
+	exec(t, w.URL, `SELECT weir.enqueue('t', 'r', 'test', '1',
+		jsonb_build_object('customer', 'cus_2', 'meter', 'seats', 'value', '1', 'timestamp', now()))`)
+	for meter, want := range map[string]int{"tokens": 0, "seats": 0, "tokns": 1, "api": 1} {
+		f.failures = 0
+		w.AssertBilled("cus_1", meter, 0)
+		if f.failures != want {
+			t.Errorf("%s: got %d failures, want %d", meter, f.failures, want)
+		}
+	}
+}
+
 func TestClonesAreIndependent(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
