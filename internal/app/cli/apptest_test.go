@@ -85,7 +85,7 @@ func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
 	} {
 		db.Exec(t, sign)
 		for _, command := range []string{"test reset", "test billed", "test clone never"} {
-			c.run(strings.Fields(command)...).wants(exitFailed, "no test database")
+			c.run(strings.Fields(command)...).wants(exitFailed, "no test database", "drop it and create it again")
 		}
 		db.Exec(t, `TRUNCATE weir.meters, weir.outbox, weir.deliveries, weir.relays;
 			UPDATE weir.home SET destinations = '{}'`)
