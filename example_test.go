@@ -6,14 +6,15 @@ import (
 	"os"
 
 	"github.com/weir-relay/weir"
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
 )
 
 // All of weir, and lanes of type printer.
-func Example() {
-	os.Exit(weir.Main(exporter.Func(func(_ context.Context, item *machine.Item) exporter.Outcome {
-		fmt.Printf("%s %s\n", item.Identifier(), item.Payload)
-		return exporter.Outcome{Kind: exporter.Accepted}
-	}).Type("printer")))
+func ExampleMain() {
+	printer := relay.ExporterFunc(func(_ context.Context, item *machine.Item) error {
+		_, err := fmt.Printf("%s %s\n", item.Identifier(), item.Payload)
+		return err
+	})
+	os.Exit(weir.Main(printer.Type("printer")))
 }

@@ -1,5 +1,5 @@
-// Package checkpoint remembers how far the stream has been read: a position in the log, and the number of items in each
-// state at exactly that position. It is part of weir's engine and may change in any release.
+// Package checkpoint, for weir's own use, remembers how far the stream has been read: a position in the log, and the
+// number of items in each state at exactly that position.
 //
 //	counter := checkpoint.NewCounter(pool, log)
 //	go counter.Run(ctx)                                       // writes the row

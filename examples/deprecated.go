@@ -1,4 +1,4 @@
-// Package examples holds usage records to try weir with.
+// Package examples, for weir's own use, holds usage records to try weir with.
 //
 // Deprecated: weir demo delivers the same records.
 package examples

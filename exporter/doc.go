@@ -1,4 +1,4 @@
-// Package exporter is the contract between the relay and a provider.
+// Package exporter, for embedding, is the contract between the relay and a provider.
 //
 // An Exporter sends claimed items and returns an outcome for each. It doesn't decide an item's state: package machine
 // turns the outcome into a fenced transition. The exporter makes one decision, in one table: what each response of the

@@ -1,5 +1,5 @@
-// Package home finds out which history of the database a relay is connected to, and whether the relay may send from
-// there. It is part of weir's engine and may change in any release.
+// Package home, for weir's own use, finds out which history of the database a relay is connected to, and whether the
+// relay may send from there.
 //
 //	found, err := home.Looker{DB: pool, Horizon: policy.Horizon}.Look(ctx)
 //	if found.Kind.Goes() {

@@ -1,5 +1,5 @@
-// Package inbox lets a consumer handle each message once, even if it is delivered more than once: a webhook that the
-// provider repeats, or an item that a relay sends again. It is covered by Semantic Versioning.
+// Package inbox, for applications, lets a consumer handle each message once, even if it is delivered more than once: a
+// webhook that the provider repeats, or an item that a relay sends again.
 //
 //	first, err := inbox.First(ctx, tx, "payments", event.ID)
 //	if err != nil || !first {

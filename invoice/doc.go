@@ -1,5 +1,6 @@
-// Package invoice compares the metered lines of finalized invoices with a lane's items, keeps the results, and settles
-// the differences. It compares quantities, and reads prices only so that a carry never overcharges.
+// Package invoice, for weir's own use, compares the metered lines of finalized invoices with a lane's items, keeps the
+// results, and settles the differences. It compares quantities, and reads prices only so that a carry never
+// overcharges.
 //
 // A line is the usage of one customer on one meter in one period. The provider is authoritative for the line, and the
 // database for weir's own number: what the lane's items and held windows in that period add up to by the meter's

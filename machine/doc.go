@@ -1,12 +1,11 @@
-// Package machine is the state machine of an item, and the only code that changes an item's state.
+// Package machine, for embedding, is the state machine of an item, and the only code that changes an item's state.
 //
 //	store := machine.NewStore(pool, machine.DefaultPolicy())
 //	items, err := store.Sweep(ctx, machine.Claimer{Exporter: "stripe", Owner: "me"}, 0, 100) // T1
 //	…send them…
 //	accepted, err := store.Accept(ctx, acceptances) // T2
 //
-// The words (State, Event, Item, Policy, Order, Cause, Identifier) are covered by Semantic Versioning. Store and its
-// methods are part of weir's engine and may change in any release.
+// A program that embeds a relay needs only Item, Record, State, Policy and Order. The relay calls Store for it.
 //
 // The item's id and its lease_token, which rises by a random step at every claim, identify a claim. The database is
 // authoritative for everything: who holds an item (FOR UPDATE SKIP LOCKED), whose write wins (lease_token), what is due

@@ -1,4 +1,4 @@
-// Package migrations contains weir's schema, and migrates a database to it. It is covered by Semantic Versioning.
+// Package migrations, for applications, contains weir's schema, and migrates a database to it.
 //
 //	err := migrations.Up(ctx, url)
 //

@@ -1,5 +1,5 @@
-// Package outbox is the package that a Go producer imports: it writes billable facts into weir's outbox, in the
-// producer's own transaction. It is covered by Semantic Versioning.
+// Package outbox, for applications, writes messages and billable facts into weir's outbox, in the producer's own
+// transaction.
 //
 //	receipts, err := outbox.Enqueue(ctx, tx, outbox.Item{
 //		TenantKey:      "acme",

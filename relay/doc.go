@@ -1,5 +1,5 @@
-// Package relay delivers the items of a database: it reads the log, claims items that are due, has exporters send them,
-// and records the outcomes. It is covered by Semantic Versioning.
+// Package relay, for embedding, delivers the items of a database: it reads the WAL, claims items that are due, has
+// exporters send them, and records the outcomes.
 //
 //	pool, err := relay.NewPool(ctx, url, 1, 0)
 //	r, err := relay.New(relay.Config{
@@ -10,6 +10,10 @@
 //	err = r.Run(ctx)
 //
 // A scheduled job calls Drain instead of Run, and a test Pass. Parked and Item read items, and Hooks tell of each.
+// [ExporterFunc] makes an exporter of a function. docs/relay/go.md has a whole program.
+//
+// A Relay sends only the items of weir.outbox. Only weir run turns subscriptions, outbox tables and raw usage into
+// items; a Relay logs such sources when it finds them.
 //
 // The item's id and lease_token identify a claim. The tables are authoritative for everything. In memory a relay only
 // has ids that may be due, and it may lose them at any moment.

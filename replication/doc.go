@@ -1,6 +1,6 @@
-// Package replication reads weir's replication slot. It tells a Handler of every change of weir.deliveries, about a
-// millisecond after the commit, so that a relay knows where to look. It is part of weir's engine and may change in any
-// release.
+// Package replication, for embedding, reads weir's replication slot. It tells a Handler of every change of
+// weir.deliveries, about a millisecond after the commit, so that a relay knows where to look. A program needs only its
+// Config.
 //
 //	stream := replication.New(replication.Config{URL: url}, handler, positions)
 //	err := stream.Run(ctx) // nil once ctx has ended, otherwise a *PermanentError

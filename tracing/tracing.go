@@ -1,5 +1,5 @@
-// Package tracing records a relay's attempts as OpenTelemetry spans, in the traces of the items' producers. It is
-// covered by Semantic Versioning; the names of spans and attributes aren't.
+// Package tracing, for embedding, records a relay's attempts as OpenTelemetry spans, in the traces of the items'
+// producers.
 //
 //	relay.Config{Hooks: tracing.Hooks(provider), …}
 //

@@ -1,5 +1,5 @@
-// Package usage is the package that a Go producer imports to record raw usage: a row for each thing that happens, in
-// the transaction in which it happens. weir counts the rows and bills the sums.
+// Package usage, for applications, records raw usage, a row for each thing that happens, in the transaction in which it
+// happens. weir counts the rows and bills the sums.
 //
 // To send single billable facts instead, use package outbox.
 //

@@ -1,5 +1,4 @@
-// Package weirtest lets an application's tests assert what a customer would be billed. It is covered by Semantic
-// Versioning.
+// Package weirtest, for applications, lets their tests assert what a customer would be billed.
 //
 //	w := weirtest.New(t, os.Getenv("TEST_DATABASE_URL"), "weir.yaml")
 //	// Let the application work, and commit.

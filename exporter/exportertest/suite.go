@@ -1,5 +1,5 @@
-// Package exportertest tests that an exporter keeps the contract of package exporter. Every exporter runs the same suite
-// against its real destination, or a stand-in that behaves like it, on this machine:
+// Package exportertest, for embedding, tests that an exporter keeps the contract of package exporter. Every exporter
+// runs the same suite against its real destination, or a stand-in that behaves like it, on this machine:
 //
 //	func TestConformance(t *testing.T) {
 //		exportertest.Run(t, func(t *testing.T) exportertest.Destination {

@@ -1,4 +1,5 @@
-// Package kafka sends each item as a record to a topic of Apache Kafka, or of anything that speaks its protocol.
+// Package kafka, for embedding, sends each item as a record to a topic of Apache Kafka, or of anything that speaks its
+// protocol.
 //
 //	items ──▶ a batch for each partition ──▶ a request to each leader ──▶ answer for each batch ──by the table──▶ Outcome
 //

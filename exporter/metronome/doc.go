@@ -1,4 +1,4 @@
-// Package metronome reports usage to Metronome, as events of POST /v1/ingest, up to 100 in a call.
+// Package metronome, for embedding, reports usage to Metronome, as events of POST /v1/ingest, up to 100 in a call.
 //
 //	items ──read──▶ events ──▶ POST ──▶ status ──by the table──▶ Outcomes
 //	          │                 ▲          │

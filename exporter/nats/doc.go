@@ -1,4 +1,4 @@
-// Package nats publishes each item to a JetStream stream.
+// Package nats, for embedding, publishes each item to a JetStream stream.
 //
 //	item ──▶ subject and headers ──▶ publish ──▶ the stream's acknowledgement ──by the table──▶ Outcome
 //

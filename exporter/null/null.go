@@ -1,4 +1,4 @@
-// Package null is an exporter that accepts everything and sends nothing, to measure the relay alone.
+// Package null, for embedding, is an exporter that accepts everything and sends nothing, to measure the relay alone.
 package null
 
 import (

@@ -1,4 +1,4 @@
-// Package rabbitmq publishes each item to an exchange of RabbitMQ, over AMQP 0-9-1.
+// Package rabbitmq, for embedding, publishes each item to an exchange of RabbitMQ, over AMQP 0-9-1.
 //
 //	items ──▶ mandatory publishings ──▶ exchange ──▶ queues
 //	                                       └──▶ a confirm, or a return and a confirm ──by the table──▶ Outcome

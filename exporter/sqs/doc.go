@@ -1,4 +1,5 @@
-// Package sqs sends each item as a message to a queue of Amazon SQS, or of anything that speaks its JSON protocol.
+// Package sqs, for embedding, sends each item as a message to a queue of Amazon SQS, or of anything that speaks its
+// JSON protocol.
 //
 //	items ──▶ messages ──▶ SendMessageBatch for each queue ──▶ an answer for each message ──by the table──▶ Outcome
 //

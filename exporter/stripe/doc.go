@@ -1,5 +1,5 @@
-// Package stripe reports items to Stripe: usage as meter events, one by one (POST /v1/billing/meter_events) or in
-// batches over the meter event stream, and cancellations as adjustments.
+// Package stripe, for embedding, reports items to Stripe: usage as meter events, one by one (POST
+// /v1/billing/meter_events) or in batches over the meter event stream, and cancellations as adjustments.
 //
 // An event is identified by machine.Item.Identifier, a pure function of the item's identity. For at least 24 hours,
 // Stripe refuses a second event with the same identifier; by that refusal a resend learns that an earlier attempt had

@@ -1,4 +1,4 @@
-// Package webhook sends each item as an HTTP POST, in the form of Standard Webhooks or CloudEvents 1.0.
+// Package webhook, for embedding, sends each item as an HTTP POST, in the form of Standard Webhooks or CloudEvents 1.0.
 //
 //	item ──▶ body and headers ──▶ signature of this attempt ──▶ POST ──▶ status ──by the table──▶ Outcome
 //

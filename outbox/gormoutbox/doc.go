@@ -1,5 +1,5 @@
-// Package gormoutbox is package outbox for applications that use GORM. It is covered by Semantic Versioning. Only
-// programs that import this package are linked with GORM.
+// Package gormoutbox, for applications, enqueues items in a transaction of GORM. Only programs that import this package
+// are linked with GORM.
 //
 //	err := db.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
 //		if err := tx.Create(&job).Error; err != nil {

@@ -1,5 +1,4 @@
-// Package schedule decides which items a lane claims next, and how many. It is part of weir's engine and may change in
-// any release.
+// Package schedule, for weir's own use, decides which items a lane claims next, and how many.
 //
 //	queue, flow := schedule.NewQueue(schedule.QueueBound, false), schedule.NewFlow(limits)
 //	queue.Wake(schedule.Wake{ID: 7})              // the log has shown a new item

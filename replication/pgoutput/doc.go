@@ -1,5 +1,5 @@
-// Package pgoutput decodes the messages of Postgres' output plugin pgoutput for weir's tables: bytes in, changes out.
-// It is part of weir's engine and may change in any release.
+// Package pgoutput, for weir's own use, decodes the messages of Postgres' output plugin pgoutput for weir's tables:
+// bytes in, changes out.
 //
 //	decoder := pgoutput.NewDecoder() // one for each START_REPLICATION
 //	event, err := decoder.Decode(data.WALData)

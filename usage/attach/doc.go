@@ -1,5 +1,4 @@
-// Package attach makes a table of the application's a source of usage, and ends that again. It is part of the engine:
-// its API may change in any release.
+// Package attach, for weir's own use, makes a table of the application's a source of usage, and ends that again.
 //
 // It writes SQL that a person may read, keep among the application's migrations, and run. Apply runs the same text:
 //

@@ -1,5 +1,4 @@
-// Package count adds up raw usage into what is billed, exactly once. It is part of the engine: its API may change in
-// any release.
+// Package count, for weir's own use, adds up raw usage into what is billed, exactly once.
 //
 // Producers insert a row into weir.usage for each thing that happens, in the transaction in which it happens. A cut
 // counts the rows that became visible since the last one into windows, and enqueues an item for each window that is

@@ -1,4 +1,5 @@
-// Package periods learns billing periods from a provider's subscriptions, and keeps them in weir.edges.
+// Package periods, for weir's own use, learns billing periods from a provider's subscriptions, and keeps them in
+// weir.edges.
 //
 // A Learner lists all subscriptions now and then, and follows the provider's events in between. It keeps what they say
 // in weir.periods, by customer, and derives each tenant's edges from that. Package count reads only the edges, so

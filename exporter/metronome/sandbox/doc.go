@@ -1,6 +1,6 @@
-// Package sandbox is a Metronome for tests: ingest, customers, billable metrics, sums of usage, the search for events,
-// products, rate cards, contracts and invoices. It is written from Metronome's reference, shares no code with weir, and
-// stores nothing on disk.
+// Package sandbox, for applications' tests, simulates Metronome: ingest, customers, billable metrics, sums of usage,
+// the search for events, products, rate cards, contracts and invoices. It is written from Metronome's reference, shares
+// no code with weir, and stores nothing on disk.
 //
 //	s := sandbox.New(sandbox.Config{Aliases: []string{"acme"}, Metrics: []sandbox.Metric{sandbox.Summing("tokens")}})
 //	server := httptest.NewServer(s) // give its URL to a client, with sandbox.Token

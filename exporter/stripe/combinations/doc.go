@@ -1,5 +1,6 @@
-// Package combinations counts the combinations of dimensions that each customer has on each of Stripe's meters. Stripe
-// takes a limited number over all events, and drops events with further ones after it has accepted them.
+// Package combinations, for weir's own use, counts the combinations of dimensions that each customer has on each of
+// Stripe's meters. Stripe takes a limited number over all events, and drops events with further ones after it has
+// accepted them.
 //
 // A combination is identified by mode, event name, customer, and a digest of the dimensions. The database is
 // authoritative (weir.combinations), so the count holds for all relays, and after the items are removed.

@@ -1,5 +1,5 @@
-// Package evidence reads what Stripe says of events after it has accepted them: the sums that it bills, and reports of
-// events that failed.
+// Package evidence, for weir's own use, reads what Stripe says of events after it has accepted them: the sums that it
+// bills, and reports of events that failed.
 //
 //	event ──► accepted ──► processed ──► summary, an hour of a customer's usage ──► Records.Summaries
 //	                           └───────► error report ──► webhook: ParseEvent ────► Records.ErrorReport

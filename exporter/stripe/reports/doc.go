@@ -1,5 +1,5 @@
-// Package reports handles Stripe's error reports: Stripe validates events after it has accepted them, and reports later
-// which of them failed.
+// Package reports, for weir's own use, handles Stripe's error reports: Stripe validates events after it has accepted
+// them, and reports later which of them failed.
 //
 // A report is identified by the id of its event, and is handled once for each lane. The database is authoritative for
 // that (weir.inbox), and for the items: an accepted item that a report names is rejected (T10), in the transaction that

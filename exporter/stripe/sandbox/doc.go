@@ -1,5 +1,5 @@
-// Package sandbox is a Stripe for tests: the metering part of its API, with state, a clock of its own, faults on
-// demand, and a ledger of what was billed. It works without the rest of weir.
+// Package sandbox, for applications' tests, simulates Stripe: the metering part of its API, with state, a clock of its
+// own, faults on demand, and a ledger of what was billed. It works without the rest of weir.
 //
 //	s := sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
 //	server := httptest.NewServer(s.Handler()) // give its URL to a client of Stripe, with the key sk_test_weir

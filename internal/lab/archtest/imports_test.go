@@ -210,6 +210,8 @@ func within(path, root string) bool {
 // listed is what go list says of a package.
 type listed struct {
 	ImportPath string
+	Name       string
+	Doc        string // the first sentence of its comment
 	Dir        string
 	GoFiles    []string
 	Imports    []string
@@ -218,7 +220,7 @@ type listed struct {
 // packages lists packages as the program is built: without cgo.
 func packages(t *testing.T, args ...string) []listed {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list", "-json=ImportPath,Dir,GoFiles,Imports"}, args...)...)
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list", "-json=ImportPath,Name,Doc,Dir,GoFiles,Imports"}, args...)...)
 	cmd.Dir = "../../.."
 	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.Output()

@@ -1,4 +1,4 @@
-// Package contract tests what weir and its sandbox assume of Stripe. It has only tests.
+// Package contract, for weir's own use, tests what weir and its sandbox assume of Stripe. It has only tests.
 //
 // Each story goes through Stripe's API, and describes what it sees. An assumption is a story that weir's own reader of
 // invoices describes: if it fails, weir may bill wrongly. A probe finds out which of the sandbox's readings is Stripe's.

@@ -1,4 +1,5 @@
-// Package invoicing holds the sandbox's prices, subscriptions and invoices, and decides which usage is on which line.
+// Package invoicing, for applications' tests, holds the sandbox's prices, subscriptions and invoices, and decides which
+// usage is on which line.
 //
 // The ledger is authoritative for usage; an invoice keeps what the ledger had processed when the invoice was counted.
 // Nothing runs in the background: Books.At first does everything that has become due, in order, each at its own time.

@@ -1,6 +1,6 @@
-// Package ledger decides what customers are billed: which events a meter accepts, which identifiers are taken, and what
-// the sums are. It is the state of package sandbox, without HTTP: time is an argument, and nothing waits. Tests read it
-// through the sandbox:
+// Package ledger, for applications' tests, decides what customers are billed: which events a meter accepts, which
+// identifiers are taken, and what the sums are. It is the state of package sandbox, without HTTP: time is an argument,
+// and nothing waits. Tests read it through the sandbox:
 //
 //	entry, _ := s.Entry("order-1")
 //	if entry.Billed != 1 {

@@ -1,5 +1,5 @@
-// Package stripemock compares the sandbox with stripe-mock, which Stripe generates from the OpenAPI description of its
-// own API. It only has tests.
+// Package stripemock, for weir's own use, compares the sandbox with stripe-mock, which Stripe generates from the
+// OpenAPI description of its own API. It only has tests.
 //
 // stripe-mock is authoritative for the form of requests and responses: paths, parameters, status codes, keys and JSON
 // types. It has no behaviour: it stores nothing, recognises no identifier, and lacks the v2 endpoints for meters.
