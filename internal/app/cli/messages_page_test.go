@@ -24,7 +24,7 @@ import (
 // enqueueAsDocumented has the Go code of docs/destinations/messages.md.
 func enqueueAsDocumented(ctx context.Context, tx pgx.Tx, body []byte) error {
 	_, err := outbox.Enqueue(ctx, tx, outbox.Item{
-		Exporter: "events", TenantKey: "acme", SubjectRef: "order:18", Mode: "live", MappingVersion: "1",
+		Exporter: "events", TenantKey: "acme", SubjectRef: "order:18", Mode: "test", MappingVersion: "1",
 		Payload: outbox.Envelope{
 			Headers:     map[string]string{"Correlation-Id": "c-18"},
 			ContentType: "application/x-protobuf",
