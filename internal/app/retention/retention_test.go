@@ -114,7 +114,7 @@ SELECT i, 1, now() - interval '1 day' * CASE i WHEN 9 THEN 39 ELSE 41 END, 1, tr
 }
 
 func TestEveryTableHasItsRetention(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/operate/retention.md")
+	doc, err := os.ReadFile("../../../docs/reference/schema.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestEveryTableHasItsRetention(t *testing.T) {
 	for _, table := range strings.Fields(text(t, pgtest.Migrated(t), `
 SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition`)) {
 		if !strings.Contains(tables, "`"+table+"`") {
-			t.Errorf("docs/operate/retention.md doesn't say what keeps weir.%s from growing", table)
+			t.Errorf("docs/reference/schema.md doesn't say what keeps weir.%s from growing", table)
 		}
 	}
 }
