@@ -41,7 +41,7 @@ func TestMessagesPage(t *testing.T) {
 	page := repository + "/docs/destinations/messages.md"
 	source, err := os.ReadFile(repository + "/internal/app/cli/messages_page_test.go")
 	must(err)
-	if !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), blocks(t, page, "## From Go")[0].text) {
+	if !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), blocks(t, page, "## An envelope from Go")[0].text) {
 		t.Error("enqueueAsDocumented isn't the page's code")
 	}
 	secrets := blocks(t, page, "## Headers for every message")[0].text
@@ -70,12 +70,12 @@ func TestMessagesPage(t *testing.T) {
 	c.env = append(c.env, "WEIR_HTTP_LISTEN=off", "WEIR_LANES_EVENTS_NETWORKS=127.0.0.0/8")
 	here := strings.NewReplacer("https://example.com", server.URL, "weir_relay", "CURRENT_USER",
 		"/run/secrets/events-headers", saved(t.TempDir(), "headers", secrets))
-	table := blocks(t, page, "## From a table")
-	configure(t, c, here.Replace(blocks(t, page, "## Switch it on")[0].text)+table[1].text)
+	table := blocks(t, page, "## An envelope from a table")
+	configure(t, c, here.Replace(blocks(t, page, "## Your own headers and bytes")[0].text)+table[1].text)
 	db.Exec(t, here.Replace(table[0].text))
 
 	// The first envelope comes before the setting.
-	db.Exec(t, blocks(t, page, "## From SQL")[0].text)
+	db.Exec(t, blocks(t, page, "## An envelope from SQL")[0].text)
 	c.run("run", "--once", "--set", "lanes.events.webhook.envelopes=false")
 	preview := c.run("requeue", "--reason-code", "envelopes_off").wants(exitOK, "Would requeue 1 item").stdout
 	c.run("requeue", "--yes", "--token", tokenIn(preview), "--reason", "switched on").wants(exitOK)
