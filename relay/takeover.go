@@ -33,11 +33,16 @@ func newTakeoverWatch(r *Relay) *takeover.Watch {
 	}
 }
 
-// hasItems reports whether the lane has claimed items, or knows of open ones.
+// leaseMargin is how much longer than this relay's lease that of another relay may be.
+const leaseMargin = 10 * time.Minute
+
+// hasItems reports whether the lane has claimed items, or knows of some that are due or may be leased. A timer that fires
+// later than any lease ends is that of a retry, which no dead relay delays.
 func (l *lane) hasItems() bool {
 	held, _ := l.flow.Held()
-	ready, later, _ := l.queue.Depth()
-	return held+ready+later > 0 || l.queue.Waits() || l.queue.paging.Load()
+	ready, _, _ := l.queue.Depth()
+	leasesEnd := time.Now().Add(l.store.Policy().Lease + leaseMargin)
+	return held+ready > 0 || l.queue.TimerBefore(leasesEnd) || l.queue.Waits() || l.queue.paging.Load()
 }
 
 // takeoverDelay returns how long the lane's items wait after their leases were found to be lost. With "repeat: false"

@@ -308,6 +308,13 @@ func (q *Queue) Depth() (ready, later int, sweeping bool) {
 	return q.heads.len() + q.ready.len() + q.bulk.len() + q.turns.len(), q.later.len(), q.sweepRequested
 }
 
+// TimerBefore reports whether the timer of an id fires before a time.
+func (q *Queue) TimerBefore(when time.Time) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.later.len() > 0 && q.later.next().Before(when)
+}
+
 // Crowded reports whether more than n ids are due at now.
 func (q *Queue) Crowded(n int, now time.Time) bool {
 	q.mu.Lock()
