@@ -10,7 +10,7 @@ CREATE TABLE weir.waiting_usage (
     id       bigint NOT NULL DEFAULT weir.next_id(),
     source   text COLLATE "C" NOT NULL,
     meter    text COLLATE "C" NOT NULL,
-    reason   text NOT NULL,                                                  -- docs/following.md lists the others
+    reason   text NOT NULL,                                                  -- docs/billing/following.md lists the others
     usage    jsonb,                                                          -- a weir.reading; NULL if it isn't known
     was      jsonb,                                                          -- if the mapping has failed: some columns of the row before the change,
     data     jsonb,                                                          -- and after it; also if a lookup has found no tenant

@@ -14,7 +14,7 @@ DECLARE
     counted pg_snapshot := weir.counted(view);
     fix     text := format('run SELECT weir.guard(%L)', view);
     replica text := (SELECT format('logical replication writes %s, so no trigger sees its changes, and rows may bring the publisher''s marks: '
-                                   'count them at the publisher, or see docs/tables.md', srrelid::regclass)
+                                   'count them at the publisher, or see docs/relay/tables.md', srrelid::regclass)
                        FROM pg_subscription_rel WHERE srrelid = ANY (known.tables) OR srrelid IN (SELECT pg_partition_root(unnest(known.tables))) LIMIT 1);
     bare    record; -- a table without triggers
     stuck   text;
@@ -39,7 +39,7 @@ BEGIN
     problem := coalesce(
         weir.hidden_rows(view, counted),
         (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
-                || '): see weir.escaped_rows, and bill or dismiss them as docs/tables.md shows'
+                || '): see weir.escaped_rows, and bill or dismiss them as docs/relay/tables.md shows'
            FROM (SELECT what, sum(CASE what WHEN 'lost' THEN (data ->> 'rows')::bigint ELSE 1 END) AS n
                    FROM weir.escaped_rows e
                   WHERE e.view = view_state.view

@@ -38,7 +38,7 @@ BEGIN
       FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
      WHERE indrelid = target AND coalesce(indexrelid = key_index, indisprimary);
     IF EXISTS (SELECT FROM weir.unseen_writes(target)) THEN
-        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/following.md', target;
+        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/billing/following.md', target;
     ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
         RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
     END IF;
