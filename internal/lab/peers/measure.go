@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/lab/peers/checkout"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
@@ -158,7 +156,7 @@ func (b *bench) open(ctx context.Context) (err error) {
 	}
 	if b.weir == "" {
 		b.progress("building weir")
-		if b.weir, err = build(ctx, b.dir); err != nil {
+		if b.weir, err = checkout.Build(ctx, b.dir); err != nil {
 			return err
 		}
 	}
@@ -177,21 +175,6 @@ func (b *bench) open(ctx context.Context) (err error) {
 	}
 	b.receiver, err = receive()
 	return err
-}
-
-// build compiles weir from the checkout that this module is part of, and returns the path of the executable.
-func build(ctx context.Context, dir string) (string, error) {
-	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/weir-relay/weir").Output()
-	if err != nil {
-		return "", fmt.Errorf("find weir's sources: %w: run this in internal/lab/peers, or name weir's executable with -weir", err)
-	}
-	program := filepath.Join(dir, "weir")
-	command := exec.CommandContext(ctx, "go", "build", "-o", program, "./cmd/weir")
-	command.Dir = strings.TrimSpace(string(root))
-	if said, err := command.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build weir: %w\n%s", err, said)
-	}
-	return program, nil
 }
 
 func (b *bench) close() error {

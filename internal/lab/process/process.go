@@ -45,8 +45,15 @@ func Start(o Options) (*Relay, error) {
 	command.Stdout, command.Stderr = o.Log, o.Log
 	// No request for loopback takes a proxy, so this one stops only a relay that falls back on a real provider.
 	command.Env = append([]string{"HOME=" + o.Home, "HTTPS_PROXY=http://127.0.0.1:1", "AWS_EC2_METADATA_DISABLED=true"}, o.Env...)
+	return launch(command, o.Listen)
+}
+
+// StartOther runs another program than weir, which a benchmark compares it with. It has no status and no metrics.
+func StartOther(command *exec.Cmd) (*Relay, error) { return launch(command, "") }
+
+func launch(command *exec.Cmd, listen string) (*Relay, error) {
 	dieWithParent(command)
-	r := &Relay{listen: o.Listen, command: command, done: make(chan struct{})}
+	r := &Relay{listen: listen, command: command, done: make(chan struct{})}
 	started := make(chan error)
 	go func() {
 		// The signal is sent when the thread that started the process ends, so this thread must live as long.
