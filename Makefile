@@ -226,8 +226,9 @@ screenshots: need-tests ## Take the pictures of docs/operate/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
 	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
 
-peers: need-go ## Compare weir with River, watermill-sql, a poller, and counters written by hand (minutes)
+peers: need-go ## Compare weir with Debezium, River, watermill-sql, a poller, and counters written by hand (hours)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -dir $(PEERSDIR) && $(GO) run . -counters
+	cd internal/lab/peers && $(GO) run ./debezium
 
 cover: need-tests need-tools ## Run all tests, and report their coverage
 	@mkdir -p bin

@@ -1,0 +1,184 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/process"
+)
+
+// An item's tenant is its number modulo tenants. As producers divides that, one connection commits all of a tenant's
+// items in a flow, and so their numbers are their order.
+const (
+	tenants   = 1000
+	producers = 8
+)
+
+// tablesSQL creates the application's tables. outbox is the manual's table for high volume.
+const tablesSQL = `
+CREATE TABLE usage (number bigint PRIMARY KEY);
+CREATE TABLE bulk (id bigint, filler text) WITH (autovacuum_enabled = off);
+CREATE TABLE outbox (
+    id         bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    tenant     text NOT NULL,
+    kind       text NOT NULL,
+    payload    jsonb NOT NULL,
+    created_at timestamptz NOT NULL DEFAULT now()
+) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = off)`
+
+const eventsSQL = `
+WITH used AS (INSERT INTO usage %s RETURNING number, 'cus_' || number %% %d AS tenant),
+     events AS (SELECT *, jsonb_build_object('number', number, 'customer', tenant, 'meter', 'requests',
+                                             'value', '12.5', 'timestamp', now()) AS payload
+                  FROM used)`
+
+const intoPlainSQL = `
+INSERT INTO outbox (tenant, kind, payload)
+SELECT tenant, 'usage', payload FROM events`
+
+const intoWeirSQL = `
+INSERT INTO weir.outbox (exporter, tenant_key, order_key, subject_ref, mode, mapping_version, payload)
+SELECT 'events', tenant, %s, 'usage:' || number, 'live', '1', payload FROM events`
+
+// insertSQL returns the statement that writes a row of the application and an item for each number of a query.
+func (a arm) insertSQL(numbers string) string {
+	events := fmt.Sprintf(eventsSQL, numbers, tenants)
+	switch {
+	case a.plain:
+		return events + intoPlainSQL
+	case a.ordered:
+		return events + fmt.Sprintf(intoWeirSQL, "tenant")
+	default:
+		return events + fmt.Sprintf(intoWeirSQL, "NULL")
+	}
+}
+
+func (t *turn) nextNumber(ctx context.Context) (number int, err error) {
+	err = t.pool.QueryRow(ctx, `SELECT coalesce(max(number), 0) + 1 FROM usage`).Scan(&number)
+	return number, err
+}
+
+// commitBacklog commits items in transactions of 10,000.
+func (t *turn) commitBacklog(ctx context.Context, items int) error {
+	statement := t.arm.insertSQL("SELECT generate_series($1::bigint, $2)")
+	for items > 0 {
+		first, err := t.nextNumber(ctx)
+		if err != nil {
+			return err
+		}
+		size := min(items, 10_000)
+		if _, err := t.pool.Exec(ctx, statement, first, first+size-1); err != nil {
+			return err
+		}
+		t.committed.Add(int64(size))
+		items -= size
+	}
+	return nil
+}
+
+// flow is the result of single commits at a rate.
+type flow struct {
+	wanted      int             // commits a second
+	reached     float64         // commits a second
+	waits       []time.Duration // from each commit to the first arrival, sorted
+	producerCPU time.Duration
+}
+
+func (f flow) percentile(p int) time.Duration { return f.waits[(len(f.waits)*p+99)/100-1] }
+
+// keptPace reports whether the producers reached their rate.
+func (f flow) keptPace() bool { return f.reached >= 0.98*float64(f.wanted) }
+
+func (t *turn) flowFor(ctx context.Context, rate int, length time.Duration) (flow, error) {
+	return t.flowDuring(ctx, rate, func(ctx context.Context) error { return wait.For(ctx, length) })
+}
+
+// flowDuring commits single items until meanwhile returns, and waits until the relay is done with them.
+func (t *turn) flowDuring(ctx context.Context, rate int, meanwhile func(context.Context) error) (flow, error) {
+	first, err := t.nextNumber(ctx)
+	if err != nil {
+		return flow{}, err
+	}
+	s := &schedule{first: first, began: time.Now(), interval: time.Second / time.Duration(rate)}
+	var cpu atomic.Int64
+	group, groupCtx := errgroup.WithContext(ctx)
+	for producer := range producers {
+		group.Go(func() error {
+			took, err := t.produce(groupCtx, s, producer)
+			cpu.Add(int64(took))
+			return err
+		})
+	}
+	err = meanwhile(groupCtx)
+	s.over.Store(true)
+	length := time.Since(s.began)
+	if err := errors.Join(err, group.Wait()); err != nil {
+		return flow{}, err
+	}
+	if err := t.awaitDelivery(ctx); err != nil {
+		return flow{}, err
+	}
+	waits, err := t.waitsFrom(ctx, first)
+	if err != nil {
+		return flow{}, err
+	}
+	reached := float64(len(waits)) / length.Seconds()
+	return flow{wanted: rate, reached: reached, waits: waits, producerCPU: time.Duration(cpu.Load())}, nil
+}
+
+// schedule gives each item of a flow its own time, whatever the relay does.
+type schedule struct {
+	first    int
+	began    time.Time
+	interval time.Duration
+	over     atomic.Bool
+}
+
+// produce commits one producer's share of a flow, and returns the CPU time of its backend.
+func (t *turn) produce(ctx context.Context, s *schedule, producer int) (time.Duration, error) {
+	conn := t.connections[producer]
+	backend := int(conn.PgConn().PID())
+	before, err := process.ThreadCPU(backend)
+	if err != nil {
+		return 0, err
+	}
+	statement := t.arm.insertSQL("VALUES ($1)")
+	for i := producer; ; i += producers {
+		time.Sleep(time.Until(s.began.Add(time.Duration(i) * s.interval)))
+		if s.over.Load() && i > 0 { // no flow is empty
+			after, err := process.ThreadCPU(backend)
+			return after - before, err
+		}
+		if _, err := conn.Exec(ctx, statement, s.first+i); err != nil {
+			return 0, fmt.Errorf("commit an item: %w", err)
+		}
+		t.committed.Add(1)
+	}
+}
+
+// waitsFrom returns the sorted times from commit to arrival of the items from a number on.
+func (t *turn) waitsFrom(ctx context.Context, first int) ([]time.Duration, error) {
+	rows, err := t.pool.Query(ctx, `SELECT number, pg_xact_commit_timestamp(xmin) FROM usage WHERE number >= $1`, first)
+	if err != nil {
+		return nil, err
+	}
+	waits, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (time.Duration, error) {
+		var number int
+		var committed time.Time
+		if err := row.Scan(&number, &committed); err != nil {
+			return 0, err
+		}
+		arrived, err := t.arrivals.of(number)
+		return arrived.Sub(committed), err
+	})
+	slices.Sort(waits)
+	return waits, err
+}

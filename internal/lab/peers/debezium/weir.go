@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/process"
+)
+
+const weirSettings = `
+database: {url: %q}
+http: {listen: %q}
+lanes:
+  events:
+    order: %s
+    type: %[4]s
+    %[4]s: %[5]s
+`
+
+// subscription is the manual's entry for the plain table.
+const subscription = `
+subscriptions:
+  outbox:
+    table: public.outbox
+    order_by: id
+    order_key: tenant
+    after_move: delete
+    items:
+      events: {subject_kind: kind}
+`
+
+// weir runs as `weir run`, with its defaults.
+type weir struct{ turn *turn }
+
+var previewToken = regexp.MustCompile(`--token[ =]([\w-]+)`)
+
+func (w weir) prepare(ctx context.Context) error {
+	if err := os.WriteFile(w.config(), []byte(w.settings()), 0o600); err != nil {
+		return err
+	}
+	output, err := w.migrate(ctx)
+	if token := previewToken.FindStringSubmatch(output); token != nil {
+		output, err = w.migrate(ctx, "--yes", "--token", token[1])
+	}
+	if err != nil {
+		return fmt.Errorf("weir migrate up: %w\n%s", err, output)
+	}
+	return nil
+}
+
+func (w weir) config() string { return filepath.Join(w.turn.home, "weir.yaml") }
+
+func (w weir) settings() string {
+	t := w.turn
+	order := "best_effort"
+	if t.arm.ordered {
+		order = "per_key"
+	}
+	destination := fmt.Sprintf("{brokers: [%q], topic: %s}", t.address, t.topic)
+	if t.arm.destination == webhook {
+		secret := base64.StdEncoding.EncodeToString([]byte(rand.Text()))
+		destination = fmt.Sprintf("{url: %q, networks: [127.0.0.1/32], secret: whsec_%s}", t.address, secret)
+	}
+	text := fmt.Sprintf(weirSettings, t.database, t.listen, order, t.arm.destination, destination)
+	if t.arm.plain {
+		text += subscription
+	}
+	return text
+}
+
+func (w weir) migrate(ctx context.Context, flags ...string) (string, error) {
+	command := exec.CommandContext(ctx, w.turn.weir, append([]string{"migrate", "up", "--config", w.config()}, flags...)...)
+	command.Env = []string{"HOME=" + w.turn.home} // the caller's variables might name another database
+	output, err := command.CombinedOutput()
+	return string(output), err
+}
+
+func (w weir) start() (*process.Relay, error) {
+	t := w.turn
+	output, err := openLog(t.home)
+	if err != nil {
+		return nil, err
+	}
+	defer output.Close()
+	return process.Start(process.Options{Program: t.weir, Config: w.config(), Home: t.home, Listen: t.listen, Log: output})
+}
+
+// warmUp is short: weir only has to open its connections, and plan its statements.
+func (w weir) warmUp(ctx context.Context) error {
+	t := w.turn
+	if err := t.relay.AwaitStreaming(ctx); err != nil {
+		return err
+	}
+	if err := t.warmUpWithBacklog(ctx, t.warmItems/10); err != nil {
+		return err
+	}
+	_, err := t.flowFor(ctx, 500, min(time.Second, t.slice))
+	return err
+}
+
+func (w weir) finished(ctx context.Context) (bool, error) {
+	return w.turn.ask(ctx, `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`)
+}
+
+func (w weir) resumable() bool { return true }
