@@ -89,7 +89,7 @@ func TestWrongAccountPauses(t *testing.T) {
 	}
 }
 
-// Evidence against an item is never older than a minute: items of a fixed meter can be requeued at once.
+// Evidence against an item is never older than a minute.
 func TestFixedMeter(t *testing.T) {
 	s, e := inspected(t, []sandbox.Meter{{EventName: "seats"}}, nil)
 	if o := deliverOne(t, e, newItem("x")); o.Code != "meter_unknown" {
@@ -111,6 +111,50 @@ func TestFixedMeter(t *testing.T) {
 	if o := deliverOne(t, e, newItem("x")); o.Kind != exporter.Accepted {
 		t.Errorf("outcome %+v, want accepted", o)
 	}
+}
+
+// An item that is requeued right after its meter was created is sent. Requeues without a fix cost few reads.
+func TestRequeueSeesANewMeter(t *testing.T) {
+	s, _ := newSandbox(t, sandbox.Config{Meters: []sandbox.Meter{{EventName: "seats"}}})
+	var reads atomic.Int32
+	server := newServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/billing/meters" {
+			reads.Add(1)
+		}
+		s.Handler().ServeHTTP(w, r)
+	})
+	e := newExporter(t, server.URL, nil)
+	now := time.Now()
+	e.now = func() time.Time { return now }
+	e.Account().Learn([]account.Meter{}, nil, now)
+	requeue := func(after time.Duration, want exporter.Kind) {
+		t.Helper()
+		now = now.Add(after)
+		for _, item := range newItems(10) {
+			now = now.Add(time.Millisecond)
+			item.InsertedAt = item.ClaimedAt.Add(-5 * time.Second)
+			if o := deliverOne(t, e, item); o.Kind != want {
+				t.Fatalf("outcome %+v, want %v", o, want)
+			}
+		}
+	}
+
+	requeue(2*time.Second, exporter.Quarantined)
+	if n := reads.Load(); n != 1 {
+		t.Errorf("one requeue read the meters %d times, want once", n)
+	}
+	for range 20 {
+		requeue(2*time.Second, exporter.Quarantined)
+	}
+	if n := reads.Load(); n != 6 {
+		t.Errorf("21 requeues read the meters %d times, want 6", n)
+	}
+
+	requeue(5*time.Minute, exporter.Quarantined)
+	if err := s.Seed(sandbox.Seed{Meters: []sandbox.Meter{{EventName: "tokens"}}}); err != nil {
+		t.Fatal(err)
+	}
+	requeue(2*time.Second, exporter.Accepted)
 }
 
 // If Stripe may have taken an attempt, its response settles the item, not what weir knows about the meter or the time.

@@ -105,6 +105,9 @@ func (e *Exporter) admitMeter(ctx context.Context, item *machine.Item, ev *paylo
 			return postpone("meters_unread", "its window's aggregate couldn't be read: "+err.Error(), 0)
 		}
 	}
+	if mayBeRequeued(item) {
+		e.account.Recheck(ev)
+	}
 	p, halts, err := e.account.Admit(ctx, ev)
 	switch {
 	case p == nil:
@@ -119,6 +122,11 @@ func (e *Exporter) admitMeter(ctx context.Context, item *machine.Item, ev *paylo
 		return pauseLane(p)
 	}
 	return quarantine(p)
+}
+
+// mayBeRequeued reports whether an unsent item has waited for longer than a new one does. A claim doesn't say why.
+func mayBeRequeued(item *machine.Item) bool {
+	return item.FirstAttempt && !item.InsertedAt.IsZero() && item.ClaimedAt.Sub(item.InsertedAt) > time.Second
 }
 
 func (e *Exporter) send(ctx context.Context, item *machine.Item, ev *payload.Event) *response {

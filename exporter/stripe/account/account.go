@@ -21,6 +21,7 @@ type Account struct {
 	refreshing chan struct{}          // holds a token during a refresh
 	refreshed  chan []Issue           // the result of the latest refresh, for Watch
 	spare      *rate.Limiter          // the reserve of reads: see Admit
+	rechecks   *rate.Limiter          // the reads that Recheck may cause
 
 	mu     sync.Mutex        // guards everything below
 	read   time.Time         // of the latest inspection; zero if nothing is known
@@ -32,6 +33,9 @@ type Account struct {
 	badKey bool              // Stripe didn't know the key at the latest inspection
 	list   []Meter           // the latest result of Meters
 	listed time.Time         // when that was
+
+	recheckAsked time.Time // of the latest Recheck of an event that its meter refuses
+	outdated     time.Time // evidence against an event is stale if it was read before this
 }
 
 // Config says what to expect of an account.
@@ -54,7 +58,8 @@ func New(client *api.Client, config Config) *Account {
 	config.Sparing = max(config.Sparing, 1)
 	return &Account{
 		api: client, config: config, refreshing: make(chan struct{}, 1), refreshed: make(chan []Issue, 1),
-		spare: rate.NewLimiter(rate.Every(spareEvery*time.Duration(config.Sparing)), spareReads),
+		spare:    rate.NewLimiter(rate.Every(spareEvery*time.Duration(config.Sparing)), spareReads),
+		rechecks: rate.NewLimiter(rate.Every(Stale), spareReads),
 	}
 }
 

@@ -30,6 +30,22 @@ func (a *Account) Admit(ctx context.Context, ev *payload.Event) (p *payload.Prob
 	return p, halts, err
 }
 
+// Recheck says that somebody may just have fixed the event's meter. If the evidence is against the event, the next Admit
+// refreshes it, however young it is. Calls that follow each other within a second, as for the items of one requeue,
+// share one read. In the long run, they cause at most one read a minute.
+func (a *Account) Recheck(ev *payload.Event) {
+	if p, halts := a.check(ev); p == nil || halts {
+		return
+	}
+	now := a.config.Now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if now.Sub(a.recheckAsked) > time.Second && a.rechecks.AllowN(now, 1) {
+		a.outdated = now
+	}
+	a.recheckAsked = now
+}
+
 // Unread is the code of the problem that an event needs its meter's formula, and no inspection has succeeded yet.
 const Unread = "meters_unread"
 
@@ -80,7 +96,7 @@ func (a *Account) due(ev *payload.Event) bool {
 	switch {
 	case p != nil && p.Code == Unread:
 		return now.Sub(a.tried) > sharedFor
-	case p != nil && now.Sub(a.read) > Stale:
+	case p != nil && (now.Sub(a.read) > Stale || a.read.Before(a.outdated)):
 		return true
 	case a.tried.IsZero() || !needsFormula(ev):
 		return false
