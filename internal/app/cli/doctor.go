@@ -27,7 +27,8 @@ func doctorCommand() *kit.Command {
 		Long: `Check everything that weir needs, mostly by trying it. doctor connects as the relay does. In a
 transaction that it rolls back, it enqueues an item, claims it and saves outcomes. It streams from a
 temporary slot, and contacts each lane's destination: at a billing provider, it checks the key and meters.
-In an operator's or a reader's role, it reads the privileges of the relays' role instead of trying them.
+In an operator's or a reader's role, it reads the privileges of the relays' role instead of trying them,
+and skips the checks that need a secret file which it can't read.
 With several databases it checks all, and compares them, unless --database picks one.
 
 The checks leave only a gap in the item ids, and an empty message in the write-ahead log that
@@ -74,14 +75,13 @@ func doctorOf(a *kit.App, all shards.Set, d *shards.Database, providers *doctor.
 const examineWithin = 5 * time.Minute
 
 func examineAll(ctx context.Context, a *kit.App, all shards.Set, providers *doctor.Providers) []doctor.Finding {
-	common := doctor.Common(a.Settings, providers)
 	doctors, found, turns := make([]*doctor.Doctor, len(all)), make([][]doctor.Finding, len(all)), &doctor.Turns{}
 	a.Visit(ctx, all, examineWithin, func(ctx context.Context, i int, unreachable error) {
 		doctors[i] = doctorOf(a, all, all[i], providers)
 		doctors[i].Among, doctors[i].Turns = true, turns
 		found[i] = doctors[i].Examine(ctx, unreachable)
 	})
-	return slices.Concat(common, slices.Concat(found...), doctor.Compare(doctors))
+	return slices.Concat(doctor.Common(a.Settings, providers), slices.Concat(found...), doctor.Compare(doctors))
 }
 
 // report prints the findings. It returns an error if a check failed.

@@ -138,3 +138,27 @@ func TestRestOfAPasswordIsHidden(t *testing.T) {
 	newCLI(t, "WEIR_DATABASE_URL="+server+"password=a hunter2=b").run("status").wants(exitFailed, "single quotes")
 	newCLI(t, "WEIR_DATABASE_URL="+server+"password=a work_mem=8MB").run("doctor", "--offline").wants(exitFindings, "server: Postgres")
 }
+
+// On a server that can't decode its WAL, weir init says so before a relay fails, and weir doctor reports it once.
+func TestServerWithoutLogicalWAL(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	address, exec := ownServer(t, map[string]string{"wal_level": "replica"})
+	var version int
+	const sql = `SELECT current_setting('server_version_num')::int`
+	must(pgtest.Open(t, address.String(), nil).QueryRow(t.Context(), sql).Scan(&version))
+	if version >= 190000 {
+		t.Skip("this server decodes with wal_level = replica")
+	}
+	exec(tutorial(t)[0].text)
+	c := newCLI(t, "WEIR_DATABASE_URL="+address.String(), "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", ""))
+	const advice = "WEIR_REPLICATION_ENABLED=false"
+	c.run("init", "--old-job=no", "--apply").wants(exitOK, advice)
+	for check, f := range diagnose(c, exitFindings, "--offline") {
+		if f.Level == doctor.Fail && check != "wal_level" {
+			t.Errorf("want only wal_level to fail: %+v", f)
+		}
+	}
+	c.env = append(c.env, advice)
+	diagnose(c, exitOK, "--offline")
+}

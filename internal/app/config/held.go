@@ -93,6 +93,9 @@ func (c *Config) Open(lane string, changed func(name string, found Secret, err e
 	for _, h := range c.heldBy(lane) {
 		name := strings.TrimPrefix(h.path, "lanes."+lane+".")
 		now, err := c.rotating(h.given, name+fileSuffix, h.file, h.accept)
+		if unreadable(err) {
+			return &UnreadableSecretError{Setting: h.path + fileSuffix, Err: err}
+		}
 		if err != nil {
 			return err
 		}
@@ -144,6 +147,9 @@ func (c *Config) validateHeld(wrong *setting.Problems) {
 func warnFile(path, file string, warn warner) {
 	if file == "" {
 		return
+	}
+	if _, err := readFile(file, secretSize); errors.Is(err, fs.ErrPermission) {
+		return // it is for another user, such as the relays', and may be safe for that one
 	}
 	if err := guarded(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		warn(path, "isn't safe, so weir run refuses it: %v", err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -17,7 +18,8 @@ import (
 
 // Providers asks the destination of each lane whether it would accept items: once, however many databases are examined.
 type Providers struct {
-	lanes func() []provider
+	lanes     func() []provider
+	forPerson atomic.Bool // a Doctor has found that it runs in an operator's or a reader's role
 }
 
 // provider is a lane's destination, and what it has said.
@@ -25,11 +27,24 @@ type provider struct {
 	lane     string
 	exporter exporter.Exporter // nil if the lane's settings are wrong
 	findings []Finding
+	unread   *config.UnreadableSecretError // why it wasn't asked, or nil
+}
+
+// findingsOf returns what is known of a lane's destination. A relay must be able to read its secrets; a person needn't.
+func (p *Providers) findingsOf(l provider) []Finding {
+	if l.unread == nil {
+		return l.findings
+	}
+	check := "lane " + l.lane
+	if p.forPerson.Load() {
+		return []Finding{finding(check, Note, "to try it, "+l.unread.Fix(), "wasn't tried: %v", l.unread.Err)}
+	}
+	return []Finding{finding(check, Fail, l.unread.Fix(), "%v", l.unread.Err)}
 }
 
 // AskProviders returns Providers that ask when a Doctor first needs them. The caller closes them.
 func AskProviders(ctx context.Context, c *config.Config, log *slog.Logger) *Providers {
-	return &Providers{sync.OnceValue(func() (all []provider) {
+	return &Providers{lanes: sync.OnceValue(func() (all []provider) {
 		for name := range sorted.Map(c.Lanes) {
 			all = append(all, ask(ctx, c, name, log))
 		}
@@ -59,6 +74,9 @@ const askWithin = 30 * time.Second
 func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) provider {
 	check := "lane " + lane
 	e, err := lanes.New(c, lane, log)
+	if unread, ok := errors.AsType[*config.UnreadableSecretError](err); ok {
+		return provider{lane: lane, unread: unread}
+	}
 	if err != nil {
 		const fix = "correct the lane's settings: weir config show says where each one comes from"
 		return provider{lane: lane, findings: []Finding{finding(check, Fail, fix, "%v", errors.Unwrap(err))}}
@@ -106,6 +124,9 @@ func trySums(ctx context.Context, c *config.Config, lane string, log *slog.Logge
 
 // providers compares the providers with the database: their clocks, and where its lanes have sent so far.
 func (d *Doctor) providers(ctx context.Context) {
+	if d.roles.person {
+		d.Providers.forPerson.Store(true)
+	}
 	for _, l := range d.Providers.lanes() {
 		if c, ok := l.exporter.(exporter.Clocked); ok && d.ahead != nil {
 			theirs, known := c.Ahead()
@@ -118,7 +139,7 @@ func (d *Doctor) providers(ctx context.Context) {
 			}
 		}
 		if !d.Among {
-			d.findings = append(d.findings, l.findings...)
+			d.findings = append(d.findings, d.Providers.findingsOf(l)...)
 		}
 		if l.exporter != nil {
 			d.destination(ctx, l.lane, l.exporter)
@@ -127,13 +148,14 @@ func (d *Doctor) providers(ctx context.Context) {
 }
 
 // Common returns the findings that concern no database: those of the settings, and of the providers unless they are nil.
+// Call it after Examine, which finds out whose role this is.
 func Common(c *config.Config, p *Providers) (found []Finding) {
 	for _, warning := range c.Warnings() {
 		found = append(found, finding("config", Warn, "", "%s", warning))
 	}
 	if p != nil {
 		for _, l := range p.lanes() {
-			found = append(found, l.findings...)
+			found = append(found, p.findingsOf(l)...)
 		}
 	}
 	return found

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
@@ -36,6 +38,16 @@ const onDemandSQL = `current_setting('effective_wal_level', true) IS NOT NULL`
 // decodes reports whether a server can decode with a wal_level.
 func decodes(level string, onDemand bool) bool {
 	return strings.EqualFold(level, "logical") || onDemand && !strings.EqualFold(level, "minimal")
+}
+
+// Decodes reports whether a server's wal_level allows a logical slot.
+func Decodes(ctx context.Context, db *connect.Pool) (bool, error) {
+	var level string
+	var onDemand bool
+	if err := db.QueryRow(ctx, `SELECT current_setting('wal_level'), `+onDemandSQL).Scan(&level, &onDemand); err != nil {
+		return false, fmt.Errorf("read wal_level: %w", err)
+	}
+	return decodes(level, onDemand), nil
 }
 
 func (d *Doctor) walSettings(ctx context.Context, slot replication.SlotInfo) {
@@ -139,6 +151,10 @@ func (d *Doctor) probe(ctx context.Context) {
 		d.add(check, Note, "", "wasn't tried, since that needs the relays' database.replication_url")
 		return
 	}
+	if file := d.Config.Database.ReplicationURL.UnreadableFile(); d.roles.person && file != "" {
+		d.add(check, Note, "", "wasn't tried, since that needs the relays' file %s", file)
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, streamPatience)
 	defer cancel()
 	source, user, database, err := replication.Probe(ctx, d.Stream)
@@ -159,6 +175,9 @@ func (d *Doctor) probe(ctx context.Context) {
 // tryStream streams from a temporary slot.
 func (d *Doctor) tryStream(ctx context.Context) {
 	const check = "stream"
+	if slices.ContainsFunc(d.findings, func(f Finding) bool { return f.Check == "wal_level" && f.Level == Fail }) {
+		return // it would fail for the same reason
+	}
 	ctx, cancel := context.WithTimeout(ctx, streamPatience)
 	defer cancel()
 	tried, err := replication.Rehearse(ctx, d.Stream)

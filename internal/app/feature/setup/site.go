@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -269,6 +270,9 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 	if s.configured() && p.Settings != s.text {
 		w.Say("Restart any relay that runs, so that it knows the new meters.")
 	}
+	if err := s.adviseOnWAL(ctx, w); err != nil {
+		return err
+	}
 	switch {
 	case p.OldJob == "yes":
 		w.Say("Next: weir run. It sends nothing yet: docs/billing/cutover.md shows how to compare it with your job.")
@@ -284,4 +288,17 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 		w.Say("Next: weir run. %s bills a meter once a customer subscribes to a price on it.", s.provider)
 	}
 	return nil
+}
+
+// adviseOnWAL says what to do before the first relay starts, if that would fail to read the WAL.
+func (s *site) adviseOnWAL(ctx context.Context, w kit.Text) error {
+	if !s.settings.Replication.Enabled {
+		return nil
+	}
+	decodes, err := doctor.Decodes(ctx, s.app.DB.Pool)
+	if err == nil && !decodes {
+		w.Say("Relays can't read this server's WAL. Set wal_level = logical and restart Postgres, " +
+			"or let them poll with WEIR_REPLICATION_ENABLED=false. The bills are the same.")
+	}
+	return err
 }
