@@ -225,6 +225,7 @@ releases: need-tests ## Check that programs and data of the latest release still
 screenshots: need-tests ## Take the pictures of docs/operate/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core
 	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -count=1 -run '^TestNightInABrowser$$' ./internal/app/cli
+	WEIR_TEST_SHOTS=$(CURDIR)/docs/console $(GO) test -count=1 -run '^TestCustomersPicture$$' ./internal/app/console
 
 peers: need-go ## Compare weir with Debezium, River, watermill-sql, a poller, and counters written by hand (hours)
 	cd internal/lab/peers && $(GO) run . && $(GO) run . -dir $(PEERSDIR) && $(GO) run . -counters

@@ -4,6 +4,8 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -51,6 +53,10 @@ SELECT 'acme', 'seats', $1::timestamptz + interval '1 hour', 12, '{}'`, ends)
 		r.Line = invoice.Line{Invoice: "in_1PqX", Customer: "cus_Qa81", Start: begins, End: ends, Quantity: decimal.NewFromInt(quantity)}
 		if meter == "tokens" {
 			r.Status, lacks = invoice.Differs, 400
+			r.Causes = []invoice.Cause{
+				{Code: invoice.Late, Quantity: decimal.NewFromInt(-310), Items: 1},
+				{Code: invoice.Quarantined, Quantity: decimal.NewFromInt(-90), Items: 1},
+			}
 		}
 		s.db.Exec(t, `
 INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks, carried)
@@ -171,4 +177,21 @@ func TestCustomersPageInABrowser(t *testing.T) {
 	tab.Wait("The hour from 10:00")
 	tab.Click("Show the single rows")
 	tab.Wait("That makes 4 rows")
+}
+
+// This takes the manual's pictures of a customer's page, if make screenshots asks for them.
+func TestCustomersPicture(t *testing.T) {
+	folder := os.Getenv("WEIR_TEST_SHOTS")
+	if folder == "" {
+		t.Skip("make screenshots runs it")
+	}
+	s := newStripeSite(t, "home=production")
+	s.billed()
+	tab := s.tab()
+	tab.Open(s.url("/customer?q=in_1PqX"))
+	tab.Wait("production", "differs from what was used")
+	for theme, file := range map[string]string{"light": "customer.png", "dark": "customer-dark.png"} {
+		tab.Look(1440, theme)
+		tab.Picture(filepath.Join(folder, file))
+	}
 }
