@@ -3,14 +3,12 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -38,74 +36,6 @@ func blocks(t *testing.T, path, heading string) (found []block) {
 		found = append(found, block{m[1], m[2]})
 	}
 	return found
-}
-
-// README's steps work as they stand there, from the first command to the bill in the console. Only the database and the ports are
-// the test's.
-func TestREADMESteps(t *testing.T) {
-	t.Parallel()
-	steps := blocks(t, repository+"/README.md", "## Your first bill in five minutes")
-	if len(steps) < 3 || steps[0].language != "sh" || steps[1].language != "sql" {
-		t.Fatalf("README's steps have changed: %v", steps)
-	}
-	db := pgtest.New(t)
-	s := newShell(t, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=127.0.0.1:"+freePort(t))
-	port := freePort(t)
-	script := `set -e
-make() { test "$*" = build && test -x bin/weir; } # it is built: this test is weir
-trap 'kill $(jobs -p); wait' EXIT
-psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
-`
-	for _, step := range steps {
-		text := step.text
-		if step.language == "sql" {
-			text = "psql <<'SQL'\n" + text + "SQL\n"
-		}
-		text = strings.ReplaceAll(text, "postgres://localhost/app", "'"+db.URL()+"'")
-		text = strings.ReplaceAll(text, "bin/weir sandbox", "bin/weir sandbox --listen 127.0.0.1:12111")
-		text = strings.ReplaceAll(text, "12111", port)
-		text = strings.ReplaceAll(text, "bin/weir console", "bin/weir console >address --set http.console.listen=127.0.0.1:0 --set http.console.query_timeout=1m")
-		script += text
-	}
-	script += "touch done\nread -r stop\n" // what runs goes on until the test has looked
-	c, output := s.command(script)
-	stop, err := c.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- c.Wait() }()
-	state := func() (state string) {
-		db.Pool().QueryRow(t.Context(), `SELECT state FROM weir.items`).Scan(&state) //nolint:errcheck // it isn't there yet
-		return state
-	}
-	failed := false
-	var address []byte
-	pgtest.Eventually(t, time.Minute, func() bool {
-		select {
-		case err := <-ended:
-			failed = true
-			ended <- err
-		default:
-		}
-		_, err := os.Stat(filepath.Join(s.dir, "done"))
-		address, _ = os.ReadFile(filepath.Join(s.dir, "address"))
-		return failed || err == nil && state() == "accepted" && strings.HasSuffix(string(address), "\n")
-	})
-	if !failed {
-		signIn, v := strings.Fields(string(address))[1], newVisitor(nil)
-		site, _, _ := strings.Cut(signIn, "/signin")
-		if err := errors.Join(v.reads(signIn, "role operate"), v.reads(site+"/items", "cus_Q1"), v.reads(site+"/items", ">12.5 <")); err != nil {
-			t.Error(err)
-		}
-	}
-	stop.Close()
-	if err := <-ended; failed || state() != "accepted" {
-		t.Errorf("the item is %q, %v:\n%s", state(), err, output)
-	}
 }
 
 // libpqURL is the database's without what older psqls don't know.
@@ -162,11 +92,11 @@ func TestDocumentedConfiguration(t *testing.T) {
 	}
 }
 
-// README's INSERT means the same item in every session: whoever runs it again in the same hour, from wherever, bills it once.
-func TestREADMEInsertIsOneItemInEverySession(t *testing.T) {
+// The quick start's INSERT means the same item in every session: whoever runs it again in the same hour, from wherever, bills it once.
+func TestQuickStartInsertIsOneItemInEverySession(t *testing.T) {
 	t.Parallel()
 	var insert string
-	for _, b := range blocks(t, repository+"/README.md", "## Your first bill in five minutes") {
+	for _, b := range blocks(t, repository+quickStart, "") {
 		if b.language == "sql" {
 			insert = b.text
 		}
@@ -200,7 +130,7 @@ func TestREADMEInsertIsOneItemInEverySession(t *testing.T) {
 func TestREADMERecordsUsage(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Exec(t, blocks(t, repository+"/README.md", "## Other ways in")[0].text)
+	db.Exec(t, blocks(t, repository+"/README.md", "## Ways in")[0].text)
 	var total string
 	err := db.Pool().QueryRow(t.Context(), `SELECT sum(value)::text FROM weir.usage WHERE meter = 'tokens'`).Scan(&total)
 	if err != nil || total != "1734" {

@@ -38,6 +38,7 @@ func newDeployment(t *testing.T) *deployment {
 		"db.internal", server.Host,
 		"sslmode=verify-full", "sslmode=disable",
 		"/etc/weir", d.dir,
+		"$HOME", d.dir,
 		"PASSWORD '…'", "PASSWORD 'of-the-guide'",
 		"0.0.0.0:9464", metrics,
 		"127.0.0.1:9464", metrics,
@@ -104,11 +105,29 @@ func (d *deployment) follow(steps ...block) {
 		case step.text == "weir run &\n":
 			d.serve("exec weir run")
 		case strings.HasPrefix(first, "export "):
-			d.env = append(d.env, d.local.Replace(strings.TrimPrefix(first, "export ")))
+			for line := range strings.Lines(step.text) {
+				d.env = append(d.env, d.local.Replace(strings.Fields(line)[1]))
+			}
 		default:
 			d.run(step.text)
 		}
 	}
+}
+
+// becomeOperator takes the relays' secret files from all later commands, and gives them a key of their own. The files
+// are missing rather than forbidden, since tests may run as root.
+func (d *deployment) becomeOperator() {
+	d.t.Helper()
+	saved(d.dir, "weir.yaml", strings.ReplaceAll(textOf(d.dir+"/weir.yaml"), d.dir, d.dir+"/elsewhere"))
+	saved(d.dir, ".stripe-key", "sk_live_weir")
+
+	const operator = " --database-url postgres://oncall@db.internal/app"
+	d.run("weir doctor" + operator)
+	d.prints("note  replication: wasn't tried … note  lane stripe: wasn't tried")
+	d.run("! weir invoices" + operator)
+	d.prints("WEIR_STRIPE_KEY_FILE=")
+	d.run("! weir doctor --database-url postgres://weir_relay@db.internal/app")
+	d.prints("fail  replication … fail  lane stripe")
 }
 
 // From Going live on, the guide's commands work in the roles that it names, and its checks print what it shows.
@@ -118,9 +137,14 @@ func TestGuideInProduction(t *testing.T) {
 	guide := repository + "/docs/start/"
 	goingLive := guide + "6-going-live.md"
 	d := newDeployment(t)
+	secondCustomer := blocks(t, guide+"4-customers.md", "")[0]
 	for _, heading := range regexp.MustCompile(`(?m)^## \d\. .*`).FindAllString(textOf(goingLive), -1) {
+		if strings.Contains(heading, "Start the relays") {
+			d.follow(secondCustomer) // weir doctor fails for a subscriber without a tenant
+		}
 		if strings.Contains(heading, "first usage") {
 			d.sql("app", blocks(t, guide+"1-tutorial.md", "## 2. Send usage")[0].text)
+			d.becomeOperator()
 		}
 		d.follow(blocks(t, goingLive, heading)...)
 	}
@@ -128,7 +152,7 @@ func TestGuideInProduction(t *testing.T) {
 
 	for _, page := range []string{"3-recording.md", "4-customers.md"} {
 		for _, step := range blocks(t, guide+page, "") {
-			if strings.HasPrefix(step.text, "-- As ") {
+			if strings.HasPrefix(step.text, "-- As ") && step != secondCustomer {
 				d.follow(step)
 			}
 		}

@@ -107,21 +107,26 @@ func TestTutorial(t *testing.T) {
 	}
 }
 
-// The guide's examples for development work in their order. TestGuideInProduction has the other pages.
+// Both quick starts and the guide's other examples for development work in their order, in one shell and on the same
+// ports. They log no error, and leave nothing running. TestGuideInProduction has the other pages.
 func TestGuide(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	pages, err := filepath.Glob(repository + "/docs/start/[1-5]-*.md")
+	s := newReader(t).open()
+	s.followQuickStart(t)
+
+	pages, err := filepath.Glob(repository + "/docs/start/[1345]-*.md") // the second has no commands
 	must(err)
-	var steps []block
 	for _, page := range pages {
-		steps = append(steps, blocks(t, page, "")...)
+		s.db.Pool().Reset() // a clone needs the database for itself
+		s.follow(blocks(t, page, "")...)
 	}
-	// Send what is left. The relay is the latest job, and has saved its outcomes when it ends.
-	steps = append(steps, block{language: "sh", text: "kill $!\nwait $!\nweir run --once --flush\n"})
-	r := newReader(t)
-	t.Log(r.follow(steps...))
-	r.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1984")
+	s.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1984")
+	s.run(`test -z "$(jobs -rp)"`)
+	finds(t, s.db, `SELECT count(*)::text FROM pg_replication_slots WHERE database = current_database()`, "0")
+	if strings.Contains(s.said.String(), "level=ERROR") {
+		t.Error("an error was logged")
+	}
 }
 
 // With the guide's trigger, the latest level is the number of members, however their changes overlap.

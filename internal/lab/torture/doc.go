@@ -45,7 +45,7 @@
 // make chaos runs seeds of another profile, on the same parts. The seed's last digit selects one major strike, its blow:
 // a failover that loses commits, a restore, a cutover, a copy of the database, or a day without a database. Its tens
 // digit selects the variant, and an odd one adds a customer for whom the provider always fails. weir's settings are
-// close to their defaults, producers use the statements of README.md, and Postgres and the provider share a clock that
+// close to their defaults, producers use the manual's statements, and Postgres and the provider share a clock that
 // leaps by days.
 //
 // # What is checked

@@ -25,13 +25,13 @@ const (
 type pages struct {
 	roles  string // docs/operate/roles.md: creates the roles, once for a server
 	grants string // migrations/grants.txt: gives them their privileges, in each database
-	insert string // README.md: $1 is the tenant, $2 the subject_ref, $3 the payload
+	insert string // docs/start/relay.md: $1 is the tenant, $2 the subject_ref, $3 the payload
 }
 
 // enqueueSQL is the other documented statement, with the parameters of pages.insert.
 const enqueueSQL = `SELECT weir.enqueue($1, $2, 'live', '1', $3)`
 
-// examples are the values in README's INSERT, and their replacements here.
+// examples are the values in the quick start's INSERT, and their replacements here.
 var examples = map[string]string{
 	`'acme'`:                         "$1",
 	`'usage:[^']*' \|\| hour`:        "$2",
@@ -45,13 +45,13 @@ var (
 )
 
 func readPages(sources string) (p pages, err error) {
-	if p.insert, err = block(filepath.Join(sources, "README.md"), "INSERT INTO weir.outbox"); err != nil {
+	if p.insert, err = block(filepath.Join(sources, "docs", "start", "relay.md"), "INSERT INTO weir.outbox"); err != nil {
 		return p, err
 	}
 	for pattern, here := range examples {
 		value := regexp.MustCompile(pattern)
 		if !value.MatchString(p.insert) {
-			return p, fmt.Errorf("the INSERT of README.md no longer contains %s: update the harness", pattern)
+			return p, fmt.Errorf("the INSERT of docs/start/relay.md no longer contains %s: update the harness", pattern)
 		}
 		p.insert = value.ReplaceAllLiteralString(p.insert, here)
 	}
