@@ -6,7 +6,7 @@ import (
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// mostWakes is the largest transaction whose items get a wake each. A sweep finds those of a larger one, in turns with
+// mostWakes is the largest transaction whose items get a wake each. Those of a larger one are sent in turns with
 // other new items.
 const mostWakes = 100
 
@@ -21,7 +21,7 @@ func (r *Relay) Enqueued(lane string, ids []int64) {
 		l.queue.lowerFloor(id)
 	}
 	if len(ids) > mostWakes {
-		l.queue.RequestSweep()
+		l.queue.foundBulk()
 		return
 	}
 	streaming := l.queue.streaming.Load()

@@ -43,6 +43,9 @@ const (
 	lookRarely = 50 * time.Millisecond // for each database of the process
 )
 
+// bulkPatience is how late the stream may be before a sweep finds the items of large transactions in its place.
+const bulkPatience = 100 * time.Millisecond
+
 // lookTimeout limits the statements of one step.
 const lookTimeout = 5 * time.Second
 
@@ -115,7 +118,12 @@ func (o *lookout) besideStream(ctx context.Context) time.Time {
 		if onInsert := o.relay.config.Replication.OnInsert; onInsert != nil {
 			onInsert(0) // the inserts into the application's tables are late too
 		}
-		return earliest(next, o.look(ctx))
+		next = earliest(next, o.look(ctx))
+		if lag >= bulkPatience {
+			for _, l := range o.relay.lanes {
+				l.queue.sweepForBulk()
+			}
+		}
 	case lag > 0:
 		return earliest(next, time.Now().Add(lateAfter-lag))
 	}
@@ -178,7 +186,7 @@ func (o *lookout) wake(ctx context.Context) (more bool, err error) {
 			l.queue.Wake(schedule.Wake{ID: id, Swept: true})
 		}
 		if found[i].Bulk {
-			l.queue.RequestSweep()
+			l.queue.foundBulk()
 		}
 	}
 	return more, nil

@@ -15,12 +15,32 @@ type wakeQueue struct {
 	streaming atomic.Bool // the stream sends wakes; set by the waker
 	polls     atomic.Bool // there is no stream, and another poll follows within a second; set by Run
 	paging    atomic.Bool // a sweep has more pages to read; set by the claimer
+	hasBulk   atomic.Bool // items of a large transaction were left to the stream; the lookout sweeps if that is late
 	// floor is where sweeps begin without a stream, so that they pass over what an old snapshot keeps of settled items.
 	// Polls raise it. Whoever sees an open item below it lowers it, at the latest the relay's next check.
 	floor atomic.Int64
 }
 
 func newWakeQueue() *wakeQueue { return &wakeQueue{Queue: schedule.NewQueue(schedule.QueueBound)} }
+
+// foundBulk records that a large transaction has due items, which have no wakes yet.
+//
+// Under a high load, the stream is always a little late. A sweep for each such transaction would compete with its wakes,
+// and in an ordered lane read the first item of every line. So the stream gets bulkPatience.
+func (q *wakeQueue) foundBulk() {
+	if q.streaming.Load() {
+		q.hasBulk.Store(true)
+		return
+	}
+	q.RequestSweep()
+}
+
+// sweepForBulk requests a sweep if foundBulk has left items to the stream.
+func (q *wakeQueue) sweepForBulk() {
+	if q.hasBulk.Swap(false) {
+		q.RequestSweep()
+	}
+}
 
 // lowerFloor records that an item is open, and reports whether it was below the floor. An id of 0 is none.
 func (q *wakeQueue) lowerFloor(id int64) bool {

@@ -39,6 +39,7 @@ func (d *waker) stopped() {
 	for _, l := range d.lanes {
 		l.queue.floor.Store(0)
 		l.queue.streaming.Store(false)
+		l.queue.sweepForBulk()
 	}
 	d.news.notify()
 }
