@@ -36,7 +36,7 @@ const (
 	// moveTimeout ends a move whose settings' SQL hangs.
 	moveTimeout = time.Minute
 	// longestRest limits the pause in which rows gather for the next move.
-	longestRest = 10 * time.Millisecond
+	longestRest = 5 * time.Millisecond
 )
 
 var errNotApplied = errors.New("the database doesn't have its settings: run weir migrate up, as docs/relay/own-outbox.md shows")
@@ -90,9 +90,9 @@ func (m mover) move(ctx context.Context) (Result, error) {
 			"hint", "a row that is set back to pending keeps its identity; if these are new rows, the setting key or subject_ref repeats")
 	}
 	// Most of a small move's cost is the same for any number of rows. So once rows arrive faster than one for each
-	// move, the database gets as much time for itself, and the moves grow.
+	// move, the database gets half as much time for itself, and the moves grow.
 	if !done.More && len(ids) > 1 {
-		_ = wait.For(ctx, min(time.Since(began), longestRest)) // the caller notices the end of ctx
+		_ = wait.For(ctx, min(time.Since(began)/2, longestRest)) // the caller notices the end of ctx
 	}
 	return done, nil
 }
