@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
 	"testing"
@@ -98,15 +99,26 @@ func TestRecountIsDueAfterARestart(t *testing.T) {
 	db := pgtest.Migrated(t)
 	r := start(t, db.URL(), newProvider(), nil)
 	r.streams(t)
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	runUntil := func(condition string) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { job.Run(ctx, r.log, r.recount(10*time.Millisecond)) })
+		running.Go(func() { job.Run(ctx, log, r.recount(10*time.Millisecond)) })
 		defer running.Wait()
 		defer cancel()
 		pgtest.Eventually(t, patience, func() error {
-			return db.Pool().QueryRow(ctx, `SELECT FROM weir.audits WHERE kind LIKE 'counts/%' AND next_at > now() + interval '5 hours' AND `+condition).Scan()
+			var met bool
+			var row string
+			err := db.Pool().QueryRow(ctx, `
+				SELECT (next_at > now() + interval '5 hours' AND `+condition+`) IS TRUE,
+				       format('due in %s, with the result %L', next_at - now(), result)
+				  FROM weir.audits
+				 WHERE kind LIKE 'counts/%'`).Scan(&met, &row)
+			if err == nil && !met {
+				return fmt.Errorf("the recount is %s", row)
+			}
+			return err
 		})
 	}
 	runUntil(`at IS NULL`)

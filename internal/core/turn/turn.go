@@ -104,8 +104,33 @@ SELECT fence IS NOT NULL, now(), coalesce(fence, %[3]s, now()), progress
   LEFT JOIN taken ON true
  WHERE %[2]s = $1`
 
+// answerWait is how long Take still waits for the database after its context has ended.
+const answerWait = time.Second
+
 // Take takes the turn if the task is due. It then reads the saved JSON, if there is any, into progress.
+//
+// The server may run a statement that its client has given up on, and nobody would then do the task for a whole lease.
+// So if ctx ends meanwhile, Take waits for the answer, and gives the turn back.
 func (t Task) Take(ctx context.Context, progress any) (Turn, error) {
+	if err := ctx.Err(); err != nil {
+		return Turn{}, err
+	}
+	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(answerWait, cancel) })
+	defer stop()
+
+	turn, err := t.take(asking, progress)
+	if ctx.Err() == nil {
+		return turn, err
+	}
+	if turn.Mine {
+		_ = turn.End(ctx, 0, "") // if this fails, the lease expires
+	}
+	return Turn{}, fmt.Errorf("take the turn: %w", ctx.Err())
+}
+
+func (t Task) take(ctx context.Context, progress any) (Turn, error) {
 	c := t.Column
 	sql := fmt.Sprintf(takeSQL, c.name, c.key, c.due, cmp.Or(c.longer, "NULL"), cmp.Or(c.progress, "NULL"))
 	turn := Turn{task: t}

@@ -1,6 +1,8 @@
 package turn_test
 
 import (
+	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -64,6 +66,37 @@ func TestTurns(t *testing.T) {
 			take(t, "in the longest rest", task, false)
 		})
 	}
+}
+
+// stoppingDB stops its relay while a query is on its way to the server, which runs it all the same.
+type stoppingDB struct {
+	turn.DB
+	stop context.CancelFunc
+}
+
+func (db stoppingDB) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	rows, err := db.DB.Query(context.WithoutCancel(ctx), sql, args...)
+	db.stop()
+	if ctx.Err() != nil {
+		rows.Close()
+		return nil, ctx.Err()
+	}
+	return rows, err
+}
+
+func TestRelayThatStopsWhileItAsksKeepsNoTurn(t *testing.T) {
+	task := turn.Task{DB: relaytest.Pool(t, pgtest.Migrated(t)), Column: turn.Sums, Key: "a", Lease: time.Hour}
+	if err := task.Enrol(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	stopping := task
+	stopping.DB = stoppingDB{DB: task.DB, stop: stop}
+	if got, err := stopping.Take(ctx, nil); got.Mine || !errors.Is(err, context.Canceled) {
+		t.Fatalf("the relay that stops: got %t, %v", got.Mine, err)
+	}
+	take(t, "the next relay", task, true)
 }
 
 // The next relay gets the progress, however pgx sends its statements.
