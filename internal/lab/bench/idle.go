@@ -14,10 +14,14 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
-// IdleOptions set how long each case is watched.
+// IdleOptions set how long each case is watched, and how the relays differ from the guide's.
 type IdleOptions struct {
 	Options
 	Duration time.Duration
+	// Pooler puts a PgBouncer in transaction mode before the server. All figures are still what reaches the server.
+	Pooler bool
+	// OutboxTable gives the relays an outbox table of the application to watch, which stays empty.
+	OutboxTable bool
 }
 
 // Idle is what the guide's two relays cost while they have nothing to do.
@@ -92,7 +96,7 @@ func MeasureIdle(ctx context.Context, o IdleOptions) (_ *Idle, err error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &pair{rig: r}
+	p := &pair{rig: r, pooled: o.Pooler, outboxTable: o.OutboxTable}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.install(ctx); err != nil {
 		return nil, err

@@ -7,7 +7,9 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"regexp"
 
+	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
@@ -15,10 +17,14 @@ import (
 // pair is the guide's set-up: two relays in the guide's roles, with the settings that weir init writes for a table.
 type pair struct {
 	*rig
+	pooled      bool // the relays' pools connect to a PgBouncer
+	outboxTable bool // the relays also empty public.outbox
+
 	stripe   *provider
 	database *url.URL      // as the owner
 	traffic  *trafficMeter // leads to the database
 	relays   []*process.Relay
+	pooler   *postgres.Pooler // runs while the relays do
 }
 
 const pairApplicationSQL = `
@@ -27,7 +33,20 @@ CREATE TABLE public.calls (
     id bigserial PRIMARY KEY, account_id bigint NOT NULL REFERENCES public.accounts, tokens integer NOT NULL,
     created_at timestamptz NOT NULL DEFAULT now());
 CREATE TABLE public.visits (at timestamptz DEFAULT now());
+CREATE TABLE public.outbox (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, tenant text NOT NULL, kind text NOT NULL, payload jsonb NOT NULL);
 INSERT INTO public.accounts SELECT n, 'Account ' || n, 'cus_' || n FROM generate_series(1, 1000) n`
+
+const pairOutboxSettings = `
+subscriptions:
+  outbox:
+    table: public.outbox
+    order_by: id
+    order_key: tenant
+    after_move: delete
+    items:
+      stripe: {subject_kind: kind, mode: test}
+`
 
 // install creates the application, and sets weir up for it. Call close even if it fails.
 func (p *pair) install(ctx context.Context) (err error) {
@@ -52,11 +71,13 @@ func (p *pair) install(ctx context.Context) (err error) {
 		{"init", "--table", "calls", "--meter", "tokens", "--old-job", "no", "--apply"},
 		{"migrate", "roles"},
 	} {
-		command := exec.CommandContext(ctx, p.options.Program, args...)
-		command.Dir = p.dir
-		command.Env = []string{"HOME=" + p.dir}
-		if out, err := command.CombinedOutput(); err != nil {
-			return fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
+		if _, err := p.weir(ctx, args...); err != nil {
+			return err
+		}
+	}
+	if p.outboxTable {
+		if err := p.subscribe(ctx); err != nil {
+			return err
 		}
 	}
 	password, _ := p.database.User.Password()
@@ -65,10 +86,49 @@ func (p *pair) install(ctx context.Context) (err error) {
 		fmt.Sprintf("CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '%s'", password))
 }
 
+// subscribe adds the outbox table to the settings, and confirms the preview.
+func (p *pair) subscribe(ctx context.Context) error {
+	settings, err := os.ReadFile(p.path("weir.yaml"))
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(p.path("weir.yaml"), append(settings, pairOutboxSettings...), 0o600); err != nil {
+		return err
+	}
+	preview, err := p.weir(ctx, "migrate", "up") // a preview exits with 3
+	token := previewToken.FindStringSubmatch(preview)
+	if token == nil {
+		return err
+	}
+	_, err = p.weir(ctx, "migrate", "up", "--yes", "--token", token[1])
+	return err
+}
+
+var previewToken = regexp.MustCompile(`--token (\S+)`)
+
+// weir runs a command as the owner, and returns what it has printed.
+func (p *pair) weir(ctx context.Context, args ...string) (string, error) {
+	command := exec.CommandContext(ctx, p.options.Program, args...)
+	command.Dir = p.dir
+	command.Env = []string{"HOME=" + p.dir}
+	out, err := command.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
+	}
+	return string(out), err
+}
+
 // restart starts both relays anew. They reach the database at host.
 func (p *pair) restart(ctx context.Context, host string, streams bool, settings ...string) error {
 	if err := p.stop(); err != nil {
 		return err
+	}
+	poolHost := host
+	if p.pooled {
+		if err := p.startPooler(ctx, host); err != nil {
+			return err
+		}
+		poolHost = p.pooler.Address()
 	}
 	for range 2 {
 		listen, err := process.FreeAddress()
@@ -87,7 +147,7 @@ func (p *pair) restart(ctx context.Context, host string, streams bool, settings 
 			Log:     p.options.Log,
 			Args:    args,
 			Env: []string{
-				"WEIR_DATABASE_URL=" + p.urlOf("weir_relay", host),
+				"WEIR_DATABASE_URL=" + p.urlOf("weir_relay", poolHost),
 				"WEIR_DATABASE_REPLICATION_URL=" + p.urlOf("weir_stream", host),
 			},
 		})
@@ -107,6 +167,16 @@ func (p *pair) restart(ctx context.Context, host string, streams bool, settings 
 		}
 	}
 	return nil
+}
+
+func (p *pair) startPooler(ctx context.Context, server string) (err error) {
+	password, _ := p.database.User.Password()
+	p.pooler, err = postgres.StartPooler(ctx, postgres.PoolerOptions{
+		Server: server,
+		Mode:   "transaction",
+		Users:  map[string]string{"weir_relay": password},
+	})
+	return err
 }
 
 func (p *pair) urlOf(role, host string) string {
@@ -135,6 +205,10 @@ func (p *pair) stop() (err error) {
 		err = errors.Join(err, r.Stop())
 	}
 	p.relays = nil
+	if p.pooler != nil {
+		err = errors.Join(err, p.pooler.Stop())
+		p.pooler = nil
+	}
 	return err
 }
 

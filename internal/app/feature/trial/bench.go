@@ -139,6 +139,8 @@ application writes only to other tables, and without the stream. Then time items
 Relays first run for --duration, so the whole measurement takes five times as long.`,
 	})
 	c.DurationVar(&i.Duration, "duration", 3*time.Minute, "how long to watch each case")
+	c.BoolVar(&i.Pooler, "pooler", false, "connect through a PgBouncer in transaction mode, which must be installed")
+	c.BoolVar(&i.OutboxTable, "outbox-table", false, "also have the relays watch an empty outbox table of the application")
 	return c
 }
 
