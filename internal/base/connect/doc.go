@@ -11,8 +11,8 @@
 //	another     a pooler stands between, and lends a server session for one transaction at a time. Settings of such a session would
 //	            reach the next client. So each transaction begins with the settings, and drops them when it ends
 //
-// Invariant: search_path is pg_catalog, pg_temp wherever weir runs a statement. So weir's rights never run a function
-// or an operator that somebody has put into another schema under a name of Postgres' own.
+// Invariant: search_path is pg_catalog, pg_temp wherever weir runs a statement that leaves out a schema. So weir's rights
+// never run a function or an operator that somebody has put into another schema under a name of Postgres' own.
 //
 // The startup packet contains only what every pooler accepts. Statement mode is refused: it has no transactions.
 //

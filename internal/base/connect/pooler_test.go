@@ -34,13 +34,21 @@ func open(t *testing.T, url string, size int, more map[string]string) *connect.P
 // Settings are in force whichever way a statement goes, for many at once, and nothing of them is left for the next
 // client of a pooler.
 func TestSettingsHold(t *testing.T) {
+	t.Run("usual defaults", func(t *testing.T) { settingsHold(t) })
+	t.Run("other defaults", func(t *testing.T) {
+		settingsHold(t, `default_transaction_isolation = 'serializable'`, `default_transaction_read_only = on`)
+	})
+}
+
+func settingsHold(t *testing.T, defaults ...string) {
 	const ask = `SELECT current_setting('search_path') || '|' || current_setting('enable_seqscan') || '|' ||
 		current_setting('transaction_isolation') || '|' || current_setting('transaction_read_only') || '|' || $1::text`
 	for name, way := range ways {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.New(t)
-			db.Exec(t, `ALTER DATABASE `+db.Name()+` SET default_transaction_isolation = 'serializable'`)
-			db.Exec(t, `ALTER DATABASE `+db.Name()+` SET default_transaction_read_only = on`)
+			for _, setting := range defaults {
+				db.Exec(t, `ALTER DATABASE `+db.Name()+` SET `+setting)
+			}
 			url := way(t, db.URL())
 			pool := open(t, url, 8, map[string]string{"enable_seqscan": "off"})
 			var all sync.WaitGroup

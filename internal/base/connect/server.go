@@ -26,6 +26,9 @@ type server struct {
 	pooled atomic.Bool       // a pooler was found: transactions begin with the settings
 	stale  func()            // called when a connection finds that its server is a standby now, or has shut down
 
+	// needsBegin is set for good once a session of the pooler has had defaults that only BEGIN and SET can override in time.
+	needsBegin atomic.Bool
+
 	// files is the latest configuration whose password file and certificates could be read; nil before the first connection.
 	files atomic.Pointer[pgconn.Config]
 
@@ -139,8 +142,10 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err
 	if _, err := insist(ctx, pg, LimitWaitSQL(BriefWait)); err != nil {
 		return true, fmt.Errorf("%w that takes no transactions: put it into transaction or session mode: %w", ErrPooler, err)
 	}
-	_, err = pg.Exec(ctx, "ROLLBACK").ReadAll()
-	return true, err
+	if _, err := pg.Exec(ctx, "ROLLBACK").ReadAll(); err != nil {
+		return true, err
+	}
+	return true, s.checkDefaults(ctx, pg)
 }
 
 // insist begins a transaction without a role's own timeouts, and runs sql in it. Those timeouts apply until they are

@@ -9,11 +9,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// alone runs one statement through a pooler: begin, settings, statement and commit are sent together. finish ends the
-// transaction, and returns whether the statement was committed.
+// alone runs one statement through a pooler, in one transaction with the settings. finish ends that transaction, and
+// returns whether the statement was committed.
 //
-// The first time, begin and settings are sent ahead, because the driver then asks the server to describe the statement,
-// and the server must not find its functions and operators on somebody else's search_path.
+// Postgres runs a batch as one transaction, so it usually needs no BEGIN and COMMIT. But the first time, BEGIN and the
+// settings are sent ahead, because the driver then asks the server to describe the statement, and the server must not
+// find its functions and operators on somebody else's search_path.
 func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []any) (found pgx.Rows, finish func() error, err error) {
 	data := conn.PgConn().CustomData()
 	known, _ := data[described].(map[string]bool)
@@ -22,23 +23,30 @@ func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		data[described] = known
 	}
 	batch := &pgx.Batch{}
-	if known[sql] {
+	explicit := !known[sql] || s.needsBegin.Load()
+	switch {
+	case !known[sql]:
+		if err := s.open(ctx, conn, pgx.TxOptions{}); err != nil {
+			return nil, func() error { return err }, err
+		}
+	case explicit:
 		for _, statement := range s.opening(conn, pgx.TxOptions{}) {
 			batch.Queue(statement)
 		}
-	} else if err := s.open(ctx, conn, pgx.TxOptions{}); err != nil {
-		return nil, func() error { return err }, err
+	case needsSettings(ctx):
+		batch.Queue(s.implicitOpening(conn))
 	}
 	ahead := batch.Len()
 	batch.Queue(sql, args...)
-	batch.Queue("commit")
+	if explicit {
+		batch.Queue("commit")
+	}
 	results := conn.SendBatch(ctx, batch)
-	finish = func() error {
-		tag, err := results.Exec()
-		err = errors.Join(err, results.Close())
-		if err == nil && tag.String() != "COMMIT" {
-			err = pgx.ErrTxCommitRollback
+	finish = func() (err error) {
+		if explicit {
+			err = readCommit(results)
 		}
+		err = errors.Join(err, results.Close()) // an implicit commit reports its error here
 		known[sql] = err == nil
 		if !conn.IsClosed() && conn.PgConn().TxStatus() != 'I' {
 			_, err2 := conn.Exec(ctx, "rollback")
@@ -47,15 +55,27 @@ func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		return err
 	}
 	for range ahead {
-		if _, err := results.Exec(); hurried(ctx, err) {
+		_, err := results.Exec()
+		if hurried(ctx, err) || !explicit && wrongMode(err) { // the server has skipped the statement
+			s.needsBegin.Store(true)
 			_ = finish() // forget that it was described
 			return s.alone(ctx, conn, sql, args)
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, finish, err
 		}
 	}
 	found, err = results.Query()
 	return found, finish, err
+}
+
+// readCommit reads the result of a batch's COMMIT.
+func readCommit(results pgx.BatchResults) error {
+	tag, err := results.Exec()
+	if err == nil && tag.String() != "COMMIT" {
+		return pgx.ErrTxCommitRollback
+	}
+	return err
 }
 
 // opening returns the statements that begin a transaction and make the settings.

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,8 +16,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
 // parse parses a connection string, the same way for every kind of connection.
@@ -129,18 +128,19 @@ var always = map[string]string{
 	"tcp_user_timeout":        "0",
 }
 
-// settings returns the common settings and more as calls for SELECT, sorted by name. local is an SQL expression:
-// whether the settings end with the transaction.
+// settings returns columns for SELECT that make the common settings and more, sorted by name. local is an SQL
+// expression: whether the settings end with the transaction.
 func settings(more map[string]string, version int, local string) string {
 	all := maps.Clone(always)
 	maps.Copy(all, more)
 	if version >= 17 {
 		all["transaction_timeout"] = "0"
 	}
-	var calls []string
-	for name, value := range sorted.Map(all) {
-		calls = append(calls, fmt.Sprintf("pg_catalog.set_config(%s, %s, %s)", literal(name), literal(value), local))
-	}
+	// Behind a pooler, each transaction sends this. A call for each setting would be twice as long, and add a column each.
+	list, _ := json.Marshal(all) // strings can't fail
+	calls := []string{fmt.Sprintf(
+		"(SELECT pg_catalog.count(pg_catalog.set_config(key, value, %s)) FROM pg_catalog.json_each_text(%s))",
+		local, literal(string(list)))}
 	// With any other value no trigger would fire. Only privileged roles may change it. If a role got the value from
 	// somebody else and may not change it back, the server says so.
 	calls = append(calls, fmt.Sprintf(`CASE WHEN pg_catalog.current_setting('session_replication_role') OPERATOR(pg_catalog.<>) 'origin' `+

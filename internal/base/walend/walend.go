@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // DB is a pool of connections.
@@ -48,15 +50,18 @@ type Reader struct {
 // Forget makes the next Read ask for itself, since the database may be on another server now.
 func (r *Reader) Forget() { r.server = nil }
 
+// endSQL runs with any search_path. extract and bigint are keywords, which always mean Postgres's own.
+const endSQL = `
+SELECT (pg_catalog.pg_current_wal_flush_lsn() OPERATOR(pg_catalog.-) '0/0')::bigint,
+       (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) OPERATOR(pg_catalog.*) 1000000)::bigint`
+
 // Read returns an answer that is younger than maxAge.
 func (r *Reader) Read(ctx context.Context, maxAge time.Duration) (Answer, error) {
 	if answer, found := r.shared(ctx, maxAge); found {
 		return answer, nil
 	}
 	var end, started int64
-	err := r.DB.QueryRow(ctx, `
-SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint,
-       (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`).Scan(&end, &started)
+	err := r.DB.QueryRow(connect.WithoutSettings(ctx), endSQL).Scan(&end, &started)
 	if err != nil {
 		return Answer{}, fmt.Errorf("read the end of the WAL: %w", err)
 	}
