@@ -24,6 +24,11 @@ func TestStreamAcknowledgesNoCommit(t *testing.T) {
 		c.Replication.WalSenderTimeout = 3 * time.Second // a status update every second
 	})
 	r.streams(t)
+	// Behind a pooler, a connection's first INSERT is followed by a COMMIT, which pg_stat_activity would show instead.
+	producer := pgtest.Open(t, url, nil)
+	if _, err := producer.Exec(t.Context(), insertSQL, "", 0); err != nil {
+		t.Fatal(err)
+	}
 	if err := server.Set(t.Context(), "synchronous_standby_names", "*"); err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +43,7 @@ func TestStreamAcknowledgesNoCommit(t *testing.T) {
 	}
 	committed := make(chan error, 1)
 	go func() {
-		_, err := pool.Exec(t.Context(), insertSQL, "", 1)
+		_, err := producer.Exec(t.Context(), insertSQL, "", 1)
 		committed <- err
 	}()
 	const waits = `EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%INSERT INTO weir.outbox%')`
