@@ -98,7 +98,7 @@ func positive(metrics, series string) bool {
 // documentedGrants are the privileges of a relay's role, from the file that the page about roles links to.
 func documentedGrants(t *testing.T, page string) []string {
 	t.Helper()
-	const link = "../migrations/grants.txt"
+	const link = "../../migrations/grants.txt"
 	if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), "("+link+")") {
 		t.Fatalf("%s doesn't link to %s (%v)", page, link, err)
 	}
