@@ -46,7 +46,12 @@ func (o *overlay) all(text []byte) {
 		if !variableName.MatchString(name) {
 			from.Place = prefix + redact.Quote(name)
 		}
-		o.refuse(from, "", "unknown variable"+setting.DidYouMean(name, append(o.known, fileVariable)))
+		hint := setting.DidYouMean(name, append(o.known, fileVariable))
+		lane := provider.Default.Type // only its variables have short names
+		if _, exists := o.Lanes[lane]; !exists && strings.HasPrefix(name, variable(lane)+"_") {
+			hint = ", since no lane is named " + lane + ": unset it"
+		}
+		o.refuse(from, "", "unknown variable"+hint)
 	}
 	var paths []string
 	for _, l := range o.settings {

@@ -70,6 +70,7 @@ func TestRefusals(t *testing.T) {
 		"concurrency":     {text: "lanes: {a: {stripe: {concurrency: -1}}}", want: []string{"concurrency: -1: must be at least 1"}},
 		"variable":        {env: "WEIR_REPLICATION_SLOTT=x", want: []string{"env WEIR_REPLICATION_SLOTT", "did you mean WEIR_REPLICATION_SLOT?"}},
 		"lane variable":   {env: "WEIR_LANES_OTHER_KEY=x", want: []string{"unknown variable"}},
+		"no such lane":    {text: "lanes: {a: {}}", env: "WEIR_STRIPE_URL=x", want: []string{"no lane is named stripe: unset it"}},
 		"value of env":    {env: "WEIR_POLICY_LEASE=2x", want: []string{`env WEIR_POLICY_LEASE: policy.lease: "2x" is not a duration`}},
 	} {
 		t.Run(name, func(t *testing.T) {
