@@ -175,6 +175,7 @@ func (s *site) watch(want []string) {
 	pgtest.Eventually(s, 2*time.Minute, func() bool {
 		return s.count(`SELECT count(*) FROM weir.deliveries, weir.drifts WHERE state = 'confirmed'`) > 0
 	})
+	pgtest.Eventually(s, 2*time.Minute, s.countsNoOpenItem)
 	s.noteJSON("/audit", s.request("POST", "http://"+s.listen+"/audit", ""))
 	s.note("healthcheck", "healthcheck")
 	s.note("slot status", "slot", "status")
@@ -191,6 +192,15 @@ func (s *site) watch(want []string) {
 		s.seen = missing(s.seen, nil)
 		return len(missing(want, s.seen)) == 0 || time.Now().After(deadline), nil
 	}))
+}
+
+// countsNoOpenItem reports whether weir status has caught up with the table. It counts by the relay's last checkpoint, and
+// has a field only for the states in which that has items.
+func (s *site) countsNoOpenItem() bool {
+	var status struct{ States map[string]map[string]int }
+	must(s.T, json.Unmarshal([]byte(s.weir("status", "--json").stdout), &status))
+	counts := status.States["stripe"]
+	return counts["pending"] == 0 && counts["leased"] == 0
 }
 
 // failPeriods records that the latest round of billing periods has failed, so that commands show this problem's fields in
