@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -282,4 +283,34 @@ func TestShutdownLeavesACallBehindThatNeverReturns(t *testing.T) {
 		close(release)
 		synctest.Wait()
 	})
+}
+
+// Calls that are slow while others are quick lose their slots, unless their items would then need a person.
+func TestSlowCallIsGivenUpOnlyIfItMayBeRepeated(t *testing.T) {
+	for _, once := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			limits := exporter.Limits{Concurrency: 8, Batch: 1, Timeout: 15 * time.Second, Once: once}
+			l := loose(t, keyed{&scripted{limits, func(ctx context.Context, items []machine.Item) []exporter.Outcome {
+				takes := 2 * time.Second
+				if items[0].TenantKey == "quick" {
+					takes = time.Millisecond
+				}
+				if wait(ctx, takes); ctx.Err() != nil {
+					return all(exporter.Retry, items)
+				}
+				return all(exporter.Accepted, items)
+			}}})
+			for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "quick", "h"} {
+				l.sender.send(t.Context(), claimOf(items(key)))
+				wait(t.Context(), 10*time.Millisecond)
+			}
+			wait(t.Context(), time.Second)
+			l.claimer.room(time.Now())
+			l.sender.awaitIdle(t.Context())
+			givenUp := slices.ContainsFunc(settled(l), func(s settlement) bool { return s.outcome.Kind != exporter.Accepted })
+			if givenUp == once {
+				t.Errorf("with Once %v, calls were given up: %v", once, givenUp)
+			}
+		})
+	}
 }

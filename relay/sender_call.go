@@ -35,7 +35,7 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe}
 	start := time.Now()
 	var outcomes []exporter.Outcome
-	if !s.keyed() || on.pass || !on.probe && s.flow.Holds(key) { // an isolated key may only be slow
+	if s.waitsOut(key, on) {
 		outcomes = s.deliver(ctx, items)
 	} else {
 		outcomes, ended.Hung = s.deliverKeyed(ctx, items, start)
@@ -63,6 +63,17 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 		s.observers.emit(callJudged{e, s.flow.Learn(ended, outcomes, e.at)})
 	}
 	return outcomes
+}
+
+// waitsOut reports whether a call gets its whole timeout, even if it seems to hang.
+func (s *sender) waitsOut(key string, on lease) bool {
+	switch {
+	case !s.keyed(), on.pass:
+		return true
+	case s.limits.Once: // its item would become uncertain
+		return true
+	}
+	return !on.probe && s.flow.Holds(key) // an isolated key may only be slow
 }
 
 // These are the codes of outcomes that the relay gives a call itself.
