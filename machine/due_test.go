@@ -12,11 +12,12 @@ func TestDueShowsWhatAClaimTakes(t *testing.T) {
 	for _, order := range Orders {
 		t.Run(string(order), func(t *testing.T) {
 			f := waiting(t)
+			f.force(`UPDATE weir.outbox SET order_key = 'k', source = 's' WHERE id = 1`)
 			c := Claimer{Exporter: "stripe", Owner: "w", Order: order}
 			var byID, byScan, claimed []string
 			see := func(to *[]string) func(*Item) {
 				return func(it *Item) {
-					*to = append(*to, fmt.Sprint(it.ID, it.TenantKey, it.SubjectRef, it.Identity, string(it.Payload)))
+					*to = append(*to, fmt.Sprint(it.ID, it.TenantKey, it.SubjectRef, it.Identity, it.OrderKey, it.Source, string(it.Payload)))
 				}
 			}
 			for range 2 {

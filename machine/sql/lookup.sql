@@ -14,7 +14,7 @@
 -- The columns from which an exporter makes an item's key. Large payloads are left out, since there may be many items.
 )
 SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
-       o.mapping_version, o.identity, o.inserted_at,
+       o.mapping_version, o.identity, o.inserted_at, coalesce(o.order_key, ''), coalesce(o.source, ''),
        CASE WHEN pg_column_size(o.payload) <= 2000 THEN CASE WHEN octet_length(o.payload::text) <= 8192 THEN o.payload END END
   FROM due
   JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id])
