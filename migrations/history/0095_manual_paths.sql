@@ -233,7 +233,7 @@ BEGIN
           FROM pg_attribute
          WHERE attrelid = id AND attnum > 0 AND atttypid IN ('timestamptz'::regtype, 'timestamp'::regtype)
          ORDER BY btrim(split_part(settings ->> 'order_by', ',', 1), ' "') = attname DESC,
-                  attname ~* 'creat|insert|added|occur' DESC, attnotnull DESC, attnum
+                  attname ~* 'creat|insert|added|occur' DESC, attnotnull DESC, atthasdef DESC, attnum
          LIMIT 1);
 
     FOR setting, query IN
