@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -117,7 +118,10 @@ func (t Task) Take(ctx context.Context, progress any) (Turn, error) {
 	}
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(answerWait, cancel) })
+	stop := context.AfterFunc(ctx, func() {
+		defer crash.End()
+		time.AfterFunc(answerWait, cancel)
+	})
 	defer stop()
 
 	turn, err := t.take(asking, progress)
