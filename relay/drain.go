@@ -43,7 +43,7 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 	for _, enqueue := range first {
 		errs = append(errs, enqueue(ctx))
 	}
-	r.unread.checkIfDue(ctx)
+	r.unread.CheckIfDue(ctx)
 	drains := make([]drain, len(r.lanes))
 	for i, l := range r.lanes {
 		drains[i].lane = l

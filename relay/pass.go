@@ -35,7 +35,7 @@ func (p *PassResult) add(o PassResult) {
 func (r *Relay) Pass(ctx context.Context, lane string, limit int) (PassResult, error) {
 	for _, l := range r.lanes {
 		if l.name == lane {
-			r.unread.checkIfDue(ctx)
+			r.unread.CheckIfDue(ctx)
 			return l.pass(ctx, limit)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/relay/internal/takeover"
+	"github.com/weir-relay/weir/relay/internal/unread"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -27,7 +28,7 @@ type Relay struct {
 	counter  *checkpoint.Counter
 	waker    *waker
 	trouble  *troubles
-	unread   *unreadSources
+	unread   *unread.Sources
 	stream   *replication.Stream // nil if the relay polls
 	lanes    []*lane
 
@@ -70,7 +71,8 @@ func New(c Config) (*Relay, error) {
 	r.lifeline = newLifeline(c)
 	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}
-	r.unread = newUnreadSources(c)
+	embedded := c.Servers == nil // only weir run can set it
+	r.unread = unread.New(c.Pool, c.Logger, embedded)
 	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, news: r.waker.news}
 	for _, lc := range c.Lanes {

@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -17,8 +16,8 @@ func TestUnreadSourcesAreLogged(t *testing.T) {
 	pass := func(r *rig, notices, warnings int) {
 		t.Helper()
 		log.Reset()
-		r.unread.log = slog.New(slog.NewTextHandler(&log, nil))
-		r.unread.checked = time.Time{}
+		r.unread.Log = slog.New(slog.NewTextHandler(&log, nil))
+		r.unread.Every = 0
 		if _, err := r.Pass(t.Context(), "stripe", 1); err != nil {
 			t.Fatal(err)
 		}

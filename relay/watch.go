@@ -76,7 +76,7 @@ func (w *watcher) check(ctx context.Context) error {
 			w.compareSchema(ctx)
 		}
 		w.lookForSlots(ctx)
-		w.unread.checkIfDue(ctx)
+		w.unread.CheckIfDue(ctx)
 	}
 	audit := job.ErrNotDue
 	switch err := w.checkItems(ctx, people); {

@@ -34,6 +34,7 @@ var owners = []struct {
 	{"internal/app/monitor", "", "it keeps rollups, events and audits, and only reads the other tables"},
 	{"internal/app/explain", "", "it only reads, to lead from a customer's usage to its invoice"},
 	{"relay/internal/arrivals", "", "it only reads ids, to tell the lanes where to look"},
+	{"relay/internal/unread", "", "it only reads when each source of items was last visited"},
 	{"relay/internal/takeover", "relays", "it marks the relays that have died"},
 	{"internal/app/bulk/ledger", "", "it compares a file with earlier imports, and records its events"},
 	{"internal/app/bulk/resaved", "", "it looks for the items of a file in other spellings"},

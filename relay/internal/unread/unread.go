@@ -1,4 +1,5 @@
-package relay
+// Package unread finds sources of items that an embedded relay doesn't read, such as outbox tables, and logs them.
+package unread
 
 import (
 	"context"
@@ -10,11 +11,13 @@ import (
 	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
-// unreadSources tells a program that embeds a relay of rows that only weir run turns into items. That command may be
+// Sources tells a program that embeds a relay of rows that only weir run turns into items. That command may be
 // running elsewhere, so each source gets one notice, and a warning only when nobody reads it.
-type unreadSources struct {
-	db       DB
-	log      *slog.Logger
+type Sources struct {
+	Log   *slog.Logger
+	Every time.Duration // the least time between two checks
+
+	db       fetch.DB
 	embedded bool
 
 	mu      sync.Mutex
@@ -22,13 +25,10 @@ type unreadSources struct {
 	stalled map[string]bool // by source, as last seen
 }
 
-// unreadSourcesEvery is the least time between two checks.
-const unreadSourcesEvery = time.Minute
-
-// unreadSourcesSQL selects the sources, and whether each has stalled. weir run visits a subscription every minute, but
+// sourcesSQL selects the sources, and whether each has stalled. weir run visits a subscription every minute, but
 // moves a cursor of usage only if there are new rows. Each kind has its own statement, since a role may lack the
 // privileges for some.
-var unreadSourcesSQL = []string{
+var sourcesSQL = []string{
 	`SELECT 'subscription ' || name, cut_at < now() - interval '5 minutes' FROM weir.subscriptions`,
 	`SELECT 'outbox table ' || relation, moved_at < now() - interval '5 minutes' FROM weir.outbox_tables`,
 	`SELECT 'attached table ' || source, false FROM weir.cursors WHERE source <> 'usage'`,
@@ -39,26 +39,22 @@ var unreadSourcesSQL = []string{
 	  WHERE c.source = 'usage'`,
 }
 
-func newUnreadSources(c Config) *unreadSources {
-	return &unreadSources{
-		db:       c.Pool,
-		log:      c.Logger,
-		embedded: c.Servers == nil, // only weir run can set it
-		stalled:  map[string]bool{},
-	}
+// New returns the sources of a database. Unless the relay is embedded, they are never checked.
+func New(db fetch.DB, log *slog.Logger, embedded bool) *Sources {
+	return &Sources{Log: log, Every: time.Minute, db: db, embedded: embedded, stalled: map[string]bool{}}
 }
 
-// checkIfDue logs the sources that are new, or have stalled since the last check.
-func (u *unreadSources) checkIfDue(ctx context.Context) {
+// CheckIfDue logs the sources that are new, or have stalled since the last check.
+func (u *Sources) CheckIfDue(ctx context.Context) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !u.embedded || time.Since(u.checked) < unreadSourcesEvery {
+	if !u.embedded || time.Since(u.checked) < u.Every {
 		return
 	}
 	u.checked = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	for _, sql := range unreadSourcesSQL {
+	for _, sql := range sourcesSQL {
 		var source string
 		var stalled bool
 		err := fetch.Rows(ctx, u.db, "look for sources", sql).Each([]any{&source, &stalled}, func() error {
@@ -66,21 +62,21 @@ func (u *unreadSources) checkIfDue(ctx context.Context) {
 			return nil
 		})
 		if err != nil {
-			u.log.Debug("unread sources unknown", "error", err)
+			u.Log.Debug("unread sources unknown", "error", err)
 		}
 	}
 }
 
 // report logs what is new about a source. mu must be held.
-func (u *unreadSources) report(source string, stalled bool) {
+func (u *Sources) report(source string, stalled bool) {
 	wasStalled, known := u.stalled[source]
 	u.stalled[source] = stalled
 	switch {
 	case stalled && !wasStalled:
-		u.log.Warn("nobody has read this source for five minutes, and an embedded relay doesn't: its rows aren't sent",
+		u.Log.Warn("nobody has read this source for five minutes, and an embedded relay doesn't: its rows aren't sent",
 			"source", source, "fix", "start weir run; docs/relay/exporters.md shows how to build it with your exporter")
 	case !known:
-		u.log.Info("an embedded relay doesn't read this source: its rows become items only while weir run is running",
+		u.Log.Info("an embedded relay doesn't read this source: its rows become items only while weir run is running",
 			"source", source)
 	}
 }
