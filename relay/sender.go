@@ -17,7 +17,7 @@ import (
 // files beside it have the call itself, items with keys, runs, and what other relays have to do with an outcome.
 //
 // The claimer's goroutine calls send, which starts a goroutine for each call. So all of a sender is safe for concurrent
-// use: only keys and stopping change after newSender.
+// use: only its last three fields change after newSender.
 type sender struct {
 	*laneShared
 	settler *settler
@@ -28,8 +28,9 @@ type sender struct {
 	runDepth int                        // the most items of one run in a call
 	runTime  time.Duration              // how long a run may keep its slot
 
-	keys     keyQueues   // claimed items that wait for others with their keys
-	stopping atomic.Bool // runs don't go on
+	keys       keyQueues   // claimed items that wait for others with their keys
+	stopping   atomic.Bool // runs don't go on
+	missedSlot moment      // when an item that was claimed ahead last went back
 }
 
 func newSender(shared *laneShared, e exporter.Exporter, old *olditems.Keeper, settler *settler) *sender {

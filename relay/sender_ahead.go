@@ -15,9 +15,16 @@ import (
 // slotWait is how long the items of one claim may wait for slots.
 const slotWait = 250 * time.Millisecond
 
+// aheadPause is how long nothing is claimed ahead after items have got no slots. Claimed items get their slots in the
+// order of their ids, but while calls hang, the queue must choose whose turn it is.
+const aheadPause = 30 * time.Second
+
 // mayClaimAhead reports whether claimed items may wait for slots. They may not if a crash could then make an item
 // uncertain that was never sent, or begin the horizon of usage.
 func (s *sender) mayClaimAhead() bool {
+	if time.Since(s.missedSlot.get()) < aheadPause {
+		return false
+	}
 	bills := s.old != nil
 	return s.keyed() && !bills && !s.limits.Once && s.store.Policy().MaxAttempts > 1
 }
@@ -28,6 +35,7 @@ func (s *sender) awaitSlot(ctx context.Context, until time.Time) bool {
 		now := time.Now()
 		paused, _ := s.flow.Paused(now)
 		if paused != "" || s.flow.Troubled(now) || !now.Before(until) || ctx.Err() != nil {
+			s.missedSlot.set(now)
 			return false
 		}
 		if _, calls := s.flow.Held(); calls < s.flow.Limit() {

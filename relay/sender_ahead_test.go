@@ -54,6 +54,9 @@ func TestItemsClaimedAhead(t *testing.T) {
 						back++
 					}
 				}
+				if again := l.sender.mayClaimAhead(); again != (back == 0) {
+					t.Errorf("after %d items went back, it may claim ahead: %v", back, again)
+				}
 				if want := slots + ahead - test.sent; back != want {
 					t.Errorf("%d items went back unsent, want %d", back, want)
 				}

@@ -143,10 +143,10 @@ const (
 )
 
 // ahead returns how many calls will most likely end within aheadSpan, if limit are in flight. It is 0 for a provider that
-// is slower than that, fails, or has a rate.
+// is slower than that, has a rate, fails, or hasn't responded lately.
 func (f *Flow) ahead(limit int, now time.Time) int {
 	usual := max(f.limiter.Usual(), f.capacity.latency())
-	if usual == 0 || f.rate != nil || f.Troubled(now) {
+	if usual == 0 || f.rate != nil || f.Troubled(now) || now.Sub(f.Succeeded()) > silent {
 		return 0
 	}
 	rounds := int(aheadSpan / usual)
