@@ -37,7 +37,10 @@ func (r *Relay) Run(ctx context.Context) error {
 	var givenUp atomic.Int64 // outcomes
 	stream.Go(func() { _ = r.counter.Run(streaming) })
 	// Until all calls have ended, no other relay may take over.
-	stream.Go(func() { r.peers.Run(streaming, time.Time{}) })
+	stream.Go(func() {
+		r.lifeline.AwaitFirstTry(streaming)
+		r.peers.Run(streaming, time.Time{})
+	})
 	stream.Go(func() { r.lifeline.Run(streaming, r.peers.Hurry) })
 	if r.stream != nil {
 		stream.Go(func() {

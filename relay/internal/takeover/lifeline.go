@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,13 +31,15 @@ type Lifeline struct {
 	log       *slog.Logger
 
 	directLock connect.LifeLock
-	connected  atomic.Bool // the direct connection holds directLock
+	connected  atomic.Bool   // the direct connection holds directLock
+	tried      chan struct{} // closed once Run has first taken directLock, or failed to
+	triedOnce  sync.Once
 }
 
 // NewLifeline returns the lifeline of a relay with the pool db. directURL may lead past a pooler, or be "".
 func NewLifeline(db machine.DB, directURL string, log *slog.Logger) *Lifeline {
 	pool, _ := db.(Pool)
-	return &Lifeline{pool: pool, directURL: directURL, log: log, directLock: connect.NewLifeLock()}
+	return &Lifeline{pool: pool, directURL: directURL, log: log, directLock: connect.NewLifeLock(), tried: make(chan struct{})}
 }
 
 // Lock returns the lock by which the others can tell that this relay lives, or 0 if there is none.
@@ -68,6 +71,7 @@ func (l *Lifeline) Run(ctx context.Context, changed func()) {
 		pause := usualPause
 		if l.pool.Pooled() {
 			err := l.hold(ctx, changed)
+			l.noteTry()
 			if errors.Is(err, connect.ErrPooler) {
 				return
 			}
@@ -75,6 +79,24 @@ func (l *Lifeline) Run(ctx context.Context, changed func()) {
 			pause = pauseAfter(err)
 		}
 		_ = wait.For(ctx, pause)
+	}
+}
+
+func (l *Lifeline) noteTry() { l.triedOnce.Do(func() { close(l.tried) }) }
+
+// firstTryWait is how long a direct connection that hangs may delay the start of a relay.
+const firstTryWait = 2 * time.Second
+
+// AwaitFirstTry waits until Run has made its direct connection, or has failed to, if the relay needs one. Call it before
+// the relay first reports: if that report names no lock and the relay dies, its items wait for their whole leases.
+func (l *Lifeline) AwaitFirstTry(ctx context.Context) {
+	if l.pool == nil || l.directURL == "" || !l.pool.Pooled() {
+		return
+	}
+	select {
+	case <-l.tried:
+	case <-time.After(firstTryWait):
+	case <-ctx.Done():
 	}
 }
 
@@ -98,6 +120,7 @@ func (l *Lifeline) hold(ctx context.Context, changed func()) error {
 	}
 	l.connected.Store(true)
 	changed()
+	l.noteTry()
 	defer changed()
 	defer l.connected.Store(false)
 	return conn.PgConn().WaitForNotification(ctx) // none comes, so it returns when the connection ends
