@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 )
 
@@ -78,6 +79,7 @@ func measureFurther(ctx context.Context, o DatabasesOptions, poll bool) (f Furth
 		return f, err
 	}
 	defer provider.close()
+	o.Log = lockedWriter{mu: new(sync.Mutex), to: o.Log}
 	var both [2]*farm
 	for i, n := range []int{1, o.Databases} {
 		o.Progress(fmt.Sprintf("preparing databases: %d", n))

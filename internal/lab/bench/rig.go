@@ -65,6 +65,7 @@ func setUp(ctx context.Context, o Options) (_ *rig, err error) {
 	if o.Progress == nil {
 		o.Progress = func(string) {}
 	}
+	o.Log = lockedWriter{mu: new(sync.Mutex), to: o.Log} // a rig may run several relays
 	r := &rig{options: o, run: strconv.FormatInt(time.Now().UnixMilli(), 36) + "/"}
 	defer func() {
 		if err != nil {
