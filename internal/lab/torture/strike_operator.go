@@ -1,9 +1,11 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -140,24 +142,54 @@ SELECT count(*) FROM weir.outbox o FULL JOIN weir.deliveries d USING (id) WHERE 
 // nextDay moves the provider's clock by more than it remembers identifiers: whatever is sent again after that is billed
 // again. It waits until nothing that the provider has accepted is still open, since nobody could know better
 // afterwards.
+//
+// A retry waits behind a backlog, so this may take as long as the backlog does.
 func (w *world) nextDay(ctx context.Context) error {
-	open := func() (waiting bool) {
-		rows, _ := w.db().Query(ctx, `SELECT identifier FROM weir.items WHERE state IN ('pending', 'leased') AND lease_token > 0`)
-		identifiers, err := pgx.CollectRows(rows, pgx.RowTo[string])
-		for _, identifier := range identifiers {
-			entry, _ := w.provider.Entry(identifier)
-			waiting = waiting || entry.Billed > 0
+	ctx, cancel := context.WithTimeout(ctx, persistence+w.patience())
+	defer cancel()
+	for {
+		obstacles, moved := w.tryNextDay(ctx)
+		if moved {
+			return nil
 		}
-		return waiting || err != nil
+		w.journal.note("the next day waits for %d billed items that are still open", len(obstacles))
+		// The provider answers meanwhile. Each try stops it, and so slows down what the strike waits for.
+		err := wait.Until(ctx, 50*time.Millisecond, func() (bool, error) {
+			open, err := w.billedAndOpen(ctx)
+			return err == nil && !slices.ContainsFunc(open, func(id string) bool { return slices.Contains(obstacles, id) }), nil
+		})
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return missed(fmt.Errorf("accepted items are still open: %w", err))
+		}
 	}
+}
+
+// tryNextDay stops the provider briefly, and moves its clock if relays settle all that it has billed. Otherwise it
+// returns the identifiers that it last saw open.
+func (w *world) tryNextDay(ctx context.Context) (obstacles []string, moved bool) {
 	defer w.provider.pause()()
 	bounded, cancel := context.WithTimeout(ctx, lease/3)
 	defer cancel()
-	if err := poll(bounded, func() bool { return !open() }); err != nil {
-		return missed(fmt.Errorf("accepted items are still open: %w", err))
+	err := poll(bounded, func() bool {
+		open, err := w.billedAndOpen(ctx)
+		obstacles = open
+		return err == nil && len(open) == 0
+	})
+	if err != nil {
+		return obstacles, false
 	}
 	w.provider.Advance(25 * time.Hour)
-	return nil
+	return nil, true
+}
+
+// billedAndOpen returns the identifiers that the provider has billed, and that a relay may send again.
+func (w *world) billedAndOpen(ctx context.Context) ([]string, error) {
+	rows, _ := w.db().Query(ctx, `SELECT identifier FROM weir.items WHERE state IN ('pending', 'leased') AND lease_token > 0`)
+	identifiers, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	return slices.DeleteFunc(identifiers, func(identifier string) bool {
+		entry, _ := w.provider.Entry(identifier)
+		return entry.Billed == 0
+	}), err
 }
 
 // copy replaces the database with a copy, as a restore does. Nothing may be sent from the copy until a person has
