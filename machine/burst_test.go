@@ -25,7 +25,7 @@ func TestOrderedLaneAfterABurst(t *testing.T) {
 func TestReadsDontDependOnStatistics(t *testing.T) {
 	pgtest.LongCore(t)
 	ctx := t.Context()
-	probes := slices.Concat(settleProbes(ctx), periodicProbes(ctx))
+	probes := slices.Concat(settleProbes(ctx), triggerProbes(ctx), periodicProbes(ctx))
 	for _, order := range Orders {
 		probes = append(probes, claimProbes(ctx, order)...)
 	}
@@ -111,8 +111,7 @@ func settleProbes(ctx context.Context) []burst.Probe {
 	for _, id := range burst.Accepted.IDs(5) {
 		accepted = append(accepted, Ref{ID: id, Token: 1})
 	}
-	identity := sha256.Sum256([]byte(strings.Join(
-		[]string{"tenant", "usage", fmt.Sprint("item-", burst.Accepted.Last), burst.Lane, "", "test", "1"}, "\x1f")))
+	identity := identityInBurst(burst.Accepted.Last)
 	refusals := []Refusal{{Identity: identity, Cause: cause}}
 	uncertain := Ref{ID: burst.Uncertain.First, Token: 1}
 	finding := Finding{IDs: burst.Pending.IDs(5), At: time.Now().Add(time.Hour), Exposed: time.Now(), Cause: cause}
@@ -143,6 +142,38 @@ func settleProbes(ctx context.Context) []burst.Probe {
 		probe("distrust", 0, func(s *Store) error { return some(s.Distrust(ctx, finding)) }),
 		probe("still old", 0, func(s *Store) error { return some(s.StillOld(ctx, finding)) }),
 		probe("backdate", 0, func(s *Store) error { return Backdate(ctx, s.db, burst.Alone.IDs(1), []time.Time{time.Now()}) }),
+	}
+}
+
+func identityInBurst(id int64) [sha256.Size]byte {
+	parts := []string{"tenant", "usage", fmt.Sprint("item-", id), burst.Lane, "", "test", "1"}
+	return sha256.Sum256([]byte(strings.Join(parts, "\x1f")))
+}
+
+// triggerProbes reach the statements that triggers run only for unusual items.
+func triggerProbes(ctx context.Context) []burst.Probe {
+	const reportSQL = `
+INSERT INTO weir.suspects (exporter, event_id, code, detail, identity, events) VALUES ($1, 'event', 'code', 'code', $2, 1)`
+	const holdSQL = `INSERT INTO weir.holds (tenant_key, exporter, actor, reason) VALUES ('held', '', 'operator', 'test')`
+	const enqueueSQL = `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+SELECT 'held', 'item-' || i, 'test', '1', '{"value": 1}' FROM generate_series(1, 5) i`
+	reported := Ref{ID: burst.Leased.First, Token: 1}
+	identity := identityInBurst(reported.ID)
+
+	return []burst.Probe{
+		probe("accept an item that was reported before", 0, func(s *Store) error {
+			if _, err := s.db.Exec(ctx, reportSQL, burst.Lane, identity[:]); err != nil {
+				return err
+			}
+			return some(s.Accept(ctx, []Acceptance{{Ref: reported}}))
+		}),
+		probe("enqueue for a tenant that is held", 0, func(s *Store) error {
+			if _, err := s.db.Exec(ctx, holdSQL); err != nil {
+				return err
+			}
+			return errorOf(s.db.Exec(ctx, enqueueSQL))
+		}),
 	}
 }
 

@@ -51,6 +51,7 @@ func Check(t *testing.T, parameters map[string]string, moments []Moment, probes 
 			for _, probe := range probes {
 				_, _ = measure(t.Context(), running, probe)
 			}
+			db.Exec(t, returnIDsSQL)
 			db.Exec(t, moment.after)
 
 			started := pgtest.Open(t, db.URL(), parameters)

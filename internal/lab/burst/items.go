@@ -117,4 +117,7 @@ ALTER TABLE weir.outbox SET (autovacuum_enabled = false);
 ALTER TABLE weir.deliveries SET (autovacuum_enabled = false);
 ALTER TABLE weir.attention SET (autovacuum_enabled = false);`
 
+// returnIDsSQL takes back the ids that probes have drawn, so that each group gets its own.
+const returnIDsSQL = `SELECT setval('weir.outbox_id_seq', coalesce(max(id), 0) + 1, false) FROM weir.outbox`
+
 const vacuumSQL = `VACUUM ANALYZE weir.outbox, weir.deliveries, weir.attention, weir.attempts, weir.operations`

@@ -18,13 +18,13 @@ BEGIN
         RETURN NULL;
     END IF;
     -- Whoever holds a row does the same with it: nobody waits here.
+    -- The joins allow only look-ups by index, also in a plan that was made while the tables were empty.
     WITH late AS MATERIALIZED (
         SELECT d.id, (SELECT min(s.detail) FROM weir.suspects s WHERE s.identity = o.identity AND s.settled_at IS NULL) AS detail
-          FROM weir.outbox o
-          JOIN weir.deliveries d ON d.id = o.id
-         WHERE o.identity = ANY (named)
-           AND d.state = 'accepted'
-         ORDER BY d.id
+          FROM (SELECT id, identity FROM weir.outbox WHERE identity = ANY (named) OFFSET 0) o
+          JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
+         WHERE d.state = 'accepted'
+         ORDER BY d.id + 0
            FOR UPDATE OF d SKIP LOCKED
     )
     UPDATE weir.deliveries d
@@ -32,23 +32,23 @@ BEGIN
            from_state = 'accepted',
            last_error = l.detail
       FROM late l
-     WHERE d.id = l.id
+     WHERE d.id = ANY (ARRAY[l.id])
        AND d.state = 'accepted';
     WITH over AS MATERIALIZED (
         SELECT s.id
           FROM weir.suspects s
-          JOIN weir.outbox o ON o.identity = s.identity
-          JOIN weir.deliveries d ON d.id = o.id
+         CROSS JOIN LATERAL (SELECT id FROM weir.outbox WHERE identity = s.identity OFFSET 0) o
+         CROSS JOIN LATERAL (SELECT state FROM weir.deliveries WHERE id = o.id LIMIT 1) d
          WHERE s.identity = ANY (named)
            AND s.settled_at IS NULL
            AND d.state IN ('rejected', 'confirmed')
-         ORDER BY s.id
+         ORDER BY s.id + 0
            FOR UPDATE OF s SKIP LOCKED
     )
     UPDATE weir.suspects s
        SET settled_at = clock_timestamp()
       FROM over
-     WHERE s.id = over.id;
+     WHERE s.id = ANY (ARRAY[over.id]);
     RETURN NULL;
 END
 $function$;

@@ -86,7 +86,7 @@ BEGIN
      CROSS JOIN LATERAL (SELECT reason FROM weir.holds h
                           WHERE h.tenant_key = i.tenant_key COLLATE "C" AND h.exporter IN ('', i.exporter COLLATE "C")
                           LIMIT 1) h
-     WHERE d.id = i.id
+     WHERE d.id = ANY (ARRAY[i.id]) -- d.id = i.id, in a form that allows only a look-up by index
        AND d.state = 'pending';
     IF staged < (SELECT count(*) FROM inserted) THEN -- another identity has the hash, or the twin is gone by now
         PERFORM weir.stage_item(i, false)
