@@ -30,6 +30,9 @@ func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
 		outbox() + `; ALTER TABLE weir.outbox DISABLE TRIGGER immutable; UPDATE weir.outbox SET mode = 'x'`,
 	}
 	for name, all := range violations {
+		if strings.HasPrefix(name, "outbox_tables_") { // another table, which has kept its constraints
+			continue
+		}
 		table, _, _ := strings.Cut(name, "_")
 		if (table == "outbox" || table == "deliveries") && !strings.HasSuffix(name, "key") {
 			statements = append(statements, all...)
