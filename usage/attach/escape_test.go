@@ -50,12 +50,21 @@ func (a app) exec(sql string) {
 // shows cuts, and checks what is billed in all, and what weir says of the rest.
 func (a app) shows(billed, drift string) {
 	a.Helper()
+	a.showsOn(relaytest.Pool(a.T, a.db), billed, drift)
+}
+
+// showsOn is shows with the given connections.
+func (a app) showsOn(pool interface {
+	count.DB
+	count.Queryer
+}, billed, drift string) {
+	a.Helper()
 	for _, source := range []string{"calls", count.Own} {
-		if _, err := (&count.Cutter{DB: relaytest.Pool(a.T, a.db), Source: source}).Cut(a.Context()); err != nil && (drift == "" || !strings.Contains(err.Error(), drift)) {
+		if _, err := (&count.Cutter{DB: pool, Source: source}).Cut(a.Context()); err != nil && (drift == "" || !strings.Contains(err.Error(), drift)) {
 			a.Fatal(err)
 		}
 	}
-	p, err := count.ReadProgress(a.Context(), a.db.Pool())
+	p, err := count.ReadProgress(a.Context(), pool)
 	if said := strings.Join(p.Drift, "\n"); err != nil || !strings.Contains(said, drift) || (said == "") != (drift == "") {
 		a.Errorf("want %q said, got %q, %v", drift, said, err)
 	}

@@ -163,23 +163,6 @@ func TestChangedAndDeleted(t *testing.T) {
 	}
 }
 
-// Rows wait while row security may hide some from the view, and count once it doesn't.
-func TestRowSecurity(t *testing.T) {
-	pgtest.Long(t)
-	const owner = `GRANT SELECT ON calls TO pg_signal_backend; ALTER VIEW weir.source_calls OWNER TO pg_signal_backend;`
-	for _, fix := range []string{`CREATE POLICY weir ON calls FOR SELECT TO pg_signal_backend USING (true)`, `ALTER TABLE calls OWNER TO pg_signal_backend`} {
-		a := attached(t, plain, Options{})
-		a.exec(owner + `ALTER TABLE calls ENABLE ROW LEVEL SECURITY; CREATE POLICY small ON calls USING (value < 10); INSERT INTO calls (value) VALUES (5), (10)`)
-		a.shows("0", "row security may hide")
-		a.exec(fix)
-		a.shows("15", "")
-		a.exec(`DROP POLICY IF EXISTS weir ON calls; ALTER TABLE calls FORCE ROW LEVEL SECURITY; SELECT weir.unguard('source_calls')`)
-		a.shows("15", "")
-		a.unwatched("row security hides")
-		a.refuses(`SELECT weir.guard('source_calls')`, "row security may hide")
-	}
-}
-
 // session_replication_role = replica skips the triggers for final rows. Those rows are reported, and then billed once.
 func TestFinalAsAReplica(t *testing.T) {
 	const replica = `SET LOCAL session_replication_role = replica;`

@@ -132,6 +132,10 @@ func progress(ctx context.Context, db Queryer, source string) (s SourceProgress,
 		s.Problem = fmt.Sprintf("the view's filter fails for a row (%s): correct the row or the view",
 			strings.ReplaceAll(dataError(err), ": ", " "))
 	}
+	if pgerr.IsRowSecurity(err) && source != Own {
+		s.Problem = "row security may hide rows from the view, so all rows wait: " +
+			"give the view's owner BYPASSRLS, or let the table's owner own the view and don't force row security"
+	}
 	if s.Problem != "" { // the rows may not be there to read
 		err = read("(SELECT NULL::xid8 AS xact) r")
 	}

@@ -53,6 +53,13 @@ const unfired = "a setting switches off triggers, and only a superuser may chang
 // missing privilege.
 const rowSecurity = "check_enable_rls"
 
+// IsRowSecurity reports whether Postgres has refused a query because a policy applies to it. On weir's connections it
+// does so for any policy, even one that allows every row.
+func IsRowSecurity(err error) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pg.Routine == rowSecurity
+}
+
 // Fix returns what to do about err: from the error itself if it knows, otherwise from the list of Postgres and
 // connection errors; "" if nothing is known.
 func Fix(err error) string {
@@ -70,8 +77,9 @@ func Fix(err error) string {
 	if fix := poolerFix(err); fix != "" {
 		return fix
 	}
-	if pg.Routine == rowSecurity {
-		return "row security would hide items from weir: ALTER TABLE … NO FORCE and DISABLE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS for the relay's role"
+	if IsRowSecurity(err) {
+		return "row security would hide items from weir: if the table is yours, ALTER ROLE … BYPASSRLS for the owner of the view or function that reads it; " +
+			"if it is weir's, ALTER TABLE … NO FORCE and DISABLE ROW LEVEL SECURITY, or give BYPASSRLS to the relay's role"
 	}
 	if pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders") { // the routine is that of max_connections
 		return "raise max_wal_senders and restart the server, or stop another replication client"
