@@ -37,6 +37,9 @@ func retryDelay(item *machine.Item, o *exporter.Outcome, policy machine.Policy) 
 	switch {
 	case o.After != 0:
 		return o.After
+	case o.Health == exporter.Unreachable && o.Cost == machine.Unsent:
+		// The time spent waiting for a connection was a pause already: the destination got nothing.
+		return max(policy.Backoff(1)-item.Took, time.Nanosecond)
 	case o.Health == exporter.Unreachable && o.Cost != machine.Counted:
 		return policy.Backoff(1)
 	}

@@ -184,6 +184,26 @@ func TestOutageHasTheShortestBackoff(t *testing.T) {
 	}
 }
 
+// An item whose connection timed out doesn't wait a second time. One that was refused at once, or may have arrived, waits.
+func TestWaitingForAConnectionCountsAsBackoff(t *testing.T) {
+	policy := machine.DefaultPolicy()
+	for name, tt := range map[string]struct {
+		cost  machine.Cost
+		took  time.Duration
+		waits bool
+	}{
+		"no connection in time": {cost: machine.Unsent, took: 8 * time.Second},
+		"connection refused":    {cost: machine.Unsent, took: time.Millisecond, waits: true},
+		"no response in time":   {cost: machine.Waived, took: 8 * time.Second, waits: true},
+	} {
+		outcome := &exporter.Outcome{Kind: exporter.Retry, Health: exporter.Unreachable, Cost: tt.cost}
+		delay := retryDelay(&machine.Item{Attempts: 1, Took: tt.took}, outcome, policy)
+		if waits := delay > policy.BackoffBase/2; delay <= 0 || waits != tt.waits {
+			t.Errorf("%s: it waits for %v", name, delay)
+		}
+	}
+}
+
 // logged reports whether a line of the log has both a message and a code.
 func logged(log *lines, message, code string) bool {
 	for line := range strings.Lines(log.String()) {
