@@ -28,8 +28,10 @@ INSERT INTO calls (value) VALUES (5), (10)`
 func TestRowSecurityInARelay(t *testing.T) {
 	a := attached(t, plain, Options{})
 	pool := relaytest.Pool(t, a.db)
+	owner := text(t, a.db, `SELECT quote_ident(current_database() || '_viewer')`) // Postgres's own roles can't be altered
+	a.exec(`CREATE ROLE ` + owner)
 	for _, change := range []string{hideOneRow, allowEveryRow} {
-		a.exec(change)
+		a.exec(strings.ReplaceAll(change, "pg_signal_backend", owner))
 		cutter := count.Cutter{DB: pool, Source: "calls"}
 		if _, err := cutter.Cut(t.Context()); !strings.Contains(pgerr.Fix(err), "BYPASSRLS for the owner of the view") {
 			t.Errorf("the cut returned %v, with the advice %q", err, pgerr.Fix(err))
@@ -39,13 +41,13 @@ func TestRowSecurityInARelay(t *testing.T) {
 			t.Fatal(err)
 		}
 		advises := func(s count.SourceProgress) bool {
-			return s.Source == "calls" && s.Rows == 0 && strings.Contains(s.Problem, "let the table's owner own the view")
+			return s.Source == "calls" && s.Rows == 0 && strings.Contains(s.Problem, "give the view's owner BYPASSRLS")
 		}
 		if !slices.ContainsFunc(progress.Sources, advises) {
 			t.Errorf("want no row counted, and advice, got %+v", progress.Sources)
 		}
 	}
-	a.exec(shareTheOwner)
+	a.exec(`ALTER ROLE ` + owner + ` BYPASSRLS`)
 	a.shows("15", "")
 }
 

@@ -133,8 +133,7 @@ func progress(ctx context.Context, db Queryer, source string) (s SourceProgress,
 			strings.ReplaceAll(dataError(err), ": ", " "))
 	}
 	if pgerr.IsRowSecurity(err) && source != Own {
-		s.Problem = "row security may hide rows from the view, so all rows wait: " +
-			"give the view's owner BYPASSRLS, or let the table's owner own the view and don't force row security"
+		s.Problem = "row security may hide rows from the view, so all rows wait: give the view's owner BYPASSRLS"
 	}
 	if s.Problem != "" { // the rows may not be there to read
 		err = read("(SELECT NULL::xid8 AS xact) r")

@@ -26,7 +26,7 @@ BEGIN
     IF behind IS NULL THEN
         RETURN; -- the view is gone, which stops the cursor anyway
     ELSIF other IS NOT NULL AND known.guarded THEN
-        problem := format('row security may hide rows of %s from the view, so all rows wait: give the view''s owner BYPASSRLS, or let the table''s owner own the view and don''t force row security', other);
+        problem := format('row security may hide rows of %s from the view, so all rows wait: give the view''s owner BYPASSRLS', other);
         RETURN;
     END IF;
     SELECT c.oid INTO other
