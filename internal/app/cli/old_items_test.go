@@ -239,7 +239,10 @@ func TestOldItemsWaitForReads(t *testing.T) {
 	v := stripe.volume(t, "WEIR_RECONCILE_READ_ALLOWANCE=1")
 	v.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) VALUES ('cus_3', date_trunc('hour', now()) - interval '28 hours')`)
 	for c := range 5 {
-		v.holds(fmt.Sprint("cus_", c), 2, then, then)
+		customer := fmt.Sprint("cus_", c)
+		// Without an earlier edge, its period would be the calendar month, which may end before that of cus_3.
+		v.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) VALUES ($1, date_trunc('hour', now()) - interval '10 days')`, customer)
+		v.holds(customer, 2, then, then)
 	}
 	v.run("run", "--once").wants(exitOK)
 	v.has(map[string]int{"accepted": 2, "pending awaiting_sums": 8})
