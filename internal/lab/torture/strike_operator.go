@@ -1,7 +1,6 @@
 package torture
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -158,7 +157,7 @@ func (w *world) nextDay(ctx context.Context) error {
 			open, err := w.billedAndOpen(ctx)
 			return err == nil && !slices.ContainsFunc(open, func(id string) bool { return slices.Contains(obstacles, id) }), nil
 		})
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		if err != nil {
 			return missed(fmt.Errorf("accepted items are still open: %w", err))
 		}
 	}
