@@ -29,7 +29,7 @@ const fourth = "b39aa29a"
 const FirstWithTables = "2a18d5f1"
 
 // commits lists the releases, the oldest first.
-var commits = []string{first, second, "1404872d", fourth, FirstWithTables, "9116c703"}
+var commits = []string{first, second, "1404872d", fourth, FirstWithTables, "9116c703", "fe0b7ab1"}
 
 // Latest returns the commit of the latest release.
 func Latest() string { return commits[len(commits)-1] }
