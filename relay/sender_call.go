@@ -72,6 +72,8 @@ func (s *sender) waitsOut(key string, on lease) bool {
 		return true
 	case s.limits.Once: // its item would become uncertain
 		return true
+	case s.limits.Initial > 0: // a webhook would work on the item twice
+		return true
 	}
 	return !on.probe && s.flow.Holds(key) // an isolated key may only be slow
 }

@@ -57,12 +57,11 @@ const (
 type capacity struct {
 	limits exporter.Limits
 
-	mu       sync.Mutex
-	window   int
-	ceiling  float64
-	streak   int           // responses since the ceiling was last lowered
-	batch    int           // the most items of a call
-	deadline time.Duration // after which calls fail: the timeout, or that of a proxy
+	mu      sync.Mutex
+	window  int
+	ceiling float64
+	streak  int // responses since the ceiling was last lowered
+	batch   int // the most items of a call
 
 	refusals      int       // since the last response
 	refusingSince time.Time // the first of them
@@ -85,11 +84,10 @@ type response struct {
 
 func newCapacity(limits exporter.Limits) *capacity {
 	return &capacity{
-		limits:   limits,
-		window:   cmp.Or(limits.Initial, unlimited),
-		ceiling:  unlimited,
-		batch:    limits.Batch,
-		deadline: limits.Timeout,
+		limits:  limits,
+		window:  cmp.Or(limits.Initial, unlimited),
+		ceiling: unlimited,
+		batch:   limits.Batch,
 	}
 }
 
@@ -160,7 +158,7 @@ func (c *capacity) restart() {
 
 // growQuickly is restart. mu must be held.
 func (c *capacity) growQuickly() {
-	if c.mean < c.deadline/aimPart/2 {
+	if c.mean < c.limits.Timeout/aimPart/2 {
 		c.streak = regrowth
 	}
 }
@@ -172,12 +170,9 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 	took = max(took, time.Microsecond)
 	first := c.mean == 0
 	c.remember(took, now)
-	c.quick = max(took, c.mean) <= c.deadline/quickPart
+	c.quick = max(took, c.mean) <= c.limits.Timeout/quickPart
 	if first && c.quick && c.refusals == 0 { // earlier calls didn't time out because they were too many
 		c.growQuickly()
-	}
-	if took > c.deadline {
-		c.deadline = c.limits.Timeout
 	}
 	answered := len(c.since(now.Add(-took)))
 	alone := answered == 1 && inFlight <= 1
@@ -192,15 +187,18 @@ func (c *capacity) responded(took time.Duration, items, inFlight int, now time.T
 	if c.limits.Initial > 0 {
 		window = min(window, float64(max(c.limits.Initial, boldest*answered)+max(0, inFlight-1)))
 	}
-	if c.limits.Initial > 0 && answered == 1 && !alone && took > c.deadline/aimPart {
+	if c.limits.Initial > 0 && answered == 1 && !alone && took > c.limits.Timeout/aimPart {
 		window = min(window, float64(c.window)) // the other calls in flight will show whether it works on several at once
+	}
+	if took <= c.limits.Timeout/quickPart && c.limits.Initial > 0 && !alone { // a quick response shows no queue
+		window = max(window, float64(c.window))
 	}
 	c.window = max(c.leastWindow(took, now), int(min(window, unlimited)))
 
 	c.refusals = 0
 	c.streak++
 	c.ceiling = min(c.ceiling+min(1, float64(c.streak)/regrowth), unlimited)
-	fitting := float64(items) * float64(c.deadline/aimPart) / float64(took)
+	fitting := float64(items) * float64(c.limits.Timeout/aimPart) / float64(took)
 	c.batch = max(c.batch, int(min(fitting, float64(c.limits.Batch))))
 }
 
@@ -217,7 +215,7 @@ func (c *capacity) leastWindow(took time.Duration, now time.Time) int {
 }
 
 // isAlwaysSlow reports whether a call takes longer than it should even without a queue. mu must be held.
-func (c *capacity) isAlwaysSlow() bool { return c.fastest > c.deadline/aimPart }
+func (c *capacity) isAlwaysSlow() bool { return c.fastest > c.limits.Timeout/aimPart }
 
 // reorders reports whether calls have lately overtaken each other. mu must be held.
 func (c *capacity) reorders(now time.Time) bool {
@@ -246,7 +244,7 @@ func (c *capacity) since(at time.Time) []response {
 // growth returns by which factor the calls in flight may grow, or must shrink, after a call that took so long. mu must be
 // held.
 func (c *capacity) growth(took time.Duration, now time.Time) float64 {
-	byAim := float64(c.deadline/aimPart) / float64(max(took, c.mean))
+	byAim := float64(c.limits.Timeout/aimPart) / float64(max(took, c.mean))
 	if c.quick {
 		return max(byAim, boldest)
 	}
@@ -265,7 +263,7 @@ func (c *capacity) growth(took time.Duration, now time.Time) float64 {
 	for _, r := range c.responses[max(0, len(c.responses)-n):] {
 		quickest = min(quickest, r.took)
 	}
-	unqueued := min(1, float64(max(c.fastest, c.deadline/aimPart))/float64(quickest))
+	unqueued := min(1, float64(max(c.fastest, c.limits.Timeout/aimPart))/float64(quickest))
 	return max(byAim, slowGrowth*unqueued*unqueued)
 }
 
@@ -283,14 +281,13 @@ func (c *capacity) overtaken(took time.Duration, now time.Time) bool {
 }
 
 // timedOut learns from a call that ran out of time, while inFlight of limit calls were in flight.
-func (c *capacity) timedOut(took time.Duration, items, inFlight, limit int) {
+func (c *capacity) timedOut(items, inFlight, limit int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if items > 1 {
 		c.batch = min(c.batch, items/2)
 	}
 	if c.lowerCeiling(inFlight, limit) {
-		c.deadline = min(took, c.limits.Timeout)
 		c.ceiling = max(c.ceiling, provenPart*float64(c.proven))
 	}
 }

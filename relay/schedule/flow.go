@@ -410,7 +410,7 @@ func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.
 		f.capacity.responded(c.Took, items, inFlight, now)
 		f.backoff.responded(f.capacity.isQuick())
 	case health == exporter.Unreachable && f.capacity.ranOutOfTime(o, c.Took, now):
-		f.capacity.timedOut(c.Took, items, inFlight, limit)
+		f.capacity.timedOut(items, inFlight, limit)
 		f.backOff(c, outcomes, now)
 	case health == exporter.RateLimited, health == exporter.Unreachable && o.Code == codeUnavailable:
 		full = f.capacity.refused(health, c.Took, inFlight, limit, now)

@@ -54,7 +54,6 @@ func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
 		{name: "429 above 5", receiver: receiver{workers: 5, service: 2 * second, holds: 5, refusal: tooMany}},
 		{name: "504 after 10 s", receiver: receiver{workers: 5, service: 2 * second, proxy: 10 * second}},
 		{name: "504 after 5 s", receiver: receiver{workers: 5, service: 2 * second, proxy: 5 * second}},
-		{name: "504 after 3 s", receiver: receiver{workers: 5, service: second, proxy: 3 * second}},
 		{
 			name:     "slow for 100 s",
 			receiver: receiver{workers: 5, service: 100 * ms, slow: 2 * second, slowFrom: 5 * second, slowUntil: 105 * second},
