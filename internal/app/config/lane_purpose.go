@@ -1,0 +1,25 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/core/provider"
+)
+
+// CarriesUsage reports whether these settings send usage through a lane: it bills, or it gets the windows of a meter.
+// Package purpose also asks the database, for commands that may lack the relays' settings.
+func (c *Config) CarriesUsage(lane string) bool {
+	for _, meter := range c.Usage.Meters {
+		if meter.Lane == lane {
+			return true
+		}
+	}
+	return c.Bills(lane)
+}
+
+// LanesAssumed reports whether no file, variable or flag has a setting of a lane, so that Lanes only has the default.
+func (c *Config) LanesAssumed() bool {
+	given := func(l leaf) bool { return strings.HasPrefix(l.path, "lanes.") && l.from.Kind != "" }
+	return len(c.Lanes) == 1 && c.Bills(provider.Default.Type) && !slices.ContainsFunc(c.settings, given)
+}

@@ -1,0 +1,116 @@
+// Package purpose says what each lane is for: it bills at a provider, carries usage to another destination, or only
+// relays messages. That one fact chooses the deadlines, words and pages that people see.
+//
+// A command may run without the relays' settings, so the database is asked too. If any source says that a lane carries
+// usage, it does. A lane that nobody knows is treated as if it did.
+package purpose
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Lane is what is known of one lane. The zero value is a lane that nobody knows.
+type Lane struct {
+	Types   []string // of its destinations; several if the sources disagree
+	Metered bool     // a meter of raw usage sends its windows through it, or once did
+}
+
+// Known reports whether anybody has said where the lane sends.
+func (l Lane) Known() bool { return len(l.Types) > 0 }
+
+// Bills reports whether the lane is known to send to a billing provider, whose sums and invoices weir can read.
+func (l Lane) Bills() bool { return provider.Of(l.Types...).Bills() }
+
+// OnlyMessages reports whether the lane is known to carry no usage.
+func (l Lane) OnlyMessages() bool { return l.Known() && !l.Bills() && !l.Metered }
+
+// Lanes has the lanes by name.
+type Lanes map[string]Lane
+
+// OnlyMessages reports whether there are lanes, and all of them are known to carry no usage.
+func (all Lanes) OnlyMessages() bool {
+	for _, l := range all {
+		if !l.OnlyMessages() {
+			return false
+		}
+	}
+	return len(all) > 0
+}
+
+// Configured returns the lanes as the settings alone describe them.
+func Configured(settings *config.Config) Lanes {
+	all := Lanes{}
+	for name, l := range settings.Lanes {
+		all.addType(name, l.Type)
+	}
+	for _, meter := range settings.Usage.Meters {
+		all.addMeter(meter.Lane)
+	}
+	return all
+}
+
+// typesSQL selects the lanes of relays, and those that have sent live items. A relay's role needs no privilege on
+// weir.meters unless it counts usage.
+const typesSQL = `
+SELECT coalesce(array_agg(lane), '{}'), coalesce(array_agg(type), '{}'), has_table_privilege('weir.meters', 'SELECT')
+  FROM (SELECT l.key, l.value ->> 'type' FROM weir.relays r, jsonb_each(r.lanes) l
+         UNION
+        SELECT l.key, d ->> 'type' FROM weir.home h, jsonb_each(h.destinations) l, jsonb_array_elements(l.value) d
+       ) known (lane, type)
+ WHERE type <> ''`
+
+// Read returns the lanes of the settings and of the database. With an error, it returns those that it has found so far.
+func Read(ctx context.Context, db machine.DB, settings *config.Config) (Lanes, error) {
+	all := Configured(settings)
+	var names, types []string
+	var mayReadMeters bool
+	into := []any{&names, &types, &mayReadMeters}
+	err := fetch.Rows(ctx, db, "read the types of the lanes", typesSQL).Each(into, func() error { return nil })
+	if err != nil {
+		return all, err
+	}
+	if len(names) > 0 && settings.LanesAssumed() && len(settings.Usage.Meters) == 0 {
+		clear(all)
+	}
+	for i, name := range names {
+		all.addType(name, types[i])
+	}
+	if !mayReadMeters || !all.anyOnlyMessages() {
+		return all, nil
+	}
+	metered, err := fetch.Value[[]string](ctx, db, "read the lanes of the meters",
+		`SELECT ARRAY(SELECT DISTINCT exporter FROM weir.meters)`)
+	for _, name := range metered {
+		all.addMeter(name)
+	}
+	return all, err
+}
+
+func (all Lanes) anyOnlyMessages() bool {
+	for _, l := range all {
+		if l.OnlyMessages() {
+			return true
+		}
+	}
+	return false
+}
+
+func (all Lanes) addType(name, laneType string) {
+	l := all[name]
+	if !slices.Contains(l.Types, laneType) {
+		l.Types = append(l.Types, laneType)
+	}
+	all[name] = l
+}
+
+func (all Lanes) addMeter(name string) {
+	l := all[name]
+	l.Metered = true
+	all[name] = l
+}
