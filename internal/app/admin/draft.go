@@ -25,7 +25,8 @@ type draft struct {
 	word    word
 	risked  map[int64]bool // see machine.Risked
 
-	originals []int64 // of the items that would be sent again
+	originals []int64    // of the items that would be sent again
+	keyed     keyedItems // those that would be sent, now or after a hold
 }
 
 func newDraft(db *Database, q Request) *draft {
@@ -33,6 +34,7 @@ func newDraft(db *Database, q Request) *draft {
 		Preview: &Preview{Action: q.Action.Name, LookedBy: q.Actor, Items: []Result{}, Broken: map[string]error{}},
 		db:      db, request: q, moves: map[Move]int{}, bills: map[Bill]int{},
 		causes: causes{db: db, lanes: map[string]lanes.Lookup{}},
+		keyed:  keyedItems{},
 		sends:  sends{lanes: map[string]int{}, usage: map[string]time.Time{}},
 	}
 }
@@ -67,6 +69,9 @@ func (d *draft) add(r *machine.Record, result Result) {
 	}
 	if r.State == machine.Quarantined && deref(r.QuarantineReason) == machine.Held {
 		d.Held++
+	}
+	if result.To == machine.Pending || d.request.Action == Hold {
+		d.keyed.add(r)
 	}
 	v, u := r.Version(), UsageOf(r)
 	if result.To == machine.Pending {

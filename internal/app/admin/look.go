@@ -118,6 +118,9 @@ func (d *draft) ofItems(ctx context.Context) error {
 		}
 	}
 	d.sum()
+	if d.OutOfOrder, err = d.db.outOfOrder(ctx, act, d.keyed); err != nil {
+		return err
+	}
 	if err := d.standing(ctx, f); err != nil {
 		return err
 	}

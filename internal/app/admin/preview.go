@@ -48,6 +48,8 @@ type Preview struct {
 	Bills     []Bill   `json:"bills,omitempty"` // the largest first; the database keeps 1,000
 	Items     []Result `json:"items"`           // the database keeps 200 that are ready, and 200 others
 
+	OutOfOrder *OutOfOrder `json:"out_of_order,omitempty"`
+
 	Uncertain *UncertainMessages `json:"uncertain,omitempty"` // only for Resend
 
 	Standing []machine.StandingHold `json:"standing_holds,omitempty"` // that Hold would begin, or Release end

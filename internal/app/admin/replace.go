@@ -41,6 +41,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	}
 	var ready []Successor
 	var lanes []string
+	keyed := keyedItems{}
 	moved := map[machine.State]int{}
 	out := &Replacements{Items: []Successor{}}
 	missing, err := db.find(ctx, f, func(r *machine.Record) {
@@ -56,6 +57,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 			ready = append(ready, s)
 			lanes = append(lanes, s.New.Exporter)
 			moved[r.State]++
+			keyed.add(r)
 		}
 		if s.Risky {
 			out.Risky++
@@ -69,6 +71,9 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		out.Items = append(out.Items, Successor{Old: id, Problem: noSuchItem})
 	}
 	slices.SortStableFunc(ready, func(a, b Successor) int { return cmp.Compare(a.original, b.original) })
+	if out.OutOfOrder, err = db.outOfOrder(ctx, Replace, keyed); err != nil {
+		return nil, err
+	}
 	act.Show(ready)
 	out.Ready = len(ready)
 	out.Token = act.Token
@@ -119,6 +124,8 @@ type Replacements struct {
 	Ready     int         `json:"-"`                        // how many of Items have no problem
 	Risky     int         `json:"may_bill_twice,omitempty"` // how many of those are risky
 	Fate      Fate        `json:"-"`
+
+	OutOfOrder *OutOfOrder `json:"out_of_order,omitempty"`
 }
 
 // Replace replaces items with corrected ones. Database.Replace performs it, because it needs a Correction.

@@ -109,6 +109,7 @@ func ApplyUnseen(ctx context.Context, a *kit.App, p *admin.Preview, mayBillTwice
 	for _, item := range p.LeftOut() {
 		a.Stderr.Say("item %d: %s", item.ID, item.Problem)
 	}
+	printOutOfOrder(a.Stderr, p.OutOfOrder)
 	result := unseen{Action: p.Action, Lane: p.Lane, Hour: p.Hour}
 	done := &machine.Act{}
 	if p.Ready > 0 {

@@ -123,12 +123,20 @@ func printFirst(w kit.Text, before string, t *kit.Table) {
 
 // PrintOffer says what a stored preview would do, and the command that does it.
 func PrintOffer(a *kit.App, w kit.Text, p *admin.Preview, would string) {
+	printOutOfOrder(w, p.OutOfOrder)
 	w.Say("\nWould %s. Nothing was changed. To do exactly this, run within 10 minutes:", would)
 	fmt.Fprintln(w, " ", a.Kept(p.Verb(), p.Token))
 	if p.Risky > 0 && p.Messages {
 		w.Say("Add --may-bill-twice, if you accept that %s may arrive twice.", units.Plural(p.Risky, "message"))
 	} else if p.Risky > 0 {
 		w.Say("Add --may-bill-twice, if you accept that risk for %s.", units.Plural(p.Risky, "item"))
+	}
+}
+
+// printOutOfOrder warns of items that would arrive after later ones, if there are any.
+func printOutOfOrder(w kit.Text, o *admin.OutOfOrder) {
+	if o != nil {
+		w.Say("\nOUT OF ORDER: %s", o.Warning())
 	}
 }
 

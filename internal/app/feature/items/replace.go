@@ -149,5 +149,6 @@ func printReplacements(a *kit.App, w kit.Text, found *admin.Replacements) {
 		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, it is %s twice.\n"+
 			"Look at what has arrived first. Add --may-bill-twice, if you accept that risk.", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why, found.Fate)
 	}
+	printOutOfOrder(w, found.OutOfOrder)
 	a.Offer(w, "\nWould replace %s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"))
 }
