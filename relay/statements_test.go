@@ -1,0 +1,118 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/replication/pgoutput"
+)
+
+// countedStatements counts the statements that claim, look up or settle items.
+type countedStatements struct {
+	DB
+	count atomic.Int64
+}
+
+func (c *countedStatements) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	if strings.Contains(sql, "lease_expires_at") {
+		c.count.Add(1)
+	}
+	return c.DB.Query(ctx, sql, args...)
+}
+
+// A transaction's items cost one claim and one settle, whoever tells the lane of them, how often and in which order.
+// The test takes each step of the relay itself, so the counts don't depend on timing.
+func TestStatementsForEachItem(t *testing.T) {
+	db := pgtest.Migrated(t)
+	pool := &countedStatements{DB: pgtest.Open(t, db.URL(), machine.SessionParameters())}
+	ctx := t.Context()
+	for _, test := range []struct {
+		items int
+		steps string
+		want  int64
+	}{
+		{1, "stream", 2},
+		{1, "stream enqueued look", 2},
+		{1, "stream look enqueued", 2},
+		{1, "enqueued stream look", 2},
+		{1, "enqueued look stream", 2},
+		{1, "look stream enqueued", 2},
+		{100, "enqueued stream", 2},
+		{100, "look stream", 2},
+		{101, "enqueued look stream", 2},
+		{101, "stream enqueued look", 2},
+		{101, "look late stream", 3}, // a sweep also asks what is due next
+		{101, "enqueued late stream", 3},
+	} {
+		for _, order := range []machine.Order{machine.BestEffort, machine.PerKey} {
+			t.Run(fmt.Sprint(order, " ", test.items, " ", test.steps), func(t *testing.T) {
+				r := build(t, db.URL(), newProvider(), func(c *Config) {
+					c.Pool = pool
+					c.Lanes[0].Order = order
+				})
+				l := r.lanes[0]
+				l.queue.streaming.Store(true)
+				l.queue.polls.Store(true) // or the transactions of other tests would make a sweep repeat
+				ids, err := fetch.Values[int64](ctx, db.Pool(), "enqueue", insertSQL+" RETURNING id", t.Name(), test.items)
+				if err != nil {
+					t.Fatal(err)
+				}
+				committed := time.Now()
+				pool.count.Store(0)
+				accepted := 0
+				for step := range strings.FieldsSeq(test.steps) {
+					switch step {
+					case "stream":
+						r.waker.begin(committed)
+						for _, id := range ids {
+							r.waker.change(&pgoutput.Change{Kind: pgoutput.Insert, ID: id, Exporter: l.name, State: machine.Pending})
+						}
+					case "enqueued":
+						r.Enqueued(l.name, ids)
+					case "look":
+						if _, err := newLookout(r.Relay).wake(ctx); err != nil {
+							t.Fatal(err)
+						}
+					case "late":
+						l.queue.sweepForBulk()
+					}
+					accepted += claimAndAccept(t, l)
+				}
+				if got := pool.count.Load(); got != test.want || accepted != test.items {
+					t.Errorf("%d statements for %d items, want %d for %d", got, accepted, test.want, test.items)
+				}
+			})
+		}
+	}
+}
+
+// claimAndAccept lets a lane claim once, accepts the items, and returns their number.
+func claimAndAccept(t *testing.T, l *lane) int {
+	t.Helper()
+	got, err := l.claimer.claim(t.Context(), l.store, 1000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.queue.claimedAhead.add(&got, l.queue.Queue)
+	if len(got.items) == 0 {
+		return 0
+	}
+	var all []machine.Acceptance
+	for _, it := range got.items {
+		all = append(all, machine.Acceptance{Ref: it.Ref()})
+	}
+	accepted, err := l.store.Accept(t.Context(), all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(accepted)
+}
