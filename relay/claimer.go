@@ -133,7 +133,7 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room s
 	} else if room.Probe {
 		c.flow.CancelProbe()
 	}
-	c.queue.claimedAhead.add(&got, c.queue.Queue)
+	c.queue.noteClaim(&got)
 	_, sifting := c.refused.unclaimed.Size()
 	step := claimStep{items: len(got.items), more: got.more || sifting}
 	step.deferred = c.sender.send(ctx, got)

@@ -21,7 +21,7 @@ func TestEnqueuedWakesTheLane(t *testing.T) {
 	})
 	sent := 1
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: sent})
-	for prefix, n := range map[string]int{"few": 2, "many": mostWakes + 1} {
+	for prefix, n := range map[string]int{"few": 2, "many": 101} {
 		pgtest.Eventually(t, patience, func() bool { return !r.Status().Lanes[0].Sweeping })
 		enqueue(t, db.Pool(), prefix, n)
 		ids, err := fetch.Values[int64](t.Context(), db.Pool(), "read ids", `SELECT id FROM weir.deliveries WHERE open`)

@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay/internal/arrivals"
-	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -180,14 +179,7 @@ func (o *lookout) wake(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	for i, l := range o.relay.lanes {
-		l.queue.lowerFloor(found[i].Lowest)
-		o.news.found(found[i].Due, l.queue.streaming.Load())
-		for _, id := range found[i].Due {
-			l.queue.Wake(schedule.Wake{ID: id, Swept: true})
-		}
-		if found[i].Bulk {
-			l.queue.foundBulk()
-		}
+		l.found(found[i])
 	}
 	return more, nil
 }

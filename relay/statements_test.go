@@ -102,7 +102,7 @@ func claimAndAccept(t *testing.T, l *lane) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.queue.claimedAhead.add(&got, l.queue.Queue)
+	l.queue.noteClaim(&got)
 	if len(got.items) == 0 {
 		return 0
 	}

@@ -10,7 +10,7 @@ import (
 // mostly the waker and the lookout do. Only the claimer takes them out. It is safe for concurrent use.
 type wakeQueue struct {
 	*schedule.Queue
-	claimedAhead sweptPages // items whose inserts need no wake
+	known recentIDs // new items that need no further wake; the waker resets it
 
 	streaming atomic.Bool // the stream sends wakes; set by the waker
 	polls     atomic.Bool // there is no stream, and another poll follows within a second; set by Run
@@ -22,25 +22,6 @@ type wakeQueue struct {
 }
 
 func newWakeQueue() *wakeQueue { return &wakeQueue{Queue: schedule.NewQueue(schedule.QueueBound)} }
-
-// foundBulk records that a large transaction has due items, which have no wakes yet.
-//
-// Under a high load, the stream is always a little late. A sweep for each such transaction would compete with its wakes,
-// and in an ordered lane read the first item of every line. So the stream gets bulkPatience.
-func (q *wakeQueue) foundBulk() {
-	if q.streaming.Load() {
-		q.hasBulk.Store(true)
-		return
-	}
-	q.RequestSweep()
-}
-
-// sweepForBulk requests a sweep if foundBulk has left items to the stream.
-func (q *wakeQueue) sweepForBulk() {
-	if q.hasBulk.Swap(false) {
-		q.RequestSweep()
-	}
-}
 
 // lowerFloor records that an item is open, and reports whether it was below the floor. An id of 0 is none.
 func (q *wakeQueue) lowerFloor(id int64) bool {

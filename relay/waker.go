@@ -28,6 +28,7 @@ type waker struct {
 func (d *waker) started() {
 	d.streamedOnce.Store(true)
 	for _, l := range d.lanes {
+		l.queue.known.reset()
 		l.queue.streaming.Store(true)
 		l.queue.RequestSweep()
 	}
@@ -55,11 +56,13 @@ func (d *waker) change(c *pgoutput.Change) {
 	case pgoutput.Delete:
 		for _, l := range d.lanes {
 			l.queue.Drop(c.ID)
+			l.queue.known.remove(c.ID)
 		}
 		return
 	case pgoutput.Truncate:
 		for _, l := range d.lanes {
 			l.queue.Reset()
+			l.queue.known.reset()
 		}
 		d.news.restart()
 		return
@@ -70,9 +73,8 @@ func (d *waker) change(c *pgoutput.Change) {
 	if l == nil {
 		return // another relay's lane
 	}
-	early := false // the lookout has woken it
 	if c.Kind == pgoutput.Insert {
-		early = d.news.announced(c.ID, d.arrived)
+		d.news.announced(c.ID, d.arrived)
 		l.observers.emit(itemInserted{})
 	} else {
 		l.queue.Changed(c.ID, c.From == machine.Leased && c.State == machine.Pending)
@@ -84,14 +86,14 @@ func (d *waker) change(c *pgoutput.Change) {
 	}
 	switch c.State {
 	case machine.Pending:
-		delay := c.NextAttemptAt.Sub(d.commit)
-		if c.Kind == pgoutput.Insert || delay <= 0 {
+		switch delay := c.NextAttemptAt.Sub(d.commit); {
+		case c.Kind == pgoutput.Insert:
 			l.observers.emit(itemWoken(wakeSource(c.Kind)))
-			if early || c.Kind == pgoutput.Insert && l.queue.claimedAhead.has(c.ID, d.commit) {
-				return
-			}
-			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})
-		} else {
+			l.queue.wakeNew(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: true})
+		case delay <= 0:
+			l.observers.emit(itemWoken(wakeSource(c.Kind)))
+			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit})
+		default:
 			l.queue.WakeAt(c.ID, d.arrived.Add(delay))
 		}
 	case machine.Leased:

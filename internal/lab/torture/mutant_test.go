@@ -70,8 +70,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a lost wake, which only the slow sweep would find",
-		edits: []edit{noLookout, noOverdueSweep, noPeersSweep, noRepeatedPass, {"relay/waker.go", "			l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n",
-			"			if c.Kind != pgoutput.Insert || c.ID%16 != 0 {\n				l.queue.Wake(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: c.Kind == pgoutput.Insert})\n			}\n"}},
+		edits: []edit{noLookout, noOverdueSweep, noPeersSweep, noRepeatedPass, {"relay/waker.go", "			l.queue.wakeNew(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: true})\n",
+			"			if c.ID%16 != 0 {\n				l.queue.wakeNew(schedule.Wake{ID: c.ID, Commit: d.commit, Inserted: true})\n			}\n"}},
 		strikes: []string{"none"},
 		relays:  1,
 		seeds:   4,

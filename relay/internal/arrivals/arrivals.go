@@ -43,6 +43,17 @@ type Found struct {
 	Lowest int64   // the lowest id among the open items, due or not; 0 if there is none
 }
 
+// OfTransaction returns what a look would find of the due items that one transaction has enqueued in a lane.
+func OfTransaction(ids []int64) Found {
+	switch {
+	case len(ids) == 0:
+		return Found{}
+	case len(ids) > bulk:
+		return Found{Bulk: true, Lowest: slices.Min(ids)}
+	}
+	return Found{Due: ids, Lowest: slices.Min(ids)}
+}
+
 // Reset forgets all ids, since they may be given out again.
 func (f *Finder) Reset() { f.unread = nil }
 

@@ -29,25 +29,49 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 	} {
 		for _, sweepsFirst := range []bool{true, false} {
 			l := loose(t, newProvider())
-			sweep := func() {
-				for range 2 * sweptMost {
-					l.queue.claimedAhead.add(&page, l.queue.Queue)
-				}
-			}
+			l.queue.streaming.Store(true)
 			if sweepsFirst {
-				sweep()
+				l.queue.noteClaim(&page)
 			}
 			w := waker{lanes: map[string]*lane{"stripe": l}, news: newNews()}
+			if test.commit > 0 {
+				w.started() // after a restore
+			}
 			w.begin(at.Add(test.commit))
 			for _, kind := range test.kinds {
 				w.change(&pgoutput.Change{Kind: kind, ID: test.id, Exporter: "stripe", State: machine.Pending, From: machine.Leased})
 			}
 			if !sweepsFirst {
-				sweep()
+				l.queue.noteClaim(&page)
 			}
-			if got := l.queue.Take(10, time.Now()); len(got) != test.wakes || len(l.queue.claimedAhead.pages) > sweptMost {
-				t.Errorf("%s, sweep first %t: got %v and %d pages, want %d wakes", name, sweepsFirst, got, len(l.queue.claimedAhead.pages), test.wakes)
+			if got := l.queue.Take(10, time.Now()); len(got) != test.wakes {
+				t.Errorf("%s, sweep first %t: got %v, want %d wakes", name, sweepsFirst, got, test.wakes)
 			}
 		}
+	}
+}
+
+// An id that was deleted may be given to another item.
+func TestReusedIDIsWoken(t *testing.T) {
+	for _, removal := range []pgoutput.Kind{pgoutput.Delete, pgoutput.Truncate} {
+		w, l := ringing(t)
+		w.started()
+		for range 2 {
+			w.change(&pgoutput.Change{Kind: pgoutput.Insert, ID: 7, Exporter: "x", State: machine.Pending})
+			wantWakes(t, l, 7)
+			w.change(&pgoutput.Change{Kind: removal, ID: 7})
+		}
+	}
+}
+
+func TestRecentIDsAreBounded(t *testing.T) {
+	var recent recentIDs
+	for n := range int64(5 * recentWords) {
+		if !recent.add(n*100) || recent.add(max(0, n-recentWords)*100) {
+			t.Fatalf("after %d ids, a new one is known or a recent one isn't", n)
+		}
+	}
+	if words := len(recent.newer) + len(recent.older); words > 2*recentWords {
+		t.Errorf("%d words", words)
 	}
 }
