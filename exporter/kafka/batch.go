@@ -19,7 +19,7 @@ import (
 type batch struct {
 	partition partition
 	trial     bool  // the partition has trouble, so the batch has a single record
-	full      bool  // a record didn't fit, and no later one may overtake it
+	full      bool  // it takes no more records
 	items     []int // their places in the call
 	records   []byte
 
@@ -39,18 +39,15 @@ const (
 	headerSize  = 61
 )
 
-// add appends the record of an item, unless the batch would then exceed limit bytes before compression.
-func (b *batch) add(place int, item *machine.Item, m *envelope.Message, limit int64) bool {
+// framingSize bounds what a request adds to a batch, besides the topic's name.
+const framingSize = 64
+
+// encode returns the record of an item as the batch's next one.
+func (b *batch) encode(item *machine.Item, m *envelope.Message) []byte {
 	r := newRecord(item, m)
 	r.OffsetDelta = int32(len(b.items))
 	fields := r.AppendTo(make([]byte, 0, len(m.Body)+512))[1:] // without the length, which is still 0
-	records := binary.AppendVarint(b.records, int64(len(fields)))
-	if int64(headerSize+len(records)+len(fields)) > limit {
-		return false
-	}
-	b.records = append(records, fields...)
-	b.items = append(b.items, place)
-	return true
+	return append(binary.AppendVarint(nil, int64(len(fields))), fields...)
 }
 
 // seal encodes the batch under the producer's next number. compressor may be nil.

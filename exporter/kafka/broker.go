@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -51,6 +52,7 @@ func newBroker(c *cluster, address string) *broker {
 
 // close closes all links. One that is in use is closed when its call gives it back.
 func (b *broker) close() {
+	defer b.closeIdle()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -60,6 +62,11 @@ func (b *broker) close() {
 	if b.questions != nil {
 		b.questions.close()
 	}
+}
+
+func (b *broker) closeIdle() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for _, l := range b.idle {
 		l.close()
 	}
@@ -73,6 +80,9 @@ func (b *broker) Request(ctx context.Context, request kmsg.Request) (kmsg.Respon
 		return nil, b.unreachable(ctx, err)
 	}
 	response, err := l.seed.Request(ctx, request)
+	if kgo.IsRetryableBrokerErr(err) && !errors.Is(err, os.ErrDeadlineExceeded) { // it may have closed an idle connection
+		response, err = l.seed.Request(ctx, request)
+	}
 	if err != nil {
 		return nil, b.unreachable(ctx, err)
 	}
@@ -169,9 +179,8 @@ func (b *broker) silent() bool {
 	return len(b.places) > 0 && time.Since(b.progress) > patience
 }
 
-// produce sends records, once. left reports whether the request has begun to leave. While the answer is late, hopeless is
-// called now and then, and ends the wait by returning an error.
-func (b *broker) produce(ctx context.Context, request *kmsg.ProduceRequest, hopeless func(left bool) error) (_ *kmsg.ProduceResponse, left bool, _ error) {
+// produce sends records, once. left reports whether the request has begun to leave.
+func (b *broker) produce(ctx context.Context, request *kmsg.ProduceRequest, g guards) (_ *kmsg.ProduceResponse, left bool, _ error) {
 	if err := b.enter(ctx); err != nil {
 		return nil, false, err
 	}
@@ -183,12 +192,17 @@ func (b *broker) produce(ctx context.Context, request *kmsg.ProduceRequest, hope
 	if err != nil {
 		return nil, false, b.unreachable(ctx, err)
 	}
-	response, err := l.produce(ctx, request, hopeless)
+	// By then the broker's own timeout has passed, so the connection is dead. The rest of the call is for another one.
+	limit := b.cluster.settings.Timeout * 3 / 4
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, b.silence(limit))
+	defer cancel()
+	response, err := l.produce(ctx, request, g)
 	if err == nil {
 		b.give(l, response)
 		return response, true, nil
 	}
 	b.probe()
+	b.closeIdle() // what has broken one connection may have broken all
 	if l.close() {
 		return nil, true, err
 	}

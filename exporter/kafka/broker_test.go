@@ -42,6 +42,28 @@ func TestRealBroker(t *testing.T) {
 	}
 }
 
+// A new cluster at the same address gives the lane's producer id to another lane.
+func TestReplacedApacheCluster(t *testing.T) {
+	pgtest.Long(t)
+	c := apache{kafkatest.Start(t, 1)}
+	c.CreateTopic(t, topic, kafkatest.Topic{})
+	e := c.exporter(t, topic, noRepeats)
+	accept(t, e, itemsFor(0)...)
+
+	c.Replace(t)
+	c.CreateTopic(t, topic, kafkatest.Topic{})
+	other := c.exporter(t, topic)
+	for range 5 {
+		accept(t, other, itemsFor(0)...)
+	}
+	for range 6 {
+		accept(t, e, itemsFor(0)...)
+	}
+	if got := len(c.Records(t, topic)); got != 11 {
+		t.Errorf("the topic has %d of 11 accepted items", got)
+	}
+}
+
 // create creates a topic, and returns its name.
 func (c apache) create(t *testing.T, topic kafkatest.Topic) string {
 	name := "weir-test-" + rand.Text()

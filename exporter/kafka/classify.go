@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/envelope"
@@ -34,6 +36,18 @@ func (e *throttleError) Error() string {
 }
 
 func (e *throttleError) Unwrap() error { return kerr.ThrottlingQuotaExceeded }
+
+// withExplanation puts the broker's own words before the error of its answer, whose text is general and may be cut off.
+func withExplanation(err error, answer kmsg.ProduceResponseTopicPartition) error {
+	words := answer.ErrorMessage
+	if len(answer.ErrorRecords) > 0 {
+		words = cmp.Or(answer.ErrorRecords[0].ErrorMessage, words)
+	}
+	if words == nil || *words == "" {
+		return err
+	}
+	return fmt.Errorf("%s (%w)", *words, err)
+}
 
 // rule says what some errors mean.
 type rule struct {

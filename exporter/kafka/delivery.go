@@ -80,9 +80,13 @@ func (d *delivery) sendAll(ctx context.Context) {
 	d.producers.give(d.producer)
 }
 
-// nextRound puts open items into batches, one for each partition. An item that follows another joins that one's batch, or
-// waits for its answer.
+// maxRound limits the bytes of a round, and so of a request. Azure Event Hubs hangs up on a request of over 1,046,528.
+const maxRound = 1_000_000
+
+// nextRound puts open items into batches, one for each partition, until the round is full. A larger record goes alone.
+// An item that follows another joins that one's batch, or waits for its answer.
 func (d *delivery) nextRound() []*batch {
+	room := min(int(d.settings.MaxMessage), maxRound)
 	var batches []*batch
 	byPartition := map[partition]*batch{}
 	joined := make([]*batch, len(d.items))
@@ -101,20 +105,30 @@ func (d *delivery) nextRound() []*batch {
 		if b == nil {
 			b = &batch{partition: to, trial: d.cluster.dueForTrial(to)}
 		}
-		switch {
-		case b.full:
-		case b.add(i, &d.items[i], &d.messages[i], d.settings.MaxMessage):
-			joined[i] = b
-			b.full = b.trial || len(b.items) == d.most[to]
-			if len(b.items) == 1 {
-				byPartition[to] = b
-				batches = append(batches, b)
-			}
-		case len(b.items) > 0:
-			b.full = true
-		default:
+		if b.full {
+			continue
+		}
+		record := b.encode(&d.items[i], &d.messages[i])
+		size := len(record)
+		if len(b.items) == 0 {
+			size += headerSize + framingSize + len(to.topic)
+		}
+		if size > room && len(batches) > 0 {
+			break
+		}
+		if headerSize+len(record) > int(d.settings.MaxMessage) {
 			d.outcomes[i] = classify(fmt.Errorf("it exceeds max_message, %d bytes: %w", d.settings.MaxMessage, kerr.MessageTooLarge), false)
 			d.outcomes[i].Health = exporter.NotCalled
+			continue
+		}
+		room -= size
+		joined[i] = b
+		b.records = append(b.records, record...)
+		b.items = append(b.items, i)
+		b.full = b.trial || len(b.items) == d.most[to]
+		if len(b.items) == 1 {
+			byPartition[to] = b
+			batches = append(batches, b)
 		}
 	}
 	return batches
@@ -130,9 +144,6 @@ func (d *delivery) conclude(b *batch) {
 	o := d.outcome(b)
 	for _, i := range b.items {
 		d.outcomes[i] = o
-		if d.selectsTopics() && !b.doubtful && errors.Is(b.err, kerr.TopicAuthorizationFailed) {
-			d.outcomes[i] = d.withoutTopic(i, kerr.TopicAuthorizationFailed)
-		}
 	}
 }
 
@@ -155,13 +166,10 @@ func (d *delivery) adapts(b *batch) bool {
 // outcome returns the outcome of a batch's items.
 func (d *delivery) outcome(b *batch) exporter.Outcome {
 	o := classify(b.err, b.doubtful)
-	if b.err == nil {
-		return o
-	}
 	if d.selectsTopics() && errors.Is(b.err, kerr.TopicAuthorizationFailed) {
 		o.Health = exporter.Busy // the lane's other topics may work
 	}
-	if !ruleFor(b.err).ofPartition {
+	if b.err == nil || !ruleFor(b.err).ofPartition {
 		return o
 	}
 	d.cluster.refreshSoon()

@@ -4,7 +4,7 @@
 //	items ──▶ a batch for each partition ──▶ a request to each leader ──▶ answer for each batch ──by the table──▶ Outcome
 //
 // The client library connects, logs in and encodes requests. weir doesn't use the library's producer, which sends and
-// repeats records in the background: it can't say which records have left, and can't take one back.
+// repeats records in the background: a context cancels those that it has buffered, but it can't say which have left.
 //
 // All calls share one view of the cluster (layout.go), and what is known of each broker (broker.go). A call sends its
 // items in rounds (delivery.go), each with at most one batch for a partition (round.go).
@@ -24,7 +24,7 @@
 //   - Unsent means that the item's batch never began to leave, or that a broker refused it each time before storing it.
 //   - An item that follows another leaves in the same batch, or after that one was accepted. So the order doesn't depend
 //     on what the brokers remember of a producer.
-//   - A sequence number never stands for two different batches.
+//   - A sequence number never stands for two different batches, and a producer never outlives its cluster.
 //   - If the brokers refuse a batch for its content, weir sends its halves, until the record that they refuse stands alone.
 //   - One broker never holds all calls of a lane, unless the lane has only one.
 //

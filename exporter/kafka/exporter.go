@@ -21,9 +21,8 @@ type Exporter struct {
 	dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	cluster  *cluster
 
-	producers  producers
-	waitlist   waitlist
-	topicGrace topicGrace
+	producers producers
+	waitlist  waitlist
 
 	compressor   kgo.Compressor
 	uncompressed atomic.Bool // a broker has refused compression, as Azure Event Hubs does

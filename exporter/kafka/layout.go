@@ -26,11 +26,11 @@ const (
 // layout is the cluster's metadata: the partitions of the lane's topics, and their leaders. It is never changed.
 type layout struct {
 	topics map[string]*topicLayout
-	read   time.Time
+	read   time.Time // when the brokers were asked
 }
 
 type topicLayout struct {
-	id      [16]byte // zero before Kafka 2.8
+	id      string   // the topic's, or before Kafka 2.8 the cluster's
 	err     error    // why the topic can't be used; otherwise it has at least one partition
 	leaders []leader // by partition
 	read    time.Time
@@ -128,7 +128,7 @@ func (c *cluster) beginReading(gap time.Duration) *reading {
 		r.ended = true
 		r.err = err
 		if err == nil {
-			c.adoptLocked(found, time.Now())
+			c.adoptLocked(found, r.began)
 		}
 	})
 	return r
@@ -179,7 +179,7 @@ func (c *cluster) adoptLocked(found *kmsg.MetadataResponse, now time.Time) {
 	}
 	l := &layout{topics: map[string]*topicLayout{}, read: now}
 	for _, name := range c.settings.route().Names() {
-		t := newTopicLayout(findTopic(found, name), byID, now)
+		t := newTopicLayout(findTopic(found, name), found.ClusterID, byID, now)
 		if known := c.layout.topics[name]; known != nil && t.lagsBehind(known) {
 			t = known
 		}
@@ -198,8 +198,11 @@ func (c *cluster) adoptLocked(found *kmsg.MetadataResponse, now time.Time) {
 	})
 }
 
-func newTopicLayout(found kmsg.MetadataResponseTopic, brokers map[int32]*broker, now time.Time) *topicLayout {
-	t := &topicLayout{id: found.TopicID, err: kerr.ErrorForCode(found.ErrorCode), read: now}
+func newTopicLayout(found kmsg.MetadataResponseTopic, clusterID *string, brokers map[int32]*broker, now time.Time) *topicLayout {
+	t := &topicLayout{id: string(found.TopicID[:]), err: kerr.ErrorForCode(found.ErrorCode), read: now}
+	if found.TopicID == [16]byte{} && clusterID != nil {
+		t.id = *clusterID
+	}
 	if t.err == nil && len(found.Partitions) == 0 {
 		t.err = kerr.LeaderNotAvailable
 	}

@@ -20,9 +20,16 @@ type link struct {
 	client *kgo.Client
 	seed   *kgo.Broker
 
-	mu     sync.Mutex
-	left   bool // records of the current request have begun to leave
-	closed bool // no more records may leave
+	mu       sync.Mutex
+	left     bool                         // records of the current request have begun to leave
+	closed   bool                         // no more records may leave
+	mayLeave func(opened time.Time) error // of the current request
+}
+
+// guards can end a produce request by returning an error. They run beside it.
+type guards struct {
+	mayLeave func(ctx context.Context, opened time.Time) error // before it leaves, on a connection opened at that time
+	hopeless func(left bool) error                             // now and then, while its answer is late
 }
 
 // versions are those of the requests that weir sends. Newer produce requests name topics by ids, which not all brokers have.
@@ -39,7 +46,8 @@ func newLink(c *cluster, address string, options ...kgo.Opt) (*link, error) {
 		kgo.ClientID("weir"),
 		kgo.RequiredAcks(kgo.AllISRAcks()), // the library writes this into each produce request
 		kgo.MaxVersions(versions()),
-		kgo.MetadataMaxAge(time.Hour), // the library's own metadata isn't used
+		kgo.MetadataMaxAge(time.Hour),      // the library's own metadata isn't used
+		kgo.ConnIdleTimeout(3*time.Minute), // Azure drops idle connections after 4
 		kgo.DisableClientMetrics(),
 		// A connection that is too slow for the request that needs it first still serves the next one.
 		kgo.Dialer(func(_ context.Context, network, address string) (net.Conn, error) {
@@ -47,7 +55,7 @@ func newLink(c *cluster, address string, options ...kgo.Opt) (*link, error) {
 			if err != nil {
 				return nil, err
 			}
-			return &linkConn{Conn: conn, link: l}, nil
+			return &linkConn{Conn: conn, link: l, opened: time.Now()}, nil
 		}),
 	)
 	if m := c.settings.mechanism(); m != nil {
@@ -62,17 +70,23 @@ func newLink(c *cluster, address string, options ...kgo.Opt) (*link, error) {
 	return l, nil
 }
 
-// produce sends a request, and waits for the response as broker.produce describes. After an error, close the link.
-func (l *link) produce(ctx context.Context, request *kmsg.ProduceRequest, hopeless func(left bool) error) (*kmsg.ProduceResponse, error) {
-	l.mu.Lock()
-	l.left = false
-	l.mu.Unlock()
+// produce sends a request, and waits for the response. After an error, close the link.
+func (l *link) produce(ctx context.Context, request *kmsg.ProduceRequest, g guards) (*kmsg.ProduceResponse, error) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
+	l.mu.Lock()
+	l.left = false
+	l.mayLeave = func(opened time.Time) error {
+		if err := g.mayLeave(ctx, opened); err != nil {
+			giveUp(err) // or the library would try another connection
+		}
+		return ctx.Err()
+	}
+	l.mu.Unlock()
 	watch := time.AfterFunc(patience, func() {
 		defer crash.End()
 		for ctx.Err() == nil {
-			if err := hopeless(l.hasLeft()); err != nil {
+			if err := g.hopeless(l.hasLeft()); err != nil {
 				giveUp(err)
 			}
 			select {
@@ -104,8 +118,17 @@ func (l *link) close() (left bool) {
 	return l.hasLeft()
 }
 
-// depart notes that records are about to leave, unless the link is closed.
-func (l *link) depart() error {
+// depart notes that records are about to leave on a connection, unless they must not.
+func (l *link) depart(c *linkConn) error {
+	l.mu.Lock()
+	mayLeave := l.mayLeave
+	l.mu.Unlock()
+	if err := mayLeave(c.opened); err != nil {
+		return err
+	}
+	if hungUp(c.Conn) {
+		return errHungUp
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -118,7 +141,8 @@ func (l *link) depart() error {
 // linkConn is a connection that tells its link when records leave.
 type linkConn struct {
 	net.Conn
-	link *link
+	link   *link
+	opened time.Time
 }
 
 var errHungUp = errors.New("the broker has closed the connection")
@@ -132,10 +156,7 @@ func (c *linkConn) Write(request []byte) (int, error) {
 	if len(request) >= 6 && (request[4] != 0 || request[5] != 0) {
 		return c.Conn.Write(request)
 	}
-	if hungUp(c.Conn) {
-		return 0, errHungUp
-	}
-	if err := c.link.depart(); err != nil {
+	if err := c.link.depart(c); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(request)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -274,4 +275,28 @@ func TestSlowBrokerIsNotGivenUpForEver(t *testing.T) {
 	accept(t, e, itemForEach()...)
 	defer c.proxies[0].Put(proxy.Harm{Delay: 2500 * time.Millisecond}, proxy.ToClient)()
 	accept(t, e, itemsFor(0)...)
+}
+
+// A broker that works gets the time to answer, even if the metadata no longer names it as the leader.
+func TestSlowRequestOutlastsItsLeader(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t, kfake.SleepOutOfOrder())
+	e := c.exporter(t)
+	accept(t, e, itemsFor(0)...)
+	var readings atomic.Int64
+	noticed := make(chan struct{})
+	c.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
+		c.DropControl()
+		c.editMetadata(func(found *kmsg.MetadataResponseTopic) {
+			found.Partitions[0].Leader = 1
+			if readings.Add(1) == 3 {
+				close(noticed)
+			}
+		})
+		c.SleepControl(func() { <-noticed })
+		return nil, nil, false
+	})
+	item := itemsFor(0)[0]
+	expectAccepted(t, e, item)
+	c.arrived(t, item, 1)
 }

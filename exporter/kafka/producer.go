@@ -3,8 +3,10 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,11 +20,31 @@ type producer struct {
 	id        int64
 	epoch     int16
 	sequences map[partition]int32 // of the next batch; nil while the producer has no id
+	origin    *layout             // read before the id was given
+}
+
+// checkOrigin returns an error unless a producer from origin may send batches over a connection that was opened at a
+// given time. A new cluster at the same address gives out the same ids again, and would confirm and drop a batch that has
+// the numbers of somebody else's. Only a layout that is newer than the connection can tell.
+func (c *cluster) checkOrigin(ctx context.Context, origin *layout, batches []*batch, opened time.Time) error {
+	for c.known().read.Before(opened) {
+		if _, err := c.refresh(ctx); err != nil {
+			return err
+		}
+	}
+	now := c.known()
+	for _, b := range batches {
+		if topic := b.partition.topic; now.topics[topic].id != origin.topics[topic].id {
+			return fmt.Errorf("topic %s or its cluster was replaced: %w", topic, kerr.UnknownProducerID)
+		}
+	}
+	return nil
 }
 
 // identify gets the producer an id, unless it has one.
 func (p *producer) identify(ctx context.Context, c *cluster) error {
 	const tries = 20 // a broker that has just started first has to get ids from the controller
+	origin := c.known()
 	for try := 1; p.sequences == nil; try++ {
 		given, err := ask(ctx, c, func(ctx context.Context, to kmsg.Requestor) (*kmsg.InitProducerIDResponse, error) {
 			response, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, to)
@@ -33,7 +55,7 @@ func (p *producer) identify(ctx context.Context, c *cluster) error {
 		})
 		switch {
 		case err == nil:
-			*p = producer{id: given.ProducerID, epoch: given.ProducerEpoch, sequences: map[partition]int32{}}
+			*p = producer{id: given.ProducerID, epoch: given.ProducerEpoch, sequences: map[partition]int32{}, origin: origin}
 		case !errors.Is(err, kerr.CoordinatorLoadInProgress) || try == tries || wait.For(ctx, retryPause) != nil:
 			return err
 		}

@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -98,8 +97,12 @@ func (d *delivery) tryAll(ctx context.Context, batches []*batch) {
 
 // try sends batches to their leader in one request, and notes what has become of each.
 func (d *delivery) try(ctx context.Context, leader *broker, batches []*batch) {
-	response, left, err := leader.produce(ctx, d.request(batches), func(left bool) error {
-		return d.hopeless(leader, batches, left)
+	origin := d.producer.origin
+	response, left, err := leader.produce(ctx, d.request(batches), guards{
+		mayLeave: func(ctx context.Context, opened time.Time) error {
+			return d.cluster.checkOrigin(ctx, origin, batches, opened)
+		},
+		hopeless: func(left bool) error { return d.hopeless(leader, batches, left) },
 	})
 	var answers map[partition]error
 	if err == nil {
@@ -124,17 +127,14 @@ func (d *delivery) try(ctx context.Context, leader *broker, batches []*batch) {
 	}
 }
 
-// hopeless returns why a request that is late should be given up, or nil. It runs beside the request.
+// hopeless returns why a request that is late should be given up, or nil. A broker that isn't away will answer, even
+// if it is no longer the leader.
 func (d *delivery) hopeless(leader *broker, batches []*batch, left bool) error {
 	d.cluster.refreshSoon()
 	leader.probe()
 	l := d.cluster.known()
-	for _, b := range batches {
-		if l.leader(b.partition) != leader {
-			return fmt.Errorf("%w %s: no answer, and it is no longer the leader", errAway, leader.address)
-		}
-	}
-	if !left || d.settings.Repeat && d.cluster.works(leader) {
+	moved := slices.ContainsFunc(batches, func(b *batch) bool { return l.leader(b.partition) != leader })
+	if moved || !left || d.settings.Repeat && d.cluster.works(leader) {
 		return leader.away()
 	}
 	return nil
@@ -170,7 +170,7 @@ func answersOf(response *kmsg.ProduceResponse) map[partition]error {
 			p := partition{topic: t.Topic, index: answer.Partition}
 			err := kerr.ErrorForCode(answer.ErrorCode)
 			if err != nil {
-				err = p.explain(err)
+				err = p.explain(withExplanation(err, answer))
 			}
 			answers[p] = err
 		}

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -39,34 +40,26 @@ func ofKinds(name string, kinds ...string) []machine.Item {
 	return items
 }
 
-// endGrace lets the time pass for which items wait for their topics.
-func endGrace(e *Exporter) {
-	for identifier, since := range e.topicGrace.since {
-		e.topicGrace.since[identifier] = since.Add(-graceTime)
-	}
-}
-
-// An item whose topic can't be used is held alone, and doesn't count against the lane.
+// An item whose topic can't be used waits, and doesn't count against the lane.
 func TestTopicForEachItem(t *testing.T) {
 	c, e := selecting(t)
 	items := ofKinds("first", "a", "missing", "read", "hidden", "unlisted", "b")
 	codes := []string{"", "unknown_topic_or_partition", "topic_authorization_failed", "topic_authorization_failed", "kind_not_listed", ""}
 	for n, held := range []exporter.Kind{exporter.Quarantined, exporter.Uncertain} {
-		for i, o := range deliver(t, e, items[1:4]...) {
-			if o.Kind != exporter.Retry || o.Cost != machine.Unsent || o.Health != exporter.Busy || o.Code != codes[i+1] {
-				t.Errorf("%s, while its topic may still come: got %+v", items[i+1].SubjectKind, o)
-			}
-		}
-		endGrace(e)
 		for i, o := range deliver(t, e, items...) {
-			switch {
-			case o.Code != codes[i] || o.Health != exporter.Healthy && o.Health != exporter.NotCalled || o.Code != "" && o.Kind != held:
-				t.Errorf("attempt %d, %s: got %+v", n+1, items[i].SubjectKind, o)
-			case o.Code == "":
+			kind := items[i].SubjectKind
+			right := o.Code == codes[i]
+			switch kind {
+			case "a", "b":
 				c.arrived(t, items[i], n+1)
-				if got := c.read(items[i].Identifier())[n].Topic; got != "to."+items[i].SubjectKind {
-					t.Errorf("%s: got the topic %s", items[i].SubjectKind, got)
-				}
+				right = right && c.read(items[i].Identifier())[n].Topic == "to."+kind
+			case "unlisted":
+				right = right && o.Kind == held && o.Health == exporter.NotCalled
+			default:
+				right = right && waits(o) && strings.Contains(o.Detail, "to."+kind)
+			}
+			if !right {
+				t.Errorf("attempt %d, %s: got %+v", n+1, kind, o)
 			}
 			items[i].FirstAttempt = false
 		}
@@ -79,7 +72,7 @@ func TestTopicForEachItem(t *testing.T) {
 	}
 }
 
-// A run stops at an item that is held, or that its topic refuses after it has left, although the next topic would take the rest.
+// A run stops at an item that waits, or that its topic refuses after it has left, although the next topic would take the rest.
 func TestRunAcrossTopics(t *testing.T) {
 	c, e := selecting(t)
 	run := func(name string, kinds ...string) ([]machine.Item, []exporter.Outcome) {
@@ -89,10 +82,8 @@ func TestRunAcrossTopics(t *testing.T) {
 		}
 		return items, deliver(t, e, items...)
 	}
-	run("held", "unlisted", "unlisted", "unlisted", "missing") // the same item begins to wait for its topic
-	endGrace(e)
 	held, got := run("held", "a", "b", "a", "missing", "b")
-	if got[2].Kind != exporter.Accepted || got[3].Kind != exporter.Quarantined || got[4] != exporter.Behind() {
+	if got[2].Kind != exporter.Accepted || !waits(got[3]) || got[4] != exporter.Behind() {
 		t.Errorf("got %+v", got)
 	}
 	c.ControlKey(int16(kmsg.Produce), func(r kmsg.Request) (kmsg.Response, error, bool) {

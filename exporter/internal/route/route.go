@@ -8,8 +8,8 @@
 //   - Only a kind from the settings becomes part of a name. An item selects one, and adds no text of its own.
 //   - A name depends only on the pattern and the item. The pattern belongs in the exporter's Place, and the list doesn't:
 //     whatever becomes of the list, each attempt of an item goes to the same name, or nowhere.
-//   - Trouble with a name that an item has selected is that item's: it is held, and the lane goes on. Trouble with a fixed
-//     name is the lane's.
+//   - Trouble with a name that an item has selected is that item's: it waits or is held, and the lane goes on. Trouble
+//     with a fixed name is the lane's.
 package route
 
 import (

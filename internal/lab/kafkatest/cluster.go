@@ -63,7 +63,11 @@ func Start(t testing.TB, brokers int, settings ...string) *Cluster {
 	for id := range brokers {
 		b := &Broker{Address: freeAddress(t), folder: t.TempDir()}
 		c.Brokers = append(c.Brokers, b)
-		b.format(t, append(b.settings(id, brokers-1, controller), settings...))
+		lines := append(b.settings(id, brokers-1, controller), settings...)
+		if err := os.WriteFile(filepath.Join(b.folder, "settings"), []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		b.format(t)
 	}
 	for _, b := range c.Brokers {
 		b.launch(t)
@@ -73,6 +77,21 @@ func Start(t testing.TB, brokers int, settings ...string) *Cluster {
 		b.await(t)
 	}
 	return c
+}
+
+// Replace kills the brokers, and starts empty ones at their addresses. The cluster's id stays, as in a container's image.
+func (c *Cluster) Replace(t testing.TB) {
+	t.Helper()
+	for _, b := range c.Brokers {
+		b.Kill()
+		b.format(t)
+	}
+	for _, b := range c.Brokers {
+		b.launch(t)
+	}
+	for _, b := range c.Brokers {
+		b.await(t)
+	}
 }
 
 // Addresses returns the host:port of each broker.
@@ -123,10 +142,10 @@ func (b *Broker) command(arguments ...string) *exec.Cmd {
 	return command
 }
 
-// format writes the broker's settings, and prepares its data folder.
-func (b *Broker) format(t testing.TB, settings []string) {
+// format gives the broker an empty data folder.
+func (b *Broker) format(t testing.TB) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(b.folder, "settings"), []byte(strings.Join(settings, "\n")), 0o600); err != nil {
+	if err := os.RemoveAll(filepath.Join(b.folder, "data")); err != nil {
 		t.Fatal(err)
 	}
 	format := b.command("kafka.tools.StorageTool", "format", "--cluster-id", "d2Vpci10ZXN0LWthZmthLg", "--config", "settings")
