@@ -18,8 +18,9 @@ type Policy struct {
 	BackoffMax time.Duration `yaml:"backoff_max"`
 	// Number of counted attempts after which an item becomes uncertain.
 	MaxAttempts int `yaml:"max_attempts"`
-	// How long after its first attempt weir may send an item again. Horizon and lease together must stay below the 24
-	// hours for which Stripe promises to know an identifier: a later resend might be billed twice.
+	// How long after its first attempt weir may send an item again. Unless it is set, lanes of messages that may repeat
+	// have 7 days. For a Stripe lane, horizon and lease together must stay below the 24 hours for which Stripe promises
+	// to know an identifier: a later resend might be billed twice.
 	Horizon time.Duration `yaml:"horizon"`
 	// Deprecated: set BackoffBase and BackoffMax. Unless they are 0, Base and Cap override them.
 	Base, Cap time.Duration

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/walend"
+	providers "github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -95,7 +96,8 @@ type LaneConfig struct {
 	// Type is the exporter's type, such as stripe. Other relays compare it with theirs.
 	Type string
 	// Horizon is how long after its first attempt an item may be sent again, if what the lane sends to remembers
-	// identifiers for another time than Policy.Horizon says. Defaults to that.
+	// identifiers for another time than Policy.Horizon says. Defaults to that; if that is 0 too, to 7 days for messages
+	// (exporter.Repeating), and else to 23 hours.
 	Horizon time.Duration
 	// History says which attempts the lane records. Defaults to machine.Setbacks.
 	History machine.History
@@ -129,6 +131,12 @@ func NewPool(ctx context.Context, url string, lanes, size int) (*connect.Pool, e
 }
 
 func (c Config) withDefaults() Config {
+	c.Lanes = slices.Clone(c.Lanes)
+	for i, lane := range c.Lanes {
+		if e, ok := lane.Exporter.(exporter.Repeating); ok && e.MayRepeat() {
+			c.Lanes[i].Horizon = cmp.Or(lane.Horizon, c.Policy.Horizon, providers.MessageHorizon)
+		}
+	}
 	c.Policy = completePolicy(c.Policy)
 	if c.Owner == "" {
 		host, _ := os.Hostname()
