@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/envelope"
@@ -15,9 +16,8 @@ import (
 // rules classify every response. THE ORDER MATTERS: the first rule that covers the response decides, and the last one covers
 // all.
 //
-// Receivers use statuses as they like. A response refuses an item only if its status speaks of this one body. One that may be
-// the fault of the URL, of the credentials or of every request is a retry: the breaker pauses the lane, and nothing is lost
-// while a receiver is being deployed.
+// Receivers use statuses as they like. So none of these rules rejects an item, and nothing is lost while a receiver is
+// being deployed. Only the statuses of Settings.RejectStatuses do.
 var rules = slices.Concat(verdict.HTTP{
 	{"the address isn't allowed: see networks", func(a *transmit.Response) bool { return !a.Sent && errors.As(a.Err, new(*addressError)) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "address_not_allowed"},
@@ -41,14 +41,20 @@ var rules = slices.Concat(verdict.HTTP{
 		return a.Status == http.StatusGone || a.Status >= 300 && a.Status < 400
 	}, exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
 
-	{"this body is refused", verdict.Status(http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity),
-		exporter.Rejected, exporter.Healthy, machine.Counted, ""},
 	{"trouble of the receiver, or of something in front of it", verdict.Always[transmit.Response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, ""},
 })
 
+// rejection takes the place of rules for a status that rejects.
+var rejection = verdict.HTTP{
+	{"this body is refused", verdict.Always[transmit.Response], exporter.Rejected, exporter.Healthy, machine.Counted, ""},
+}
+
 // classify returns the outcome that a response means.
 func (e *Exporter) classify(a transmit.Response) exporter.Outcome {
+	if slices.Contains(e.settings.rejections(), strconv.Itoa(a.Status)) {
+		return verdict.OfHTTP(rejection, a, 0)
+	}
 	return verdict.OfHTTP(rules, a, e.settings.RateLimitDelay)
 }
 

@@ -65,6 +65,30 @@ func TestResponses(t *testing.T) {
 	}
 }
 
+func TestRejectStatuses(t *testing.T) {
+	for _, tt := range []struct {
+		listed *[]string
+		status int
+		want   exporter.Kind
+	}{
+		{nil, 400, exporter.Rejected},
+		{new([]string), 400, exporter.Retry},
+		{new([]string), 413, exporter.Retry},
+		{&[]string{"none"}, 422, exporter.Retry},
+		{&[]string{"403", "422"}, 400, exporter.Retry},
+		{&[]string{"403", "422"}, 403, exporter.Rejected},
+		{&[]string{"403", "422"}, 200, exporter.Accepted},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(tt.status) }))
+		s := local(server.URL)
+		s.RejectStatuses = tt.listed
+		if o := connect(t, s).Deliver(t.Context(), []machine.Item{newItem("{}")})[0]; o.Kind != tt.want {
+			t.Errorf("%d with %v: got %+v", tt.status, tt.listed, o)
+		}
+		server.Close()
+	}
+}
+
 // After an attempt that may have arrived, a refusal proves nothing. If the receiver doesn't ignore repeated ids, an open outcome
 // isn't repeated.
 func TestDoubts(t *testing.T) {

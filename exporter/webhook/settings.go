@@ -2,6 +2,8 @@ package webhook
 
 import (
 	"net/url"
+	"regexp"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -36,6 +38,9 @@ type Settings struct {
 	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
 	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
+	// Statuses that reject an item, which later items then overtake. In a lane with an order, write [] or none: 400, 413 and
+	// 422 are then tried again like 500.
+	RejectStatuses *[]string `yaml:"reject_statuses"`
 	// Largest body. Items with a larger one are rejected; envelopes are quarantined.
 	MaxBody int64 `yaml:"max_body"`
 	// Maximum number of calls in flight. 0: 1 at first, then as many as the receiver answers in time, up to 32, and more if
@@ -68,8 +73,25 @@ func Defaults() *Settings {
 	return &Settings{
 		Format: Standard, Source: "/weir", Repeat: true, MaxBody: 1 << 20,
 		Timeout: 15 * time.Second, RateLimitDelay: 30 * time.Second,
+		RejectStatuses: new(usualRejections()),
 	}
 }
+
+// usualRejections returns the statuses that speak of one body.
+func usualRejections() []string { return []string{"400", "413", "422"} }
+
+// rejections returns the statuses that reject an item. Settings that leave the field nil have the usual ones.
+func (s *Settings) rejections() []string {
+	switch {
+	case s.RejectStatuses == nil:
+		return usualRejections()
+	case slices.Equal(*s.RejectStatuses, []string{"none"}): // an empty variable would count as unset
+		return nil
+	}
+	return *s.RejectStatuses
+}
+
+var errorStatus = regexp.MustCompile(`^[45][0-9][0-9]$`)
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
@@ -90,6 +112,9 @@ func (s *Settings) Validate() error {
 	wrong.Check(valid.Visible(s.Source), "source", invisible, s.Source)
 	wrong.Check(valid.Visible(s.EventType), "event_type", invisible, s.EventType)
 	wrong.Check(s.Format == Standard || s.Source != "", "source", "is missing: source and id together identify an event")
+	for _, status := range s.rejections() {
+		wrong.Check(errorStatus.MatchString(status), "reject_statuses", "%s is not a status from 400 to 599: write a list such as [400, 422], or [] for none", status)
+	}
 	wrong.Check(s.MaxBody > 0, "max_body", "%d: must be above 0", s.MaxBody)
 	wrong.Check(s.Concurrency >= 0, "concurrency", "%d: must be at least 1, or 0 for the default", s.Concurrency)
 	wrong.Check(s.Rate >= 0, "rate", "%v: must be above 0, or 0 for no limit", s.Rate)

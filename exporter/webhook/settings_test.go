@@ -17,6 +17,8 @@ func TestValidate(t *testing.T) {
 		"secret: line 2 is not a":        func(s *Settings) { s.Secret = exporter.NewSecret(secret + "\nwhsec_short") },
 		"token: is not a token":          func(s *Settings) { s.Token = exporter.NewSecret("a b") },
 		"source: is missing":             func(s *Settings) { s.Format, s.Source = CloudEvents, "" },
+		`reject_statuses: "200" is not`:  func(s *Settings) { s.RejectStatuses = &[]string{"200"} },
+		`reject_statuses: "4xx" is not`:  func(s *Settings) { s.RejectStatuses = &[]string{"4xx"} },
 		"concurrency: -1":                func(s *Settings) { s.Concurrency = -1 },
 		`event_type: "a b": use visible`: func(s *Settings) { s.EventType = "a b" },
 	} {
