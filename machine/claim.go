@@ -117,6 +117,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 	var identity []byte
 	var cleared pgtype.Timestamptz
 	var columns []any
+	var due pgtype.Timestamptz
 	room := c.Bytes
 	for rows.Next() {
 		if len(items) == fewItems { // then it is likely to be full
@@ -133,11 +134,12 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 		columns = append(columns[:0], &it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &it.Follows)
+			&it.Traceparent, &it.InsertedAt, &due, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &it.Follows)
 		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs have the last
 			return nil, fmt.Errorf("claim: %w", err)
 		}
 		copy(it.Identity[:], identity)
+		it.DueAt = due.Time
 		it.ClearedAt, it.History, it.Absent = cleared.Time, s.home.History, s.home.Absent
 	}
 	if err := rows.Err(); err != nil {

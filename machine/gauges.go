@@ -9,10 +9,12 @@ import (
 )
 
 // oldestSQL selects the age in seconds and the id of the oldest open item of exporter e.name. It reads one row.
+// The age includes the item's time in an outbox table.
 const oldestSQL = `
-       SELECT extract(epoch FROM clock_timestamp() - o.inserted_at)::float8, d.id
+       SELECT extract(epoch FROM clock_timestamp() - o.since)::float8, d.id
          FROM weir.deliveries d
-        CROSS JOIN LATERAL (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = d.id LIMIT 1) o
+        CROSS JOIN LATERAL (SELECT CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
+                              FROM weir.outbox o WHERE o.id = d.id LIMIT 1) o
         WHERE d.exporter BETWEEN e.name AND e.name
           AND d.open
         ORDER BY d.exporter, d.id

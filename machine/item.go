@@ -56,6 +56,9 @@ type Item struct {
 	Source         string // "" if there is none
 	Traceparent    string // "" if there is none
 	InsertedAt     time.Time
+	// DueAt is when its wait began, if that is known better than by InsertedAt, or else zero: when its row became due in an
+	// outbox table, or when it was committed. It is only for measurements.
+	DueAt time.Time
 
 	// FeatureRule is the rule under which an earlier attempt may have sent the item's feature, or nil: see Mapping.
 	FeatureRule json.RawMessage

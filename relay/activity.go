@@ -20,7 +20,7 @@ type Activity struct {
 	Stale int64
 	// Probes is how many calls were made while the breaker was open.
 	Probes int64
-	// Latency has the times from an item's commit to its first send; from its insertion, if a sweep has found it.
+	// Latency has the times from an event's commit to its first send, including its wait in an outbox table.
 	Latency Histogram
 	// Answers has the durations of the calls to which the provider has responded.
 	Answers Histogram
@@ -63,9 +63,11 @@ func (a *activity) on(e event) {
 	switch e := e.(type) {
 	case itemInserted:
 		a.committed.Add(1)
-	case itemsReady:
+	case callEnded:
 		for i := range e.items {
-			a.leaves(&e.items[i], e.commit[e.items[i].ID], e.at)
+			if waited, first := e.firstSend(i); first {
+				a.latency[bucket(waited)].Add(1)
+			}
 		}
 	case callJudged:
 		a.called(e)
@@ -77,17 +79,6 @@ func (a *activity) on(e event) {
 		a.stale.Add(int64(e))
 	case outcomesLost:
 		a.stale.Add(int64(e))
-	}
-}
-
-// leaves counts an item that is about to be sent. commit is zero if no wake has told it.
-func (a *activity) leaves(it *machine.Item, commit, now time.Time) {
-	switch {
-	case !it.FirstAttempt:
-	case commit.IsZero():
-		a.latency[bucket(it.ClaimedAt.Sub(it.InsertedAt))].Add(1)
-	default:
-		a.latency[bucket(now.Sub(commit))].Add(1)
 	}
 }
 

@@ -35,10 +35,9 @@ func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
 // claimed is the result of a claim, on its way to the sender.
 type claimed struct {
 	lease
-	items  []machine.Item
-	commit map[int64]time.Time // when woken items committed, by the server's clock
-	more   bool                // there may be more to do at once
-	ahead  int                 // how many of the items have to wait for a slot
+	items []machine.Item
+	more  bool // there may be more to do at once
+	ahead int  // how many of the items have to wait for a slot
 
 	woken int // how many of the items wakes have found
 	swept int // how many of them sweeps have found
@@ -220,13 +219,12 @@ func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []
 
 // take calls claim with the ids of wakes, and returns its items and the wakes that it has missed.
 func (c *claimer) take(wakes []schedule.Wake, claim func(ids []int64) ([]machine.Item, error)) (claimed, map[int64]schedule.Wake, error) {
-	got := claimed{lease: c.newLease(), more: true, commit: make(map[int64]time.Time, len(wakes))}
+	got := claimed{lease: c.newLease(), more: true}
 	missing := make(map[int64]schedule.Wake, len(wakes))
 	ids := make([]int64, len(wakes))
 	for i, w := range wakes {
 		ids[i] = w.ID
 		missing[w.ID] = w
-		got.commit[w.ID] = w.Commit
 	}
 	items, err := claim(ids)
 	c.lost.note(items, err)
@@ -235,6 +233,7 @@ func (c *claimer) take(wakes []schedule.Wake, claim func(ids []int64) ([]machine
 	}
 	got.items = items
 	for i := range items {
+		noteCommit(&items[i], missing[items[i].ID])
 		if missing[items[i].ID].Swept {
 			got.swept++
 		}

@@ -61,7 +61,8 @@ func (c *collector) metrics(s Status) metric.Scraped {
 
 func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 	oldest := m.Series("oldest_open_age_seconds",
-		"Seconds since the oldest open item was inserted, by exporter; 0 if there is none.", "exporter")
+		"The lag of delivery: seconds that the oldest event has waited, as a due row of an outbox table and as an "+
+			"open item, by exporter; 0 if none waits.", "exporter")
 	attention := m.Series("attention_items",
 		"Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.",
 		"exporter", "state")

@@ -49,6 +49,9 @@ type Config struct {
 	// LeaderLag returns how far the relay that streams is behind, so that the others can say how old its counts are. If
 	// it fails, they count the table. If it is nil, they assume that the other relay is current.
 	LeaderLag func(ctx context.Context) (time.Duration, error)
+	// SourceLag returns, by lane, how long the oldest event has waited that isn't an item yet, as in an outbox table. A
+	// lane's lag includes that. It is called at each periodic check, and may be nil.
+	SourceLag func(ctx context.Context) map[string]time.Duration
 	// Owner is the relay's name in lease_owner. It gets a number if a running relay has the same. Defaults to host:pid.
 	Owner string
 	// PollInterval is the time between polls without a stream. Defaults to 1 second.

@@ -10,7 +10,7 @@ import (
 
 // event is a step of a lane. Its slices and maps belong to the lane: an observer neither changes nor keeps them.
 //
-// ORDER for one claim of an item: claimEnded, itemsReady, callEnded, callJudged, itemsSettled, settleEnded. An item that
+// ORDER for one claim of an item: claimEnded, callEnded, callJudged, itemsSettled, settleEnded. An item that
 // isn't sent has no call, and an outcome that isn't written no itemsSettled.
 type event interface{ isEvent() }
 
@@ -21,12 +21,6 @@ type (
 		woken, swept int                        // how many of them wakes and sweeps have found; Pass uses neither
 		spent        func(*machine.Item) string // why an item must not be sent, or ""
 		during       Interval
-	}
-	// itemsReady has the items of a claim that may be sent.
-	itemsReady struct {
-		items  []machine.Item
-		commit map[int64]time.Time // as in claimed
-		at     time.Time
 	}
 	// callEnded has the exporter's outcome for each item of a call.
 	callEnded struct {
@@ -67,7 +61,6 @@ type (
 )
 
 func (claimEnded) isEvent()   {}
-func (itemsReady) isEvent()   {}
 func (callEnded) isEvent()    {}
 func (itemsSettled) isEvent() {}
 func (settleEnded) isEvent()  {}

@@ -96,12 +96,10 @@ func TestEventsAllocateNothing(t *testing.T) {
 	l, now := loose(t, newProvider()), time.Now()
 	claimed, ids, batch := items("a", "b"), []int64{1, 2}, make([]settlement, 2)
 	outcomes := []exporter.Outcome{{Kind: exporter.Accepted}, {Kind: exporter.Accepted}}
-	commit := map[int64]time.Time{1: now}
 	allocations := testing.AllocsPerRun(10_000, func() { // so many that other goroutines don't count
 		l.observers.emit(itemInserted{})
 		l.observers.emit(itemWoken(wakeSource(0)))
 		l.observers.emit(claimEnded{items: claimed, woken: 1, swept: 1})
-		l.observers.emit(itemsReady{claimed, commit, now})
 		call := callEnded{claimed, outcomes, Interval{now, now}, now, now, false}
 		l.observers.emit(call)
 		l.observers.emit(callJudged{call, schedule.News{Cause: &outcomes[0]}})

@@ -32,6 +32,9 @@ type metrics struct {
 // latencies are the buckets for durations that are usually about a millisecond.
 var latencies = []float64{.00025, .0005, .00075, .001, .0015, .002, .003, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300}
 
+// waitBuckets go on up to a day, since items wait for as long as an outage lasts.
+var waitBuckets = slices.Concat(latencies, []float64{600, 900, 1800, 3600, 3 * 3600, 8 * 3600, 24 * 3600})
+
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	var all metric.Set
 	counter := all.Counter
@@ -47,7 +50,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		batch:        histogram("claim_batch_size", "Items in one claim, over claims that found any, by exporter.", prometheus.ExponentialBuckets(1, 2, 11), "exporter"),
 		unseen:       counter("wakes_missed_total", "Wakes whose item could not be claimed yet: not visible, locked, or behind another item. Each is retried. By exporter.", "exporter"),
 		sweeps:       counter("sweeps_total", "Completed sweeps of the table, by exporter.", "exporter"),
-		commitToSend: histogram("commit_to_send_seconds", "Seconds from an item's commit (the server's clock) to its first send (this host's clock), by exporter.", latencies, "exporter"),
+		commitToSend: histogram("commit_to_send_seconds", "Seconds from an event's commit to its first send, including its wait in an outbox table, by exporter. A call that provably delivered nothing is no send.", waitBuckets, "exporter"),
 		deliveries:   counter("deliveries_total", "Outcomes of attempts to deliver an item, by exporter and outcome: accepted, retry, uncertain, rejected, quarantined.", "exporter", "outcome"),
 		codes:        counter("outcome_codes_total", "Outcomes of attempts that have a code, as in last_error, by exporter, outcome and code. Codes that the exporter doesn't list count as other.", "exporter", "outcome", "code"),
 		duration:     histogram("delivery_duration_seconds", "Seconds that one call to the provider took, by exporter.", latencies, "exporter"),
@@ -114,15 +117,12 @@ func (l *laneMetrics) on(e event) {
 				l.givenUp.Inc()
 			}
 		}
-	case itemsReady:
-		for i := range e.items {
-			if commit := e.commit[e.items[i].ID]; !commit.IsZero() {
-				l.commitToSend.Observe(max(0, e.at.Sub(commit).Seconds()))
-			}
-		}
 	case callEnded:
 		l.duration.Observe(e.during.Duration().Seconds())
 		for i := range e.outcomes {
+			if waited, first := e.firstSend(i); first {
+				l.commitToSend.Observe(waited.Seconds())
+			}
 			o := &e.outcomes[i]
 			l.outcomes[o.Kind].Inc()
 			if o.Code != "" {

@@ -56,7 +56,7 @@ func (p *pace) on(e event) {
 			p.success = now
 			s.items++
 			// The time until the claim is by the database's clock, and the rest by this host's.
-			s.took += max(0, items[i].ClaimedAt.Sub(items[i].InsertedAt)) + now.Sub(call.claimed)
+			s.took += waitedForClaim(&items[i]) + now.Sub(call.claimed)
 		case o.Health != exporter.NotCalled || o.Kind != exporter.Retry:
 			p.failure = &Failure{At: now, Item: items[i].ID, Outcome: o.Kind.String(), Code: o.Code}
 		}
@@ -66,7 +66,7 @@ func (p *pace) on(e event) {
 // PaceStatus has a lane's throughput and latency over the last minute.
 type PaceStatus struct {
 	PerSecond float64 `json:"accepted_per_second"`
-	// Latency is the mean time from an item's insertion to the provider's acceptance; absent if there was none.
+	// Latency is the mean time from an event's commit to the provider's acceptance; absent if there was none.
 	Latency     *float64   `json:"latency_seconds,omitempty"`
 	LastSuccess *time.Time `json:"last_success,omitempty"`
 	LastFailure *Failure   `json:"last_failure,omitempty"`

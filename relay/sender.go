@@ -71,7 +71,6 @@ func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 			ready = append(ready, *it)
 		}
 	}
-	s.observers.emit(itemsReady{items: ready, commit: c.commit, at: now})
 	ready, c.runs = s.linkRuns(ready, now)
 	if s.keyed() {
 		return s.sendByKey(ctx, ready, c.lease, c.ahead)

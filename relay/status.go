@@ -57,8 +57,9 @@ type LaneStatus struct {
 	Elsewhere int64 `json:"sent_elsewhere"`
 	// OldItems is why the lane can't ask the provider about its old items, and what to do, or "".
 	OldItems string `json:"old_items,omitempty"`
-	// OldestSeconds is the age of the oldest open item, or 0 if there is none. Attention is how many items wait for a
-	// person, by state. Both come from the last check of the database, and are absent if it failed.
+	// OldestSeconds is how long the oldest event has waited, as an open item or before that, or 0 if none waits.
+	// Attention is how many items wait for a person, by state.
+	// Both come from the last check of the database, and are absent if it failed.
 	OldestSeconds *float64                `json:"oldest_open_age_seconds,omitempty"`
 	Attention     map[machine.State]int64 `json:"attention,omitempty"`
 	// Progress is when the lane last claimed, delivered or settled items, or found nothing to do.
@@ -127,7 +128,7 @@ func (l *lane) status() LaneStatus {
 	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.sender.old.Waits()
 	s.Held, _ = l.flow.Held()
 	if seen := l.checked(); seen != nil {
-		age := seen.oldest.Seconds()
+		age := max(seen.oldest, seen.inSource).Seconds()
 		s.OldestSeconds, s.Attention = &age, seen.attention
 		if seen.halts != 0 { // before any other pause: that would end with a probe, for which there is no item
 			s.Paused, s.HaltedBy, s.NextProbe = Halted, seen.halts, nil

@@ -78,7 +78,7 @@ func TestLockedRowIsLookedAtAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	commit := time.Now()
-	l.queue.Wake(schedule.Wake{ID: 1, Commit: commit})
+	l.queue.Wake(schedule.Wake{ID: 1, Commit: commit, Inserted: true})
 	claimN(t, l, 1, 0)
 	if err := lock.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestLockedRowIsLookedAtAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(c.items) == 1 && c.commit[1].Equal(commit)
+		return len(c.items) == 1 && c.items[0].DueAt.Equal(commit)
 	})
 }
 

@@ -132,6 +132,7 @@ func (r *Relay) supervise() {
 type laneCheck struct {
 	until     time.Time
 	oldest    time.Duration           // age of the oldest open item; 0 if there is none
+	inSource  time.Duration           // age of the oldest event that isn't an item yet
 	attention map[machine.State]int64 // items that wait for a person
 	halts     int64                   // the item behind which a stopped line waits, or 0
 }
@@ -154,6 +155,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	for i, l := range r.lanes {
 		names[i] = l.name
 	}
+	inSource := r.sourceLag(ctx) // first, so that a row that is moved meanwhile is seen as an item
 	asked := time.Now()
 	seen, err := r.store.Survey(ctx, names)
 	if err != nil {
@@ -173,6 +175,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	until := time.Now().Add(3*w.every + timeout.Check)
 	for _, l := range r.lanes {
 		check := laneCheck{until: until, oldest: seen.Oldest[l.name], attention: seen.Attention[l.name]}
+		check.inSource = inSource[l.name]
 		if l.order == machine.StopTheLine {
 			if check.halts, err = r.store.Halts(ctx, l.name); err != nil {
 				return err
@@ -192,4 +195,14 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 		return machine.ErrUnstaged
 	}
 	return nil
+}
+
+// sourceLag calls Config.SourceLag, and leaves most of a check's time to the rest of it.
+func (r *Relay) sourceLag(ctx context.Context) map[string]time.Duration {
+	if r.config.SourceLag == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check/3)
+	defer cancel()
+	return r.config.SourceLag(ctx)
 }

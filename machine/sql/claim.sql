@@ -59,7 +59,7 @@ RETURNING d.id, d.lease_token, d.attempts,
           clock_timestamp(),                                        -- Item.ClaimedAt
           o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
           o.mapping_version, o.identity, o.payload, coalesce(o.order_key, ''), coalesce(o.source, ''),
-          coalesce(o.traceparent, ''), o.inserted_at,
+          coalesce(o.traceparent, ''), o.inserted_at, o.due_at,
           d.from_state = 'leased',                                  -- Item.TakenOver
           due.first_attempt_at IS NULL,                             -- Item.Untried
           d.cleared_at,

@@ -155,7 +155,7 @@ func (f *Fleet) Lag() time.Duration {
 // Backlog is the open items of a lane.
 type Backlog struct {
 	Lane string `json:"lane"`
-	// First is the first open item; Since, Source and Closes are its insertion, its source, and the end of its invoice.
+	// First is the first open item; Since, Source and Closes are the start of its wait, its source, and the end of its invoice.
 	// Since is nil if there is none.
 	First  int64      `json:"first,omitempty"`
 	Since  *time.Time `json:"since"`
@@ -191,7 +191,8 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
                    ORDER BY a.id LIMIT 1) END AS halted_by
   FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[] || $4::text[])) l
   LEFT JOIN LATERAL (
-       SELECT o.id, o.inserted_at AS since, o.tenant_key AS tenant, o.source
+       SELECT o.id, o.tenant_key AS tenant, o.source,
+              CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
          FROM weir.outbox o
         WHERE o.id = (` + openSQL + ` LIMIT 1)
         LIMIT 1) u ON true`

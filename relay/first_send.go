@@ -1,0 +1,51 @@
+package relay
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// This file measures the time from an event's commit to its first send, for the metrics and the lane's activity.
+
+// noteCommit gives an item the time of its commit, if the wake was for its insert. An item from an outbox table has
+// an earlier time already.
+func noteCommit(it *machine.Item, w schedule.Wake) {
+	if w.Inserted && it.DueAt.IsZero() {
+		it.DueAt = w.Commit
+	}
+}
+
+// waitedForClaim returns how long an item had waited when it was claimed, by the database's clock.
+func waitedForClaim(it *machine.Item) time.Duration {
+	return max(0, it.ClaimedAt.Sub(cmp.Or(it.DueAt, it.InsertedAt)))
+}
+
+// firstSend returns how long the call's item i has waited for the call, and whether that is its first send.
+//
+// A call that provably didn't reach the destination is no send: the item goes on waiting. If a relay has died with the
+// first claim, the one that takes the item over counts it.
+func (c *callEnded) firstSend(i int) (waited time.Duration, first bool) {
+	it := &c.items[i]
+	inherited := it.TakenOver && it.Attempts == 2
+	if !it.Untried && !inherited || !mayHaveArrived(&c.outcomes[i]) {
+		return 0, false
+	}
+	// ClaimedAt is by the database's clock. If that differs from this host's, go by the start of the claim.
+	claimed := it.ClaimedAt
+	if claimed.Before(c.claimed) || claimed.After(c.during.Began) {
+		claimed = c.claimed
+	}
+	return waitedForClaim(it) + c.during.Began.Sub(claimed), true
+}
+
+// mayHaveArrived reports whether the destination may have got the item in the call that had this outcome.
+func mayHaveArrived(o *exporter.Outcome) bool {
+	if o.Kind == exporter.Retry {
+		return o.Cost != machine.Unsent
+	}
+	return o.Kind == exporter.Accepted || o.Health != exporter.NotCalled
+}
