@@ -46,6 +46,8 @@ type Lane struct {
 	ElsewhereKind string `json:"sent_elsewhere_kind,omitempty"`
 	// Takeover is zero if the lane's items wait for the end of their leases when the relay dies.
 	Takeover Takeover `json:"takeover,omitzero"`
+	// Pausable reports that the relay obeys weir pause. Releases up to 0.7.0 don't.
+	Pausable bool `json:"pausable,omitempty"`
 	machine.Scope
 }
 

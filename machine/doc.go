@@ -25,7 +25,8 @@
 //
 // A person may also hold a pending item, which quarantines it until they requeue it. And they may abandon a rejected or
 // quarantined item, which keeps its state and is closed. In a billing provider's lane, the provider's sums must clear
-// an old pending item before it is sent. If they don't, distrust makes it uncertain (see Age).
+// an old pending item before it is sent. If they don't, distrust makes it uncertain (see Age). A person may hurry a
+// pending item that waits for its next attempt, which makes it due.
 //
 // # Invariants
 //

@@ -133,6 +133,9 @@ func deeds() []deed {
 			ids, err := f.EndLeases(ctx, leases, -time.Hour)
 			return slices.Contains(ids, item.ID), err
 		}},
+		{Hurry, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
+			return one(f.Hurry(ctx, []int64{item.ID}, Operator{Actor: "ann", Reason: "fixed"}))
+		}},
 		{Clear, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
 			return one(f.Clear(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour)}))
 		}},

@@ -71,6 +71,7 @@ const (
 	EndLease      Event = "end-lease"      // a relay ends the lease early, since nobody will write the outcome
 	Clear         Event = "clear"          // it is old, and the provider's sums lack it
 	Distrust      Event = "distrust"       // it is old, and the provider's sums contain it or can't tell
+	Hurry         Event = "hurry"          // a person ends its wait for the next attempt
 )
 
 // None is the state before Enqueue and Stage, when there is no row yet.
@@ -78,7 +79,7 @@ const None State = ""
 
 // Transition is one row of the machine.
 type Transition struct {
-	Row       string // T0 to T16
+	Row       string // T0 to T17
 	From      State
 	Event     Event
 	To        State
@@ -111,6 +112,7 @@ var Table = []Transition{
 	{"T14", Pending, Distrust, Uncertain, "state; older than the sums", "its id is left out"},
 	{"T15", Leased, Renew, Leased, "lease_token, state", "nothing; not an error"},
 	{"T16", Leased, EndLease, Leased, "lease_owner, state", "nothing; not an error"},
+	{"T17", Pending, Hurry, Pending, "state", "its id is left out"},
 }
 
 // Next returns the state to which event leads from from. If there is no such transition, the error is a

@@ -73,6 +73,10 @@ func (c *claimer) run(ctx, sending context.Context) {
 // claim. It returns nil if ctx ends first. A pause for the destination's sake is decided by room.
 func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 	for ctx.Err() == nil {
+		if c.pause.active() {
+			c.awaitResume(ctx)
+			continue
+		}
 		store := c.withHorizon(c.home.Wait(ctx))
 		if store == nil {
 			return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -15,7 +16,8 @@ import (
 
 // Drain sends the items of all lanes until none is due, and returns when their outcomes are written. It is Run for a
 // scheduled job: limits, orders and the breaker hold, and other relays may run meanwhile. It doesn't read the log, and
-// doesn't wait for retries that are due later. Don't call it while Run is running.
+// doesn't wait for retries that are due later. It skips a lane that a person has paused. Don't call it while Run is
+// running.
 //
 // The functions in first may enqueue items. Drain calls them before it claims, once it knows that it may send from this
 // database, and which other relays there are.
@@ -44,10 +46,15 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 		errs = append(errs, enqueue(ctx))
 	}
 	r.unread.CheckIfDue(ctx)
+	controls, err := control.Read(ctx, r.config.Pool)
+	errs = append(errs, err)
 	drains := make([]drain, len(r.lanes))
 	for i, l := range r.lanes {
 		drains[i].lane = l
-		lanes.Go(func() { drains[i].run(ctx, r.config.Grace) })
+		l.notePause(controls[l.name].Pause)
+		if !l.pause.active() {
+			lanes.Go(func() { drains[i].run(ctx, r.config.Grace) })
+		}
 	}
 	lanes.Wait()
 	var total PassResult

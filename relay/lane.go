@@ -55,6 +55,8 @@ type laneShared struct {
 	hangs     hangGuard      // ends claims and settles that hang
 	progress  *laneProgress
 	observers *observers // make metrics, hooks, the log and the status from the lane's events
+
+	pause operatorPause // by weir pause
 }
 
 // relayShared is what a lane gets from its relay.

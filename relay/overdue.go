@@ -16,6 +16,10 @@ const (
 // them either, and the lane claims nothing else, passedOver reports a trouble: no statement has failed, so nothing else
 // would tell.
 func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration) error {
+	if l.pause.active() {
+		l.trouble.works(l.log, l.name, StepDue)
+		return nil
+	}
 	if paused, _ := l.flow.Paused(time.Now()); oldest < overdueAfter || paused != "" || l.home.Current() == nil {
 		l.trouble.works(l.log, l.name, StepDue)
 		return nil

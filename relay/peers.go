@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/relay/internal/takeover"
 )
@@ -29,6 +30,7 @@ func newPresence(r *Relay) *presence.Presence {
 	for _, l := range c.Lanes {
 		lane := Describe(l.Type, l.Exporter)
 		lane.Order = l.Order
+		lane.Pausable = true
 		lane.Rules = fmt.Sprintf("%.4x", sha256.Sum256([]byte(c.Version+"\x00"+lane.Rules)))
 		me.Lanes[l.Name] = lane
 	}
@@ -102,7 +104,7 @@ func (l *lane) waits() string {
 		return why
 	}
 	s := l.status()
-	if s.HaltedBy != 0 {
+	if s.HaltedBy != 0 || s.Paused == control.Paused {
 		return "" // the database shows it to everybody
 	}
 	return s.Standstill()

@@ -31,7 +31,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	lookout := newLookout(r)
 	defer lookout.dropFloors()
 	sweeps := job.Job{Name: "sweep", Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
-	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob(), r.takeover.Job()}
+	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob(), r.takeover.Job(), r.controlsJob()}
 
 	var stream, lanes crash.Group
 	var givenUp atomic.Int64 // outcomes

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
@@ -134,6 +135,10 @@ func (l *lane) status() LaneStatus {
 			s.Paused, s.HaltedBy, s.NextProbe = Halted, seen.halts, nil
 		}
 	}
+	if l.pause.active() {
+		s.Paused = control.Paused
+		s.NextProbe = nil
+	}
 	return s
 }
 
@@ -145,6 +150,8 @@ func (s *LaneStatus) Standstill() string {
 	switch {
 	case s.HaltedBy != 0:
 		return fmt.Sprintf("is blocked by item %d, which needs a person: weir show %[1]d", s.HaltedBy)
+	case s.Paused == control.Paused:
+		return "is paused by a person: weir resume " + s.Name
 	case s.Paused == "":
 		return ""
 	case s.LastFailure != nil:

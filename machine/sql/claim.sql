@@ -32,6 +32,7 @@ WITH due AS MATERIALIZED (
             OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())
        :first_in_line
        AND :at_home
+       AND NOT EXISTS (SELECT FROM weir.lane_controls p WHERE p.exporter = :exporter AND p.paused_at IS NOT NULL)
      ORDER BY c.id
 -- part: lock_and_lease
        FOR UPDATE OF c SKIP LOCKED -- decides which relay gets an item

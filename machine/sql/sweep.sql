@@ -41,4 +41,5 @@ WITH RECURSIVE :heads, due AS MATERIALIZED (
        AND (c.state = 'pending' AND c.next_attempt_at <= clock_timestamp()
             OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())
        AND :at_home
+       AND NOT EXISTS (SELECT FROM weir.lane_controls p WHERE p.exporter = :exporter AND p.paused_at IS NOT NULL)
        AND (SELECT true FROM weir.outbox o WHERE o.id = c.id LIMIT 1) -- or rows with nothing to send would fill the page

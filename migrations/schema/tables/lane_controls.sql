@@ -1,0 +1,11 @@
+-- What people have told the relays about a lane. It has no row until somebody pauses it, or retries its items.
+CREATE TABLE weir.lane_controls (
+    exporter     text COLLATE "C" NOT NULL,                                  -- the lane
+    paused_at    timestamptz,                                                -- set: no claim takes an item of the lane
+    paused_by    text,
+    pause_reason text,
+    woken_at     timestamptz,                                                -- when somebody last asked relays to try at once
+
+    CONSTRAINT lane_controls_pkey PRIMARY KEY (exporter),
+    CONSTRAINT lane_controls_pause_check CHECK (num_nonnulls(paused_at, paused_by, pause_reason) = ANY (ARRAY[0, 3]))
+);
