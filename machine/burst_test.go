@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/burst"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -28,6 +29,7 @@ func TestReadsDontDependOnStatistics(t *testing.T) {
 	probes := slices.Concat(settleProbes(ctx), triggerProbes(ctx), periodicProbes(ctx))
 	for _, order := range Orders {
 		probes = append(probes, claimProbes(ctx, order)...)
+		probes = append(probes, bookmarkProbes(ctx, order)...)
 	}
 	burst.Check(t, SessionParameters(), burst.AllMoments, probes)
 }
@@ -89,6 +91,42 @@ func claimProbes(ctx context.Context, order Order) []burst.Probe {
 		probes[i].Name += " " + string(order)
 	}
 	return probes
+}
+
+// bookmarkProbes are the statements of a lane whose bookmark is at the first items of the burst.
+func bookmarkProbes(ctx context.Context, order Order) []burst.Probe {
+	c := Claimer{Exporter: burst.Lane, Owner: "w1", Order: order}
+	ids := slices.Concat(burst.Pending.IDs(4), burst.Leased.IDs(2), burst.Alone.IDs(1))
+	among := c
+	among.Heads = slices.Sorted(slices.Values(ids))
+	heads := []openItem{{id: 1, inLine: order != BestEffort, source: "none", orderKey: "none"}}
+	marked := func(name string, most int, run func(*Store) error) burst.Probe {
+		return probe(name+" from a bookmark "+string(order), most, func(s *Store) error {
+			epoch, err := fetch.Value[string](ctx, s.db, "read the epoch", `SELECT weir.item_epoch()`)
+			if err != nil {
+				return err
+			}
+			s.keeper(burst.Lane).current.Store(&bookmark{order: order, epoch: epoch, floor: 2, heads: heads})
+			return run(s)
+		})
+	}
+	return []burst.Probe{
+		marked("claim", 0, func(s *Store) error { return some(s.Claim(ctx, c, ids)) }),
+		marked("lookup", 0, func(s *Store) error { return some(s.Lookup(ctx, c, ids)) }),
+		marked("successors", 0, func(s *Store) error {
+			return errorOf(s.Successors(ctx, c, []Item{{Source: "none", OrderKey: "none"}}))
+		}),
+		marked("sweep", 0, func(s *Store) error { return some(s.Sweep(ctx, c, 0, 5)) }),
+		marked("sweep among heads", 0, func(s *Store) error { return some(s.Sweep(ctx, among, 0, 50)) }),
+		marked("next due", wholeBacklog, func(s *Store) error { return some(s.NextDue(ctx, c, time.Hour, 5)) }),
+		marked("next due among heads", 0, func(s *Store) error { return some(s.NextDue(ctx, among, time.Hour, 5)) }),
+		marked("heads", 2*bookmarkPage, func(s *Store) error {
+			_, _, err := s.Heads(ctx, c)
+			return err
+		}),
+		marked("check", 0, func(s *Store) error { return errorOf(s.CheckBookmark(ctx, c)) }),
+		marked("survey", 0, func(s *Store) error { return errorOf(s.Survey(ctx, []string{burst.Lane, "idle"})) }),
+	}
 }
 
 func settleProbes(ctx context.Context) []burst.Probe {

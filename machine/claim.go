@@ -30,6 +30,9 @@ type Claimer struct {
 	// From is an id below which the claimer knows of no open items, so a scan needn't read what is left of the settled
 	// ones. A scan by lines ignores it.
 	From int64
+	// Heads, unless it is nil, has the only items that Sweep, DueAfter and NextDue look at, in id order. Store.Heads
+	// returns it. It must be the same for all pages of a sweep.
+	Heads []int64
 	// Runs lets a claim take the items behind the first of a line too. They come after all first items in the result.
 	Runs Runs
 }
@@ -38,6 +41,9 @@ type Claimer struct {
 // lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
 // with lower ids, so a relay always sweeps from 0 again. Items that follow others in a run don't count for limit or after.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
+	if c.Heads != nil {
+		return s.claim(ctx, c, "sweep_among_heads", limit, c.headsAfter(after), parameter{"limit", limit})
+	}
 	return s.claim(ctx, c, "sweep", limit, parameter{"after", c.after(after)}, parameter{"limit", limit})
 }
 
@@ -47,6 +53,12 @@ func (c *Claimer) after(id int64) int64 {
 		return id
 	}
 	return max(id, c.From-1)
+}
+
+// headsAfter returns the heads that a sweep hasn't passed.
+func (c *Claimer) headsAfter(id int64) parameter {
+	passed, _ := slices.BinarySearch(c.Heads, id+1)
+	return parameter{"heads_left", c.Heads[passed:]}
 }
 
 // payloadColumn is the index of the payload in the result of a claim.
@@ -87,7 +99,7 @@ func (s *Store) claimStatement(c Claimer, part string, which []parameter) (sql s
 	if v.mapping {
 		parameters = append(parameters, parameter{"mapping_id", c.Scope.Mapping.id})
 	}
-	sql, args = statement(part, v, parameters)
+	sql, args = s.laneStatement(c, part, v, parameters)
 	return sql, args, nil
 }
 

@@ -15,7 +15,7 @@ const oldestSQL = `
          FROM weir.deliveries d
         CROSS JOIN LATERAL (SELECT CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
                               FROM weir.outbox o WHERE o.id = d.id LIMIT 1) o
-        WHERE d.exporter BETWEEN e.name AND e.name
+        WHERE (d.exporter, d.id) >= (e.name, e.start) AND d.exporter <= e.name
           AND d.open
         ORDER BY d.exporter, d.id
         LIMIT 1`
@@ -28,10 +28,11 @@ func (s *Store) Oldest(ctx context.Context, exporters []string) (map[string]time
 	ages := make(map[string]time.Duration)
 	var exporter string
 	var seconds float64
+	lanes, arg := s.lanesFrom(exporters...)
 	err := fetch.Rows(ctx, s.db, "oldest open item", `
 SELECT e.name, o.age
-  FROM unnest($1::text[]) AS e (name)
- CROSS JOIN LATERAL (`+oldestSQL+`) o (age)`, exporters).Each([]any{&exporter, &seconds}, func() error {
+  FROM `+lanes+`
+ CROSS JOIN LATERAL (`+oldestSQL+`) o (age)`, arg).Each([]any{&exporter, &seconds}, func() error {
 		ages[exporter] = age(seconds)
 		return nil
 	})
@@ -68,13 +69,15 @@ const overdueMost = 1000
 
 // Overdue returns one of the oldest open items of exporter that has been due for longer than d, or 0 if there is none.
 func (s *Store) Overdue(ctx context.Context, exporter string, d time.Duration) (id int64, err error) {
+	lanes, arg := s.lanesFrom(exporter)
 	return fetch.Value[int64](ctx, s.db, "overdue items", `
 SELECT coalesce(min(id), 0)
-  FROM (SELECT d.id, d.state, d.next_attempt_at, d.lease_expires_at
+  FROM `+lanes+`, LATERAL
+       (SELECT d.id, d.state, d.next_attempt_at, d.lease_expires_at
           FROM weir.deliveries d
-         WHERE d.exporter BETWEEN $1 AND $1 AND d.open
+         WHERE (d.exporter, d.id) >= (e.name, e.start) AND d.exporter <= e.name AND d.open
          ORDER BY d.exporter, d.id
          LIMIT $3) d
  WHERE CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END < clock_timestamp() - $2 * interval '1 second'`,
-		exporter, toSeconds(d), overdueMost)
+		arg, toSeconds(d), overdueMost)
 }

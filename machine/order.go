@@ -64,7 +64,7 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 	if !slices.ContainsFunc(items, c.Order.inLine) {
 		return nil, nil
 	}
-	sql, args := statement("successors", variant{order: c.Order}, []parameter{
+	sql, args := s.laneStatement(c, "successors", variant{order: c.Order}, []parameter{
 		{"exporter", c.Exporter},
 		{"sources", column(items, func(it *Item) string { return it.Source })},
 		{"order_keys", column(items, func(it *Item) string { return it.OrderKey })},

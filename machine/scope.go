@@ -112,15 +112,22 @@ func (c *Claimer) scopes() (parameter, error) {
 // items.
 func (s *Store) Unserved(ctx context.Context, served []string) ([]string, error) {
 	return fetch.Values[string](ctx, s.db, "find lanes without a relay", `
-WITH RECURSIVE lanes (exporter, n) AS (
-    (SELECT exporter, 1 FROM weir.deliveries WHERE open ORDER BY exporter LIMIT 1)
+WITH RECURSIVE lanes (exporter, below) AS (
+    -- It searches between the served names, since an old snapshot keeps the entries of their settled items. All names
+    -- sort before a tilde.
+    SELECT name, lead(name, 1, '~') OVER (ORDER BY name)
+      FROM (SELECT unnest($1::text[] || ''::text) COLLATE "C") served (name)
     UNION ALL
-    SELECT (SELECT d.exporter FROM weir.deliveries d WHERE d.open AND d.exporter > l.exporter ORDER BY d.exporter LIMIT 1), l.n + 1
+    SELECT d.exporter, l.below
       FROM lanes l
-     WHERE l.exporter IS NOT NULL AND l.n < 10000
+     CROSS JOIN LATERAL (
+           SELECT d.exporter FROM weir.deliveries d
+            WHERE d.open AND d.exporter > l.exporter AND d.exporter < l.below
+            ORDER BY d.exporter
+            LIMIT 1) d
 )
 SELECT l.exporter
-  FROM (SELECT exporter FROM lanes
+  FROM ((SELECT exporter FROM lanes LIMIT 10001 + cardinality($1::text[]))
          UNION
         SELECT exporter FROM (SELECT exporter FROM weir.deliveries ORDER BY id DESC LIMIT 1000) latest) l
  CROSS JOIN LATERAL (

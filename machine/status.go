@@ -11,7 +11,7 @@ import (
 // Lookup returns the status of items that a claim didn't return. An id that is missing from the result isn't visible
 // yet, or was deleted.
 func (s *Store) Lookup(ctx context.Context, c Claimer, ids []int64) ([]ItemStatus, error) {
-	sql, args := statement("lookup", variant{order: c.Order}, []parameter{{"exporter", c.Exporter}, {"ids", ids}})
+	sql, args := s.laneStatement(c, "lookup", variant{order: c.Order}, []parameter{{"exporter", c.Exporter}, {"ids", ids}})
 	return s.statuses(ctx, "look up items", sql, args...)
 }
 
@@ -48,11 +48,16 @@ SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id
 // them, since no change in the log will announce them. Items that have been due for longer than since are left out, as
 // are those that wait behind others in their line.
 func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, limit int) ([]ItemStatus, error) {
-	sql, args := statement("next_due", variant{order: c.Order}, []parameter{
+	part := "next_due"
+	if c.Heads != nil {
+		part = "next_due_among_heads"
+	}
+	sql, args := s.laneStatement(c, part, variant{order: c.Order}, []parameter{
 		{"exporter", c.Exporter},
 		{"limit", limit},
 		{"since_seconds", toSeconds(since)},
 		{"from", c.From},
+		c.headsAfter(0),
 	})
 	return s.statuses(ctx, "items due next", sql, args...)
 }
@@ -65,6 +70,9 @@ func (s *Store) Due(ctx context.Context, c Claimer, ids []int64, show func(*Item
 
 // DueAfter is like Due, for the items that Sweep would claim.
 func (s *Store) DueAfter(ctx context.Context, c Claimer, after int64, limit int, show func(*Item)) error {
+	if c.Heads != nil {
+		return s.due(ctx, c, "show_due_by_scan_among_heads", show, c.headsAfter(after), parameter{"limit", limit})
+	}
 	return s.due(ctx, c, "show_due_by_scan", show, parameter{"after", c.after(after)}, parameter{"limit", limit})
 }
 
@@ -81,7 +89,7 @@ func (s *Store) due(ctx context.Context, c Claimer, part string, show func(*Item
 		}
 		parameters = append(parameters, scopes)
 	}
-	sql, args := statement(part, v, parameters)
+	sql, args := s.laneStatement(c, part, v, parameters)
 	var it Item
 	columns := []any{&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 		&it.MappingVersion, (*identityColumn)(&it.Identity), &it.InsertedAt, &it.OrderKey, &it.Source, (*[]byte)(&it.Payload)}

@@ -22,14 +22,15 @@ import (
 // the items that it changed; the others were stale. The statements compare all times with clock_timestamp(), so only
 // the database's clock decides.
 //
-// A Store has no state, and is safe for concurrent use.
+// A Store keeps nothing on which its results depend, and is safe for concurrent use.
 type Store struct {
-	db       DB
-	policy   Policy
-	home     Home
-	unlocked bool         // settles skip locked rows
-	step     func() int64 // returns by how much a claim raises lease_token
-	mappings *sync.Map    // has each keptMapping; the copies of a store share it
+	db        DB
+	policy    Policy
+	home      Home
+	unlocked  bool         // settles skip locked rows
+	step      func() int64 // returns by how much a claim raises lease_token
+	mappings  *sync.Map    // has each keptMapping; the copies of a store share it
+	bookmarks *sync.Map    // has the *bookmarkKeeper of each exporter; likewise
 }
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.
@@ -40,7 +41,7 @@ type DB interface {
 
 // NewStore returns a store that works on db.
 func NewStore(db DB, policy Policy) *Store {
-	return &Store{db: db, policy: policy.current(), step: randomStep, mappings: &sync.Map{}}
+	return &Store{db: db, policy: policy.current(), step: randomStep, mappings: &sync.Map{}, bookmarks: &sync.Map{}}
 }
 
 // Policy returns the policy that NewStore got.

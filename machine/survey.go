@@ -25,17 +25,20 @@ type Survey struct {
 // attentionMost limits what Survey counts for one exporter. If there are more, the exact number doesn't matter.
 const attentionMost = 10000
 
-const surveySQL = `
+// surveySQL takes the SQL of lanesFrom.
+func surveySQL(lanes string) string {
+	return `
 SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby_names'), ` + stagedSQL + `,
        e.name, oldest.age, coalesce(oldest.id, 0),
        a.uncertain, a.rejected, a.quarantined
-  FROM unnest($1::text[]) AS e (name)
+  FROM ` + lanes + `
   LEFT JOIN LATERAL (` + oldestSQL + `) oldest (age, id) ON true
  CROSS JOIN LATERAL (
        SELECT count(*) FILTER (WHERE state = 'uncertain') AS uncertain,
               count(*) FILTER (WHERE state = 'rejected') AS rejected,
               count(*) FILTER (WHERE state = 'quarantined') AS quarantined
          FROM (SELECT d.state FROM weir.deliveries d WHERE d.attention AND d.exporter = e.name ORDER BY d.id DESC LIMIT $2) d) a`
+}
 
 // Survey reads what concerns the exporters, of which there must be at least one.
 func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) {
@@ -45,8 +48,9 @@ func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) 
 	var exporter string
 	var oldest *float64
 	var first, uncertain, rejected, quarantined int64
+	lanes, arg := s.lanesFrom(exporters...)
 	before := time.Now()
-	rows := fetch.Rows(ctx, s.db, "survey", surveySQL, exporters, attentionMost)
+	rows := fetch.Rows(ctx, s.db, "survey", surveySQL(lanes), arg, attentionMost)
 	columns := []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &first,
 		&uncertain, &rejected, &quarantined}
 	err := rows.Each(columns, func() error {

@@ -31,6 +31,7 @@ type variant struct {
 	others   bool // other relays can send other items: Claimer.Others
 	mapping  bool // the claim notes a Mapping
 	unlocked bool // Store.Unlocked
+	bookmark bool // searches begin at a bookmark
 }
 
 // meets reports whether the variant meets a condition that follows "when" in a template.
@@ -48,6 +49,8 @@ func (v variant) meets(condition string) bool {
 		return v.others
 	case "mapping":
 		return v.mapping
+	case "bookmark":
+		return v.bookmark
 	case "unlocked":
 		return v.unlocked
 	}
@@ -66,23 +69,41 @@ type statementKey struct {
 	variant variant
 }
 
-// statementTexts has the text of each statementKey that has been used.
+// statementText is the SQL of a statement, and the places of the parameters that it uses among all that it is given.
+type statementText struct {
+	sql  string
+	used []int
+}
+
+// statementTexts has the statementText of each statementKey that has been used.
 var statementTexts sync.Map
 
-// statement returns the SQL of a part, and the arguments for it. The parameters become $1, $2 and so on. Their names and
-// their order must be the same in all calls with the same part and variant.
+// statement returns the SQL of a part, and the arguments for it. The parameters that it uses become $1, $2 and so on.
+// Their names and their order must be the same in all calls with the same part and variant.
 func statement(part string, v variant, parameters []parameter) (sql string, args []any) {
 	key := statementKey{part: part, variant: v}
-	text, known := statementTexts.Load(key)
+	stored, known := statementTexts.Load(key)
 	if !known {
-		placeholders := map[string]string{}
-		for i, p := range parameters {
-			placeholders[p.name] = fmt.Sprint("$", i+1)
-		}
-		text = expand(part, v, placeholders)
-		statementTexts.Store(key, text)
+		stored = newStatementText(key, parameters)
+		statementTexts.Store(key, stored)
 	}
-	return text.(string), column(parameters, func(p *parameter) any { return p.value })
+	text := stored.(statementText)
+	return text.sql, column(text.used, func(i *int) any { return parameters[*i].value })
+}
+
+func newStatementText(key statementKey, parameters []parameter) statementText {
+	marks := map[string]string{}
+	for _, p := range parameters {
+		marks[p.name] = "${" + p.name + "}"
+	}
+	text := statementText{sql: expand(key.part, key.variant, marks)}
+	for i, p := range parameters {
+		if strings.Contains(text.sql, marks[p.name]) {
+			text.used = append(text.used, i)
+			text.sql = strings.ReplaceAll(text.sql, marks[p.name], fmt.Sprint("$", len(text.used)))
+		}
+	}
+	return text
 }
 
 var (

@@ -24,6 +24,7 @@ type claimer struct {
 
 	lastSource claimSource // of the latest ordinary claim
 	foundRuns  bool        // most items of the latest claim followed others
+	sweepHeads []int64     // machine.Claimer.Heads of the current sweep
 	sieving    claimSieving
 	lost       lostClaims
 }

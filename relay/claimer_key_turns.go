@@ -99,7 +99,7 @@ func (c *claimer) sortDue(ctx context.Context, store *machine.Store, sweepDue bo
 		return sweepDue || hadWakes, nil
 	}
 	return true, c.sweepPage(ctx, page, func(after int64) (found int, last int64, err error) {
-		err = store.DueAfter(ctx, c.claimant(), after, page, func(it *machine.Item) {
+		err = store.DueAfter(ctx, c.inSweep(c.claimant()), after, page, func(it *machine.Item) {
 			// Each poll finds a backlog again, and reading a key is expensive.
 			if !c.queue.HasTurn(it.ID) && !c.refused.holds(it.ID) {
 				c.queueForTurn(it, schedule.Wake{ID: it.ID, Swept: true})

@@ -17,7 +17,7 @@ func (c *claimer) claimPage(ctx context.Context, store *machine.Store, n int) (c
 	rowsAtFault := false
 	err := c.sweepPage(ctx, n, func(after int64) (found int, last int64, err error) {
 		err = c.hangs.run(ctx, store, false, func(ctx context.Context, s *machine.Store) (err error) {
-			got.items, err = s.Sweep(ctx, c.claimantWithRuns(), after, n)
+			got.items, err = s.Sweep(ctx, c.inSweep(c.claimantWithRuns()), after, n)
 			return err
 		})
 		c.lost.note(got.items, err)
@@ -45,6 +45,12 @@ func (c *claimer) sweepPage(ctx context.Context, n int, page func(after int64) (
 		if err := c.beginSweep(ctx); err != nil {
 			return err
 		}
+		heads, err := c.heads(ctx) // after beginSweep, so it has the items of all transactions that had ended by then
+		if err != nil {
+			return err
+		}
+		c.sweepHeads = heads
+		c.sweepAgainBehind(len(heads))
 	}
 	found, last, err := page(c.queue.SweepCursor())
 	if err != nil {
@@ -65,6 +71,12 @@ func (c *claimer) sweepPage(ctx context.Context, n int, page func(after int64) (
 		return nil
 	}
 	return c.endSweep(ctx, lasted)
+}
+
+// inSweep returns the claimant for a statement of the current sweep.
+func (c *claimer) inSweep(claimant machine.Claimer) machine.Claimer {
+	claimant.Heads = c.sweepHeads
+	return claimant
 }
 
 // beginSweep tells the queue which transactions may still hide items from the sweep that begins.
@@ -94,7 +106,7 @@ func (c *claimer) endSweep(ctx context.Context, lasted time.Duration) error {
 	if c.sender.keyed() || c.queue.Waits() { // items that wait for the turn of their key were due before
 		since = lasted + time.Second
 	}
-	next, err := c.store.NextDue(ctx, c.claimant(), since, schedule.QueueBound)
+	next, err := c.store.NextDue(ctx, c.inSweep(c.claimant()), since, schedule.QueueBound)
 	if err == nil {
 		c.queue.SweepEnded(next, time.Now())
 	}

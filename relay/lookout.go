@@ -80,7 +80,7 @@ func (o *lookout) step(ctx context.Context) time.Time {
 	}
 	if history := o.relay.home.Latest().History; history != o.history {
 		if o.history != "" { // the next claim frees this relay's leases of the old history
-			_ = o.relay.sweepAll(ctx)
+			o.relay.sweepAll()
 		}
 		o.history = history
 		o.finder.Reset()
@@ -223,6 +223,9 @@ func (o *lookout) share(polled arrivals.Polled) {
 	r := o.relay
 	if r.stream != nil && r.config.PollInterval <= time.Second { // rarer polls would delay a takeover
 		r.stream.SawSlot(polled.SlotInUse)
+	}
+	for _, l := range r.lanes { // other relays may have settled the new items already
+		l.queue.bookmark.count(max(0, polled.Highest-o.latest.Highest))
 	}
 	if r.config.OnPoll != nil {
 		r.config.OnPoll(polled.Position)

@@ -18,6 +18,7 @@ import (
 func (q *wakeQueue) wakeNew(w schedule.Wake) {
 	if !q.streaming.Load() || q.known.add(w.ID) {
 		q.Wake(w)
+		q.bookmark.count(1)
 	}
 }
 
@@ -55,6 +56,7 @@ const sweptLeast = 100
 // noteClaim records a claim that has committed. The sweep of a backlog runs ahead of the stream, and its items need no
 // wakes any more.
 func (q *wakeQueue) noteClaim(c *claimed) {
+	q.bookmark.count(int64(len(c.items)))
 	if c.swept < sweptLeast {
 		return
 	}

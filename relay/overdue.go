@@ -24,7 +24,7 @@ func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration)
 		l.trouble.works(l.log, l.name, StepDue)
 		return nil
 	}
-	item, err := l.store.Overdue(ctx, l.name, overdueAfter)
+	item, err := l.overdue(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,4 +52,20 @@ func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration)
 		l.trouble.failed(l.log, l.name, StepDue, "due items can't be claimed", fmt.Errorf("item %d is due, but no claim gets it: %w", item, l.trouble.cause(l.name, overdueAfter)))
 	}
 	return nil
+}
+
+// overdue returns an item that is overdue, or 0.
+func (l *lane) overdue(ctx context.Context) (id int64, err error) {
+	claimant := l.claimant()
+	if claimant.Heads, err = l.heads(ctx); err != nil {
+		return 0, err
+	}
+	if claimant.Heads == nil {
+		return l.store.Overdue(ctx, l.name, overdueAfter)
+	}
+	next, err := l.store.NextDue(ctx, claimant, always, 1)
+	if err != nil || len(next) == 0 || next[0].DueIn > -overdueAfter {
+		return 0, err
+	}
+	return next[0].ID, nil
 }

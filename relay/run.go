@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -30,8 +31,7 @@ func (r *Relay) Run(ctx context.Context) error {
 
 	lookout := newLookout(r)
 	defer lookout.dropFloors()
-	sweeps := job.Job{Name: "sweep", Run: r.sweepAll, First: r.config.SweepInterval, Every: r.config.SweepInterval}
-	jobs := []job.Job{sweeps, lookout.job(), r.watch(), r.homeJob(), r.takeover.Job(), r.controlsJob()}
+	jobs := []job.Job{r.sweeping(), lookout.job(), r.watch(), r.homeJob(), r.takeover.Job(), r.controlsJob()}
 
 	var stream, lanes crash.Group
 	var givenUp atomic.Int64 // outcomes
@@ -58,6 +58,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		l.queue.RequestSweep()
 		lanes.Go(func() { givenUp.Add(int64(l.run(claiming, r.config.Grace).givenUp)) })
 		jobs = append(jobs, l.sender.rechecking())
+		jobs = append(jobs, l.movingBookmark())
 		lanes.Go(func() { l.sender.old.Run(claiming) })
 	}
 	lanes.Go(func() { job.Run(claiming, r.log, jobs...) })
@@ -129,11 +130,27 @@ func (r *Relay) follow(ctx context.Context) error {
 // refused reports whether the server refuses the user, password or database.
 func refused(err error) bool { return pgerr.Is(err, "28", "3D000") }
 
-// sweepAll requests a sweep of the whole table, in case a wake was lost.
-func (r *Relay) sweepAll(context.Context) error {
+// sweeping returns the job that reads all open items now and then, in case a wake was lost or a bookmark is wrong.
+func (r *Relay) sweeping() job.Job {
+	return job.Job{
+		Name:    "sweep",
+		Failure: "the regular search for overlooked items has failed",
+		First:   r.config.SweepInterval,
+		Every:   r.config.SweepInterval,
+		Run: func(ctx context.Context) (err error) {
+			r.sweepAll()
+			for _, l := range r.lanes {
+				err = errors.Join(err, l.checkBookmark(ctx))
+			}
+			return err
+		},
+	}
+}
+
+// sweepAll requests a sweep in each lane.
+func (r *Relay) sweepAll() {
 	for _, l := range r.lanes {
 		l.queue.floor.Store(0)
 		l.queue.RequestSweep()
 	}
-	return nil
 }

@@ -19,9 +19,16 @@ type wakeQueue struct {
 	// floor is where sweeps begin without a stream, so that they pass over what an old snapshot keeps of settled items.
 	// Polls raise it. Whoever sees an open item below it lowers it, at the latest the relay's next check.
 	floor atomic.Int64
+
+	bookmark bookmarkTrigger
 }
 
-func newWakeQueue() *wakeQueue { return &wakeQueue{Queue: schedule.NewQueue(schedule.QueueBound)} }
+func newWakeQueue() *wakeQueue {
+	return &wakeQueue{
+		Queue:    schedule.NewQueue(schedule.QueueBound),
+		bookmark: bookmarkTrigger{due: make(chan struct{}, 1)},
+	}
+}
 
 // lowerFloor records that an item is open, and reports whether it was below the floor. An id of 0 is none.
 func (q *wakeQueue) lowerFloor(id int64) bool {

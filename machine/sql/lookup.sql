@@ -10,6 +10,10 @@
 :due_by_scan
 :show_due
 
+-- part: show_due_by_scan_among_heads
+:due_among_heads
+:show_due
+
 -- part: show_due
 -- The columns from which an exporter makes an item's key. Large payloads are left out, since there may be many items.
 )
@@ -30,7 +34,7 @@ SELECT c.id, c.state, :due_in, c.open AND NOT (true :first_in_line)
 -- The ItemStatus of the items that become due next. The condition has a form that only the index of open items fits.
 SELECT c.id, state, :due_in, false
   FROM weir.deliveries c
- WHERE (exporter, id) >= (:exporter, :from)
+ WHERE (exporter, id) >= (:exporter, :scan_from)
    AND exporter <= :exporter
    AND open
    AND :due_at >= clock_timestamp() - :since_seconds * interval '1 second'
@@ -60,6 +64,16 @@ SELECT c.id, state, :due_in, false
    AND id >= :from
    AND :due_at >= clock_timestamp() - :since_seconds * interval '1 second'
    :first_in_line
+ ORDER BY :due_at
+ LIMIT :limit
+
+-- part: next_due_among_heads
+SELECT c.id, state, :due_in, false
+  FROM weir.deliveries c
+ WHERE c.id = ANY (:heads_left::bigint[])
+   AND c.exporter = :exporter
+   AND state IN ('pending', 'leased')
+   AND :due_at >= clock_timestamp() - :since_seconds * interval '1 second'
  ORDER BY :due_at
  LIMIT :limit
 

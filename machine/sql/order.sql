@@ -1,4 +1,5 @@
 -- The parts with which an ordered lane keeps its order. A line is the open items that must be sent one after the other.
+-- The parts that say where a search starts are in bookmark.sql.
 
 -- part: first_in_line when per_key
 -- The condition that the item c is the first in its line. An earlier open item keeps the others back, even if it isn't
@@ -11,6 +12,7 @@
                AND e.source = c.source
                AND e.order_key = c.order_key
                AND e.id < c.id
+               :back_to_start_of_line
                AND :through_line_index
              ORDER BY e.id DESC LIMIT 1) IS NULL)
 
@@ -22,6 +24,7 @@
                AND e.source = c.source
                AND e.source <> ''
                AND e.id < c.id
+               :back_to_start_of_line
                AND :through_line_index
              ORDER BY e.id DESC LIMIT 1) IS NULL)
 
@@ -44,7 +47,7 @@
                               ORDER BY p.item_id
                               LIMIT 1), earliest.id)
               FROM (SELECT e.id FROM weir.deliveries e
-                     WHERE e.open AND e.exporter BETWEEN :exporter AND :exporter
+                     WHERE e.open AND :in_lane
                      ORDER BY e.exporter, e.id
                      LIMIT 1) earliest)
 
@@ -63,6 +66,7 @@ line (source, order_key, id) AS (
              FROM weir.deliveries e
             WHERE exporter = :exporter AND open AND source IS NOT NULL
               AND (source, order_key) > (line.source, line.order_key)
+              :from_start_of_lane
               AND :through_line_index
             ORDER BY source, order_key, id
             LIMIT 1) n
@@ -72,7 +76,7 @@ line (source, order_key, id) AS (
    (SELECT id
       FROM weir.deliveries
      WHERE open AND order_key IS NULL
-       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND order_key IS NULL), 0))
+       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND order_key IS NULL), :before_lane))
        AND exporter <= :exporter
      ORDER BY exporter, id)
 )
@@ -90,6 +94,7 @@ line (source, id) AS (
              FROM weir.deliveries e
             WHERE exporter = :exporter AND open AND source <> ''
               AND (source) > (line.source)
+              :from_start_of_lane
               AND :through_line_index
             ORDER BY source, id
             LIMIT 1) n
@@ -99,7 +104,7 @@ line (source, id) AS (
    (SELECT id
       FROM weir.deliveries
      WHERE open AND coalesce(source, '') = ''
-       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND coalesce(source, '') = ''), 0))
+       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND coalesce(source, '') = ''), :before_lane))
        AND exporter <= :exporter
      ORDER BY exporter, id)
 )
@@ -107,19 +112,21 @@ line (source, id) AS (
 -- part: successors when per_key
 -- The earliest open item of each line that an item has left. :sources and :order_keys are those of the settled items.
 SELECT (SELECT e.id FROM weir.deliveries e
-         WHERE e.open AND e.exporter = :exporter AND e.source = l.source AND e.order_key = l.order_key
+         WHERE e.open AND e.exporter = :exporter AND e.source = c.source AND e.order_key = c.order_key
+           :from_start_of_line
            AND :through_line_index
          ORDER BY e.id LIMIT 1)
-  FROM (SELECT DISTINCT source, order_key FROM unnest(:sources::text[], :order_keys::text[]) AS u (source, order_key)) l
- WHERE l.order_key <> ''
+  FROM (SELECT DISTINCT source, order_key FROM unnest(:sources::text[], :order_keys::text[]) AS u (source, order_key)) c
+ WHERE c.order_key <> ''
 
 -- part: successors when per_source
 SELECT (SELECT e.id FROM weir.deliveries e
-         WHERE e.open AND e.exporter = :exporter AND e.source = l.source AND e.source <> ''
+         WHERE e.open AND e.exporter = :exporter AND e.source = c.source AND e.source <> ''
+           :from_start_of_line
            AND :through_line_index
          ORDER BY e.id LIMIT 1)
-  FROM (SELECT DISTINCT source FROM unnest(:sources::text[], :order_keys::text[]) AS u (source, order_key)) l
- WHERE l.source <> ''
+  FROM (SELECT DISTINCT source FROM unnest(:sources::text[], :order_keys::text[]) AS u (source, order_key)) c
+ WHERE c.source <> ''
 
 -- part: successors when stop_the_line
 SELECT :head_of_lane

@@ -4,12 +4,27 @@
 :due_by_scan
 :lock_and_lease
 
+-- part: sweep_among_heads
+:due_among_heads
+:lock_and_lease
+
+-- part: due_among_heads
+-- :heads_left are those of Claimer.Heads that the sweep hasn't passed.
+WITH due AS MATERIALIZED (
+    SELECT c.* FROM unnest(:heads_left::bigint[]) AS heads (id) CROSS JOIN LATERAL (
+    :due_items
+       AND c.exporter = :exporter
+       AND c.id = heads.id
+       :first_in_line
+    OFFSET 0) c
+     LIMIT :limit
+
 -- part: due_by_scan
 -- The lane and the id are compared as a pair, which only deliveries_open_idx can do. The primary key would lead through
 -- all settled items.
 WITH due AS MATERIALIZED (
     :due_items
-       AND (c.exporter, c.id) > (:exporter, :after)
+       AND (c.exporter, c.id) > (:exporter, :scan_after)
        AND c.exporter <= :exporter
      ORDER BY c.exporter, c.id
      LIMIT :limit

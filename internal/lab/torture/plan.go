@@ -20,6 +20,8 @@ type Plan struct {
 	Pooler string // mode of the PgBouncer before the relays; "" without one
 	Stream bool   // send by the meter event stream
 	Live   bool   // the mode of the keys and the items is live, not test
+	// Snapshot keeps an old snapshot open during the strikes.
+	Snapshot bool
 	// Poisoned is the number of customers for whom the provider always fails.
 	Poisoned int
 	Bulk     int // items of the one large transaction
@@ -103,6 +105,7 @@ func (p *Plan) deal() {
 	p.Order = dealt(p.Seed, machine.BestEffort, machine.PerKey, machine.BestEffort, machine.PerSource, machine.BestEffort, machine.StopTheLine)
 	p.Pooler = dealt(p.Seed, "", "session", "", "transaction", "")
 	p.Stream = dealt(p.Seed, false, false, true, false, false, false, false)
+	p.Snapshot = p.Seed%13 < 7
 	p.Poisoned = dealt(p.Seed, 0, 0, 0, 0, customers/2, 0, 0, 0, 1, 0, 0)
 	// The queue holds 8,192 wakes: the relay has to find any further items in another way.
 	p.Bulk = dealt(p.Seed, 0, 0, 0, 10000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 3000, 0, 0)

@@ -119,6 +119,11 @@ func (a *Arena) newWorld(ctx context.Context, p *Plan) (_ *world, err error) {
 UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', oid::text) FROM pg_database WHERE datname = current_database()`); err != nil {
 		return nil, err
 	}
+	if p.Snapshot {
+		if err := w.skipIDs(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if p.Blow == "" {
 		if w.history, err = newHistory(ctx, w); err != nil {
 			return nil, err
@@ -170,6 +175,9 @@ func (w *world) play(ctx context.Context) {
 	watch.Go(func() { w.watch(watching) })
 	if w.plan.Order == machine.StopTheLine {
 		watch.Go(func() { w.steward(watching) })
+	}
+	if w.plan.Snapshot {
+		watch.Go(func() { w.keepSnapshot(watching) })
 	}
 	if w.scene != nil {
 		acts.Go(func() {

@@ -35,6 +35,7 @@ func TestRound(t *testing.T) {
 	}
 	for _, order := range machine.Orders {
 		want["order "+string(order)] = true
+		want["a long snapshot beside "+string(order)] = true
 	}
 	for _, other := range []string{"pooler ", "pooler session", "pooler transaction", "stream", "no stream", "one poisoned", "half poisoned", "more than the queue holds", "short horizon"} {
 		want[other] = true
@@ -48,6 +49,9 @@ func TestRound(t *testing.T) {
 		}
 		got[fmt.Sprint(p.Trial)] = true
 		got["order "+string(p.Order)] = true
+		if p.Snapshot {
+			got["a long snapshot beside "+string(p.Order)] = true
+		}
 		got["pooler "+p.Pooler] = true
 		got["short horizon"] = got["short horizon"] || p.Horizon < longHorizon
 		got["stream"] = got["stream"] || p.Stream

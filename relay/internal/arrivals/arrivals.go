@@ -161,6 +161,8 @@ type Polled struct {
 	Reopened bool
 	// Unread reports that a look may find something.
 	Unread bool
+	// Highest is the id of the newest item, of any lane.
+	Highest int64
 	// Position is the end of the WAL. While it stays the same, nothing commits.
 	Position uint64
 	// SlotInUse reports that a process reads Finder.Slot.
@@ -204,6 +206,7 @@ func (f *Finder) Poll(ctx context.Context, floors []int64) (Polled, error) {
 	}
 	now := tables[0]
 	p := Polled{Reopened: now.Operation != f.operation, Position: now.Position, SlotInUse: now.SlotInUse, Server: now.Server}
+	p.Highest = now.Highest
 	f.operation = now.Operation
 	if f.unread != nil && now.Highest < f.unread.next()-1 {
 		p.Reopened = true

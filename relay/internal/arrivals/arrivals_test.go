@@ -122,11 +122,11 @@ func TestPollFollowsTheOpenItems(t *testing.T) {
 		}
 	}
 	ids := enqueue(t, db.Pool(), "a", 3)
-	poll("new items", []int64{0, 0}, Polled{Floors: []int64{1, 4}, Older: []bool{false, false}, Unread: true})
+	poll("new items", []int64{0, 0}, Polled{Highest: 3, Floors: []int64{1, 4}, Older: []bool{false, false}, Unread: true})
 	look(t, f, false, only(ids), Found{})
-	poll("they are still open", []int64{2, 4}, Polled{Floors: []int64{2, 4}, Older: []bool{true, false}})
+	poll("they are still open", []int64{2, 4}, Polled{Highest: 3, Floors: []int64{2, 4}, Older: []bool{true, false}})
 	db.Exec(t, `INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason) VALUES ('a', 'requeue', 1, 'rejected', 'pending', 'r')`)
-	poll("a person has acted", []int64{4, 4}, Polled{Floors: []int64{4, 4}, Older: []bool{false, false}, Reopened: true})
+	poll("a person has acted", []int64{4, 4}, Polled{Highest: 3, Floors: []int64{4, 4}, Older: []bool{false, false}, Reopened: true})
 	db.Exec(t, `TRUNCATE weir.outbox, weir.deliveries`)
 	poll("the tables were emptied", []int64{4, 4}, Polled{Floors: []int64{1, 1}, Older: []bool{false, false}, Reopened: true})
 }

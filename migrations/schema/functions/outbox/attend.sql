@@ -14,6 +14,8 @@ BEGIN
     ELSIF TG_OP = 'TRUNCATE' THEN
         DELETE FROM weir.attention;
         RETURN NULL;
+    ELSIF NEW.open THEN
+        PERFORM nextval('weir.reopenings'); -- see weir.item_epoch()
     ELSIF current_setting('weir.attended', true) = NEW.id::text THEN -- by weir.quarantine_item()
         RETURN NULL;
     END IF;

@@ -17,6 +17,9 @@ BEGIN
         RAISE EXCEPTION 'weir.outbox: id and inserted_at are given by the database'
             USING ERRCODE = 'insufficient_privilege', HINT = 'Leave both columns out.';
     END IF;
+    IF item.inserted_at < now() - interval '1 minute' THEN
+        PERFORM nextval('weir.reopenings'); -- a restored row may have an old id: see weir.item_epoch()
+    END IF;
     SELECT name, weir.flaw(value) AS why
       INTO flaw
       FROM (VALUES ('tenant_key', item.tenant_key), ('subject_kind', item.subject_kind), ('subject_ref', item.subject_ref),

@@ -30,6 +30,9 @@ BEGIN
      ORDER BY o.id
         ON CONFLICT (id) DO NOTHING;
     GET DIAGNOSTICS staged = ROW_COUNT;
+    IF staged > 0 THEN
+        PERFORM nextval('weir.reopenings'); -- see weir.item_epoch()
+    END IF;
     WITH gone AS (
         DELETE FROM weir.deliveries d
          WHERE d.id = ANY (ids)

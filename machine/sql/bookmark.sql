@@ -1,0 +1,113 @@
+-- The parts with which a statement begins its search at the lane's bookmark, and the statements that keep the bookmark.
+-- bookmark.go explains it. :epoch and :floor are its fields, and the parameters :head_… have its heads in id order.
+
+-- part: bookmark_holds
+-- The fence of a bookmark. Postgres evaluates it once, after the statement has taken its snapshot.
+(SELECT weir.item_epoch() = :epoch)
+
+-- part: start_of_lane
+-- No open item of the lane has a lower id.
+CASE WHEN :bookmark_holds THEN coalesce((:head_ids::bigint[])[1], :floor) ELSE 0 END
+
+-- part: start_of_line
+-- The same for the line of c, if the bookmark holds. Lines with the same hash get the lowest of their heads.
+coalesce((:head_ids::bigint[])[array_position(:head_lines::bigint[], :line_hash)], :floor)
+
+-- part: line_hash
+0::bigint
+
+-- part: line_hash when per_key
+hashtextextended(c.order_key COLLATE "C", hashtextextended(c.source COLLATE "C", 0))
+
+-- part: line_hash when per_source
+hashtextextended(c.source COLLATE "C", 0)
+
+-- part: in_a_line
+false
+
+-- part: in_a_line when per_key
+c.order_key IS NOT NULL
+
+-- part: in_a_line when per_source
+coalesce(c.source, '') <> ''
+
+-- part: in_a_line when stop_the_line
+true
+
+-- part: from_start_of_lane when bookmark
+AND e.id >= :start_of_lane
+
+-- part: from_start_of_line when bookmark
+AND e.id >= CASE WHEN :bookmark_holds THEN :start_of_line ELSE 0 END
+
+-- part: back_to_start_of_line when bookmark
+-- An item below the start of its line came in past weir's triggers, and so may others.
+AND e.id >= CASE WHEN :bookmark_holds AND c.id >= :start_of_line THEN :start_of_line ELSE 0 END
+
+-- part: in_lane
+e.exporter BETWEEN :exporter AND :exporter
+
+-- part: in_lane when bookmark
+(e.exporter, e.id) >= (:exporter, :start_of_lane) AND e.exporter <= :exporter
+
+-- part: before_lane
+0
+
+-- part: before_lane when bookmark
+:start_of_lane - 1
+
+-- part: scan_after
+:after
+
+-- part: scan_after when bookmark
+greatest(:after, :before_lane)
+
+-- part: scan_from
+:from
+
+-- part: scan_from when bookmark
+greatest(:from, :start_of_lane)
+
+-- part: open_from_bookmark
+-- The first open item of each of the bookmark's lines, and up to :limit open items from its floor on. The result is
+-- empty if the bookmark doesn't hold, and otherwise has a row with the id 0 too.
+SELECT c.id, :in_a_line, coalesce(c.source, ''), coalesce(c.order_key, ''), coalesce(:line_hash, 0)
+  FROM (SELECT 0 AS id, '' AS source, '' AS order_key
+         UNION ALL
+        SELECT CASE WHEN h.in_line THEN :first_from_head
+                    ELSE (SELECT CASE WHEN e.open THEN e.id END FROM weir.deliveries e WHERE e.id = h.id) END,
+               CASE WHEN h.in_line THEN h.source END,
+               CASE WHEN h.in_line THEN h.order_key END
+          FROM unnest(:head_ids::bigint[], :head_in_line::boolean[], :head_sources::text[], :head_keys::text[])
+               AS h (id, in_line, source, order_key)
+         UNION ALL
+       (SELECT e.id, e.source, e.order_key
+          FROM weir.deliveries e
+         WHERE e.open AND (e.exporter, e.id) >= (:exporter, :floor) AND e.exporter <= :exporter
+         ORDER BY e.exporter, e.id
+         LIMIT :limit)
+        OFFSET 0) c
+ WHERE c.id IS NOT NULL
+   AND :bookmark_holds
+ ORDER BY c.id
+
+-- part: first_from_head
+(SELECT CASE WHEN e.id < :floor THEN e.id END FROM weir.deliveries e
+  WHERE e.open AND (e.exporter, e.id) >= (:exporter, h.id) AND e.exporter <= :exporter
+  ORDER BY e.exporter, e.id LIMIT 1)
+
+-- part: first_from_head when lines
+(SELECT e.id FROM weir.deliveries e
+  WHERE e.open AND e.exporter = :exporter AND :same_line AND e.id >= h.id AND e.id < :floor
+    AND :through_line_index
+  ORDER BY e.id LIMIT 1)
+
+-- part: bookmark_is_right
+-- It reads all that the bookmark spares the other statements.
+SELECT :bookmark_holds AND NOT EXISTS (
+       SELECT FROM (SELECT e.id, e.source, e.order_key
+                      FROM weir.deliveries e
+                     WHERE e.open AND e.exporter >= :exporter AND (e.exporter, e.id) < (:exporter, :floor)
+                     ORDER BY e.exporter, e.id
+                    OFFSET 0) c
+        WHERE CASE WHEN :in_a_line THEN c.id < :start_of_line ELSE c.id <> ALL (:head_ids::bigint[]) END)

@@ -1,0 +1,94 @@
+package relay
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/job"
+)
+
+// A lane moves its bookmark as items pass, so that no search for open items reads what an old snapshot keeps of the
+// settled ones. machine/bookmark.go says why that is safe.
+
+// These are the numbers of new and of claimed items, together, after which the bookmark moves. In an ordered lane each
+// claim begins at the bookmark; in others, only sweeps and checks do.
+const (
+	orderedStride   = 200
+	unorderedStride = 2000
+)
+
+// These limit the work for a bookmark.
+const (
+	bookmarkShare     = 30 // a move is followed by a rest so many times as long
+	bookmarkRestLeast = 100 * time.Millisecond
+	bookmarkRestMost  = time.Second
+	bookmarkTimeout   = 5 * time.Minute // the first move and the check read all that a snapshot keeps
+)
+
+// bookmarkTrigger says when a lane's bookmark has to move. It is safe for concurrent use.
+type bookmarkTrigger struct {
+	stride atomic.Int64
+	items  atomic.Int64 // since the last move
+	due    chan struct{}
+}
+
+// count records items that have passed.
+func (t *bookmarkTrigger) count(items int64) {
+	if t.items.Add(items) >= t.stride.Load() {
+		t.request()
+	}
+}
+
+func (t *bookmarkTrigger) request() {
+	t.items.Store(0)
+	select {
+	case t.due <- struct{}{}:
+	default:
+	}
+}
+
+// movingBookmark returns the job that moves the lane's bookmark.
+func (l *laneShared) movingBookmark() job.Job {
+	trigger := &l.queue.bookmark
+	trigger.stride.Store(unorderedStride)
+	if l.ordered() {
+		trigger.stride.Store(orderedStride)
+	}
+	return job.Paced(job.Job{Wake: trigger.due, Within: bookmarkTimeout}, func(ctx context.Context) time.Duration {
+		patient := !l.ordered() || l.config.Databases > 1
+		began := time.Now()
+		again, err := l.store.MoveBookmark(connect.Patient(ctx, patient), l.claimant())
+		wait(ctx, min(max(bookmarkShare*time.Since(began), bookmarkRestLeast), bookmarkRestMost))
+		switch {
+		case err != nil: // the relay's checks report what is wrong with the database
+			l.log.Debug("the bookmark was not moved", "error", err)
+			return time.Minute
+		case again:
+			return time.Second
+		}
+		return job.Never
+	})
+}
+
+// checkBookmark makes sure that the lane's bookmark hides no item from sweeps.
+func (l *laneShared) checkBookmark(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, bookmarkTimeout)
+	defer cancel()
+	dropped, err := l.store.CheckBookmark(ctx, l.claimant())
+	if dropped {
+		l.queue.bookmark.request()
+		l.queue.RequestSweep()
+	}
+	return err
+}
+
+// heads returns machine.Claimer.Heads for a sweep that begins now.
+func (l *laneShared) heads(ctx context.Context) ([]int64, error) {
+	ids, outdated, err := l.store.Heads(ctx, l.claimant())
+	if outdated {
+		l.queue.bookmark.request()
+	}
+	return ids, err
+}
