@@ -11,11 +11,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
-	"github.com/aws/aws-sdk-go-v2/config"
-	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
-	"github.com/aws/smithy-go/logging"
 
+	"github.com/weir-relay/weir/exporter/internal/awslogin"
 	"github.com/weir-relay/weir/internal/base/transmit"
 )
 
@@ -48,15 +46,13 @@ func (e *Exporter) connected(ctx context.Context) (*client, error) {
 	c := e.client
 	e.mu.Unlock()
 	if err == nil {
-		_, err = c.credentials.Retrieve(ctx) // the SDK keeps them until they expire
+		_, err = awslogin.Retrieve(ctx, c.credentials) // the SDK keeps them until they expire
 	}
 	switch {
 	case err == nil:
 		return c, nil
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("find credentials: %w", ctx.Err())
-	case errors.As(err, new(*processcreds.ProviderError)):
-		err = errors.New("the profile's credential_process has failed: run it to see why") // the error may quote the keys
 	}
 	e.forget()
 	return nil, fmt.Errorf("%w: %v", errNoAccess, err) //nolint:errorlint // a refusal by STS must not pass for one by SQS
@@ -73,7 +69,7 @@ func (e *Exporter) forget() {
 }
 
 func (e *Exporter) newClient(ctx context.Context) (*client, error) {
-	found, err := config.LoadDefaultConfig(ctx, config.WithRegion(e.address.region()), config.WithLogger(logging.Nop{}))
+	found, err := awslogin.Load(ctx, e.address.region())
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/awslogin"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/internal/base/setting"
 )
@@ -54,8 +55,6 @@ var (
 	queueURLs = regexp.MustCompile(`^(https?://[^/?#@{}\s]+)/([\w-]+)/([^/]+)$`)
 	// names matches those that SQS allows.
 	names = regexp.MustCompile(`^[\w-]+(\.fifo)?$`)
-	// regions matches AWS's own hosts, also those for FIPS, IPv6 and VPC endpoints.
-	regions = regexp.MustCompile(`(?:^|\.)([a-z]+(?:-[a-z]+)+-\d+)\.(?:(?:queue\.|vpce\.)?amazonaws\.(?:com|com\.cn|eu)|api\.aws)$`)
 )
 
 // address is a queue's URL in parts.
@@ -82,12 +81,7 @@ func (a address) host() string {
 }
 
 // region returns the region that the host names, or "".
-func (a address) region() string {
-	if parts := regions.FindStringSubmatch(a.host()); parts != nil {
-		return parts[1]
-	}
-	return ""
-}
+func (a address) region() string { return awslogin.Region(a.host()) }
 
 // FIFO reports whether the queues keep the order in which messages arrive. That is of use only in a lane with an order.
 func (s *Settings) FIFO() bool { return strings.HasSuffix(s.QueueURL, fifoSuffix) }
