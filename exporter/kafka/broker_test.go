@@ -36,6 +36,7 @@ func TestRealBroker(t *testing.T) {
 	t.Run("new topics", c.newTopics)
 	t.Run("more partitions", c.morePartitions)
 	t.Run("forgotten producer", c.forgottenProducer)
+	t.Run("token file", c.tokenFile)
 	t.Run("quota", c.quota)
 	if len(c.Brokers) == 3 {
 		t.Run("failures", c.failures)

@@ -32,7 +32,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	request.IncludeTopicAuthorizedOperations = true
 	found, err := c.describe(ctx, request)
 	if err != nil {
-		return risk.Failed("check the network, and kafka.brokers, tls, sasl, user and password",
+		return risk.Failed("check the network, and kafka.brokers, tls, sasl, "+e.settings.credentials(),
 			"no broker lets weir in: %v", err)
 	}
 	var r risk.Report
@@ -141,11 +141,8 @@ func (t *topicInfo) judge(r *risk.Report) {
 	}
 	policy := t.text("cleanup.policy")
 	if strings.Contains(policy, "compact") {
-		severity := exporter.Error
-		if lag, err := strconv.ParseInt(t.settings["min.compaction.lag.ms"], 10, 64); err == nil && lag >= risk.Retention.Milliseconds() {
-			severity = exporter.Warning
-		}
-		r.Add(severity, set("cleanup.policy=delete"), "topic %s is compacted: of the items with the same order_key or tenant, it keeps only the last", t.name)
+		r.Warn(set("cleanup.policy=delete")+", unless consumers need only the last item of each key",
+			"topic %s is compacted: of the items with the same order_key or tenant, it keeps only the last", t.name)
 	}
 	if !strings.Contains(policy, "delete") && !slices.Contains(t.unknown, "cleanup.policy") {
 		return // the limits don't apply

@@ -40,8 +40,8 @@ func TestTopicsThatLoseRecords(t *testing.T) {
 		"few":        {nil, []string{"fail has 1 replica, but min.insync.replicas is 2"}},
 		"leader":     {map[string]string{"min.insync.replicas": "1"}, []string{"warn a single replica"}},
 		"unclean":    {map[string]string{"unclean.leader.election.enable": "true"}, []string{"warn may become its leader"}},
-		"compact":    {map[string]string{"cleanup.policy": "compact", "retention.ms": "1"}, []string{"fail is compacted"}},
-		"both":       {map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "1000"}, []string{"fail is compacted", "fail after 1s"}},
+		"compact":    {map[string]string{"cleanup.policy": "compact", "retention.ms": "1"}, []string{"warn is compacted"}},
+		"both":       {map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "1000"}, []string{"warn is compacted", "fail after 1s"}},
 		"lazy":       {map[string]string{"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000"}, []string{"warn is compacted"}},
 		"brief":      {map[string]string{"retention.ms": "3600000"}, []string{"warn after 1h"}},
 		"small":      {map[string]string{"retention.bytes": "1048576"}, []string{"warn oldest records"}},
@@ -85,7 +85,7 @@ func TestTopicsThatLoseRecords(t *testing.T) {
 		s.Topic, s.Kinds = name, nil
 		risktest.Expect(t, connect(t, s).Check(t.Context()), tt.want...)
 	}
-	risktest.Expect(t, all.Check(t.Context()), "fail topic absent can't be used", "fail topic compact is compacted")
+	risktest.Expect(t, all.Check(t.Context()), "fail topic absent can't be used", "warn topic compact is compacted")
 }
 
 // A user who may see a topic, but not write to it, delivers nothing.

@@ -86,7 +86,7 @@ var rules = []rule{
 		kind: exporter.Retry, health: exporter.RateLimited, refusal: true,
 	},
 	{
-		name: "correct user, password, certificate or the permissions",
+		name: "correct the credentials or the permissions",
 		errs: []error{
 			kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState,
 			kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/weir-relay/weir/internal/base/crash"
 )
@@ -20,6 +21,7 @@ const patience = 250 * time.Millisecond
 // cluster is what the calls of a lane know of the brokers. It works only while there are calls: an idle lane asks nothing.
 type cluster struct {
 	settings *Settings
+	login    sasl.Mechanism // nil for none
 	open     func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// life ends at close. Questions whose answers serve all calls run under it, so that no single call cancels them.
@@ -35,7 +37,7 @@ type cluster struct {
 }
 
 func newCluster(s *Settings, open func(context.Context, string, string) (net.Conn, error)) *cluster {
-	c := &cluster{settings: s, open: open, layout: new(layout), troubles: map[partition]trouble{}}
+	c := &cluster{settings: s, login: s.mechanism(), open: open, layout: new(layout), troubles: map[partition]trouble{}}
 	c.life, c.end = context.WithCancel(context.Background())
 	for _, address := range s.Brokers {
 		c.brokerLocked(address)

@@ -58,8 +58,8 @@ func newLink(c *cluster, address string, options ...kgo.Opt) (*link, error) {
 			return &linkConn{Conn: conn, link: l, opened: time.Now()}, nil
 		}),
 	)
-	if m := c.settings.mechanism(); m != nil {
-		options = append(options, kgo.SASL(m))
+	if c.login != nil {
+		options = append(options, kgo.SASL(c.login))
 	}
 	client, err := kgo.NewClient(options...)
 	if err != nil {

@@ -4,9 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/aws"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -40,7 +43,7 @@ func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn,
 	return encrypted, nil
 }
 
-// mechanism returns how to log in, or nil. It asks for the password at each connection.
+// mechanism returns how to log in, or nil. It asks for the credentials at each login.
 func (s *Settings) mechanism() sasl.Mechanism {
 	word := func(context.Context) (scram.Auth, error) {
 		return scram.Auth{User: s.User, Pass: s.Password.Reveal()}, nil
@@ -54,6 +57,31 @@ func (s *Settings) mechanism() sasl.Mechanism {
 		return scram.Sha256(word)
 	case "scram_sha_512":
 		return scram.Sha512(word)
+	case "oauthbearer":
+		return oauth.Oauth(s.bearer)
+	case "aws_msk_iam":
+		keys := &iamKeys{broker: s.Brokers[0]}
+		return aws.ManagedStreamingIAM(keys.current)
 	}
 	return nil
+}
+
+func (s *Settings) bearer(context.Context) (oauth.Auth, error) {
+	extensions := map[string]string{}
+	for _, extension := range s.TokenExtensions {
+		name, value, _ := strings.Cut(extension, "=")
+		extensions[name] = value
+	}
+	return oauth.Auth{Token: s.Token.Reveal(), Extensions: extensions}, nil
+}
+
+// credentials names what weir logs in with, for a person who has to check it.
+func (s *Settings) credentials() string {
+	switch s.SASL {
+	case "oauthbearer":
+		return "token, which may have expired"
+	case "aws_msk_iam":
+		return "AWS's credentials, their policy and AWS_REGION"
+	}
+	return "user and password"
 }

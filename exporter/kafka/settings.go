@@ -1,9 +1,11 @@
 package kafka
 
 import (
+	"errors"
 	"net"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -32,12 +34,17 @@ type Settings struct {
 	CA exporter.Secret `yaml:"ca"`
 	// weir's own certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
-	// Mechanism by which weir logs in.
-	SASL string `yaml:"sasl" oneof:"none plain scram_sha_256 scram_sha_512"`
+	// Mechanism by which weir logs in. oauthbearer needs token, aws_msk_iam the credentials that AWS's SDK finds, and the
+	// others user and password.
+	SASL string `yaml:"sasl" oneof:"none plain scram_sha_256 scram_sha_512 oauthbearer aws_msk_iam"`
 	// User for sasl.
 	User string `yaml:"user"`
 	// Password for sasl.
 	Password exporter.Secret `yaml:"password"`
+	// Token for oauthbearer. Keep a fresh one in its file: weir doesn't fetch tokens.
+	Token exporter.Secret `yaml:"token"`
+	// SASL extensions that go with the token, each as name=value.
+	TokenExtensions []string `yaml:"token_extensions"`
 	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
 	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
@@ -90,14 +97,38 @@ func (s *Settings) Validate() error {
 	}
 	wrong.Certificates(s.CA, s.Certificate)
 	wrong.Check(s.TLS || !s.CA.IsSet() && !s.Certificate.IsSet(), "tls", "is false, but there is a certificate: set it to true, or remove ca and certificate")
-	wrong.Word("sasl", s.SASL, "none", "plain", "scram_sha_256", "scram_sha_512")
-	wrong.Check((s.SASL != "none") == (s.User != ""), "user", "needs sasl, and sasl needs a user: set both or none")
-	wrong.Check((s.SASL != "none") == s.Password.IsSet(), "password", "needs sasl, and sasl needs a password: set both or none")
+	s.validateLogin(&wrong)
 	wrong.Check(s.MaxMessage >= 1<<10 && s.MaxMessage <= 100<<20, "max_message", "%d: must be from 1KiB to 100MiB", s.MaxMessage)
 	wrong.Check(s.Batch > 0, "batch", "%d: must be at least 1", s.Batch)
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
 	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()
+}
+
+// tokenExtension matches an extension as in RFC 7628, section 3.1.
+var tokenExtension = regexp.MustCompile(`^[A-Za-z]+=[ -~]+$`)
+
+func (s *Settings) validateLogin(wrong *valid.Problems) {
+	wrong.Word("sasl", s.SASL, "none", "plain", "scram_sha_256", "scram_sha_512", "oauthbearer", "aws_msk_iam")
+	oauth := s.SASL == "oauthbearer"
+	if oauth || s.SASL == "aws_msk_iam" {
+		wrong.Check(s.User == "" && !s.Password.IsSet(), "sasl", "%s takes no user or password: remove them", s.SASL)
+	} else {
+		wrong.Check((s.SASL != "none") == (s.User != ""), "user", "needs sasl, and sasl needs a user: set both or none")
+		wrong.Check((s.SASL != "none") == s.Password.IsSet(), "password", "needs sasl, and sasl needs a password: set both or none")
+	}
+	wrong.Check(!oauth || s.Token.IsSet(), "token", "is missing: set token_file to a file that always has a fresh token")
+	wrong.Check(oauth || !s.Token.IsSet() && len(s.TokenExtensions) == 0, "sasl", "%s takes no token: write oauthbearer, or remove token and token_extensions", s.SASL)
+	wrong.Secret("token", s.Token, func(token string) error {
+		if !valid.Visible(token) || strings.Contains(token, `"`) {
+			return errors.New("is not a token: write only the access token, without Bearer, quotes or JSON around it")
+		}
+		return nil
+	})
+	for _, extension := range s.TokenExtensions {
+		wrong.Check(tokenExtension.MatchString(extension) && !strings.HasPrefix(extension, "auth="), "token_extensions",
+			"%s is not an extension: write name=value, with a name of letters other than auth", extension)
+	}
 }
 
 // Warnings implements exporter.Doubtful.

@@ -19,6 +19,11 @@ func TestValidate(t *testing.T) {
 		"tls: is false, but there is a": func(s *Settings) { s.CA = exporter.NewSecret(secret) },
 		"user: needs sasl":              func(s *Settings) { s.SASL, s.Password = "plain", exporter.NewSecret(secret) },
 		"password: needs sasl":          func(s *Settings) { s.Password = exporter.NewSecret(secret) },
+		"token: is missing":             func(s *Settings) { s.SASL = "oauthbearer" },
+		"takes no token":                func(s *Settings) { s.Token = exporter.NewSecret("a.b.c") },
+		"token: is not a token":         func(s *Settings) { s.Token = exporter.NewSecret(secret) },
+		"is not an extension":           func(s *Settings) { s.TokenExtensions = []string{"pool"} },
+		"takes no user":                 func(s *Settings) { s.SASL, s.User = "aws_msk_iam", "weir" },
 		"max_message: 0":                func(s *Settings) { s.MaxMessage = 0 },
 		"batch: 0":                      func(s *Settings) { s.Batch = 0 },
 	} {

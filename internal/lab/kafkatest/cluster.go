@@ -42,6 +42,8 @@ type Cluster struct {
 // Broker is one process of a cluster.
 type Broker struct {
 	Address string // host:port
+	// OAuthAddress asks for a login by OAUTHBEARER with an unsigned JWT, and for another one when that expires.
+	OAuthAddress string
 
 	folder  string
 	process *os.Process
@@ -61,7 +63,7 @@ func Start(t testing.TB, brokers int, settings ...string) *Cluster {
 	c := new(Cluster)
 	controller := freeAddress(t)
 	for id := range brokers {
-		b := &Broker{Address: freeAddress(t), folder: t.TempDir()}
+		b := &Broker{Address: freeAddress(t), OAuthAddress: freeAddress(t), folder: t.TempDir()}
 		c.Brokers = append(c.Brokers, b)
 		lines := append(b.settings(id, brokers-1, controller), settings...)
 		if err := os.WriteFile(filepath.Join(b.folder, "settings"), []byte(strings.Join(lines, "\n")), 0o600); err != nil {
@@ -114,7 +116,7 @@ func freeAddress(t testing.TB) string {
 
 func (b *Broker) settings(id, controllerID int, controller string) []string {
 	roles := "broker"
-	listeners := "PLAINTEXT://" + b.Address
+	listeners := "PLAINTEXT://" + b.Address + ",SASL_PLAINTEXT://" + b.OAuthAddress
 	if id == controllerID {
 		roles += ",controller"
 		listeners += ",CONTROLLER://" + controller
@@ -125,6 +127,11 @@ func (b *Broker) settings(id, controllerID int, controller string) []string {
 		"listeners=" + listeners,
 		fmt.Sprintf("controller.quorum.voters=%d@%s", controllerID, controller),
 		"controller.listener.names=CONTROLLER",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
+		"sasl.enabled.mechanisms=OAUTHBEARER",
+		"listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=" +
+			`org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";`,
+		"connections.max.reauth.ms=3600000",
 		"log.dirs=" + filepath.Join(b.folder, "data"),
 		"auto.create.topics.enable=false",
 		"offsets.topic.replication.factor=1",
