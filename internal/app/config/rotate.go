@@ -77,7 +77,7 @@ func (c *Config) rotating(given Secret, setting, file string, check func(Secret)
 		if err := check(found); err != nil {
 			return "", fmt.Errorf("%s %s: %w", setting, shownPath(file), err)
 		}
-		c.secrets.Add(string(found))
+		c.secrets.AddVersion(file, string(found))
 		return found, nil
 	}
 	found, err := read()

@@ -20,6 +20,10 @@ type Secrets struct {
 	forms []form // the longest first, so that none is cut by a shorter one within it
 	// parts has each run of partLength bytes of the long secrets, in lower case.
 	parts map[string]bool
+
+	// forms and parts are made from these.
+	lasting  map[string]bool
+	versions map[string][]string // by file, the oldest first
 }
 
 // Mark replaces a secret.
@@ -53,6 +57,17 @@ func (s *Secrets) Add(secrets ...string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.lasting == nil {
+		s.lasting = map[string]bool{}
+	}
+	for _, secret := range secrets {
+		s.lasting[secret] = true
+	}
+	s.learn(secrets...)
+}
+
+// learn adds the forms and parts of secrets. Called with mu held.
+func (s *Secrets) learn(secrets ...string) {
 	for _, secret := range secrets {
 		s.addParts(secret)
 		if lines := strings.Split(secret, "\n"); len(lines) > 1 {
