@@ -20,6 +20,9 @@ const (
 	maxDetail = 200
 )
 
+// maxAnswer limits the detail in the record of attempts, in characters.
+const maxAnswer = 1000
+
 // maxProviderRef limits the provider's name for an item. It comes from outside, and a text that is too long for the
 // column would fail the settles of a whole batch.
 const maxProviderRef = 255

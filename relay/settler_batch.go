@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,7 +29,8 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 		if o.Kind != exporter.Accepted {
 			s.codes[item.ID] = o.Code
 		}
-		ref, cause := item.Ref(), machine.Cause{Code: o.Code, Detail: o.Detail}
+		ref := item.Ref()
+		cause := machine.Cause{Code: o.Code, Detail: sanitize.Truncate(o.Detail, sanitize.MaxDetail)} // the attempt has the rest
 		switch o.Kind {
 		case exporter.Accepted:
 			s.accept = append(s.accept, machine.Acceptance{Ref: ref, ProviderRef: storable(o.Ref), Duplicate: o.Code == exporter.Duplicate})

@@ -152,7 +152,7 @@ func classify(err error, doubtful bool) exporter.Outcome {
 		return exporter.Outcome{Kind: exporter.Accepted}
 	}
 	r := ruleFor(err)
-	o := exporter.Outcome{Kind: r.kind, Health: r.health, Code: code(err, doubtful), Detail: sanitize.Detail(r.name + ": " + err.Error())}
+	o := exporter.Outcome{Kind: r.kind, Health: r.health, Code: code(err, doubtful), Detail: sanitize.Answer(r.name + ": " + err.Error())}
 	o.All = o.Health == exporter.RateLimited
 	if throttle, ok := errors.AsType[*throttleError](err); ok {
 		o.Pause = throttle.rest

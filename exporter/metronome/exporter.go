@@ -102,7 +102,7 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 		// Both say that the item isn't billed, and a person who then replaces it would bill it twice.
 		if (o.Kind == exporter.Rejected || o.Kind == exporter.Quarantined) && !items[i].FirstAttempt {
 			outcomes[i].Kind = exporter.Uncertain
-			outcomes[i].Detail = sanitize.Detail("Metronome may have taken an earlier attempt; this one: " + o.Detail)
+			outcomes[i].Detail = sanitize.Answer("Metronome may have taken an earlier attempt; this one: " + o.Detail)
 		}
 	}
 	return outcomes

@@ -106,7 +106,7 @@ func classify(item *machine.Item, r response) exporter.Outcome {
 	if subjectFull(&r) {
 		o = o.ForRoom(item, true)
 	}
-	o.Detail = sanitize.Detail(o.Detail + ": " + r.err.Error())
+	o.Detail = sanitize.Answer(o.Detail + ": " + r.err.Error())
 	return o.OrUncertain(item, true)
 }
 

@@ -84,7 +84,7 @@ func unsent(covers func(*response) bool) func(*response) bool {
 func classify(r response) exporter.Outcome {
 	o := rules.Of(r)
 	if o.Kind != exporter.Accepted && r.err != nil {
-		o.Detail = sanitize.Detail(r.err.Error())
+		o.Detail = sanitize.Answer(r.err.Error())
 	}
 	return o
 }

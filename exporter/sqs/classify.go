@@ -146,7 +146,7 @@ func (e *Exporter) classify(n *entry, r response) exporter.Outcome {
 	}
 	o.Ref = r.id
 	if r.err != nil {
-		o.Detail = sanitize.Detail(o.Detail + ": " + r.cause())
+		o.Detail = sanitize.Answer(o.Detail + ": " + r.cause())
 	}
 	// SQS rejects only what it can't carry, such as a message above the queue's own MaximumMessageSize.
 	if n.enveloped && o.Kind == exporter.Rejected && n.item.FirstAttempt {

@@ -39,7 +39,7 @@ func guardEarlier(item *machine.Item, o exporter.Outcome) exporter.Outcome {
 		return o
 	}
 	o.Kind = exporter.Uncertain
-	o.Detail = sanitize.Detail("Stripe may have taken an earlier attempt; this one: " + o.Detail)
+	o.Detail = sanitize.Answer("Stripe may have taken an earlier attempt; this one: " + o.Detail)
 	return o
 }
 

@@ -152,5 +152,5 @@ func (a *response) detail() string {
 	case a.err != nil:
 		b.WriteString(a.err.Error())
 	}
-	return sanitize.Detail(b.String())
+	return sanitize.Answer(b.String())
 }

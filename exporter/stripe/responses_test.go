@@ -243,8 +243,8 @@ func checkOutcome(t *testing.T, got exporter.Outcome, by *rule, rule string, wan
 	if got.After < want.After || got.After > want.After+want.After/4 {
 		t.Errorf("after %v, want %v and up to a quarter", got.After, want.After)
 	}
-	if (got.Detail == "") != (got.Kind == exporter.Accepted) || len(got.Detail) > sanitize.MaxDetail {
-		t.Errorf("detail %q: need one for everything that isn't accepted, of at most %d bytes", got.Detail, sanitize.MaxDetail)
+	if (got.Detail == "") != (got.Kind == exporter.Accepted) || len(got.Detail) > sanitize.MaxAnswer {
+		t.Errorf("detail %q: need one for everything that isn't accepted, of at most %d bytes", got.Detail, sanitize.MaxAnswer)
 	}
 	got.After, want.After, got.Detail, got.Ref = 0, 0, "", ""
 	if got != want {

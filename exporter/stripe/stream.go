@@ -201,6 +201,6 @@ func (s *Stream) unopened(a *response) exporter.Outcome {
 		o.Health = exporter.Unauthorized
 	}
 	o.Kind, o.Cost = exporter.Retry, machine.Unsent
-	o.Detail = sanitize.Detail(fmt.Sprintf("no session of the stream: %s", o.Detail))
+	o.Detail = sanitize.Answer(fmt.Sprintf("no session of the stream: %s", o.Detail))
 	return o
 }

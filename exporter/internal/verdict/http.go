@@ -43,9 +43,9 @@ func OfHTTP(rules HTTP, a transmit.Response, slowDown time.Duration) exporter.Ou
 	o.Code = cmp.Or(o.Code, fmt.Sprintf("http_%d", a.Status))
 	switch {
 	case a.Err != nil:
-		o.Detail = sanitize.Detail(a.Err.Error())
+		o.Detail = sanitize.Answer(a.Err.Error())
 	case o.Kind != exporter.Accepted && len(bytes.TrimSpace(a.Body)) > 0:
-		o.Detail = sanitize.Detail(o.Detail + ": " + string(a.Body))
+		o.Detail = sanitize.Answer(o.Detail + ": " + string(a.Body))
 	}
 	switch asked := transmit.RetryAfter(a.Header); {
 	case o.Health == exporter.RateLimited:

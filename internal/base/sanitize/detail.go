@@ -19,12 +19,20 @@ const MaxDetail = 200
 
 // Detail makes a provider's or a library's text safe to show: one valid line without secrets, of at most MaxDetail
 // bytes.
-func Detail(s string) string {
-	s = strings.ToValidUTF8(Truncate(s, 4*MaxDetail), "")
+func Detail(s string) string { return safeLine(s, MaxDetail) }
+
+// MaxAnswer is how much of a destination's answer the record of attempts keeps, in bytes.
+const MaxAnswer = 1000
+
+// Answer is Detail for what a destination has said of an item, with up to MaxAnswer bytes.
+func Answer(s string) string { return safeLine(s, MaxAnswer) }
+
+func safeLine(s string, limit int) string {
+	s = strings.ToValidUTF8(Truncate(s, 4*limit), "")
 	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool {
 		return unicode.IsSpace(r) || !unicode.IsPrint(r)
 	}), " ")
-	return Truncate(secrets.ReplaceAllString(s, Redacted), MaxDetail)
+	return Truncate(secrets.ReplaceAllString(s, Redacted), limit)
 }
 
 // Truncate cuts s to at most n bytes, between characters. Package redact relies on the ellipsis at the cut.

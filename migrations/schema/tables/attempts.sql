@@ -12,7 +12,7 @@ CREATE TABLE weir.attempts (
     exporter         text COLLATE "C" NOT NULL,
     relay            text NOT NULL,                                          -- as in weir.deliveries.lease_owner
     code             text NOT NULL DEFAULT '',
-    detail           text NOT NULL DEFAULT '',                               -- sanitised, at most 200 characters
+    detail           text NOT NULL DEFAULT '',                               -- sanitised, at most 1,000 characters
     provider_ref     text NOT NULL DEFAULT '',
 
     CONSTRAINT attempts_pkey PRIMARY KEY (item_id, lease_token, outcome),
