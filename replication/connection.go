@@ -26,6 +26,7 @@ type connection struct {
 	pg      *pgx.Conn
 	version int    // server_version_num
 	level   string // wal_level
+	pid     int32  // of the server's process; a gateway puts another into the cancel key
 }
 
 func open(ctx context.Context, config Config) (*connection, error) {
@@ -93,8 +94,8 @@ func (c *connection) identify(ctx context.Context) (Source, error) {
 func (c *connection) checkServer(ctx context.Context) error {
 	ctx, cancel := brief(ctx)
 	defer cancel()
-	err := c.pg.QueryRow(ctx, `SELECT current_setting('server_version_num')::int, current_setting('wal_level')`).
-		Scan(&c.version, &c.level)
+	err := c.pg.QueryRow(ctx, `SELECT current_setting('server_version_num')::int, current_setting('wal_level'), pg_backend_pid()`).
+		Scan(&c.version, &c.level, &c.pid)
 	switch {
 	case err != nil:
 		return fmt.Errorf("check server: %w", err)

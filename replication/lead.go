@@ -150,7 +150,7 @@ func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
 		if mine, err = c.lock(ctx); mine {
 			var slot SlotInfo
 			if slot, err = Inspect(ctx, c.pg, c.config.Slot); err == nil && !slot.Active {
-				s.walsender = int32(c.pg.PgConn().PID())
+				s.walsender = c.pid
 				return c, slot, nil
 			}
 		}

@@ -151,7 +151,7 @@ func Rehearse(ctx context.Context, config Config) (r Rehearsal, err error) {
 		}
 		return r, classify(err)
 	}
-	name := fmt.Sprintf("%.40s_try_%d", config.Slot, c.pg.PgConn().PID())
+	name := fmt.Sprintf("%.40s_try_%d", config.Slot, c.pid)
 	making, cancel := context.WithTimeout(ctx, rehearsalWait)
 	defer cancel()
 	_, err = pglogrepl.ParseCreateReplicationSlot(c.pg.PgConn().Exec(making, "CREATE_REPLICATION_SLOT "+name+" TEMPORARY LOGICAL pgoutput (SNAPSHOT 'nothing')"))

@@ -4,11 +4,12 @@
 // A connection always leads to the primary, even after a failover. It gives up on a host that stays silent. And it has
 // the settings that weir's statements rely on, whatever ALTER ROLE … SET or ALTER DATABASE … SET say.
 //
-// There is one list of settings, and one statement that makes them. A new connection first compares the server process
-// that it reached with the one that greeted it:
+// There is one list of settings, and one statement that makes them. A session is weir's own if the connection's
+// cancel key names its process. If not, weir connects again, with a random token in the startup packet. A session that
+// has started with that token is weir's own too: a gateway has passed the connection on, and only replaced the key.
 //
-//	the same    the session is weir's own: the settings are made once, and stay
-//	another     a pooler stands between, and lends a server session for one transaction at a time. Settings of such a session would
+//	its own     the settings are made once, and stay
+//	any other   a pooler stands between, and lends a server session for one transaction at a time. Settings of such a session would
 //	            reach the next client. So each transaction begins with the settings, and drops them when it ends
 //
 // Invariant: search_path is pg_catalog, pg_temp wherever weir runs a statement that leaves out a schema. So weir's rights

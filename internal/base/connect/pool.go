@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -232,18 +233,19 @@ func Direct(ctx context.Context, url string, more map[string]string, change func
 		return nil, err
 	}
 	s := newServer(url, config.ConnConfig, more)
-	config.ConnConfig.ValidateConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
-		pooled, err := s.greet(ctx, pg)
-		if err == nil && pooled {
-			return ErrPooler
-		}
-		return err
-	}
 	if change != nil {
 		change(config.ConnConfig)
 	}
 	sign(config.ConnConfig)
-	conn, err := persist(ctx, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, config.ConnConfig) })
+	connect := func() (*pgx.Conn, error) {
+		attempt := config.ConnConfig.Copy()
+		s.checkOwner(attempt, false)
+		return pgx.ConnectConfig(ctx, attempt)
+	}
+	conn, err := persist(ctx, connect)
+	if errors.Is(err, ErrPooler) { // it may be a gateway, which the next connection's token shows
+		conn, err = persist(ctx, connect)
+	}
 	if err != nil {
 		return nil, causeFirst(err)
 	}

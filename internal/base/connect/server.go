@@ -26,6 +26,9 @@ type server struct {
 	pooled atomic.Bool       // a pooler was found: transactions begin with the settings
 	stale  func()            // called when a connection finds that its server is a standby now, or has shut down
 
+	// proxied is set for good once a connection has had another cancel key than its session. New ones then get a token.
+	proxied atomic.Bool
+
 	// needsBegin is set for good once a session of the pooler has had defaults that only BEGIN and SET can override in time.
 	needsBegin atomic.Bool
 
@@ -87,14 +90,7 @@ func (s *server) adapt(_ context.Context, config *pgx.ConnConfig) error {
 	if pooled && !s.chosen {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // a prepared statement would stay in a session that isn't weir's
 	}
-	config.ValidateConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
-		found, err := s.greet(ctx, pg)
-		if err == nil && found && !pooled {
-			s.pooled.Store(true)
-			return ErrPooler
-		}
-		return err
-	}
+	s.checkOwner(config, pooled)
 	return nil
 }
 
@@ -115,14 +111,12 @@ func (s *server) rereadFiles(config *pgconn.Config) {
 	}
 }
 
-// greet makes the settings of a new session, or reports that a pooler owns it.
-func (s *server) greet(ctx context.Context, pg *pgconn.PgConn) (pooled bool, err error) {
+// greet makes the settings of a new session, or reports that a pooler may own it.
+func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToken) (pooled bool, err error) {
 	defer crash.End()
-	// The key that cancels a connection's statements contains the pid of the process that serves it; a pooler hands out
-	// its own.
-	other := fmt.Sprintf("pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.<>) %d", int32(pg.PID()))
+	other := token.foreignSessionSQL(pg)
 	version := major(pg.ParameterStatus("server_version"))
-	results, err := insist(ctx, pg, "SELECT pg_catalog.pg_is_in_recovery(), "+other+", "+settings(s.more, version, other)+"; COMMIT")
+	results, err := insist(ctx, pg, "SELECT pg_catalog.pg_is_in_recovery(), "+other+", "+settings(token.restoreName(s.more), version, other)+"; COMMIT")
 	if unknown := code(err) == "42704" || code(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
 		return false, errUnknownKeyword
 	}
@@ -199,10 +193,10 @@ func persist[C any](ctx context.Context, connect func() (C, error)) (C, error) {
 	return conn, err
 }
 
-// throughPooler connects, with or without a pooler between. The first connection that finds one is made again.
+// throughPooler connects, with or without a pooler between. It takes two connections to find one.
 func throughPooler[C any](ctx context.Context, connect func() (C, error)) (C, error) {
 	conn, err := persist(ctx, connect)
-	if errors.Is(err, ErrPooler) {
+	for tries := 0; tries < 2 && errors.Is(err, ErrPooler); tries++ {
 		conn, err = persist(ctx, connect)
 	}
 	return conn, causeFirst(err)
