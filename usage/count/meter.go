@@ -21,6 +21,7 @@ type Meter struct {
 	Unit time.Duration `yaml:"unit"`
 	// How long a level of a time_weighted meter counts, if a job records each key's level again and again. A key without
 	// a newer reading then has the level 0. Choose more than the job's longest pause. 0: a level holds until the next.
+	// Write the 0 to say that this is meant although a job feeds the meter.
 	ExpireAfter time.Duration `yaml:"expire_after"`
 	// Length of a window, from 1m to 1h. It must divide an hour. Each window and series becomes one item.
 	Window time.Duration `yaml:"window"`

@@ -1,11 +1,9 @@
 package count
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
-// This file notices that regular readings of a time-weighted meter have stopped.
+// This file notices that a job feeds a time-weighted meter whose levels never expire, and that such a job has died.
 //
 // Some applications record a level when it changes, and 0 when the thing is gone. Others run a job that records all
 // levels every few hours, and simply leaves out what is gone: its last level would be billed for ever. Only the readings
@@ -39,8 +37,7 @@ const (
 	// retiredAfter ends the warning about a meter whose readings have all expired.
 	retiredAfter = 35 * 24 * time.Hour
 
-	mostTenantsNamed = 10
-	mostKeysNamed    = 3
+	mostKeysNamed = 3
 )
 
 // meterReadings is a row of meter_readings.sql.
@@ -52,12 +49,14 @@ type meterReadings struct {
 	Uncounted    bool
 }
 
-// keyReadings is a row of key_readings.sql. It has at least two readings, the newest first.
+// keyReadings is a row of key_readings.sql. Its readings are in order, the newest first.
 type keyReadings struct {
 	Tenant string
 	Key    string
 	Times  []time.Time
 	Levels []string
+	// OfSeries reports that Times are the rounds of a whole series whose keys come and go. It has no Key or Levels.
+	OfSeries bool
 }
 
 // checkReadings returns the warnings about a time-weighted meter's readings.
@@ -88,7 +87,7 @@ func checkReadings(ctx context.Context, db Queryer, meter string) ([]Warning, er
 	if err != nil {
 		return nil, err
 	}
-	return m.judgeIdleKeys(meter, idle, round), nil
+	return append(m.judgeIdleKeys(meter, idle, round), m.expiryWarning(meter, idle, round)), nil
 }
 
 // judgeExpiry returns a warning if the last of a meter's levels has expired.
@@ -107,77 +106,93 @@ func (m meterReadings) judgeExpiry(meter string) []Warning {
 	}}
 }
 
-// judgeIdleKeys returns a warning for each tenant with keys that the job has left out, or one that the job has died.
+// judgeIdleKeys returns a warning if the keys of the job's last round have waited too long for the next.
 func (m meterReadings) judgeIdleKeys(meter string, idle []keyReadings, round time.Duration) []Warning {
-	leftOut := map[string][]keyReadings{} // by tenant
-	inLastRound := 0
-	for _, k := range idle {
+	overdue := slices.ContainsFunc(idle, func(k keyReadings) bool {
 		every, byJob := k.readBy(round)
-		if !byJob || m.Now.Sub(k.Times[0]) <= k.patience(every) {
-			continue
-		}
-		othersWentOnFor := m.Latest.Sub(k.Times[0])
-		if othersWentOnFor > every+every/2 {
-			leftOut[k.Tenant] = append(leftOut[k.Tenant], k)
-		} else if m.Now.Sub(m.Latest) > k.patience(every) {
-			inLastRound++
-		}
-	}
-	var all []Warning
-	if inLastRound > 0 && !m.Uncounted {
-		all = append(all, Warning{
-			Kind:  "no_readings",
-			Meter: meter,
-			Problem: fmt.Sprintf("all readings of %s have stopped, so the job that records them seems to have died: "+
-				"they came every %s until %s, and the last levels are still billed", meter, units.Age(round), timestamp(m.Latest)),
-			Fix: "restart the job, and record the missing readings with their true times; for things that are gone, " +
-				"record a level of 0: see Regular readings in docs/billing/levels.md",
-		})
-	}
-	tenants := slices.SortedFunc(maps.Keys(leftOut), func(a, b string) int {
-		return cmp.Or(len(leftOut[b])-len(leftOut[a]), strings.Compare(a, b))
+		inLastRound := m.Latest.Sub(k.Times[0]) <= every+every/2
+		return byJob && inLastRound && m.Now.Sub(m.Latest) > k.patience(every)
 	})
-	for _, tenant := range tenants[:min(len(tenants), mostTenantsNamed)] {
-		all = append(all, stoppedKeysWarning(meter, tenant, leftOut[tenant], round))
+	if !overdue || m.Uncounted {
+		return nil
 	}
-	if omitted := len(tenants) - mostTenantsNamed; omitted > 0 {
-		all[len(all)-1].Problem += fmt.Sprintf(" (and %d more of this kind)", omitted)
-	}
-	return all
+	return []Warning{{
+		Kind:  "no_readings",
+		Meter: meter,
+		Problem: fmt.Sprintf("all readings of %s have stopped, so the job that records them seems to have died: "+
+			"they came every %s until %s, and the last levels are still billed", meter, units.Age(round), timestamp(m.Latest)),
+		Fix: "restart the job, and record the missing readings with their true times; for things that are gone, " +
+			"record a level of 0: see Regular readings in docs/billing/levels.md",
+	}}
 }
 
-func stoppedKeysWarning(meter, tenant string, keys []keyReadings, round time.Duration) Warning {
-	slices.SortFunc(keys, func(a, b keyReadings) int {
-		return cmp.Or(a.Times[0].Compare(b.Times[0]), strings.Compare(a.Key, b.Key))
-	})
-	var named []string
-	for _, k := range keys[:min(len(keys), mostKeysNamed)] {
-		named = append(named, fmt.Sprintf("%q at %s since %s", k.Key, k.Levels[0], timestamp(k.Times[0])))
+// expiryWarning says that a job feeds a meter without expire_after. Its kind tells whether the job has left keys out.
+func (m meterReadings) expiryWarning(meter string, idle []keyReadings, round time.Duration) Warning {
+	w := Warning{
+		Kind:  "no_expiry",
+		Meter: meter,
+		Problem: fmt.Sprintf("a job seems to record the levels of %s every %s, but the meter has no expire_after, "+
+			"so a key that the job leaves out is billed for ever", meter, units.Age(round)),
+		Fix: fmt.Sprintf("set usage.meters.%s.expire_after to %s or so, or to 0 if each level is meant to count until "+
+			"the next: see Regular readings in docs/billing/levels.md", meter, units.Duration(2*max(round.Round(time.Minute), time.Minute))),
 	}
-	if more := len(keys) - mostKeysNamed; more > 0 {
+	leftOut := slices.DeleteFunc(slices.Clone(idle), func(k keyReadings) bool {
+		return m.Latest.Sub(k.Times[0]) <= round+round/2 || m.Now.Sub(k.Times[0]) <= k.patience(round)
+	})
+	if len(leftOut) == 0 {
+		return w
+	}
+	slices.SortStableFunc(leftOut, func(a, b keyReadings) int { return a.Times[0].Compare(b.Times[0]) })
+	var named []string
+	for _, k := range leftOut[:min(len(leftOut), mostKeysNamed)] {
+		named = append(named, fmt.Sprintf("%q of tenant %q at %s since %s", k.Key, k.Tenant, k.Levels[0], timestamp(k.Times[0])))
+	}
+	if more := len(leftOut) - mostKeysNamed; more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
-	return Warning{
-		Kind:      "stopped_readings",
-		Meter:     meter,
-		TenantKey: tenant,
-		Problem: fmt.Sprintf("tenant %q is still billed for %s of %s whose regular readings have stopped: %s",
-			tenant, units.Plural(len(keys), "key"), meter, strings.Join(named, ", ")),
-		Fix: fmt.Sprintf("if they are gone, record a level of 0 for each, dated when it went, which refunds the time since; "+
-			"then set usage.meters.%s.expire_after to %s or so. If one still exists, record its level again. "+
-			"See Regular readings in docs/billing/levels.md", meter, units.Duration(2*round.Round(time.Minute))),
-	}
+	w.Kind = "stopped_readings"
+	w.TenantKey = leftOut[0].Tenant
+	w.Problem += ". These are still billed: " + strings.Join(named, ", ")
+	w.Fix = "for each key that is gone, record a level of 0, dated when it went, which refunds the time since; then " + w.Fix
+	return w
 }
 
 func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // jobRhythm reports whether a sample of a meter's keys shows a job, and how often that runs.
 func jobRhythm(sample []keyReadings) (round time.Duration, byJob bool) {
+	if round, byJob := rhythmOfKeys(sample); byJob {
+		return round, true
+	}
+	return rhythmOfSeries(sample)
+}
+
+// rhythmOfSeries finds a job whose keys live too briefly to show a rhythm of their own.
+func rhythmOfSeries(sample []keyReadings) (round time.Duration, byJob bool) {
+	var judged int
+	var even []time.Duration
+	for _, series := range sample {
+		if !series.OfSeries || len(series.Times) < manyReadings {
+			continue
+		}
+		judged++
+		if every, isEven := series.rhythm(); isEven {
+			even = append(even, every)
+		}
+	}
+	if 2*len(even) <= judged {
+		return 0, false
+	}
+	return median(even), true
+}
+
+// rhythmOfKeys finds a job that reads the same keys again and again.
+func rhythmOfKeys(sample []keyReadings) (round time.Duration, byJob bool) {
 	var judged, repeating int
 	var even, evenAndRepeating []time.Duration
 	var long bool
 	for _, k := range sample {
-		if len(k.Times) < fewReadings {
+		if k.OfSeries || len(k.Times) < fewReadings {
 			continue
 		}
 		judged++
@@ -229,7 +244,7 @@ func (k keyReadings) rhythm() (every time.Duration, isEven bool) {
 
 // patience is for how long a key may go without a reading. A job may rest at night, or at weekends.
 func (k keyReadings) patience(every time.Duration) time.Duration {
-	longest := slices.Max(k.pauses())
+	longest := slices.Max(append(k.pauses(), 0))
 	return max(missedRounds*every, longest+every, shortestSilence)
 }
 

@@ -12,8 +12,8 @@ import (
 
 // Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
 type Warning struct {
-	// Kind is dimension, ended_level, future, max_series, negative_level, no_key, no_readings, old_level, silent,
-	// stopped_readings or time_zone.
+	// Kind is dimension, ended_level, future, max_series, negative_level, no_expiry, no_key, no_readings, old_level,
+	// silent, stopped_readings or time_zone.
 	Kind      string `json:"kind"`
 	Meter     string `json:"meter"`
 	TenantKey string `json:"tenant_key,omitempty"` // "": it is about the whole meter

@@ -1,8 +1,12 @@
 package monitor
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -30,5 +34,17 @@ func TestStoppedReadingsFailDoctor(t *testing.T) {
 		INSERT INTO weir.usage (tenant_key, meter, key, value, at)
 		SELECT 'a', 'gb', 'volume-' || v, 10, now() - n * interval '1 hour'
 		  FROM generate_series(0, 1) v, generate_series(2 + 6 * v, 15) n`, "usage.stopped_readings")
+
+	file := filepath.Join(t.TempDir(), "weir.yaml")
+	if err := os.WriteFile(file, []byte("usage: {meters: {gb: {aggregate: time_weighted, expire_after: 0}}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	meant, err := config.Load(config.Sources{File: file, Types: []exporter.Type{stripe.Type()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found := (Inspection{DB: pool, Settings: meant}).MeterProblems(t.Context()); len(found) > 0 {
+		t.Errorf("with expire_after: 0, got %+v", found)
+	}
 	fails(`UPDATE weir.meters SET expire_after = '90 minutes'`, "usage.no_readings")
 }

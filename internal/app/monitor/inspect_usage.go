@@ -181,7 +181,7 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 // checkOddUsage looks for usage that is counted and looks wrong.
 func checkOddUsage(ctx context.Context, in *Inspection) error {
 	warnings, err := count.ReadWarnings(ctx, in.DB)
-	for _, w := range warnings {
+	for _, w := range slices.DeleteFunc(warnings, in.Settings.Means) {
 		// A level that is repeated need only be recorded when it changes.
 		if m, configured := in.Settings.Usage.Meters[w.Meter]; w.Kind == "silent" && (!configured || m.Repeat) {
 			continue

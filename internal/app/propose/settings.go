@@ -112,6 +112,8 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 	}
 	if p.expireAfter() > 0 {
 		set(own, "expire_after", p.ExpireAfter, "a reading counts for this long, unless a newer one comes")
+	} else if p.ExpireAfter != "" {
+		set(own, "expire_after", "0", "a level counts until the next, so record 0 for what is gone")
 	}
 	if aggregate == "max" || aggregate == "last" {
 		set(own, "repeat", "true", "bill the level in a period without a new row too")

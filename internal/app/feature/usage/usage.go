@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/home"
@@ -39,6 +40,7 @@ func showUsage(ctx context.Context, a *kit.App) (err error) {
 	if s.Warnings, err = count.ReadWarnings(ctx, a.DB); err != nil {
 		return err
 	}
+	s.Warnings = slices.DeleteFunc(s.Warnings, a.Settings.Means)
 	if s.Shadows, err = count.ReadShadows(ctx, a.DB); err != nil {
 		return err
 	}
