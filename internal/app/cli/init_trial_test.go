@@ -9,7 +9,7 @@ import (
 const payingTeamSQL = `CREATE TABLE teams (id int PRIMARY KEY, slug text UNIQUE, stripe_customer_id text);
 	INSERT INTO teams VALUES (1, 'acme', 'cus_1'), (2, 'hobby', NULL);`
 
-// weir init shows what its proposal would have billed, and applies none that would have billed nobody.
+// weir init shows what its proposal would have billed, and applies none whose rows find no tenant.
 func TestInitTriesItsProposal(t *testing.T) {
 	pgtest.Long(t)
 	c, db, _ := withTables(t, payingTeamSQL+`

@@ -23,6 +23,9 @@ var (
 		`sandbox|dry_run|cache|retry|skip|abort|timed_out|spam|exempt|byok|own_key|duplicate|preview|draft`)
 	// paidName is a flag that is true for the rows that may be the only billed ones.
 	paidName = regexp.MustCompile(`start|succe|complet|finish|deliver|sent|paid|bill|charg|meter|live|prod|valid|^ok$`)
+	// payerFlagName is a flag of a tenant that may say whether it pays.
+	payerFlagName = regexp.MustCompile(`(^|_)((un|non)?(bill|charg|invoic|meter|paid|paying)|exempt|waive|sponsor|` +
+		`(free|trial|internal|test|demo|sandbox|comped|complimentary)(_|$))`)
 )
 
 // mostValuesShown limits the values of a status that a note lists.
@@ -109,6 +112,22 @@ func (p *Proposal) noteDecidingColumns(deciding []*column, splits []split) {
 	}
 	if len(others) > 0 {
 		p.Note("Rows count whether or not these are true: %s. To leave some out, use --where.", strings.Join(others, ", "))
+	}
+}
+
+// notePayerFlags names the flags of tenants and customers that may say who pays.
+func (p *Proposal) notePayerFlags() {
+	query := "usage.customers_query"
+	if p.ByMark {
+		query = OwnView
+	}
+	for _, t := range p.payerTables {
+		for _, col := range t.Columns {
+			if t != p.table && col.isFlag() && payerFlagName.MatchString(col.words) && !col.occursIn(p.Where) {
+				p.Note("Tenants are billed whatever %s is. If that makes some free, give %s a column paying that is "+
+					"false for them: see docs/start/4-customers.md.", col.fullName(), query)
+			}
+		}
 	}
 }
 

@@ -20,26 +20,38 @@ func New(ctx context.Context, db *connect.Pool, given Answers, site Site) (*Prop
 		return nil, err
 	}
 	p := &Proposal{Answers: given, site: site, catalog: c}
+	err = p.guess(ctx, c)
+	switch advice := p.outboxAdvice(); {
+	case advice == "":
+	case err != nil:
+		err = fmt.Errorf("%w\n%s", err, advice)
+	default:
+		p.Note("%s", advice)
+	}
+	return p, err
+}
+
+func (p *Proposal) guess(ctx context.Context, c catalog) error {
 	if p.View != "" {
 		if !strings.Contains(p.View, ".") {
 			p.View = "public." + p.View
 		}
 		const sql = "SELECT concat(tenant_key, customer) FROM %s LIMIT 0"
-		if _, err := fetch.Values[string](ctx, db, "--customers-from", fmt.Sprintf(sql, p.View)); err != nil {
-			return nil, errors.New(err.Error()) // its SQLSTATE would be explained as a fault of weir's schema
+		if _, err := fetch.Values[string](ctx, c.db, "--customers-from", fmt.Sprintf(sql, p.View)); err != nil {
+			return errors.New(err.Error()) // its SQLSTATE would be explained as a fault of weir's schema
 		}
 	}
 	customers := c.customerColumns(ctx)
 	if p.Customer != "" {
 		named := c.customerColumn(p.Customer)
 		if named == nil {
-			return nil, action.Inputf("--customer names no text: write TABLE.COLUMN, or TABLE.COLUMN->>'KEY' for JSON")
+			return action.Inputf("--customer names no text: write TABLE.COLUMN, or TABLE.COLUMN->>'KEY' for JSON")
 		}
 		customers = map[*column]int{named: 100}
 	}
 	c.linkOutsideTenants(customers)
 	if err := p.findTable(ctx, c, customers); err != nil {
-		return nil, err
+		return err
 	}
 	p.TableSQL = p.table.SQL
 	if p.table.unread != nil {
@@ -52,9 +64,9 @@ func New(ctx context.Context, db *connect.Pool, given Answers, site Site) (*Prop
 	}
 	p.findReadings(ctx)
 	p.findShape(ctx, c)
-	err = errors.Join(noTenant, p.findMeters(ctx, c), p.findTime(c))
+	err := errors.Join(noTenant, p.findMeters(ctx, c), p.findTime(c))
 	if ctx.Err() != nil {
-		return nil, errors.New("interrupted: nothing was changed")
+		return errors.New("interrupted: nothing was changed")
 	}
 	if err != nil && len(p.Candidates) > 1 {
 		var list strings.Builder
@@ -63,7 +75,7 @@ func New(ctx context.Context, db *connect.Pool, given Answers, site Site) (*Prop
 		}
 		err = fmt.Errorf("%w\nThe likeliest tables for --table are:%s", err, &list)
 	}
-	return p, err
+	return err
 }
 
 func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*column]int) error {

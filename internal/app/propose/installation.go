@@ -15,12 +15,14 @@ type Installation struct {
 	Attached []string // the SQL of the attached tables
 	ViewSQL  string   // the query of OwnView, or ""
 
-	migrated bool
-	readers  string // the other roles that may read weir.customers
+	migrated        bool
+	hasOutboxTables bool   // this role can read weir.outbox_tables
+	readers         string // the other roles that may read weir.customers
 }
 
 const installationSQL = `
 SELECT to_regclass('weir.cutovers') IS NOT NULL,
+       has_table_privilege(to_regclass('weir.outbox_tables'), 'SELECT') IS TRUE,
        ARRAY(SELECT attrelid::regclass::text
                FROM pg_attribute
                JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
@@ -34,7 +36,7 @@ SELECT to_regclass('weir.cutovers') IS NOT NULL,
 // ReadInstallation also works before weir's schema exists.
 func ReadInstallation(ctx context.Context, db fetch.DB) (in Installation, err error) {
 	err = fetch.Rows(ctx, db, "look for weir's schema", installationSQL, OwnView).
-		One(&in.migrated, &in.Attached, &in.ViewSQL, &in.readers)
+		One(&in.migrated, &in.hasOutboxTables, &in.Attached, &in.ViewSQL, &in.readers)
 	return in, err
 }
 

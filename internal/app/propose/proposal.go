@@ -70,6 +70,8 @@ type Proposal struct {
 	catalog catalog
 	table   *table
 	viewSQL string // the query that says who pays; "" if it isn't needed
+
+	payerTables []*table // those that viewSQL reads
 }
 
 // OwnView is the view of customers that weir init creates beside an attachment by mark.
@@ -87,6 +89,7 @@ type Site struct {
 	Meters   []string                // the provider's
 	Followed map[string]follow.Table // usage.tables
 	Attached []string                // the SQL of the tables that are attached by mark
+	Emptied  []string                // the SQL of the outbox tables whose rows weir deletes
 	// Ask returns the index of the option that a person chooses. It may be nil.
 	Ask func(Question) (chosen int, answered bool)
 }

@@ -47,10 +47,15 @@ func (p *Proposal) findTable(ctx context.Context, c catalog, customers map[*colu
 			return fmt.Errorf("there is no table %s: check --table and the database's URL", p.Table)
 		}
 		p.Table = unquoted(p.table.SQL)
+		if p.site.empties(p.table) {
+			return fmt.Errorf("weir sends and deletes the rows of %s, so it can't also count them as usage: "+
+				"to bill them, add an item to its entry in subscriptions, as %s shows", p.Table, OutboxPage)
+		}
 		c.survey(ctx, p.table)
 		return nil
 	}
 	ranked := c.rank(ctx, customers, p.site.hasTable)
+	ranked = slices.DeleteFunc(ranked, func(c Candidate) bool { return p.site.empties(c.table) })
 	if len(ranked) == 0 {
 		return errors.New("no table seems to have a row for each use: name one with --table, " +
 			"or record usage in weir's own table, as docs/start/3-recording.md shows")

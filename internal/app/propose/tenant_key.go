@@ -200,6 +200,7 @@ func (p *Proposal) tryLink(ctx context.Context, r route) route {
 
 // joinBy makes the query that says who pays from a route.
 func (p *Proposal) joinBy(r route) {
+	p.payerTables = slices.Compact([]*table{r.key().table, r.customer.table})
 	p.viewSQL = r.viewSQL()
 	p.TenantKey = r.key().fullName()
 }

@@ -35,8 +35,10 @@ type Trial struct {
 	Totals    []string `json:"totals"`    // in the order of the meters
 	Largest   []Bill   `json:"largest"`
 
-	// Refusal says why nobody would have been billed, and what to check. It is "" if somebody would.
+	// Refusal and Warning say why nobody would have been billed, and what to check. It is a refusal if there are paying
+	// customers, and no row leads to a known tenant. Anything else may be right, as before the first paying customer.
 	Refusal string `json:"refusal,omitempty"`
+	Warning string `json:"warning,omitempty"`
 }
 
 // Bill is what a customer would have been billed, in the order of the meters.
@@ -57,10 +59,15 @@ func (p *Proposal) Try(ctx context.Context) {
 	case err != nil:
 		p.Note("weir couldn't try this on the rows of %s: %s", p.Table, pgerr.Text(err))
 	case trial.Rows > 0:
-		trial.Refusal = p.refusal(trial)
+		if p.joinFindsNobody(ctx, trial) {
+			trial.Refusal = p.whyNoBills(trial)
+		} else {
+			trial.Warning = p.whyNoBills(trial)
+		}
 		p.Trial = &trial
 	}
 	p.noteDecidingColumns(deciding, splits)
+	p.notePayerFlags()
 }
 
 // tryLastMonth tries the 30 days up to now. If those have no rows, as in an old dump, it tries the table's last 30.
@@ -185,12 +192,7 @@ WITH weir_source AS MATERIALIZED (
      GROUP BY 1
 )
 `
-	customers := "SELECT DISTINCT tenant AS tenant_key, tenant AS customer FROM weir_source" // the rows name them
-	if p.viewSQL != "" {
-		customers = p.viewSQL
-	} else if p.View != "" {
-		customers = "SELECT * FROM " + p.View
-	}
+	customers := cmp.Or(p.customersSQL(), "SELECT DISTINCT tenant AS tenant_key, tenant AS customer FROM weir_source")
 	var flags []string
 	for _, col := range deciding {
 		flags = append(flags, "("+col.flagSQL()+")::text")
@@ -199,8 +201,33 @@ WITH weir_source AS MATERIALIZED (
 		strings.Join(rows.values, ", "), strings.Join(flags, ", "), from, rows.inMonth, customers)
 }
 
-// refusal says why a trial has billed nobody, or returns "".
-func (p *Proposal) refusal(t Trial) string {
+// customersSQL returns the query that says who pays, or "" if the rows name their customers.
+func (p *Proposal) customersSQL() string {
+	if p.viewSQL == "" && p.View != "" {
+		return "SELECT * FROM " + p.View
+	}
+	return p.viewSQL
+}
+
+const anybodyPaysSQL = `
+SELECT EXISTS (
+    SELECT FROM (%s
+           ) c
+     WHERE customer::text <> '' AND to_jsonb(c) ->> 'paying' IS DISTINCT FROM 'false')`
+
+// joinFindsNobody reports whether a trial proves that no row leads to a tenant, although some tenants pay.
+func (p *Proposal) joinFindsNobody(ctx context.Context, t Trial) bool {
+	allUnknown := t.UnknownTenant > 0 && t.UnknownTenant == t.Rows-t.LeftOut
+	if !allUnknown || t.Sampled || p.customersSQL() == "" {
+		return false
+	}
+	var anybodyPays bool
+	err := p.catalog.read(ctx, fmt.Sprintf(anybodyPaysSQL, p.customersSQL()), &anybodyPays)
+	return err == nil && anybodyPays
+}
+
+// whyNoBills says why a trial has billed nobody, or returns "".
+func (p *Proposal) whyNoBills(t Trial) string {
 	withCustomer := t.Rows - t.LeftOut - t.Free - t.UnknownTenant
 	payers := cmp.Or(p.Customer, p.View)
 	switch {

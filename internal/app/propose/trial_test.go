@@ -51,9 +51,14 @@ func TestTrialSaysWhyNobodyIsBilled(t *testing.T) {
 		`such as "77"`:      {Tenant: "stranger", Customer: customer},
 		"a paying customer": {Tenant: "free_team", Customer: customer},
 	} {
-		if p := app.propose(t, given, Site{}); !strings.Contains(p.Trial.Refusal, want) {
-			t.Errorf("got %+v, want a refusal with %s", p.Trial, want)
+		trial := app.propose(t, given, Site{}).Trial
+		if !strings.Contains(trial.Refusal+trial.Warning, want) || (trial.Refusal != "") != (given.Tenant == "stranger") {
+			t.Errorf("got %+v, want %s, and a refusal only for unknown tenants", trial, want)
 		}
+	}
+	app.Exec(t, `UPDATE teams SET stripe_customer_id = NULL`)
+	if p := app.propose(t, Answers{Tenant: "stranger", Customer: customer}, Site{}); p.Trial.Refusal != "" || p.Trial.Warning == "" {
+		t.Errorf("before the first customer: got %+v, want only a warning", p.Trial)
 	}
 	app.Exec(t, `DELETE FROM calls`)
 	if p := app.propose(t, Answers{}, Site{}); p.Trial != nil {

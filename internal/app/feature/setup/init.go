@@ -30,7 +30,8 @@ replaces each guess. Where the evidence is weak, it asks. With --apply, or witho
 it takes its guess and marks it as unsure.
 
 It tries the settings on the table's last 30 days, and shows what the largest customers would have
-been billed. If those days have rows but nobody would have been billed, it applies nothing.
+been billed. It warns if that is nobody. If you have paying customers but no row leads to a known
+tenant, it applies nothing.
 
 It then writes weir.yaml, and runs weir migrate up and weir usage meters. Run it as the role that
 owns your tables. Other databases need only that file and weir migrate up.
@@ -85,7 +86,7 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.OldJob, "old-job", "",
 		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
 	c.BoolVar(&given.AllowNoBills, "allow-no-bills", false,
-		"apply the settings even if they would have billed nobody, as before your first paying customer")
+		"apply the settings even if no row leads to a known tenant")
 	c.BoolVar(&apply, "apply", false, "do it without asking; needs --old-job")
 	return c
 }

@@ -54,7 +54,8 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 	s.text = string(text)
 	billing := a.DB.BillingLanes("")
 	if len(billing) != 1 {
-		return nil, action.Inputf("weir init needs exactly one lane that bills: write usage.tables by hand")
+		return nil, action.Inputf("weir init needs exactly one lane that bills: write usage.tables by hand. "+
+			"To send the rows of an outbox table, see %s", propose.OutboxPage)
 	}
 	s.lane = billing[0]
 	s.provider = a.Settings.Provider(s.lane)
@@ -130,8 +131,12 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	account, unread := lanes.ExistingMeters(asking, s.settings, s.lane, s.app.Log())
 	existing := slices.Sorted(maps.Keys(account))
 	s.keyless = kit.Misused(unread)
+	emptied, err := s.Emptied(ctx, s.app.DB, s.settings.Subscriptions.Emptied())
+	if err != nil {
+		return nil, err
+	}
 	p, err := propose.New(ctx, s.app.DB.Pool, given,
-		propose.Site{Meters: existing, Followed: s.settings.Usage.Tables, Attached: s.Attached, Ask: s.ask})
+		propose.Site{Meters: existing, Followed: s.settings.Usage.Tables, Attached: s.Attached, Emptied: emptied, Ask: s.ask})
 	if err != nil {
 		return nil, err
 	}

@@ -54,6 +54,9 @@ func showTrial(w kit.Text, p *propose.Proposal) {
 		w.Say("The condition leaves out %s.", rowCount(trial.LeftOut))
 	}
 	showRowsWithoutCustomer(w, p)
+	if trial.Warning != "" {
+		w.Say("Warning: nobody would be billed, since %s. Before your first paying customer, that may be right.", trial.Warning)
+	}
 	fmt.Fprintln(w)
 }
 
@@ -87,7 +90,7 @@ func rowCount(n int64) string {
 	return units.Thousands(fmt.Sprint(n)) + " rows"
 }
 
-// billsNobody reports whether a proposal would change the settings, and has billed nobody in its trial. A conversion only
+// billsNobody reports whether a proposal would change the settings, although its trial refuses it. A conversion only
 // goes on with what is billed today.
 func (s *site) billsNobody(p *propose.Proposal) bool {
 	return p.Trial != nil && p.Trial.Refusal != "" && p.Settings != s.text && !p.Convert
@@ -95,7 +98,7 @@ func (s *site) billsNobody(p *propose.Proposal) bool {
 
 // refuse ends a run whose proposal would have billed nobody. Only a run that was to apply it fails.
 func refuse(w kit.Text, p *propose.Proposal, apply bool, globals string) error {
-	const unless = "If that is right, as before your first paying customer, add --allow-no-bills"
+	const unless = "If that is right, add --allow-no-bills"
 	if apply {
 		return fmt.Errorf("nothing was changed, since nobody would be billed: %s. %s", p.Trial.Refusal, unless)
 	}
