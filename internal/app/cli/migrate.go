@@ -61,7 +61,7 @@ others are migrated all the same: run it again.`,
 					if err != nil || len(u.Lacks)+len(u.Unknown) > 0 {
 						return u, err
 					}
-					return u, u.applySettings(ctx, db, answer, lockTimeout)
+					return u, db.Settings.ExplainQuotes(u.applySettings(ctx, db, answer, lockTimeout))
 				},
 				Print: func(w kit.Text, u *Upgrade) {
 					printUpgrade(w, u)
@@ -197,7 +197,11 @@ func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirm
 		return err
 	}
 	for _, p := range earlierBills {
-		u.Notes = append(u.Notes, sanitize.Line("Note: "+p.Text), "→ "+p.Fix)
+		label := "Note: "
+		if p.Level == health.Warn {
+			label = "Warning: "
+		}
+		u.Notes = append(u.Notes, sanitize.Line(label+p.Text), "→ "+p.Fix)
 	}
 	problems, err := s.Problems(ctx, db)
 	u.noteUnbilled(problems)

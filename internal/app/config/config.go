@@ -126,7 +126,7 @@ type Usage struct {
 	Comparison follow.ComparisonConfig `yaml:"comparison"`
 	// SQL query that says who pays. It has the columns tenant_key and customer, and may have paying, meters, exporter
 	// and name. weir migrate up stores it, and relays copy its rows into weir.customers.
-	CustomersQuery string `yaml:"customers_query"`
+	CustomersQuery string `yaml:"customers_query" form:"sql"`
 	// View or table of the application to read instead of usage.customers_query, with the same columns.
 	CustomersFrom string `yaml:"customers_from"`
 	// How long weir remembers events that were recorded with an id, so that each counts once. It refuses older ones. Each event

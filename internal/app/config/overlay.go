@@ -199,6 +199,8 @@ func (o *overlay) value(s leaf, n *yaml.Node) {
 		s.from = o.place(n)
 		if text, err := s.written(n); err != nil {
 			o.refuse(s.from, s.path, err.Error())
+		} else if problem := o.truncatedSQL(&s, n); problem != "" {
+			o.refuse(s.from, s.path, problem)
 		} else {
 			o.assign(&s, text)
 		}

@@ -25,6 +25,7 @@ func (c *Config) Warnings() []string {
 	}
 	c.warnTracing(warn)
 	c.warnHeld(warn)
+	c.warnSQL(warn)
 	warnFile("http.console.key_file", c.HTTP.Console.KeyFile, warn)
 	if c.Replication.MaxRetainedWAL == 0 {
 		warn("replication.max_retained_wal", "is off: while nobody reads the slot, the server keeps all its WAL, until its disk is full, unless max_slot_wal_keep_size is set")

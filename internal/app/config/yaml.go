@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 // reader reads the YAML file with the settings, and collects all problems.
 type reader struct {
 	name    string
+	lines   []string // of the file
 	errs    []error
 	unknown map[string]*Error // those of unknown keys, by their paths
 }
@@ -31,19 +33,35 @@ func (r *reader) place(n *yaml.Node) Origin {
 
 // parse returns the top node of the file, or nil if it is empty.
 func (r *reader) parse(text []byte) *yaml.Node {
+	r.lines = sourceLines(text)
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	var document, second yaml.Node
 	switch err := decoder.Decode(&document); {
 	case errors.Is(err, io.EOF):
 		return nil
 	case err != nil:
-		r.refuse(Origin{"file", r.name}, "", redact.Quotations(strings.TrimPrefix(err.Error(), "yaml: ")))
+		r.refuse(Origin{"file", r.name}, "", redact.Quotations(strings.TrimPrefix(err.Error(), "yaml: "))+cmp.Or(r.pasteHint(), r.quotingHint()))
 		return nil
 	}
 	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
 		r.refuse(Origin{"file", r.name}, "", "contains more than one YAML document: keep one, and remove the line ---")
 	}
 	return document.Content[0]
+}
+
+// pasteHint returns the end of an error's message if a line has a typical trace of copying, and otherwise "".
+func (r *reader) pasteHint() string {
+	for i, line := range r.lines {
+		switch text := strings.TrimLeft(line, " "); {
+		case strings.HasPrefix(text, "\t"):
+			return fmt.Sprintf(". Line %d is indented with a tab: use spaces", i+1)
+		case strings.HasPrefix(text, "\u00a0"), strings.Contains(text, ":\u00a0"):
+			return fmt.Sprintf(". Line %d has a no-break space: type an ordinary one", i+1)
+		case strings.HasPrefix(text, "```"):
+			return fmt.Sprintf(". Line %d is the fence of a Markdown block: remove it", i+1)
+		}
+	}
+	return ""
 }
 
 // entries returns the entries of n by their keys. It reports keys that aren't known, unless known is nil.
@@ -55,7 +73,7 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 		return nil // everything below it may be commented out
 	}
 	if n.Kind != yaml.MappingNode {
-		r.refuse(r.place(n), path, "must contain keys, not "+kind(n))
+		r.refuse(r.place(n), path, "must contain keys, not "+kind(n)+r.pasteHint())
 		return nil
 	}
 	given, lines := map[string]*yaml.Node{}, map[string]int{}

@@ -33,23 +33,23 @@ type Table struct {
 	Rows string `yaml:"rows" oneof:"events counters restarting_counters lifetime_counters"`
 	// SQL of the date that a counter's row is for. While it stays the same, every fall is a refund, and a change after
 	// that day is dated inside it. A row that gets a later day counts from 0.
-	Day string `yaml:"day"`
+	Day string `yaml:"day" form:"sql"`
 	// SQL of the time at which the period of a counter's row begins. With period_end, it works like day.
-	PeriodStart string `yaml:"period_start"`
+	PeriodStart string `yaml:"period_start" form:"sql"`
 	// SQL of the first moment after that period, as in month + interval '1 month'.
-	PeriodEnd string `yaml:"period_end"`
+	PeriodEnd string `yaml:"period_end" form:"sql"`
 	// SQL of a row's tenant. In all SQL here, other tables, functions and types need their schema.
-	Tenant string `yaml:"tenant"`
+	Tenant string `yaml:"tenant" form:"sql"`
 	// SQL of an event's time, which must not move.
-	At string `yaml:"at"`
+	At string `yaml:"at" form:"sql"`
 	// SQL of a row's end, which is NULL while it runs. The meters must be time_weighted.
-	Until string `yaml:"until"`
+	Until string `yaml:"until" form:"sql"`
 	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
 	TimeZone string `yaml:"time_zone"`
 	// SQL condition for the rows that are billed. An event that stops meeting it is refunded.
-	Where string `yaml:"where"`
+	Where string `yaml:"where" form:"sql"`
 	// SQL of a row's dimensions, as in jsonb_build_object('model', model).
-	Dimensions string           `yaml:"dimensions"`
+	Dimensions string           `yaml:"dimensions" form:"sql"`
 	Meters     map[string]Meter `yaml:"meters"`
 }
 
@@ -57,9 +57,9 @@ type Table struct {
 type Meter struct {
 	// SQL of the quantity; NULL is no usage, and 0 in a plain sum of columns.
 	// Empty: the column with the meter's name, or 1 for count and unique.
-	Value string `yaml:"value"`
+	Value string `yaml:"value" form:"sql"`
 	// SQL of what a unique meter counts, or of the thing whose level a time_weighted event gives.
-	Key string `yaml:"key"`
+	Key string `yaml:"key" form:"sql"`
 	// Time from which existing events are billed too. Empty: only rows that are inserted from now on.
 	Since time.Time `yaml:"since"`
 }

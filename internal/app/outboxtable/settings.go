@@ -35,19 +35,19 @@ type Entry struct {
 	Table string `yaml:"table"`
 	// SQL condition for the rows that are to be sent. In all SQL here, other tables, functions and types need their
 	// schema. Empty: all rows, which needs after_move: delete.
-	Pending string `yaml:"pending"`
+	Pending string `yaml:"pending" form:"sql"`
 	// SQL of the order in which rows become items, such as a serial id. Rows of one transaction that it can't tell apart
 	// keep the order of their inserts.
-	OrderBy string `yaml:"order_by"`
+	OrderBy string `yaml:"order_by" form:"sql"`
 	// SQL of the items' order_key, such as an aggregate's id. A row that can't be moved holds back the others with its
 	// order_key. Empty: rows don't wait for each other.
-	OrderKey string `yaml:"order_key"`
+	OrderKey string `yaml:"order_key" form:"sql"`
 	// What becomes of a row once weir has its items: delete, or set followed by the assignments of an UPDATE, as in set
 	// status = 'sent'.
-	AfterMove string `yaml:"after_move"`
+	AfterMove string `yaml:"after_move" form:"sql"`
 	// SQL that is different for each row, and never used again. It names the row in reports and in its items' identity.
 	// Empty: the primary key.
-	Key string `yaml:"key"`
+	Key string `yaml:"key" form:"sql"`
 	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
 	TimeZone string          `yaml:"time_zone"`
 	Items    map[string]Item `yaml:"items"`
@@ -58,24 +58,24 @@ type Item struct {
 	// Lane that sends the item. Empty: the one with the item's name.
 	Lane string `yaml:"lane"`
 	// SQL condition for the rows that have this item. A row that has no item at all is moved too, and counts as skipped.
-	Where string `yaml:"where"`
+	Where string `yaml:"where" form:"sql"`
 	// SQL of the item's payload, a JSON object. Empty: the column payload.
-	Payload string `yaml:"payload"`
+	Payload string `yaml:"payload" form:"sql"`
 	// SQL of the item's tenant. Empty: the order_key.
-	TenantKey string `yaml:"tenant_key"`
+	TenantKey string `yaml:"tenant_key" form:"sql"`
 	// SQL of the item's kind, which can choose its topic. Empty: 'usage'.
-	SubjectKind string `yaml:"subject_kind"`
+	SubjectKind string `yaml:"subject_kind" form:"sql"`
 	// SQL that says which fact the item is. Empty: the table and the row's key, as in public.event_outbox:17, followed by
 	// the item's name if that isn't its lane's.
-	SubjectRef string `yaml:"subject_ref"`
+	SubjectRef string `yaml:"subject_ref" form:"sql"`
 	// The items' mode, live or test. A billing provider's lane needs the one of its key. Empty, for other lanes: live.
 	Mode string `yaml:"mode" oneof:"live test"`
 	// The items' mapping_version, as plain text. Empty: 1.
 	MappingVersion string `yaml:"mapping_version"`
 	// SQL of the provider's account that the item is for. Empty: the key's own.
-	DestinationAccount string `yaml:"destination_account"`
+	DestinationAccount string `yaml:"destination_account" form:"sql"`
 	// SQL of the producer's W3C trace context. Empty: none.
-	Traceparent string `yaml:"traceparent"`
+	Traceparent string `yaml:"traceparent" form:"sql"`
 }
 
 var (
