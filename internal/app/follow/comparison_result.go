@@ -34,6 +34,8 @@ type Comparison struct {
 	TakenBack string `json:"taken_back,omitempty"`
 	// ChangingRow is the key of an event from before billing began that keeps changing.
 	ChangingRow string `json:"changing_row,omitempty"`
+	// EarlierBillsDismissed reports that a person has accepted what the settings before the present ones have billed.
+	EarlierBillsDismissed bool `json:"earlier_bills_dismissed,omitempty"`
 }
 
 // Result is what a pass has read and found.
@@ -77,7 +79,8 @@ SELECT source, mapping ->> 'table', meter, mapping ->> 'kind' = 'span', coalesce
                   GROUP BY key
                  HAVING count(*) >= 3 AND max(noted_at) > now() - interval '25 hours'
                   ORDER BY key
-                  LIMIT 1), '')
+                  LIMIT 1), ''),
+       (dismissed_at >= remapped_at) IS TRUE
   FROM weir.followed_meters m
   LEFT JOIN weir.comparisons USING (source, meter)
   LEFT JOIN (SELECT source, meter, count(*) AS waiting
@@ -271,7 +274,7 @@ func (c Comparison) findings() (all []health.Problem) {
 			"rows of %s from before billing began keep changing, such as `%s`, and bill nothing for `%s`",
 			c.Table, c.ChangingRow, c.Meter))
 	}
-	if p, found := c.StaysBilled(); found && c.Result.EarlierBills.likelyOvercharge() {
+	if p, found := c.StaysBilled(); found && p.Level == health.Warn {
 		all = append(all, p)
 	}
 	if c.TakenBack != "" {

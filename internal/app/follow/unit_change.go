@@ -10,6 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -102,8 +103,7 @@ type EarlierBills struct {
 	To     time.Time       `json:"to"`    // and of the last
 }
 
-// likelyOvercharge reports whether far more was billed than a lower price would explain. Only that is worth a note in
-// weir doctor.
+// likelyOvercharge reports whether far more was billed than a lower price would explain. Only that is worth a warning.
 func (e EarlierBills) likelyOvercharge() bool {
 	const factor = 5
 	return e.Billed.GreaterThanOrEqual(e.Value.Mul(decimal.NewFromInt(factor)))
@@ -122,8 +122,16 @@ func (c Comparison) StaysBilled() (p health.Problem, found bool) {
 		e.From.UTC().Format(time.RFC3339), e.To.Add(time.Second).UTC().Format(time.RFC3339),
 		units.Thousands(e.Value.String()))
 	p.Amount = e.Billed.Sub(e.Value).String()
+	if e.likelyOvercharge() && !c.EarlierBillsDismissed {
+		p.Level = health.Warn
+		p.Fix = "this looks like an overcharge by a changed unit; to refund it, " + howToRefund + ". If the bills are right, " +
+			"run `weir usage settle --table " + sanitize.Argument(c.Source) + " --why " + EarlierSettings + " --dismiss`"
+	}
 	return p, true
 }
+
+// EarlierSettings is the reason under which Settle dismisses the warning of StaysBilled, until the settings change again.
+const EarlierSettings = "earlier_settings"
 
 // remappedSQL returns the meters of summed events whose SQL has changed since the last comparison, and whether their
 // table and weir.usage together are small enough to compare while a person waits.

@@ -41,7 +41,16 @@ func TestColumnChangesItsUnitBeforeTheSettings(t *testing.T) {
 	a.advises("the settings have changed since", "!Bill the difference")
 	a.compare()
 	a.bills("a 308")
-	a.advises("300 of `sum` stay billed for 1 row", "today's settings give 3")
+	a.advises("300 of `sum` stay billed for 1 row", "today's settings give 3", "--why earlier_settings --dismiss")
+
+	a.decide(EarlierSettings, false)
+	a.reports("")
+	a.compare()
+	a.reports("")
+	a.bills("a 308")
+	a.follow(`tenant: account, at: at, where: ok, meters: {sum: {value: n / 1000.0}}`)
+	a.compare()
+	a.reports("earlier_settings")
 }
 
 func TestOrdinaryDifferencesBlameNoUnit(t *testing.T) {

@@ -42,6 +42,9 @@ stays as it is. Neither choice can be undone.`,
 		}
 		selection := action.Selection(verb, *why+" usage", "table", *table, "cause", *cause, "tenant", *tenant)
 		chosen := follow.Selection{Source: *table, Reason: *why, Until: until, Cause: *cause, Tenant: *tenant}
+		if *why == follow.EarlierSettings {
+			return dismissEarlierBills(ctx, a, chosen, *dismiss)
+		}
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.Waiting, error) {
 			settled, err := chosen.Settle(ctx, tx, !*dismiss)
 			a.Action.Note(unbilled.Effect(verb+"ed", follow.Backlog{Reason: *why, Waiting: settled}.Parts()))

@@ -1,0 +1,57 @@
+-- +goose Up
+
+-- +goose StatementBegin
+ALTER TABLE weir.comparisons ADD COLUMN IF NOT EXISTS dismissed_at timestamp with time zone;
+
+-- Bills or dismisses the usage that a followed table has set aside for one reason, up to a time. It returns that usage.
+-- Rows that have stopped getting a quantity set nothing aside, but a person dismisses them in the same way. So it is
+-- with what earlier settings have billed, for which nothing is returned.
+CREATE OR REPLACE FUNCTION weir.settle_waiting(name text, why text, up_to timestamp with time zone, bill boolean)
+ RETURNS SETOF weir.waiting_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF why = 'stopped' AND bill THEN
+        RAISE EXCEPTION 'rows without a quantity can''t be billed: correct the meter''s value, or add --dismiss if they are meant';
+    ELSIF why = 'stopped' THEN
+        RETURN QUERY SELECT * FROM weir.accept_empty_rows(name, up_to);
+        RETURN;
+    ELSIF why = 'earlier_settings' AND NOT bill THEN
+        UPDATE weir.comparisons
+           SET dismissed_at = least(up_to, compared_at)
+         WHERE source = name AND result ->> 'earlier_bills' IS NOT NULL;
+        RETURN;
+    END IF;
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    RETURN QUERY
+    SELECT * FROM weir.settle_rows(ARRAY(SELECT id FROM weir.waiting_usage WHERE (source, reason) = (name, why) AND noted_at <= up_to), bill);
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose Down
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.settle_waiting(name text, why text, up_to timestamp with time zone, bill boolean)
+ RETURNS SETOF weir.waiting_usage
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF why = 'stopped' AND bill THEN
+        RAISE EXCEPTION 'rows without a quantity can''t be billed: correct the meter''s value, or add --dismiss if they are meant';
+    ELSIF why = 'stopped' THEN
+        RETURN QUERY SELECT * FROM weir.accept_empty_rows(name, up_to);
+        RETURN;
+    END IF;
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    RETURN QUERY
+    SELECT * FROM weir.settle_rows(ARRAY(SELECT id FROM weir.waiting_usage WHERE (source, reason) = (name, why) AND noted_at <= up_to), bill);
+END
+$function$;
+
+ALTER TABLE weir.comparisons DROP COLUMN IF EXISTS dismissed_at;
+-- +goose StatementEnd
