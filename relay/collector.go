@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/internal/timeout"
@@ -70,7 +71,7 @@ func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 		"Limit on concurrent calls to the provider, as adapted by the lane, by exporter.", "exporter")
 	paused := m.Series("lane_paused",
 		"1 while the lane has paused its claims, else 0, by exporter and reason: unreachable, unauthorized,"+
-			" rate_limited, halted.", "exporter", "reason")
+			" rate_limited, halted, operator (weir pause).", "exporter", "reason")
 	halting := m.Series("lane_halting_item",
 		"The id of the item that blocks a lane with stop_the_line, by exporter; absent if there is none.",
 		"exporter")
@@ -95,7 +96,7 @@ func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 			attention(float64(n), l.Name, string(state))
 		}
 		window(float64(l.Window), l.Name)
-		for _, reason := range []string{schedule.Unreachable, schedule.Unauthorized, schedule.RateLimited, Halted} {
+		for _, reason := range []string{schedule.Unreachable, schedule.Unauthorized, schedule.RateLimited, Halted, control.Paused} {
 			if reason != Halted || reads { // only the database knows of a halt
 				paused(metric.Flag(l.Paused == reason), l.Name, reason)
 			}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -26,7 +27,8 @@ type Database struct {
 	// Checks are those of the features, for weir status and weir doctor.
 	Checks []monitor.Check
 
-	cache unbilledCache
+	cache      unbilledCache
+	knownTypes atomic.Pointer[knownTypes]
 }
 
 // Of returns one of all databases.

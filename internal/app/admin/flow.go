@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -39,6 +40,10 @@ type Flow struct {
 type Lane struct {
 	monitor.Backlog
 	Settings home.Lane `json:"settings"` // of its first relay
+	// OnlyMessages reports that it carries no usage.
+	OnlyMessages bool `json:"only_messages,omitempty"`
+	// InTable is the outbox table whose rows have waited longest for it, or nil.
+	InTable *monitor.TableLag `json:"waiting_in_table,omitempty"`
 	// States has the number of items at the checkpoint, and Waiting the open ones.
 	States  map[machine.State]int64 `json:"states"`
 	Waiting *int64                  `json:"waiting"`
@@ -48,6 +53,8 @@ type Lane struct {
 	Relays    []LaneRelay `json:"-"`
 	// Paused is the report of a relay whose breaker is open, or nil.
 	Paused *monitor.LaneReport `json:"paused"`
+	// PausedBy is a person's pause, or nil. Such a lane has neither Paused nor Delay.
+	PausedBy *OperatorPause `json:"paused_by,omitempty"`
 	// Delay is why items wait although the lane is neither paused nor halted, or nil.
 	Delay *Delay `json:"-"`
 	// Configured reports that the settings of whoever looks have the lane.
@@ -63,7 +70,8 @@ type LaneRelay struct {
 	Report       *monitor.LaneReport
 }
 
-// Flow reads the relays, the slot and the lanes, in four statements, or five if no relay reads the slot.
+// Flow reads the relays, the slot and the lanes, in four statements, or five if no relay reads the slot. Outbox
+// tables and pauses take more.
 func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	f = &Flow{}
 	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
@@ -98,10 +106,10 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name).States = states
 		}
 	}
-	var relays []home.Relay
+	started := []time.Time{}
 	for i := range f.Relays {
 		r := &f.Relays[i]
-		relays = append(relays, r.Relay)
+		started = append(started, r.StartedAt)
 		// An idle relay that was killed would go unnoticed for longer.
 		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && f.Slot.Exists && !f.Slot.Active {
 			r.Report, r.Gone = nil, true
@@ -110,16 +118,18 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name).join(r)
 		}
 	}
+	f.types = db.recentLaneTypes(ctx, started)
 	if len(f.Relays) == 0 {
 		for name := range db.Settings.Lanes {
-			lane(name)
+			if f.types[name].Known() { // not the default, if the database knows other lanes
+				lane(name)
+			}
 		}
 	}
 	var types []string
 	for _, l := range all {
 		types = append(types, l.Settings.Type)
 	}
-	f.types = typesOf(db.Settings, relays)
 	f.billing = cmp.Or(provider.Of(types...), db.Settings.Billing(""))
 	var backlogs []monitor.Backlog
 	var ordered []string
@@ -132,10 +142,21 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	for _, b := range backlogs {
 		lane(b.Lane).Backlog = b
 	}
+	if err := db.readPauses(ctx, f, lane); f.BacklogErr == nil {
+		f.BacklogErr = err
+	}
 	for name, l := range sorted.Map(all) {
 		l.Configured = db.Settings.Lanes[name] != nil
 		l.Muted = f.mutedRole != ""
+		l.OnlyMessages = f.types.onlyMessages(name)
+		if l.OnlyMessages {
+			l.Closes = nil
+		}
 		f.add(l)
+	}
+	// A role needs no privilege on the outbox tables unless it moves their rows.
+	if err := db.readTableLags(ctx, f); f.BacklogErr == nil && !pgerr.Missing(err) {
+		f.BacklogErr = err
 	}
 	return f, nil
 }
@@ -180,6 +201,9 @@ func (f *Flow) add(l *Lane) {
 			f.Committed, f.Sent = new(0.0), new(0.0)
 		}
 		f.Committed, f.Sent = plus(f.Committed, l.Committed), plus(f.Sent, l.Sent)
+	}
+	if l.PausedBy != nil {
+		l.Paused = nil
 	}
 	// Only a call ends a pause, so without items it would be shown for ever. Refused credentials are worth that.
 	if p := l.Paused; p != nil && f.BacklogErr == nil && l.Since == nil && p.Paused != schedule.Unauthorized && (p.Paused == schedule.RateLimited || !l.MendsItself()) {
@@ -226,7 +250,7 @@ func (l *Lane) Unknown() bool { return len(l.Relays) == 0 && !l.Configured }
 
 // Provider names where the lane sends to.
 func (l *Lane) Provider() string {
-	return cmp.Or(provider.Of(l.Settings.Type).Name, "the provider")
+	return cmp.Or(provider.Of(l.Settings.Type).Name, "the destination")
 }
 
 // Provider names the billing providers of the lanes that relays run, or else of the settings.
@@ -239,12 +263,16 @@ func (l *Lane) Standstill() string {
 		return "relays lack privileges"
 	case !l.Runs():
 		return "no relay runs it"
+	case l.PausedBy != nil:
+		return "paused by " + l.PausedBy.Actor
 	case l.HaltedBy != 0:
 		return "halted by an item"
 	case l.Paused != nil:
 		return "paused: " + l.Paused.Paused
 	case l.Delay != nil:
 		return l.Delay.Brief
+	case l.StalledInTable():
+		return "rows wait in " + l.InTable.Table
 	}
 	return ""
 }
@@ -254,10 +282,12 @@ func (l *Lane) Level() health.Level {
 	switch {
 	case !l.Runs() && l.Since != nil, l.Paused != nil && !l.MendsItself():
 		return health.Bad
-	case l.HaltedBy != 0 || l.Paused != nil:
+	case l.HaltedBy != 0 || l.Paused != nil || l.PausedBy != nil:
 		return health.Warn
 	case l.Delay != nil:
 		return l.Delay.Level
+	case l.StalledInTable():
+		return health.Warn
 	}
 	return health.Info
 }

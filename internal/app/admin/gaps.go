@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Link is a step of the proof: in the table = recorded = aggregated = sent = counted by the provider = invoiced.
@@ -44,7 +47,7 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.
 	var counted, invoiced []Gap
 	for _, l := range f.Lanes {
 		name := l.Lane
-		if len(l.Relays) == 0 && settings.Lanes[name] == nil {
+		if l.OnlyMessages || len(l.Relays) == 0 && settings.Lanes[name] == nil {
 			continue
 		}
 		biller, verifying := l.verifying(settings)
@@ -63,9 +66,24 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.
 		}
 	}
 	if len(counted) == 0 && s.Accepted != nil {
-		counted = append(counted, Gap{Link: Counted, Text: f.Provider() + "'s sums haven't confirmed all accepted items yet. The oldest was accepted " + units.Age(f.Age(*s.Accepted)) + " ago."})
+		counted = unconfirmed(f, *s.Accepted)
 	}
 	return append(append(gaps, counted...), invoiced...)
+}
+
+// unconfirmed returns the gap of accepted items that wait for the provider's sums. first is when the first unconfirmed
+// item of any lane was accepted. That may be a message, which stays accepted for good.
+func unconfirmed(f *Flow, first time.Time) []Gap {
+	text := f.Provider() + "'s sums haven't confirmed all accepted items yet."
+	mayWait := func(l *Lane) bool { return !l.OnlyMessages && (!f.Counts() || l.States[machine.Accepted] > 0) }
+	switch {
+	case purpose.Lanes(f.types).OnlyMessages():
+	case len(f.messageLanes()) == 0:
+		return []Gap{{Link: Counted, Text: text + " The oldest was accepted " + units.Age(f.Age(first)) + " ago."}}
+	case slices.ContainsFunc(f.Lanes, mayWait):
+		return []Gap{{Link: Counted, Text: text}}
+	}
+	return nil
 }
 
 // verifying returns the lane's billing provider or "", and how its sums are compared: nil if they aren't. It asks the

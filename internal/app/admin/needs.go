@@ -16,7 +16,7 @@ import (
 // needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []health.Problem) []health.Problem {
 	all := append([]health.Problem{}, slices.Concat(unserved(f), losses(f, s), invoices,
-		troubles(f), announced(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
+		troubles(f), announced(f), operatorPauses(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	slices.SortStableFunc(all, byDeadline)
 	return all
 }
@@ -192,7 +192,7 @@ func pausedLane(f *Flow, l *Lane) health.Problem {
 		p.Level = health.Warn
 		p.Broken = lasted > longPause
 		p.By = l.Closes
-		p.Fix = "Look at the provider's status page; `weir doctor` tells whether the cause is on your side. " + p.Fix
+		p.Fix = "Check whether " + l.Provider() + " is down; `weir doctor` tells whether the cause is on your side. " + p.Fix
 	default:
 		p.Text = "No action needed: lane " + text
 	}

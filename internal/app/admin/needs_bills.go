@@ -23,7 +23,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 		for _, g := range groups {
 			n.Unbilled = n.Unbilled || f.unbilled(g)
 			n.Broken = n.Broken || g.State == machine.Rejected && !g.settled
-			if g.Fate != Delivered && !g.settled {
+			if !g.settled && f.mayBeInvoiced(g) {
 				n.By = s.Closes
 			}
 		}
@@ -162,4 +162,9 @@ func unverifiable(f *Flow) (all []health.Problem) {
 // written off.
 func (f *Flow) unbilled(g Group) bool {
 	return g.Code != machine.Held && !g.settled && slices.ContainsFunc(g.Lanes, f.types.bills)
+}
+
+// mayBeInvoiced reports whether an invoice may wait for the items of a group of the queue.
+func (f *Flow) mayBeInvoiced(g Group) bool {
+	return len(g.Lanes) == 0 || slices.ContainsFunc(g.Lanes, func(lane string) bool { return !f.types.onlyMessages(lane) })
 }

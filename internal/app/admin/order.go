@@ -89,7 +89,10 @@ func (db *Database) outOfOrder(ctx context.Context, act *Action, items keyedItem
 	if err != nil {
 		return nil, err
 	}
-	types := typesOf(db.Settings, relays)
+	types, err := db.laneTypes(ctx)
+	if err != nil {
+		return nil, err
+	}
 	found := &OutOfOrder{}
 	for lane, ofLane := range sorted.Map(items) {
 		order := db.orderOf(lane, relays)

@@ -17,7 +17,7 @@ import (
 // Overview is the one model of weir's health: the console, weir top, weir status, weir doctor and the relay's log and
 // metrics all show its Needs. What isn't known is nil.
 type Overview struct {
-	// Title answers whether the money is safe, and how much needs a person.
+	// Title answers whether the money is safe or all events are delivered, and how much needs a person.
 	Title string `json:"title"`
 	// Unverified says which steps from the recorded usage to the invoice aren't checked, and why.
 	Unverified []Gap `json:"unverified"`
@@ -68,7 +68,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		return nil, fmt.Errorf("overview: %w", err)
 	}
 	o := &Overview{Flow: f}
-	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db, f.billing)
+	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db, f.billing, f.messageLanes()...)
 	o.Queue, o.QueueErr = Queue(ctx, db)
 	o.Invoices, o.InvoicesErr = db.invoiceLanes(ctx)
 	for _, l := range f.Lanes {
@@ -205,6 +205,9 @@ func (o *Overview) Fate() Fate {
 	for _, g := range cmp.Or(o.Queue, &Waiting{}).Groups {
 		lanes = append(lanes, g.Lanes...)
 	}
+	if o.OnlyMessages() {
+		return Delivered
+	}
 	if o.Unserved > 0 || len(o.Usage.BesidesItems()) > 0 {
 		return Billed
 	}
@@ -250,6 +253,8 @@ func (o *Overview) safe() string {
 		return "Items were deleted from the outbox, and may be lost."
 	case len(o.Usage.Uncounted()) > 0:
 		return "Some usage isn't counted or billed."
+	case o.OnlyMessages():
+		return o.delivered()
 	case open(Sent):
 		return "No recent audit tells whether an item is lost."
 	case open(Aggregated):
@@ -279,6 +284,8 @@ func (o *Overview) Needed(more ...error) string {
 	switch words := []string{"Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine"}; {
 	case o.Err() != nil, cmp.Or(more...) != nil:
 		return Unread
+	case n == 0 && o.OnlyMessages() && o.PausedByPerson():
+		return "Nothing else needs you."
 	case n == 0:
 		return "Nothing needs you."
 	case n == 1:

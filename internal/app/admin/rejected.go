@@ -48,7 +48,7 @@ func (db *Database) writtenOff(ctx context.Context, items []rejectedUsage, types
 	for _, it := range items {
 		if !slices.Contains(lanes, it.lane) {
 			lanes = append(lanes, it.lane)
-			if !slices.Contains(types[it.lane], "stripe") {
+			if !slices.Contains(types[it.lane].Types, "stripe") {
 				aliased = append(aliased, it.lane)
 			}
 		}

@@ -36,7 +36,7 @@ type Status struct {
 	Stale     bool                               `json:"stale"`                    // the checkpoint is old: no relay is streaming, or it lags
 	Lag       float64                            `json:"lag_seconds"`              // of the relay that streams; 0 up to a second
 	States    map[string]map[machine.State]int64 `json:"states"`                   // by exporter
-	Oldest    map[string]float64                 `json:"oldest_open"`              // seconds, by exporter; without those that have no open items
+	Oldest    map[string]float64                 `json:"oldest_open"`              // seconds, by exporter; without those for which nothing waits
 	Attention int64                              `json:"attention"`                // items that wait for a person
 	Halted    map[string]int64                   `json:"halted_by,omitempty"`      // the item behind which a lane stands still, by exporter
 	Unserved  []string                           `json:"unserved_lanes,omitempty"` // they have open items, and neither these settings nor a relay has them
@@ -49,6 +49,9 @@ type Status struct {
 
 	// Provider names the billing provider of a lane.
 	Provider func(lane string) string `json:"-"`
+
+	// OnlyMessages reports that nothing is billed.
+	OnlyMessages bool `json:"only_messages,omitempty"`
 
 	allStandBy bool // something other than a relay has the slot
 }
@@ -118,9 +121,16 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 	}
 	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Problems(), map[string]int64{}
 	s.Usage = o.Usage
+	s.OnlyMessages = o.OnlyMessages()
 	s.Lag = o.Lag().Seconds()
 	s.allStandBy = o.Flow != nil && o.AllStandBy()
 	for _, l := range o.Lanes {
+		if l.InTable != nil {
+			s.Oldest[l.Lane] = max(s.Oldest[l.Lane], l.InTable.Seconds)
+			if s.States[l.Lane] == nil {
+				s.States[l.Lane] = map[machine.State]int64{}
+			}
+		}
 		if l.HaltedBy != 0 {
 			s.Halted[l.Lane] = l.HaltedBy
 		}

@@ -19,9 +19,9 @@ func root(a *kit.App) *cobra.Command {
 	root := a.Root(&kit.Command{
 		Use:   "weir",
 		Short: "Bill usage on Stripe from a Postgres table",
-		Long: `weir bills usage on Stripe from a Postgres table. It sends each committed row of
-weir.outbox to Stripe as metered usage and records the outcome. Nothing is lost, and
-nothing is billed twice.
+		Long: `weir delivers what your application commits to Postgres: usage to Stripe or Metronome,
+and messages to a webhook, Kafka, NATS, RabbitMQ or SQS. It records each outcome. Nothing
+is lost, and no usage is billed twice.
 
 Exit codes:` + kit.ExitHelp(),
 	})

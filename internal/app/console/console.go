@@ -23,14 +23,15 @@ type Console struct {
 	close    func()                         // closes the pools
 	end      context.CancelFunc             // of Life
 
-	handler    http.Handler
-	menu       []menuEntry
-	templates  map[string]*template.Template
-	users      *config.Rotating
-	invitation *invitation   // nil without Invite
-	reading    chan struct{} // a value for each page that is being read
-	feeds      feeds
-	lastSeen   atomic.Pointer[machine.Glance] // set by each look that reaches the database
+	handler      http.Handler
+	menu         []menuEntry
+	templates    map[string]*template.Template
+	users        *config.Rotating
+	invitation   *invitation   // nil without Invite
+	reading      chan struct{} // a value for each page that is being read
+	feeds        feeds
+	lastSeen     atomic.Pointer[machine.Glance] // set by each look that reaches the database
+	onlyMessages atomic.Bool                    // likewise: no lane carries usage
 }
 
 // Features have the pages.
@@ -40,4 +41,5 @@ type Features = []kit.Feature
 type menuEntry struct {
 	Name, Path, Key string
 	badge           func(machine.Glance) int64
+	billing         bool
 }

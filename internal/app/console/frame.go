@@ -4,12 +4,24 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Menu returns the entries of the menu.
-func (f *frame) Menu() []menuEntry { return f.console.menu }
+func (f *frame) Menu() []menuEntry {
+	needless := func(e menuEntry) bool { return e.billing && f.OnlyMessages() && (f.View == nil || e.Name != f.Nav) }
+	return slices.DeleteFunc(slices.Clone(f.console.menu), needless)
+}
+
+// OnlyMessages reports whether no lane carries usage. Without a database to ask, the settings decide.
+func (f *frame) OnlyMessages() bool {
+	if f.console.Read == nil || f.console.lastSeen.Load() == nil {
+		return purpose.Configured(f.console.Config).OnlyMessages()
+	}
+	return f.console.onlyMessages.Load()
+}
 
 // Badge returns how much on an entry's page needs a person, or "".
 func (f *frame) Badge(entry menuEntry) string {

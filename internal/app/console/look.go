@@ -35,6 +35,9 @@ func (c *Console) look(r *http.Request, page web.Route) (*frame, error) {
 		return f, err
 	}
 	f.Glance, f.Place = &glance, cmp.Or(c.Config.Home, glance.Database)
+	if c.Read != nil {
+		c.onlyMessages.Store(c.Read.OnlyMessages(ctx))
+	}
 	c.lastSeen.Store(&glance)
 	if err := page.Check(r.URL.RawQuery); err != nil {
 		return f, err

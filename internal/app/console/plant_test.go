@@ -47,8 +47,8 @@ func (p *plant) ok(err error) {
 	}
 }
 
-// relay starts a relay with the lanes eu, ledger and line. Their provider rejects the tenant gone.
-func (p *plant) relay() (stop func()) {
+// relay starts a relay with its own lanes, or else eu, ledger and line. Their provider rejects the tenant gone.
+func (p *plant) relay(own ...relay.LaneConfig) (stop func()) {
 	provider := exporter.Func(func(_ context.Context, it *machine.Item) exporter.Outcome {
 		switch {
 		case it.Exporter == "eu" && p.down.Load():
@@ -59,11 +59,17 @@ func (p *plant) relay() (stop func()) {
 		return exporter.Outcome{Kind: exporter.Accepted, Health: exporter.Healthy}
 	})
 	log := slog.New(slog.NewTextHandler(p.log, nil))
-	r, err := relay.New(relay.Config{Pool: p.pool, Replication: new(lanes.Replication(p.admin.Settings, log)), Owner: "relay-a", Version: "1.0.0", Logger: log, Lanes: []relay.LaneConfig{
-		{Name: "eu", Type: "stripe", Exporter: provider},
-		{Name: "ledger", Type: "webhook", Exporter: provider},
-		{Name: "line", Type: "webhook", Exporter: provider, Order: machine.StopTheLine},
-	}})
+	if own == nil {
+		own = []relay.LaneConfig{
+			{Name: "eu", Type: "stripe"},
+			{Name: "ledger", Type: "webhook"},
+			{Name: "line", Type: "webhook", Order: machine.StopTheLine},
+		}
+	}
+	for i := range own {
+		own[i].Exporter = provider
+	}
+	r, err := relay.New(relay.Config{Pool: p.pool, Replication: new(lanes.Replication(p.admin.Settings, log)), Owner: "relay-a", Version: "1.0.0", Logger: log, Lanes: own})
 	p.ok(err)
 	recorder := &monitor.Recorder{DB: p.pool, Status: r.Status, Usage: new(count.Counter).Status, Redact: p.admin.Settings.Redact, Interval: 100 * time.Millisecond, Logger: log}
 	ctx, cancel := context.WithCancel(p.t.Context())

@@ -38,7 +38,7 @@ func (c *Console) mount(within web.Scope) *http.ServeMux {
 		}
 		if page.Key != "" {
 			path := strings.TrimSuffix(page.Pattern, "{$}")
-			c.menu = append(c.menu, menuEntry{Name: page.Menu, Path: path, Key: page.Key, badge: page.Badge})
+			c.menu = append(c.menu, menuEntry{Name: page.Menu, Path: path, Key: page.Key, badge: page.Badge, billing: page.Billing})
 		}
 		if page.Read != nil {
 			private.HandleFunc("GET "+page.Pattern, func(w http.ResponseWriter, r *http.Request) {

@@ -22,6 +22,10 @@ type Fleet struct {
 	} `json:"last"`
 	// Dead are the relays that ended in the last day without stopping in order, and that no other has replaced.
 	Dead []DeadRelay `json:"dead_relays,omitempty"`
+	// HasOutboxTables reports that relays empty an outbox table here, or have done so. Any role can tell that.
+	HasOutboxTables bool `json:"has_outbox_tables,omitempty"`
+	// HasControls reports likewise that people have paused or woken a lane.
+	HasControls bool `json:"has_controls,omitempty"`
 }
 
 // DeadRelay is a relay that the others have given up.
@@ -71,6 +75,8 @@ const (
 // new relay first, so up to ten minutes earlier will do, unless the two started together.
 const fleetSQL = `
 SELECT now(),
+       pg_relation_size('weir.outbox_tables') > 0 AS has_outbox_tables,
+       pg_relation_size('weir.lane_controls') > 0 AS has_controls,
        (SELECT json_agg(r ORDER BY owner)
           FROM (SELECT r.owner, r.version, r.started_at, r.seen_at, r.lanes, p.at AS heard, p.report
                   FROM weir.relays r

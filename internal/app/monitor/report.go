@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/relay/schedule"
@@ -100,7 +101,8 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 		if s.streams() {
 			lane.Committed = new(rate(l.Activity.Committed - was.Committed))
 		}
-		if l.Paused != "" && l.Paused != relay.Halted && l.Activity.Pause != nil { // the table tells what halts a line
+		stored := l.Paused == relay.Halted || l.Paused == control.Paused // the database tells these
+		if l.Paused != "" && !stored && l.Activity.Pause != nil {
 			lane.Paused, lane.Pause = l.Paused, l.Activity.Pause
 			if l.NextProbe != nil && l.NextProbe.After(s.at) {
 				lane.NextProbe = l.NextProbe

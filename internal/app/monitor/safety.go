@@ -115,7 +115,8 @@ SELECT (SELECT at FROM latest) AS audited,
          LIMIT 1) AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
-              WHERE (SELECT d.state = 'accepted' AND ` + machine.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d WHERE d.id = p.item_id)
+              WHERE (SELECT d.state = 'accepted' AND ` + machine.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
+                      WHERE d.id = p.item_id AND d.exporter <> ALL ($4::text[]))
               UNION -- only a second send makes an accepted item a candidate for a surplus
              SELECT (c ->> 'id')::bigint
                FROM drifts, jsonb_array_elements(candidates) c
@@ -143,7 +144,8 @@ SELECT (SELECT at FROM latest) AS audited,
        pg_relation_size('weir.followed_meters') + pg_relation_size('weir.waiting_usage') > 0 AS follows_tables,
        (` + heldSQL + `) AS held`
 
-// ReadSafety reads whether the money is safe.
-func ReadSafety(ctx context.Context, db machine.DB, p provider.Provider) (*Safety, error) {
-	return read[*Safety](ctx, db, "read audits and drifts", safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds())
+// ReadSafety reads whether the money is safe. Repeats in messageLanes bill nothing.
+func ReadSafety(ctx context.Context, db machine.DB, p provider.Provider, messageLanes ...string) (*Safety, error) {
+	return read[*Safety](ctx, db, "read audits and drifts", safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds(),
+		append([]string{}, messageLanes...))
 }

@@ -33,10 +33,11 @@ func (l Lane) OnlyMessages() bool { return l.Known() && !l.Bills() && !l.Metered
 // Lanes has the lanes by name.
 type Lanes map[string]Lane
 
-// OnlyMessages reports whether there are lanes, and all of them are known to carry no usage.
+// OnlyMessages reports whether there are lanes, and all of them are known to relay messages. A lane of the type null
+// delivers nothing, and may stand in for one that bills.
 func (all Lanes) OnlyMessages() bool {
 	for _, l := range all {
-		if !l.OnlyMessages() {
+		if !l.OnlyMessages() || slices.Contains(l.Types, "null") {
 			return false
 		}
 	}

@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 
 func TestLaneIsForMessagesOnlyIfNoSourceKnowsOfUsage(t *testing.T) {
 	const (
-		hooks = "lanes: {hooks: {type: 'null'}}\n"
+		hooks = "lanes: {hooks: {type: webhook, webhook: {url: 'http://127.0.0.1:1', token: only-for-a-test, networks: [127.0.0.1/32]}}}\n"
 		relay = `INSERT INTO weir.relays (owner, version, started_at, lanes)
 		         VALUES ('r', '1', now(), '{"hooks": {"type": "webhook"}}');`
 		meter = `INSERT INTO weir.meters (meter, aggregate, mode, exporter) VALUES ('calls', 'sum', 'test', 'hooks');`
@@ -32,6 +32,7 @@ func TestLaneIsForMessagesOnlyIfNoSourceKnowsOfUsage(t *testing.T) {
 	}{
 		"nothing is known":               {},
 		"only the settings":              {settings: hooks, lane: true, all: true},
+		"a stand-in":                     {settings: "lanes: {hooks: {type: 'null'}}", lane: true},
 		"only a relay":                   {stored: relay, lane: true, all: true},
 		"all relays have stopped":        {stored: sentTo("kafka"), lane: true, all: true},
 		"it has billed before":           {settings: hooks, stored: sentTo("stripe")},

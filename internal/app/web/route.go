@@ -20,6 +20,8 @@ type Route struct {
 	Key   string                     // the shortcut of that entry, if the entry leads here
 	Rank  int                        // of that entry: the lowest comes first
 	Badge func(machine.Glance) int64 // how much on the page needs a person
+	// Billing leaves the entry out of the menu if no lane carries usage. The page still opens.
+	Billing bool
 
 	Read       func(*http.Request) (*View, error) // answers GET
 	Parameters []string                           // that its address may have; name* allows all that begin with name

@@ -19,18 +19,18 @@ type site struct {
 func pages(s *web.Site, _ []kit.Desk) []web.Route {
 	c := &site{Site: s}
 	return []web.Route{
-		{Pattern: "/customer", Menu: "Customers", Key: "c", Rank: 20, Template: "customer", Read: c.customer,
+		{Pattern: "/customer", Menu: "Customers", Key: "c", Rank: 20, Billing: true, Template: "customer", Read: c.customer,
 			Parameters: customerParameters, Scope: web.Everywhere},
 		{Pattern: "/customer.csv", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
 		{Pattern: "/customer.json", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
 		{Pattern: "/search", Menu: "Customers", Template: "customer", Read: c.search,
 			Parameters: []string{"q"}, Scope: web.Everywhere},
-		{Pattern: "/reconcile", Menu: "Reconcile", Key: "r", Rank: 70, Template: "reconcile", Read: c.reconcile,
+		{Pattern: "/reconcile", Menu: "Reconcile", Key: "r", Rank: 70, Billing: true, Template: "reconcile", Read: c.reconcile,
 			Parameters: []string{"lane", "customer", "meter", "from", "to", "items"},
 			Badge:      func(g machine.Glance) int64 { return g.Drifts }},
 		{Pattern: "/reconcile.csv", Read: c.driftsFile,
 			Parameters: []string{"lane", "customer", "meter", "from", "to"}},
-		{Pattern: "/invoices", Menu: "Invoices", Key: "v", Rank: 80, Template: "invoices", Read: c.invoices,
+		{Pattern: "/invoices", Menu: "Invoices", Key: "v", Rank: 80, Billing: true, Template: "invoices", Read: c.invoices,
 			Parameters: []string{"lane", "customer", "invoice", "meter", "status", "before"}},
 	}
 }

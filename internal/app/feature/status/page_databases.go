@@ -77,6 +77,20 @@ func (p *databasesPage) add() {
 	slices.SortStableFunc(p.Rows, func(a, b *summary) int { return slices.Index(order, a.Level()) - slices.Index(order, b.Level()) })
 }
 
+// OnlyMessages reports whether databases have answered, and none of them bills.
+func (p *databasesPage) OnlyMessages() bool {
+	bills := func(s *summary) bool { return s.Overview != nil && !s.Overview.OnlyMessages() }
+	return p.Failed+p.Unread < len(p.Rows) && !slices.ContainsFunc(p.Rows, bills)
+}
+
+// Fate returns what becomes of the databases' items.
+func (p *databasesPage) Fate() admin.Fate {
+	if p.OnlyMessages() {
+		return admin.Delivered
+	}
+	return admin.Billed
+}
+
 // plus adds two numbers, if both are known.
 func plus[T int64 | float64](a, b *T) *T {
 	if a == nil || b == nil {

@@ -33,10 +33,12 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &overviewPage{Settings: c.Read.Settings, Timeline: t, States: machine.States[:]}
+	p := &overviewPage{Settings: c.Read.Settings, Timeline: t}
 	if p.Overview, err = c.Overview(r.Context(), web.GlanceOf(r)); err != nil {
 		return nil, err
 	}
+	confirmed := func(l *admin.Lane) bool { return l.States[machine.Confirmed] > 0 }
+	p.States = shownStates(!p.OnlyMessages() || slices.ContainsFunc(p.Lanes, confirmed))
 	p.Events, p.EventsErr = monitor.ReadEvents(r.Context(), c.Read, 8)
 	p.Retitle(p.EventsErr, t.Err)
 	p.Latency = t.Over(t.All, t.Steps-2, 2).Latency
@@ -72,11 +74,35 @@ func (p *overviewPage) Confirmed() string {
 	return web.Number(float64(1000*confirmed/taken)/10) + " %"
 }
 
-// Oldest returns up to three lanes that have open items, first that with the oldest.
+// Oldest returns up to three lanes for which events wait, first that with the oldest.
 func (p *overviewPage) Oldest() []*admin.Lane {
-	open := slices.DeleteFunc(slices.Clone(p.Lanes), func(l *admin.Lane) bool { return l.Since == nil })
-	slices.SortFunc(open, func(a, b *admin.Lane) int { return a.Since.Compare(*b.Since) })
+	open := slices.DeleteFunc(slices.Clone(p.Lanes), func(l *admin.Lane) bool { return l.WaitingSince() == nil })
+	slices.SortFunc(open, func(a, b *admin.Lane) int { return a.WaitingSince().Compare(*b.WaitingSince()) })
 	return open[:min(3, len(open))]
+}
+
+// Beyond reports whether a quantile of the latency is longer than its estimate can say.
+func (p *overviewPage) Beyond(q float64) bool { return p.Latency.Quantile(q) >= longestLatency }
+
+// Delivered returns how many of the stored items the destinations have taken, or nil if that isn't known.
+func (p *overviewPage) Delivered() *int64 {
+	if !p.Counts() {
+		return nil
+	}
+	var n int64
+	for _, l := range p.Lanes {
+		n += l.States[machine.Accepted] + l.States[machine.Confirmed]
+	}
+	return &n
+}
+
+// Open returns how many items are still to be sent, or nil if that isn't known.
+func (p *overviewPage) Open() *int64 {
+	n := new(int64)
+	for _, l := range p.Lanes {
+		n = plus(n, l.Waiting)
+	}
+	return n
 }
 
 // Capped reports whether a lane without a relay has more items than were counted.

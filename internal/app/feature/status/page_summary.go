@@ -43,11 +43,11 @@ func (s *summary) Need() (worst *health.Problem) {
 	return worst
 }
 
-// Oldest returns how long the oldest open item has waited, or 0.
+// Oldest returns how long the oldest event has waited, or 0.
 func (s *summary) Oldest() (age time.Duration) {
 	for _, l := range s.Overview.Lanes {
-		if l.Since != nil {
-			age = max(age, s.Overview.Age(*l.Since))
+		if since := l.WaitingSince(); since != nil {
+			age = max(age, s.Overview.Age(*since))
 		}
 	}
 	return age

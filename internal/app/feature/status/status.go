@@ -66,13 +66,14 @@ func printStatus(w kit.Text, s *admin.Status) {
 	fmt.Fprintln(w, s.Title)
 	printGaps(w, s.Unverified)
 	w.Say("")
-	t := w.Table(stateHeader("EXPORTER")...)
+	states := statusStates(s)
+	t := w.Table(stateHeader("EXPORTER", states)...)
 	for exporter, counts := range sorted.Map(s.States) {
 		waits := "–"
 		if oldest, ok := s.Oldest[exporter]; ok {
 			waits = units.Age(seconds(oldest))
 		}
-		t.Row(append(stateRow(exporter, counts), waits)...)
+		t.Row(append(stateRow(exporter, states, counts), waits)...)
 	}
 	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
 	t.PrintOr("No items yet.")
@@ -161,7 +162,7 @@ func printLanes(w kit.Text, lanes []relay.LaneStatus) {
 	t.Print()
 	for _, l := range lanes {
 		if l.LastSuccess != nil {
-			w.Say("%s: the provider accepted the last item %s ago", l.Name, units.Age(time.Since(*l.LastSuccess)))
+			w.Say("%s: the last item was accepted %s ago", l.Name, units.Age(time.Since(*l.LastSuccess)))
 		}
 		if f := l.LastFailure; f != nil {
 			w.Say("%s: the last failure was %s ago: item %d, %s, %s", l.Name, units.Age(time.Since(f.At)), f.Item, f.Outcome, f.Code)
@@ -197,19 +198,36 @@ func PrintSlot(w kit.Text, s *admin.Slot) {
 	w.Say("; the server keeps %s of WAL for it (%s)", units.Bytes(s.RetainedBytes), s.WALStatus)
 }
 
+// shownStates returns the states that get a column. Only a billing provider's sums confirm items as a rule.
+func shownStates(confirms bool) []machine.State {
+	return slices.DeleteFunc(slices.Clone(machine.States[:]), func(s machine.State) bool { return s == machine.Confirmed && !confirms })
+}
+
+// statusStates returns the states that get a column in the status of some databases.
+func statusStates(all ...*admin.Status) []machine.State {
+	confirms := len(all) == 0
+	for _, s := range all {
+		confirms = confirms || !s.OnlyMessages
+		for _, counts := range s.States {
+			confirms = confirms || counts[machine.Confirmed] > 0
+		}
+	}
+	return shownStates(confirms)
+}
+
 // stateHeader returns the header of a table with a column for each state.
-func stateHeader(first string) []any {
+func stateHeader(first string, states []machine.State) []any {
 	header := []any{first}
-	for _, state := range machine.States {
+	for _, state := range states {
 		header = append(header, state)
 	}
 	return append(header, "OLDEST OPEN")
 }
 
 // stateRow returns the beginning of a row of that table.
-func stateRow(name string, items map[machine.State]int64) []any {
+func stateRow(name string, states []machine.State, items map[machine.State]int64) []any {
 	row := []any{name}
-	for _, state := range machine.States {
+	for _, state := range states {
 		row = append(row, items[state])
 	}
 	return row

@@ -54,14 +54,21 @@ func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
 }
 
 func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
-	header := append(stateHeader("DATABASE"), "RELAYS", "NEEDS YOU")
+	var read []*admin.Status
+	for _, o := range all {
+		if o.Error == "" {
+			read = append(read, o.Result)
+		}
+	}
+	shown := statusStates(read...)
+	header := append(stateHeader("DATABASE", shown), "RELAYS", "NEEDS YOU")
 	var rows, urgent, quiet [][]any
 	totals, known, stale := map[machine.State]int64{}, 0, false
 	for _, o := range all {
 		row, needs := append([]any{o.Database}, slices.Repeat([]any{"–"}, len(header)-1)...), 1
 		if s := o.Result; o.Error == "" {
 			known++
-			row, needs = statusRow(o.Database, s, totals)
+			row, needs = statusRow(o.Database, s, shown, totals)
 			stale = stale || s.Stale
 		}
 		if rows = append(rows, row); needs > 0 {
@@ -74,7 +81,7 @@ func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
 		rows = slices.Concat(urgent, quiet)[:mostRows]
 	}
 	t := w.Table(header...)
-	t.Rows = append(rows, stateRow(fmt.Sprintf("total of %d", known), totals))
+	t.Rows = append(rows, stateRow(fmt.Sprintf("total of %d", known), shown, totals))
 	t.Print()
 	if len(all) > mostRows {
 		w.Say("\nThe table has %d of %d databases, first those that need you. For all: weir status --json", mostRows, len(all))
@@ -85,7 +92,7 @@ func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
 }
 
 // statusRow returns a database's row and how many things need a person there. It adds the items to totals.
-func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (row []any, needs int) {
+func statusRow(label string, s *admin.Status, shown []machine.State, totals map[machine.State]int64) (row []any, needs int) {
 	if s.Stale {
 		label += " *"
 	}
@@ -110,5 +117,5 @@ func statusRow(label string, s *admin.Status, totals map[machine.State]int64) (r
 			needs++
 		}
 	}
-	return append(stateRow(label, items), oldest, len(s.Relays), needs), needs
+	return append(stateRow(label, shown, items), oldest, len(s.Relays), needs), needs
 }

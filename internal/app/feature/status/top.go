@@ -26,8 +26,8 @@ func topCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "top",
 		Short: "Show live what needs a person, and how each lane flows",
-		Long: `Show whether an item is lost or billed twice, what needs a person, and each lane's rates,
-latency and backlog. It asks only the database, so it shows all relays, from anywhere.
+		Long: `Show whether an item is lost or waits, what needs a person, and each lane's rates, latency
+and backlog. It asks only the database, so it shows all relays, from anywhere.
 
 A terminal is kept up to date until you interrupt it. Anything else gets one picture, or with
 --watch one after the other: with --json, a line each.
@@ -113,13 +113,28 @@ func ifKnown[T any](format string, v *T) string {
 	return fmt.Sprintf(format, *v)
 }
 
+// longestLatency is where the estimates of a relay.Histogram end.
+const longestLatency = 10 * time.Minute
+
+// milliseconds formats an estimated latency.
+func milliseconds(ms *float64) string {
+	if ms != nil && *ms >= float64(longestLatency.Milliseconds()) {
+		return fmt.Sprintf(">%.0f", *ms)
+	}
+	return ifKnown("%.1f", ms)
+}
+
 func printTop(w kit.Text, t *admin.Top) {
 	notBilled := cmp.Or(sanitize.Line(t.NotBilled()), "–")
 	if t.AllBilled() {
 		notBilled = "0"
 	}
-	fmt.Fprintf(w, "%s\n%s UTC  lost %s  billed twice %s  not billed until you act %s", t.Title, t.Now.UTC().Format(time.TimeOnly),
-		ifKnown("%d", t.Lost), ifKnown("%d", t.Twice), notBilled)
+	fmt.Fprintf(w, "%s\n%s UTC  lost %s", t.Title, t.Now.UTC().Format(time.TimeOnly), ifKnown("%d", t.Lost))
+	if t.OnlyMessages() {
+		fmt.Fprintf(w, "  in the queue or without a relay %s", ifKnown("%d", t.Unbilled))
+	} else {
+		fmt.Fprintf(w, "  billed twice %s  not billed until you act %s", ifKnown("%d", t.Twice), notBilled)
+	}
 	if t.Slot.Exists {
 		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
 	}
@@ -132,10 +147,10 @@ func printTop(w kit.Text, t *admin.Top) {
 	lanes := w.Table("LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL")
 	for _, l := range t.Lanes {
 		oldest, latency := "–", t.Latency[l.Lane]
-		if l.Since != nil {
-			oldest = units.Age(t.Age(*l.Since))
+		if since := l.WaitingSince(); since != nil {
+			oldest = units.Age(t.Age(*since))
 		}
-		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), ifKnown("%.1f", latency.P50), ifKnown("%.1f", latency.P99),
+		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), milliseconds(latency.P50), milliseconds(latency.P99),
 			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()

@@ -19,7 +19,7 @@ func pages(s *web.Site, _ []kit.Desk) []web.Route {
 	c := &site{Site: s}
 	usageParameters := []string{"span", "from", "tenant", "dim.*"}
 	return []web.Route{
-		{Pattern: "/usage", Menu: "Usage", Key: "u", Rank: 60, Template: "usage", Read: c.usage,
+		{Pattern: "/usage", Menu: "Usage", Key: "u", Rank: 60, Billing: true, Template: "usage", Read: c.usage,
 			Parameters: usageParameters},
 		{Pattern: "/usage/{meter}", Menu: "Usage", Template: "usage", Read: c.usage, Parameters: usageParameters},
 		{Pattern: "/usage.csv", Read: c.usageFile, Parameters: []string{"span", "from"}},

@@ -1,0 +1,127 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
+)
+
+// pauseNotice is how long before a deadline a person's pause needs somebody. It is less than Stripe's grace period, so a
+// short pause across the end of a billing period calls nobody.
+const pauseNotice = 45 * time.Minute
+
+// OperatorPause is a person's pause of a lane, and how long it can last. A deadline is nil if no open item has one.
+type OperatorPause struct {
+	control.Pause
+	InvoiceCloses *time.Time `json:"invoice_closes,omitempty"`
+	HorizonEnds   *time.Time `json:"horizon_ends,omitempty"`
+
+	horizon time.Duration
+}
+
+// readPauses gives the paused lanes their pauses. lane returns a lane of the flow, and adds it if it is new.
+func (db *Database) readPauses(ctx context.Context, f *Flow, lane func(name string) *Lane) error {
+	if !f.HasControls {
+		return nil
+	}
+	pauses, err := control.Pauses(ctx, db)
+	if err != nil {
+		return err
+	}
+	for _, pause := range pauses {
+		l := lane(pause.Lane)
+		l.PausedBy = &OperatorPause{Pause: pause, horizon: db.horizonOf(l)}
+		var invoicer provider.Provider
+		if !f.types.onlyMessages(l.Lane) {
+			invoicer = cmp.Or(provider.Of(f.types[l.Lane].Types...), f.billing)
+		}
+		deadlines, err := monitor.ReadDeadlines(ctx, db, l.Lane, invoicer)
+		if err != nil {
+			return err
+		}
+		l.PausedBy.InvoiceCloses = deadlines.Closes
+		if deadlines.FirstAttempt != nil {
+			l.PausedBy.HorizonEnds = new(deadlines.FirstAttempt.Add(l.PausedBy.horizon))
+		}
+	}
+	return nil
+}
+
+// horizonOf returns a lane's horizon as its relays report it, or else by the settings.
+func (db *Database) horizonOf(l *Lane) time.Duration {
+	for _, r := range l.Relays {
+		if r.Report != nil && r.Report.Horizon > 0 {
+			return r.Report.Horizon
+		}
+	}
+	if own := db.Settings.Lanes[l.Lane]; own != nil {
+		return own.Horizon
+	}
+	return db.Settings.Policy.Horizon
+}
+
+// PauseProblem describes the pause of a lane that has PausedBy. It needs a person only if a deadline is near.
+func (f *Flow) PauseProblem(l *Lane) health.Problem {
+	pause := l.PausedBy
+	resume := "`weir resume " + sanitize.Argument(l.Lane) + "`"
+	p := health.New("paused.operator", health.Info, "Nothing is lost, and the order is kept. "+resume+" ends the pause.",
+		"%s paused lane `%s` %s ago: %s. %s.", pause.Actor, l.Lane, units.Age(f.Age(pause.Since)),
+		strings.TrimSuffix(pause.Reason, "."), openItems(l, "waits", "wait")).In(l.Lane)
+	p.Since = &pause.Since
+	near := func(deadline *time.Time, notice time.Duration) bool {
+		return deadline != nil && deadline.Sub(f.Now) < notice
+	}
+	switch {
+	case near(pause.InvoiceCloses, pauseNotice):
+		p.Fix = "Usage that waits may miss its invoice: run " + resume + "."
+		p.By = pause.InvoiceCloses
+	case near(pause.HorizonEnds, 0):
+		p.Fix = "Items that were tried before the pause are past their horizon, and will become uncertain: run " + resume + "."
+	case near(pause.HorizonEnds, min(pauseNotice, pause.horizon/2)):
+		p.Fix = "Items that were tried before the pause become uncertain when their horizon ends: run " + resume + "."
+		p.By = pause.HorizonEnds
+		p.Resend = true
+	default:
+		return p
+	}
+	p.Code = "paused.deadline"
+	p.Level = health.Bad
+	p.Broken = true
+	return p
+}
+
+// operatorPauses returns the pauses that people have made, and the relays that ignore them.
+func operatorPauses(f *Flow) (all []health.Problem) {
+	var relays []home.Relay
+	for _, r := range f.Relays {
+		if !r.Silent {
+			relays = append(relays, r.Relay)
+		}
+	}
+	for _, l := range f.Lanes {
+		if l.PausedBy == nil {
+			continue
+		}
+		all = append(all, f.PauseProblem(l))
+		for _, owner := range control.IgnoredBy(relays, l.Lane) {
+			all = append(all, health.New("paused.ignored", health.Warn, "Upgrade that relay, or stop it.",
+				"Relay `%s` is too old to know of pauses, and still sends in lane `%s`.", owner, l.Lane).In(l.Lane))
+		}
+	}
+	return all
+}
+
+// PausedByPerson reports whether a person has paused any lane.
+func (f *Flow) PausedByPerson() bool {
+	return slices.ContainsFunc(f.Lanes, func(l *Lane) bool { return l.PausedBy != nil })
+}
