@@ -65,5 +65,6 @@ Exit codes:` + kit.ExitHelp(),
 	}
 	keepDeprecated(root)
 	completeFlags(a, root)
+	showSwitchesPlainly(root)
 	return root
 }
