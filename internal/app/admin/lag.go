@@ -8,15 +8,24 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 )
 
-// tableLagFrom is the wait in an outbox table that counts as a standstill. Shorter ones are only seen for held rows.
-const tableLagFrom = time.Minute
+const (
+	// tableLagFrom is the wait in an outbox table that counts as a standstill.
+	tableLagFrom = time.Minute
+	// idleMoverSilence is how long a mover without rows may take to record that its table is empty. Until then, a row
+	// that has no time of its own may be new. Held rows, and the items of a backlog, show their wait at once.
+	idleMoverSilence = 150 * time.Second
+)
 
 // readTableLags gives each lane the outbox table whose rows have waited longest for it.
 func (db *Database) readTableLags(ctx context.Context, f *Flow) error {
 	if !f.HasOutboxTables {
 		return nil
 	}
-	tables, err := monitor.ReadTableLags(ctx, db, tableLagFrom, nil)
+	var overlook time.Duration
+	if f.Runs() {
+		overlook = idleMoverSilence
+	}
+	tables, err := monitor.ReadTableLags(ctx, db, overlook, nil)
 	for _, l := range f.Lanes {
 		feeds := func(t monitor.TableLag) bool { return slices.Contains(t.Lanes, l.Lane) }
 		if i := slices.IndexFunc(tables, feeds); i >= 0 {
