@@ -57,6 +57,9 @@ type Config struct {
 	// weir_inserts once the slot can, which it notices through DB. While the stream is late, a relay calls OnInsert from
 	// another goroutine with 0, which stands for any table.
 	OnInsert func(table uint32)
+	// OnMessage, if set, is called with each pgoutput message that the stream has accepted, and with nil before the first
+	// of each session. It must return at once, and not keep the bytes.
+	OnMessage func(message []byte)
 	// AllStandBy, if set, returns since when all relays stand by, or the zero time. That time is the lag of a standby,
 	// which can't tell by itself that the leader's walsender hangs. It must return at once.
 	AllStandBy func() time.Time

@@ -47,6 +47,9 @@ type receiver struct {
 func (r *receiver) run(ctx context.Context) error {
 	now := time.Now()
 	r.heard, r.due = now, now
+	if r.config.OnMessage != nil {
+		r.config.OnMessage(nil)
+	}
 	for {
 		if !now.Before(r.due) {
 			if err := r.tell(now, true); err != nil {
@@ -139,6 +142,9 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 	e, err := r.decoder.Decode(data.WALData)
 	if err != nil {
 		return err
+	}
+	if r.config.OnMessage != nil {
+		r.config.OnMessage(data.WALData)
 	}
 	switch e.Kind {
 	case pgoutput.NoEvent:
