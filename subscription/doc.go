@@ -41,7 +41,9 @@
 // # Outbox tables
 //
 // There is no cursor: the table says which rows are pending, and weir.outbox_tables has the settings. A move is the one
-// statement weir.move_rows, whose parts are in migrations/schema/functions/outbox_tables:
+// statement weir.move_next, whose parts are in migrations/schema/functions/outbox_tables. It plans nothing anew, since
+// weir migrate up writes each table's statements into functions of its own. The usual move is a single such statement.
+// If that meets anything unusual, it is taken back, and the move goes the careful way:
 //
 //	pending rows ──page──▶ lock ──▶ enqueue ──▶ mark or delete        the WAL, or the interval, wakes a follower
 //	      ▲                  │ locked   │ error      │ error
@@ -51,8 +53,10 @@
 //
 //   - A row stops being pending in the transaction that enqueues its items, and they are made from the version of the row
 //     that this transaction has locked.
-//   - Of several relays, one moves: it holds the lock on the row of weir.outbox_tables.
-//   - No row is moved before a visible, pending row with its order_key that comes earlier.
+//   - Of several relays, one moves: it holds weir.move_lock from before it reads the page.
+//   - A row leaves only with new items, or because the settings let it go, or with the problem subscription.skipped.
+//   - No row is moved before a visible, pending row with its order_key that comes earlier. While dead rows
+//     make a mover take its shortcut, a row that an UPDATE has made pending counts only from the next search on.
 //   - A move never waits for a row's lock, waits 100 ms for any other, and needs no word from the relay to commit.
 //
 // A move that dies is rolled back, and its rows are still pending. If a failover loses a move, its items come again with

@@ -27,6 +27,9 @@ type Follower struct {
 	latest   Result        // of the latest cut
 	failure  string        // that was logged last
 	busy     time.Time     // since when each cut has found the cursor locked
+
+	mover   *mover                    // nil for a subscription with a mark
+	emptied atomic.Pointer[time.Time] // when the outbox table last had no pending row outside of held lines
 }
 
 // NewFollower returns a follower of the named subscription.
@@ -74,6 +77,8 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 			_ = f.Drain(ctx) // it has logged the error
 			pause = f.nextPause(pause)
 			next = time.Now().Add(pause)
+		} else if f.latest.quiet {
+			f.emptied.Store(new(time.Now())) // the log hasn't moved since the last look
 		}
 		return min(time.Until(next), f.interval)
 	}

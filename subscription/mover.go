@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/inserted"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
@@ -15,8 +17,8 @@ import (
 // enqueued, unless that is nil, with the ids of each lane's new items.
 func NewMover(db DB, name string, config Config, log *slog.Logger, enqueued func(lane string, ids []int64)) *Follower {
 	f := NewFollower(db, name, config, log)
-	m := mover{follower: f, db: db, name: name, enqueued: enqueued}
-	f.cut = m.move
+	f.mover = &mover{follower: f, db: db, name: name, enqueued: enqueued, pageSize: largestPage}
+	f.cut = f.mover.move
 	return f
 }
 
@@ -24,17 +26,40 @@ func NewMover(db DB, name string, config Config, log *slog.Logger, enqueued func
 // subscription with a mark.
 func (f *Follower) Table() uint32 { return f.table.Load() }
 
+// Join connects a follower from NewMover to its relay. Call it before Run.
+func (f *Follower) Join(relay inserted.Source) {
+	f.mover.relay = &relay
+	f.mover.shortcut.list = relay.Feed.NewList(f.Wake)
+}
+
+// EmptiedAt returns the latest time at which the outbox table is known to have had no pending row. It is zero before the
+// first such time, and while rows are held. It is safe for concurrent use.
+func (f *Follower) EmptiedAt() time.Time {
+	emptied := f.emptied.Load()
+	if emptied == nil || f.mover.holding.Load() {
+		return time.Time{}
+	}
+	return *emptied
+}
+
 // mover is the cut of a follower whose subscription is an outbox table.
 type mover struct {
 	follower *Follower
 	db       DB
 	name     string
 	enqueued func(lane string, ids []int64)
+	relay    *inserted.Source // nil if it only drains
+
+	pageSize     int
+	carried      carried
+	shortcut     shortcut
+	holding      atomic.Bool // the latest move has left rows held
+	skipsLogged  time.Time
+	carefulUntil time.Time
 }
 
 const (
-	// moveTimeout ends a move whose settings' SQL hangs.
-	moveTimeout = time.Minute
+	largestPage = 1000
 	// longestRest limits the pause in which rows gather for the next move.
 	longestRest = 5 * time.Millisecond
 )
@@ -50,55 +75,108 @@ func (tableLockedError) Error() string {
 	return "another transaction has locked its table or weir.outbox: end that transaction"
 }
 
-const moveSQL = `
-SELECT outcome, relation, timed, quiet, ids, lanes, skipped, repeated, held
-  FROM weir.move_rows($1)`
-
-// move moves the next page of pending rows. After an error nothing has changed, or everything has: if the connection
-// broke before the answer.
-func (m mover) move(ctx context.Context) (Result, error) {
-	var (
-		done     Result
-		outcome  string
-		table    uint32
-		ids      []int64
-		lanes    []string
-		repeated int64
-	)
+// move moves the next page of pending rows.
+func (m *mover) move(ctx context.Context) (Result, error) {
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, moveTimeout)
-	defer cancel()
-	into := []any{&outcome, &table, &done.timed, &done.quiet, &ids, &lanes, &done.Skipped, &repeated, &done.Held}
-	err := queryRow(limited, m.db, into, moveSQL, m.name)
+	q := request{subscription: m.name, pageSize: m.pageSize, carried: m.carried}
+	q.usual = began.After(m.carefulUntil)
+	if emptied := m.follower.emptied.Load(); emptied != nil {
+		q.emptiedAgo = new(began.Sub(*emptied))
+	}
+	var relay inserted.State
+	var announced inserted.Rows
+	if m.relay != nil {
+		relay = m.relay.State()
+		if relay.History == "" {
+			return Result{timed: true}, nil // the relay says why, and a person may adopt the database at any time
+		}
+		q.history = &relay.History
+		q.messageLanes = m.relay.MessageLanes
+		announced = m.shortcut.prepare(&q, relay)
+	}
+	if q.announced != nil && len(q.announced)+len(q.unannounced) == 0 && !m.holding.Load() {
+		m.noteEmptied(began, relay, false)
+		return Result{timed: true}, nil
+	}
+
+	r, err := q.call(ctx, m.db)
 	switch {
 	case pgerr.Is(err, "55P03"): // lock_not_available
 		return Result{timed: m.follower.latest.timed}, tableLockedError{}
 	case err != nil:
+		m.pageSize = 1 // the page may have needed too much time or memory
+		m.shortcut.basis = ""
 		return Result{}, fmt.Errorf("move rows: %w", err)
-	case outcome == "unknown":
+	case r.outcome == "unknown":
 		return Result{}, errNotApplied
 	}
-	m.follower.table.Store(table)
-	if outcome == "busy" {
-		return Result{timed: done.timed}, ErrBusy
+	m.follower.table.Store(r.table)
+	m.carried = r.carried
+	switch r.outcome {
+	case "busy":
+		return Result{timed: r.timed}, ErrBusy
+	case "copy":
+		return Result{timed: true}, nil
 	}
-	done.Items = int64(len(ids))
-	done.More = outcome == "more"
-	m.announce(ids, lanes)
-	if repeated > 0 {
-		m.follower.log.Warn("pending rows had their items already, which aren't sent again", "items", repeated,
-			"hint", "a row that is set back to pending keeps its identity; if these are new rows, the setting key or subject_ref repeats")
+	m.announce(r.ids, r.lanes)
+	m.logUnsent(r)
+	if q.usual && !r.usual { // a try that fails doubles the cost, and the next would most likely fail too
+		m.carefulUntil = time.Now().Add(time.Second)
 	}
+	m.holding.Store(r.holding)
+	m.pageSize = nextPageSize(m.pageSize, r)
+	if m.relay != nil {
+		m.shortcut.learn(announced, r)
+	}
+	if !r.searched { // a search is still to come
+		r.quiet = false
+		r.timed = true
+	}
+	if r.More {
+		return r.Result, nil
+	}
+	m.noteEmptied(began, relay, r.searched)
 	// Most of a small move's cost is the same for any number of rows. So once rows arrive faster than one for each
 	// move, the database gets half as much time for itself, and the moves grow.
-	if !done.More && len(ids) > 1 {
+	if r.reached > 1 {
 		_ = wait.For(ctx, min(time.Since(began)/2, longestRest)) // the caller notices the end of ctx
 	}
-	return done, nil
+	return r.Result, nil
+}
+
+// nextPageSize keeps a move from reading far more rows than it has time for.
+func nextPageSize(size int, r reply) int {
+	if r.More && r.reached > 0 {
+		size = r.reached
+	}
+	return min(4*size, largestPage)
+}
+
+// noteEmptied records that a look has left no row. Without a search, it knows only what this relay's stream has read.
+func (m *mover) noteEmptied(began time.Time, relay inserted.State, searched bool) {
+	switch {
+	case searched:
+		m.follower.emptied.Store(&began)
+	case relay.Streaming:
+		m.follower.emptied.Store(new(began.Add(-relay.Lag)))
+	}
+}
+
+// logUnsent logs the rows that have left without a new item.
+func (m *mover) logUnsent(r reply) {
+	if r.repeated > 0 {
+		m.follower.log.Warn("pending rows had their items already, which aren't sent again", "items", r.repeated,
+			"hint", "a row that is set back to pending keeps its identity; if these are new rows, the setting key or subject_ref repeats")
+	}
+	if r.Skipped > 0 && r.unmatched == "" && time.Since(m.skipsLogged) > time.Hour {
+		m.skipsLogged = time.Now()
+		m.follower.log.Warn("rows met no item's where, and have left the table unsent", "rows", r.Skipped,
+			"hint", "set unmatched to hold or skip, and run weir migrate up", "problem", "subscription.skipped")
+	}
 }
 
 // announce passes the new items on, lane by lane.
-func (m mover) announce(ids []int64, lanes []string) {
+func (m *mover) announce(ids []int64, lanes []string) {
 	if m.enqueued == nil {
 		return
 	}

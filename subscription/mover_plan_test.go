@@ -21,7 +21,7 @@ func TestMoveReadsOnlyItsPage(t *testing.T) {
 	}
 	move := func() relaytest.Work {
 		return relaytest.Measure(t, db.URL(), func(conn *pgx.Conn) {
-			if _, err := conn.Exec(t.Context(), moveSQL, "events"); err != nil {
+			if _, err := (request{subscription: "events", pageSize: largestPage}).call(t.Context(), conn); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -38,4 +38,18 @@ func TestMoveReadsOnlyItsPage(t *testing.T) {
 	if large := move(); large.HeaviestRows > 15_000 || large.Rows > 100_000 {
 		t.Errorf("a move from a large backlog: %+v; from a small one: %+v", large, small)
 	}
+}
+
+// The planner runs an immutable function with constant arguments, so this one counts how often a statement is planned.
+func TestMovePlansNothingAnew(t *testing.T) {
+	w := ownOutbox(t) // changes of another test's catalog could make Postgres forget all plans
+	w.exec(`CREATE SEQUENCE public.plans;
+		CREATE FUNCTION public.planned() RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN RETURN nextval('public.plans') > 0; END $$`)
+	w.configure(`, "pending": "status = 'pending' AND public.planned()"`, `, "where": "public.planned()"`)
+	w.exec(`SELECT emit('a', 1)`)
+	w.sends("1")
+	plans := w.text(`SELECT last_value FROM plans`)
+	w.exec(`SELECT emit('a', 2), emit('a', 3)`)
+	w.sends("2 3")
+	w.has(`SELECT last_value FROM plans`, plans)
 }

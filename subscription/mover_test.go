@@ -140,7 +140,7 @@ func TestRowThatCannotBeMarkedIsHeld(t *testing.T) {
 		"cancelled":  {function + `RETURN NULL; END $$; CREATE TRIGGER f BEFORE UPDATE ON event_outbox` + when, "still pending"},
 		"reverted":   {function + `RETURN OLD; END $$; CREATE TRIGGER f BEFORE UPDATE ON event_outbox` + when, "still pending"},
 		"deferred":   {function + `RAISE 'late'; END $$; CREATE CONSTRAINT TRIGGER f AFTER UPDATE ON event_outbox INITIALLY DEFERRED` + when, "late"},
-		"off a path": {function + `PERFORM FROM event_outbox; END $$; CREATE TRIGGER f AFTER UPDATE ON event_outbox` + when, "SET search_path"},
+		"off a path": {function + `PERFORM FROM event_outbox; END $$; CREATE TRIGGER f AFTER UPDATE ON event_outbox` + when, "SET search_path = public, pg_temp"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := outbox(t)
@@ -244,6 +244,32 @@ func TestBrokenTableFailsTheSubscription(t *testing.T) {
 			t.Errorf("after %s: %v, and %+v", change, err, s)
 		}
 	}
+}
+
+func TestItemKnowsWhenItsRowBeganToWait(t *testing.T) {
+	w := outbox(t).plain()
+	const backdated = `INSERT INTO outbox (tenant, kind, payload, created_at) VALUES ('a', 'paid', '{}', now() - interval '2 hours')`
+	w.exec(`UPDATE weir.outbox_tables SET emptied_at = now() - interval '3 hours';` + backdated)
+	w.empty()
+	w.exec(backdated) // it wasn't there a moment ago
+	w.empty()
+	w.exec(`ALTER TABLE outbox DROP created_at; SELECT emit('a', 1)`) // no setting names that column
+	w.empty()
+	w.has(`SELECT array_agg(extract(hour FROM now() - due_at) ORDER BY id) FROM weir.outbox`, "{2,0,0}")
+}
+
+func TestRowsBehindAHeldOneHaveWaitedToo(t *testing.T) {
+	w := outbox(t).plain()
+	w.exec(`SELECT emit('a', n) FROM generate_series(1, 9) n; UPDATE outbox SET payload = '[]' WHERE id = 1`)
+	w.sends("")
+	w.exec(`UPDATE outbox SET payload = '{}', created_at = now() - interval '1 hour';
+		UPDATE weir.held_rows SET since = now() - interval '1 hour', retry_at = now()`)
+	w.mover.mover.pageSize = 1
+	w.moveOnce()
+	w.holds(0, "")
+	w.empty()
+	w.has(`SELECT count(*) FROM weir.outbox WHERE due_at < now() - interval '1 hour'`, "9")
+	w.has(`SELECT count(*) FROM weir.held_rows`, "0")
 }
 
 func TestStatusSaysThatRowsWait(t *testing.T) {

@@ -12,7 +12,7 @@ const countedMost = 100_000
 // A row that only waits for another transaction counts as held after a minute.
 const outboxTablesSQL = `
 WITH held AS (
-    SELECT * FROM weir.held_rows WHERE NOT locked OR since < now() - interval '1 minute'
+    SELECT * FROM weir.held_rows WHERE NOT locked OR error <> '' AND since < now() - interval '1 minute'
 )
 SELECT coalesce(json_agg(json_build_object(
            'name', t.name, 'table', t.relation, 'items', t.items, 'skipped', t.skipped, 'cut_at', t.moved_at,
@@ -20,6 +20,7 @@ SELECT coalesce(json_agg(json_build_object(
            'held', (SELECT count(*) FROM held WHERE subscription = t.name),
            'sample', ARRAY(SELECT json_build_object('key', left(key, 200), 'error', error)
                              FROM held WHERE subscription = t.name ORDER BY since, key LIMIT 10),
+           'unmatched', t.skipped > 0 AND NOT t.settings ? 'unmatched',
            'unattended', t.moved_at < now() - make_interval(secs => $1),
            'behind', t.emptied_at < now() - make_interval(secs => $1))), '[]')
   FROM weir.outbox_tables t, weir.outbox_table_state(t.name, measure => false) state`

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The tests of outbox tables pass the settings as weir migrate up does: as JSON, with all defaults.
@@ -51,6 +52,7 @@ func (w outboxWorld) configure(entry, item string) {
 // empty moves until nothing is left.
 func (w outboxWorld) empty() {
 	w.Helper()
+	w.mover.mover.carefulUntil = time.Time{} // so each case meets the usual move first, however quickly the test runs
 	if err := w.mover.Drain(w.Context()); err != nil {
 		w.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
@@ -25,9 +27,17 @@ func previewOutboxTables(ctx context.Context, db *admin.Database) (outboxPreview
 	return p, err
 }
 
+// outboxTablesOf returns the outbox tables as a database with these settings is to get them.
+func outboxTablesOf(c *config.Config) outboxtable.Settings {
+	if c.Several() {
+		return c.Subscriptions.AmongSeveral(c.Label())
+	}
+	return c.Subscriptions
+}
+
 // applyOutboxTables applies the outbox tables, after the person has confirmed the preview if it has any text.
 func (u *Upgrade) applyOutboxTables(ctx context.Context, db *admin.Database, p outboxPreview) error {
-	applied, err := db.Settings.Subscriptions.Apply(ctx, db, len(p.texts) > 0)
+	applied, err := outboxTablesOf(db.Settings).Apply(ctx, db, len(p.texts) > 0)
 	if err != nil || len(applied) == 0 {
 		return err
 	}

@@ -33,7 +33,7 @@ A statement fails if it doesn't get a lock soon. Unlike weir migrate up, it does
 			if err != nil {
 				return action.Inputf("--from: %w", err)
 			}
-			sql += a.Settings.Usage.Followed().SQL() + a.Settings.Subscriptions.SQL()
+			sql += a.Settings.Usage.Followed().SQL() + outboxTablesOf(a.Settings).SQL()
 			_, err = fmt.Fprint(a.Result(map[string]string{"sql": sql}), sql)
 			return err
 		},

@@ -124,7 +124,7 @@ func TestOutboxTableFromStartToEnd(t *testing.T) {
 	}
 
 	edit(volume[1].text, several)
-	c.run("migrate", "up").wants(exitOK, "Applied subscriptions.outbox")
+	confirmMigration(c, "The lane hooks gets 2 of them", "The lane stripe gets 1 of them, as the item input_tokens")
 	db.Exec(t, `INSERT INTO outbox (tenant, kind, payload) VALUES ('bad', 'signup', '17'), ('bad', 'signup', '{}')`)
 	c.run("run", "--once").wants(exitOK)
 	finds(t, db, `SELECT concat_ws('/', exporter, subject_ref, payload ->> 'value') FROM weir.items ORDER BY id`,
@@ -141,6 +141,46 @@ func TestOutboxTableFromStartToEnd(t *testing.T) {
 
 	var removal struct{ Token string }
 	c.run("migrate", "remove", "--lose-unsent", "--json").wants(exitOK, "weir_inserts").json(&removal)
+}
+
+// Rows that no setting lets go are a problem, until a person has chosen.
+func TestSkippedRowsAreAProblem(t *testing.T) {
+	table := blocks(t, repository+ownOutboxPage, "## A table for high volume")[0].text
+	c, db, edit := withTables(t, table, nullLanes+`subscriptions:
+  outbox: {table: public.outbox, order_by: id, order_key: tenant, after_move: delete, items: {events: {where: kind = 'payed'}}}`)
+	db.Exec(t, `INSERT INTO outbox (tenant, kind, payload) VALUES ('acme', 'paid', '{}')`)
+	confirmMigration(c, "1 of them goes to no lane")
+	c.run("run", "--once").wants(exitOK)
+	c.run("doctor", "--offline").wants(exitFindings, "1 row of public.outbox met no item's where")
+	c.run("subscriptions").wants(exitFindings, "unmatched")
+	edit("items:", "unmatched: skip, items:")
+	c.run("migrate", "up").wants(exitOK, "Applied")
+	c.run("subscriptions").wants(exitOK)
+}
+
+func TestOutboxTablesOfTwoDatabases(t *testing.T) {
+	t.Parallel()
+	volume := blocks(t, repository+ownOutboxPage, "## A table for high volume")
+	databases := map[string]*pgtest.DB{"eu": pgtest.Migrated(t), "us": pgtest.Migrated(t)}
+	settings := nullLanes + volume[1].text + "databases:\n"
+	for _, label := range []string{"eu", "us"} {
+		databases[label].Exec(t, volume[0].text+`INSERT INTO outbox (tenant, kind, payload) VALUES ('acme', 'paid', '{}')`)
+		settings += "  " + label + ": {url: '" + databases[label].URL() + "'}\n"
+	}
+	dir := t.TempDir()
+	saved(dir, "weir.yaml", settings)
+	c := newCLI(t, "WEIR_CONFIG="+dir+"/weir.yaml", "WEIR_STRIPE_URL=http://127.0.0.1:1")
+	for label, db := range databases {
+		var preview Upgrade
+		c.run("--database", label, "migrate", "up", "--json").json(&preview)
+		c.run("--database", label, "migrate", "up", "--yes", "--token", preview.Token).wants(exitOK, "Applied")
+		db.Exec(t, `SELECT weir.move_rows('outbox')`)
+		finds(t, db, `SELECT subject_ref FROM weir.items`, label+"/public.outbox:1")
+	}
+	databases["us"].Exec(t, `UPDATE weir.outbox_tables SET origin = NULL`) // as release 0.7.0 has stored it
+	if output := c.run("doctor", "--offline").stdout; strings.Count(output, "can collide") != 1 || strings.Contains(output, "differs") {
+		t.Errorf("want one warning of a collision:\n%s", output)
+	}
 }
 
 // A test database gets the outbox tables without a confirmation, and stays a test database.

@@ -54,7 +54,8 @@ func TestOwnOutboxSteps(t *testing.T) {
 		server := newServerWithRoles(t)
 		app := applicationPool(t, server.URL("postgres"))
 		steps := blocks(t, repository+ownOutboxPage, "## Let weir empty the table")
-		table, settings, preview, sample, run, state, fix := steps[0], steps[1], steps[2], steps[3], steps[4], steps[5], steps[6]
+		table, settings, preview, sample := steps[0], steps[1], steps[2], steps[3]
+		roles, run, state, fix := steps[4], steps[5], steps[6], steps[7]
 		execute(t, app, table.text)
 		for n := 1; n <= 25; n += 5 {
 			execute(t, app, fmt.Sprintf(emitEvents, n))
@@ -66,6 +67,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 			t.Errorf("the preview differs from the page's, or doesn't warn of now():\n%s", output)
 		}
 		s.paste(owner + pastable(output)[0])
+		s.paste(owner + roles.text)
 
 		before, after, _ := strings.Cut(run.text, "weir run &\n")
 		s.paste(before)
@@ -270,7 +272,7 @@ CREATE INDEX ON events (id) WHERE status = 'pending'`, settings)
 		pgtest.Eventually(t, 2*time.Minute, func() bool { return moved() >= goal })
 		must(relays[round%2].Kill())
 		execute(t, app, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-			WHERE datname = current_database() AND pid <> pg_backend_pid() AND query LIKE '%weir.move_rows($1)%'`)
+			WHERE datname = current_database() AND pid <> pg_backend_pid() AND query LIKE '%weir.move_next($1%'`)
 		relays[round%2] = startRelay()
 	}
 	stop.Store(true)

@@ -5,13 +5,17 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/outboxtable"
+	"github.com/weir-relay/weir/internal/base/inserted"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/relay"
+	"github.com/weir-relay/weir/replication"
 	"github.com/weir-relay/weir/subscription"
 )
 
@@ -20,6 +24,7 @@ import (
 type subscriptions struct {
 	db        subscription.DB
 	log       *slog.Logger
+	feed      *inserted.Feed
 	followers map[string]*subscription.Follower
 	movers    []*subscription.Follower                       // those of followers that empty an outbox table
 	relay     *relay.Relay                                   // is told of moved items; nil if nothing is sent. It is set before a follower runs.
@@ -27,7 +32,7 @@ type subscriptions struct {
 }
 
 func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slog.Logger) *subscriptions {
-	s := &subscriptions{db: db, log: log, followers: map[string]*subscription.Follower{}}
+	s := &subscriptions{db: db, log: log, feed: inserted.NewFeed(), followers: map[string]*subscription.Follower{}}
 	s.status.Store(new(map[string]subscription.Status))
 	for name, entry := range entries {
 		if entry.Table == "" {
@@ -40,12 +45,14 @@ func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slo
 	return s
 }
 
-// onInsert returns what the stream calls for an insert into one of the application's tables, or nil if nobody waits for one.
-func (s *subscriptions) onInsert() func(table uint32) {
-	if len(s.followers) == 0 {
-		return nil
+// listen has the stream tell of inserts into the application's tables, if anybody waits for them.
+func (s *subscriptions) listen(stream *replication.Config) {
+	if len(s.followers) > 0 {
+		stream.OnInsert = s.wake
 	}
-	return s.wake
+	if len(s.movers) > 0 {
+		stream.OnMessage = s.feed.Message
+	}
 }
 
 // wake has those followers look that may read a table. With 0, which says that the stream is late, all movers look.
@@ -79,10 +86,47 @@ func (s *subscriptions) enqueued(lane string, ids []int64) {
 	}
 }
 
+// recentState returns relayState for one mover, which may ask a thousand times a second. An answer may be a little old,
+// since each move checks the history itself.
+func (s *subscriptions) recentState() func() inserted.State {
+	var state inserted.State
+	var asked time.Time
+	return func() inserted.State {
+		if state.History == "" || time.Since(asked) > 50*time.Millisecond {
+			state = s.relayState()
+			asked = time.Now()
+		}
+		return state
+	}
+}
+
+// relayState tells the movers where the relay works, and who reads the WAL.
+func (s *subscriptions) relayState() inserted.State {
+	var state inserted.State
+	status := s.relay.Status()
+	if !status.Home.Away {
+		state.History = status.Home.History
+	}
+	if stream := status.Stream; stream != nil {
+		state.Streaming = stream.Mode == replication.Streaming
+		state.Standby = stream.Mode == replication.Standby
+		state.Lag = time.Duration(stream.LagSeconds * float64(time.Second))
+	}
+	return state
+}
+
+// messageLanes names the lanes that don't send to a billing provider.
+func (w *work) messageLanes() []string {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(w.Settings.Lanes)), w.Settings.Bills)
+}
+
 // follow adds the subscriptions.
 func (w *work) follow(s *subscriptions, polled *polledPosition) {
 	if !w.with.Once { // then the lanes begin with a sweep, after the last move
 		s.relay = w.relay
+		for _, f := range s.movers {
+			f.Join(inserted.Source{Feed: s.feed, MessageLanes: w.messageLanes(), State: s.recentState()})
+		}
 	}
 	every := 5 * time.Minute
 	for name, f := range s.followers {

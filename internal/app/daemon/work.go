@@ -28,7 +28,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	var stream *replication.Config // nil if switched off
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
-		config.OnInsert = subscribed.onInsert()
+		subscribed.listen(&config)
 		config.AllStandBy = s.standstill.since
 		stream = &config
 	}

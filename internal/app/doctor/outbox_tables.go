@@ -24,7 +24,7 @@ func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscript
 	for _, s := range all {
 		entry, follows := entries[s.Name]
 		switch {
-		case s.Table == "" || s.Problem != "" || s.Held > 0 || slices.Contains(differing, s.Name):
+		case s.Table == "" || s.Problem != "" || s.Held > 0 || s.Unmatched || slices.Contains(differing, s.Name):
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to empty %s", s.Name, s.Table)
 		case entry.Table == "":
@@ -43,7 +43,11 @@ func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscript
 	if d.failed(check, err) {
 		return
 	}
-	for _, w := range slices.Concat(warnings, slowdowns) {
+	collisions, err := entries.Collisions(ctx, d.db, d.Config.Label(), d.Config.Labels())
+	if d.failed(check, err) {
+		return
+	}
+	for _, w := range slices.Concat(warnings, slowdowns, collisions) {
 		d.add(check, Warn, w.Fix, "%s: %s", w.Subscription, w.Text)
 	}
 }

@@ -93,7 +93,8 @@ func TestWarnings(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, table+`
 ALTER TABLE public.t ADD began timestamptz DEFAULT now(), ADD clock timestamptz DEFAULT clock_timestamp(), ADD u uuid,
-      ADD "Second" timestamptz(0), ADD cached int GENERATED ALWAYS AS IDENTITY (CACHE 20), ADD zoneless timestamp;
+      ADD "Second" timestamptz(0), ADD cached int GENERATED ALWAYS AS IDENTITY (CACHE 20), ADD zoneless timestamp,
+      ADD identity int GENERATED ALWAYS AS IDENTITY, ADD utc timestamp DEFAULT (clock_timestamp() AT TIME ZONE 'UTC');
 CREATE TABLE public.child (t bigint REFERENCES public.t ON DELETE CASCADE);
 CREATE SCHEMA a CREATE TABLE t (id int);
 CREATE SCHEMA b CREATE TABLE t (id int);
@@ -110,6 +111,10 @@ ALTER DATABASE `+db.Name()+` SET TimeZone = 'Europe/Paris'`)
 		{orderedBy("clock"), ""},
 		{orderedBy("began, id"), `ALTER "began" SET DEFAULT clock_timestamp()`},
 		{settings(func(e *Entry) { e.OrderBy = "began"; e.OrderKey = "" }), ""},
+		{orderedBy("created_at"), "isn't known to rise"},
+		{orderedBy("id DESC"), "isn't known to rise"},
+		{orderedBy("identity, k"), ""},
+		{orderedBy("utc"), ""},
 		{orderedBy("u"), "random"},
 		{orderedBy(`"Second"`), "quick transactions"},
 		{orderedBy("cached"), "CACHE 1"},

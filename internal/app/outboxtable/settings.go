@@ -8,7 +8,7 @@
 //
 // # Invariants
 //
-//   - No row is moved under a table, a condition or a mark that a person hasn't confirmed.
+//   - No row is moved under a table, a condition, a where or a mark that a person hasn't confirmed.
 //   - No object depends on a column of the application's, and nothing is added to its schemas.
 package outboxtable
 
@@ -46,18 +46,26 @@ type Entry struct {
 	// status = 'sent'.
 	AfterMove string `yaml:"after_move" form:"sql"`
 	// SQL that is different for each row, and never used again. It names the row in reports and in its items' identity.
-	// Empty: the primary key.
+	// A row that repeats the key and the items of an earlier one is dropped. Empty: the primary key, and such a row is held.
 	Key string `yaml:"key" form:"sql"`
+	// Raise this after keys were used again, as when the table's sequence was restarted. From 2 on it is part of the items'
+	// subject_ref, so that new rows aren't taken for old ones. 0 is the same as 1.
+	KeyVersion int `yaml:"key_version"`
+	// What becomes of a row that meets no item's where. With hold it stays pending. With skip it is marked or deleted, and
+	// never sent. Empty: it is skipped, and weir reports that as a problem.
+	Unmatched string `yaml:"unmatched" oneof:"hold skip"`
 	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
 	TimeZone string          `yaml:"time_zone"`
 	Items    map[string]Item `yaml:"items"`
+
+	database *string // see AmongSeveral
 }
 
 // Item is one of the items that a row becomes.
 type Item struct {
 	// Lane that sends the item. Empty: the one with the item's name.
 	Lane string `yaml:"lane"`
-	// SQL condition for the rows that have this item. A row that has no item at all is moved too, and counts as skipped.
+	// SQL condition for the rows that have this item. The setting unmatched is for a row that has no item at all.
 	Where string `yaml:"where" form:"sql"`
 	// SQL of the item's payload, a JSON object. Empty: the column payload.
 	Payload string `yaml:"payload" form:"sql"`
@@ -66,7 +74,7 @@ type Item struct {
 	// SQL of the item's kind, which can choose its topic. Empty: 'usage'.
 	SubjectKind string `yaml:"subject_kind" form:"sql"`
 	// SQL that says which fact the item is. Empty: the table and the row's key, as in public.event_outbox:17, followed by
-	// the item's name if that isn't its lane's.
+	// the item's name if that isn't its lane's. With several databases, a new entry puts the database's label in front.
 	SubjectRef string `yaml:"subject_ref" form:"sql"`
 	// The items' mode, live or test. A billing provider's lane needs the one of its key. Empty, for other lanes: live.
 	Mode string `yaml:"mode" oneof:"live test"`
@@ -99,14 +107,14 @@ func (s Settings) Validate(lanes map[string]bool) setting.Problems {
 	for name, e := range sorted.Map(s) {
 		at := setting.Path("subscriptions." + name)
 		if e.Table == "" {
-			others := e.Pending + e.OrderBy + e.OrderKey + e.AfterMove + e.Key + e.TimeZone
-			wrong.Check(others == "" && len(e.Items) == 0, at+".table", "is missing: name the table, as in public.event_outbox")
+			others := e.Pending + e.OrderBy + e.OrderKey + e.AfterMove + e.Key + e.TimeZone + e.Unmatched
+			wrong.Check(others == "" && e.KeyVersion == 0 && len(e.Items) == 0, at+".table", "is missing: name the table, as in public.event_outbox")
 			continue
 		}
 		e.validate(&wrong, at, lanes)
 		rows := [2]string{e.Table, e.Pending}
 		wrong.Check(!taken[rows], at, "another entry takes the same rows, and only one of them would get each: "+
-			"keep one entry, and give it several items")
+			"keep one entry, and give it an item for each lane, as in items: {events: {}, hooks: {}}")
 		taken[rows] = true
 	}
 	return wrong
@@ -119,6 +127,7 @@ func (e Entry) validate(wrong *setting.Problems, at setting.Path, lanes map[stri
 	wrong.Check(marks || e.deletes(), at+".after_move", "write delete, or the change that marks a row, as in set status = 'sent'")
 	wrong.Check(!marks || e.Pending != "", at+".pending", "is missing: say which rows aren't marked yet, as in status = 'pending'")
 	wrong.Check(place.MatchString(e.TimeZone), at+".time_zone", "write UTC, or a place such as Europe/Paris")
+	wrong.Check(e.KeyVersion >= 0, at+".key_version", "is negative: write 2 or more, or leave it out")
 	wrong.Check(len(e.Items) > 0, at+".items", "is missing: name the lane that sends the rows, as in items: {events: {}}")
 	for name, item := range sorted.Map(e.Items) {
 		at := at + setting.Path(".items."+name)
@@ -142,6 +151,10 @@ type stored struct {
 	Key      string       `json:"key,omitempty"` // "": the primary key
 	TimeZone string       `json:"time_zone"`
 	Items    []storedItem `json:"items"`
+
+	KeyVersion int     `json:"key_version,omitempty"`
+	Unmatched  string  `json:"unmatched,omitempty"`
+	Database   *string `json:"database,omitempty"` // isn't stored, but may become the column origin
 }
 
 type storedItem struct {
@@ -167,6 +180,12 @@ func (e Entry) stored() stored {
 		OrderKey: cmp.Or(e.OrderKey, "NULL"),
 		Key:      e.Key,
 		TimeZone: cmp.Or(e.TimeZone, "UTC"),
+
+		Unmatched: e.Unmatched,
+		Database:  e.database,
+	}
+	if e.KeyVersion > 1 {
+		s.KeyVersion = e.KeyVersion
 	}
 	if !e.deletes() {
 		s.Set = assignments.ReplaceAllString(e.AfterMove, "$1")
@@ -202,6 +221,17 @@ func (s Settings) Tables() Settings {
 		}
 	}
 	return tables
+}
+
+// AmongSeveral returns the settings for one of several databases. Entries that it doesn't have yet will begin their
+// references with the label, or with a random text if that is "".
+func (s Settings) AmongSeveral(label string) Settings {
+	changed := maps.Clone(s)
+	for name, e := range changed {
+		e.database = &label
+		changed[name] = e
+	}
+	return changed
 }
 
 // InTestMode returns the settings with the mode test for all items. A live item would mark a test database as production's.

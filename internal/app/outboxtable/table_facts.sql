@@ -1,19 +1,23 @@
 -- Reads what the catalog knows of the outbox table $1, and of the column $2 by which it is ordered. It needs no privilege
--- on the table or its schema. $3 lists the tables of all entries. There is no row if the table doesn't exist.
+-- on the table or its schema. $3 lists the tables of all entries. $4 says that moved rows are deleted.
+-- There is no row if the table doesn't exist.
 WITH named AS (
-    SELECT c.oid, c.relname, c.relpersistence, n.nspname
+    SELECT c.oid, c.relname, c.relpersistence, c.relowner, c.relacl, n.nspname
       FROM pg_class c
       JOIN pg_namespace n ON n.oid = c.relnamespace
      WHERE c.relname = (parse_ident($1))[2]::name AND c.relkind IN ('r', 'p')
 ), listed AS (
     SELECT named.* FROM named JOIN (SELECT DISTINCT parse_ident(unnest($3::text[]))) l (name) ON l.name = ARRAY[nspname, relname]::text[]
+), mover AS (
+    SELECT r.oid, r.rolname
+      FROM pg_proc p
+      JOIN pg_roles r ON r.oid = p.proowner
+     WHERE p.pronamespace = to_regnamespace('weir') AND p.proname = 'move_next'
 )
 SELECT coalesce(format_type(a.atttypid, a.atttypmod), '') AS order_type,
        coalesce(pg_get_expr(d.adbin, d.adrelid), '') AS order_default,
-       (SELECT coalesce(min(q.seqrelid::regclass::text), '')
-          FROM pg_depend s
-          JOIN pg_sequence q ON q.seqrelid = s.objid AND s.classid = 'pg_class'::regclass AND q.seqcache > 1
-         WHERE s.refclassid = 'pg_class'::regclass AND (s.refobjid, s.refobjsubid) = (t.oid, a.attnum)) AS cached_sequence,
+       sequence.cached AS cached_sequence,
+       sequence.rises AS serial,
        ARRAY(SELECT attname::text FROM pg_attribute
               WHERE attrelid = t.oid AND attnum > 0 AND atttypid = 'timestamp'::regtype) AS zoneless_columns,
        (SELECT reset_val FROM pg_settings WHERE name = 'TimeZone') AS server_zone,
@@ -27,8 +31,33 @@ SELECT coalesce(format_type(a.atttypid, a.atttypmod), '') AS order_type,
               ORDER BY 1 LIMIT 5) AS unlisted,
        t.relpersistence <> 'p' AS unlogged,
        EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
-                WHERE r.prrelid = t.oid AND p.pubname IN ('weir', 'weir_inserts')) AS published
+                WHERE r.prrelid = t.oid AND p.pubname IN ('weir', 'weir_inserts')) AS published,
+       coalesce((SELECT rolname::text FROM mover), '') AS mover,
+       ARRAY(SELECT DISTINCT p.oid::regprocedure::text FROM pg_proc p, mover
+              WHERE p.oid = ANY (fired.functions)
+                AND (SELECT rolsuper FROM pg_roles WHERE oid = CASE WHEN p.prosecdef THEN p.proowner ELSE mover.oid END)) AS superuser_functions,
+       ARRAY(SELECT DISTINCT p.oid::regprocedure::text FROM pg_proc p, unnest(p.proconfig) setting
+              WHERE p.oid = ANY (fired.functions)
+                AND setting ~ '^search_path=' AND setting !~ '(pg_temp"?|="")$') AS open_path_functions,
+       ARRAY(SELECT DISTINCT coalesce(nullif(g.grantee, 0)::regrole::text, 'PUBLIC') FROM aclexplode(t.relacl) g, mover
+              WHERE g.privilege_type = 'TRIGGER' AND g.grantee NOT IN (t.relowner, mover.oid)) AS trigger_roles
   FROM named t
   LEFT JOIN pg_attribute a ON a.attrelid = t.oid AND a.attname = $2::text::name AND a.attnum > 0
   LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
+ CROSS JOIN LATERAL (
+       SELECT coalesce(min(q.seqrelid::regclass::text) FILTER (WHERE q.seqcache > 1), '') AS cached,
+              coalesce(bool_and(q.seqincrement > 0 AND NOT q.seqcycle), false) AS rises
+         FROM (SELECT objid FROM pg_depend -- an identity column's
+                WHERE (refclassid, refobjid, refobjsubid, deptype) = ('pg_class'::regclass, t.oid, a.attnum, 'i')
+                UNION
+               SELECT refobjid FROM pg_depend
+                WHERE (classid, objid) = ('pg_attrdef'::regclass, d.oid) AND pg_get_expr(d.adbin, d.adrelid) ~ '^nextval'
+                  AND a.atttypid = ANY ('{int2,int4,int8,numeric}'::regtype[])) s
+         JOIN pg_sequence q ON q.seqrelid = s.objid) sequence
+ CROSS JOIN LATERAL (
+       SELECT array_agg(p.oid) AS functions
+         FROM pg_trigger g
+         JOIN pg_proc p ON p.oid = g.tgfoid AND p.pronamespace::regnamespace::text NOT IN ('pg_catalog', 'weir')
+        WHERE t.oid IN (g.tgrelid, pg_partition_root(g.tgrelid)) AND g.tgenabled <> 'D'
+          AND g.tgtype & CASE WHEN $4 THEN 8 ELSE 16 END <> 0) fired -- on DELETE, or on UPDATE
  WHERE t.nspname = (parse_ident($1))[1]::name

@@ -28,6 +28,7 @@ type tableFacts struct {
 	OrderType       string // "" unless order_by begins with a column
 	OrderDefault    string
 	CachedSequence  string
+	Serial          bool // the column has a sequence that only rises
 	ZonelessColumns []string
 	ServerZone      string
 	Cascades        []string // tables whose rows are deleted with this one's
@@ -35,6 +36,7 @@ type tableFacts struct {
 	Unlisted        []string // tables of this name in other schemas, if several others have entries
 	Unlogged        bool
 	Published       bool
+	triggerFacts
 }
 
 // Warnings reads the catalog, and returns what is wrong with the tables or their settings. It works before they are applied.
@@ -93,7 +95,7 @@ func (s Settings) examine(ctx context.Context, db fetch.DB, judge func(Entry, ta
 	}
 	var all []Warning
 	for name, e := range sorted.Map(s.Tables()) {
-		found, err := fetch.Structs[tableFacts](ctx, db, "examine "+e.Table, tableFactsSQL, e.Table, e.orderColumn(), tables)
+		found, err := fetch.Structs[tableFacts](ctx, db, "examine "+e.Table, tableFactsSQL, e.Table, e.orderColumn(), tables, e.deletes())
 		if err != nil {
 			return nil, err
 		}
@@ -112,6 +114,7 @@ var (
 	transactionStart = regexp.MustCompile(`(?i)\b(now\(\)|current_timestamp|localtimestamp|transaction_timestamp\(\))`)
 	coarseTime       = regexp.MustCompile(`^(date|timestamp\([0-3]\) .*)$`)
 	randomDefault    = regexp.MustCompile(`random|uuid_generate_v4|uuidv4`)
+	clockTime        = regexp.MustCompile(`(?i)^(timezone\('utc'::text, )?\(?clock_timestamp\(\)( AT TIME ZONE 'utc'::text)?\)?$`)
 	utc              = regexp.MustCompile(`(?i)^(etc/)?(utc|gmt|uct|universal|zulu)$`)
 )
 
@@ -141,6 +144,7 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 			Fix:  "if you still need those, mark the rows instead, with after_move: set …",
 		})
 	}
+	all = append(all, e.triggerWarnings(facts.triggerFacts)...)
 	for _, mark := range facts.Marks {
 		all = append(all, Warning{
 			Text: fmt.Sprintf("the subscription %s reads %s too, so each row becomes an item twice", mark, e.Table),
@@ -190,6 +194,12 @@ func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
 			Text: fmt.Sprintf("each session draws its own range of values for %s, so the rows of two sessions may be sent out of order", column),
 			Fix:  fmt.Sprintf("ALTER SEQUENCE %s CACHE 1", facts.CachedSequence),
 		}, true
+	case facts.Serial, clockTime.MatchString(facts.OrderDefault), facts.OrderDefault == "uuidv7()":
+		return Warning{}, false
 	}
-	return Warning{}, false
+	return Warning{
+		Text: fmt.Sprintf("order_by: %s isn't known to rise with each insert. If your application gives several rows one value, "+
+			"or its clocks differ, rows may be sent out of order", e.OrderBy),
+		Fix: serial + ", and which your application doesn't set",
+	}, true
 }

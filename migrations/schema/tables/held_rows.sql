@@ -4,7 +4,7 @@ CREATE TABLE weir.held_rows (
     subscription text COLLATE "C" NOT NULL,
     line         text COLLATE "C" NOT NULL,
     key          text COLLATE "C" NOT NULL,                                  -- of the row that is first in the line
-    error        text NOT NULL,
+    error        text NOT NULL,                                              -- '' with locked: the line moves again, and is catching up
     locked       boolean NOT NULL,                                           -- it only waits for another transaction
     since        timestamptz NOT NULL DEFAULT now(),
     retry_at     timestamptz NOT NULL,

@@ -1,5 +1,5 @@
 -- The subscriptions that empty a plain table of the application. weir migrate up writes the settings, and each move the
--- rest. The lock on a row lets one relay at a time move that table's rows.
+-- rest. weir.move_lock lets one relay at a time move that table's rows.
 CREATE TABLE weir.outbox_tables (
     name        text COLLATE "C" NOT NULL,
     settings    jsonb NOT NULL,                                              -- the entry of subscriptions, with its defaults
@@ -12,6 +12,7 @@ CREATE TABLE weir.outbox_tables (
     moved_at    timestamptz NOT NULL DEFAULT now(),                          -- a relay moves every minute, also if there are no rows
     emptied_at  timestamptz NOT NULL DEFAULT now(),                          -- when a move last left only held rows, and those behind them
     undone      text[] NOT NULL DEFAULT '{}'::text[],                        -- in their order, the keys of rows whose cmin a failed mark has erased
+    origin      text,                                                        -- begins the items' references, to tell them from other databases'
 
     CONSTRAINT outbox_tables_pkey PRIMARY KEY (name),
     CONSTRAINT outbox_tables_name_is_a_lowercase_word CHECK (name ~ '^[a-z][a-z0-9_]{0,49}$')

@@ -2,7 +2,7 @@
 -- later. Who says SET weir.unfit = 'refuse', as weir.enqueue() does, gets an error instead, and nothing is enqueued.
 --
 -- It runs after weir.stage(), which comes first by name. Other lanes' payloads are free: which ones send to Stripe is told by
--- the relays, and before the first one, the lane stripe does.
+-- the relays, and before the first one, the lane stripe does. A relay that moves rows names its lanes for messages.
 CREATE OR REPLACE FUNCTION weir.vet()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -12,12 +12,18 @@ CREATE OR REPLACE FUNCTION weir.vet()
  SET jit TO 'off'
 AS $function$
 DECLARE
-    seen  text[];
+    seen  text[] := nullif(current_setting('weir.message_lanes', true), '');
     lane  text;
     unfit record;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.vet() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    IF seen IS NOT NULL THEN
+        PERFORM FROM inserted i WHERE i.exporter <> ALL (seen) LIMIT 1;
+        IF NOT FOUND THEN
+            RETURN NEW;
+        END IF;
     END IF;
     -- Nearly all payloads are plain, and cost no more than one run of this query. Each run finds a lane with another one,
     -- whose items are read by the rule. An aggregate would find all lanes at once, but is dearer to set up.

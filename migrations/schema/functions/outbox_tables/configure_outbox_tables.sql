@@ -23,25 +23,28 @@ BEGIN
     END IF;
     former := ARRAY(SELECT t.relation FROM weir.outbox_tables t);
 
-    RETURN QUERY
-    WITH removed AS (DELETE FROM weir.outbox_tables t WHERE NOT settings ? t.name RETURNING t.name)
-    SELECT ('the removal of subscriptions.' || name) COLLATE "default" FROM removed ORDER BY 1;
-
     FOR given IN SELECT * FROM jsonb_each(settings) LOOP
         entry := weir.resolve_outbox_table(given.key, given.value);
         CONTINUE WHEN EXISTS (SELECT FROM weir.outbox_tables t
                                WHERE (t.name, t.settings, t.relation, t.key, t.time_column, t.timed) IS NOT DISTINCT FROM
                                      (entry.name, entry.settings, entry.relation, entry.key, entry.time_column, entry.timed));
-        INSERT INTO weir.outbox_tables (name, settings, relation, key, time_column, timed)
-        VALUES (entry.name, entry.settings, entry.relation, entry.key, entry.time_column, entry.timed)
+        PERFORM pg_advisory_xact_lock(weir.move_lock(entry.name));
+        INSERT INTO weir.outbox_tables (name, settings, relation, key, time_column, timed, origin)
+        VALUES (entry.name, entry.settings, entry.relation, entry.key, entry.time_column, entry.timed, entry.origin)
             ON CONFLICT ON CONSTRAINT outbox_tables_pkey DO UPDATE
            SET settings = excluded.settings, relation = excluded.relation, key = excluded.key,
-               time_column = excluded.time_column, timed = excluded.timed;
+               time_column = excluded.time_column, timed = excluded.timed, origin = excluded.origin;
         DELETE FROM weir.held_rows h WHERE h.subscription = entry.name; -- the next move tries them with the new settings
         applied := applied || entry.name;
     END LOOP;
 
+    PERFORM pg_advisory_xact_lock(weir.move_lock(t.name)) FROM weir.outbox_tables t WHERE NOT settings ? t.name;
+    RETURN QUERY
+    WITH removed AS (DELETE FROM weir.outbox_tables t WHERE NOT settings ? t.name RETURNING t.name)
+    SELECT ('the removal of subscriptions.' || name) COLLATE "default" FROM removed ORDER BY 1;
+
     applied := applied || ARRAY(SELECT weir.publish_outbox_tables(former));
+    PERFORM weir.create_move_functions();
     RETURN QUERY SELECT DISTINCT 'subscriptions.' || name FROM unnest(applied) name ORDER BY 1;
 END
 $function$;

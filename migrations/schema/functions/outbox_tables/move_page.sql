@@ -1,7 +1,7 @@
 -- Moves a page of rows in batches, which grow while they succeed, and shrink until they have found a row that fails.
--- reached is how many rows it has dealt with: it leaves the rest once it has held locks for a quarter of a second.
--- blocked has the lines that it has held, and held their new errors.
-CREATE OR REPLACE FUNCTION weir.move_page(entry weir.outbox_tables, page record, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT skipped bigint, OUT repeated bigint, OUT blocked text[], OUT held jsonb, OUT undone text[])
+-- reached is how many rows it has dealt with: at least one, and no more than keep its locks to a quarter of a second.
+-- blocked has the lines that it has held, and held their new errors. since is $6 of weir.move_sql.
+CREATE OR REPLACE FUNCTION weir.move_page(entry weir.outbox_tables, page record, since timestamp with time zone[], OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT skipped bigint, OUT repeated bigint, OUT blocked text[], OUT held jsonb, OUT undone text[])
  RETURNS record
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -9,11 +9,14 @@ AS $function$
 DECLARE
     -- Postgres keeps only 64 subtransactions of a session in memory. More slow down all other sessions.
     most_tries constant integer := 50;
-    until      constant timestamptz := clock_timestamp() + interval '250 ms';
-    statements record := weir.move_sql(entry);
+    until      constant timestamptz := weir.move_deadline();
+    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7)
+                                 batch (moved, locked, cut_short, ids, lanes, skipped, repeated, error, state, marking)';
     size       integer := 200;
     tries      integer := 0;
-    rehearsed  boolean := false;
+    cautious   boolean;
+    rehearsed  boolean;
+    began      timestamptz;
     last       integer;
     numbers    integer[];
     number     integer;
@@ -23,8 +26,18 @@ BEGIN
     skipped := 0;
     repeated := 0;
     blocked := '{}';
-    held := '[]';
     undone := entry.undone;
+    -- A batch watches the clock while it enqueues, but not while it marks. So if a mark runs a trigger, a query or a
+    -- function, batches begin with one row, stay small, and go by the time that the last one took.
+    IF page.rows > 1 THEN
+        cautious := weir.mark_calls_code(entry)
+                    OR EXISTS (SELECT FROM pg_trigger
+                                WHERE tgrelid = ANY (page.tables || to_regclass(entry.relation)::oid)
+                                  AND tgtype & 24 <> 0); -- DELETE or UPDATE
+        IF cautious THEN
+            size := 1;
+        END IF;
+    END IF;
     WHILE reached < page.rows AND (reached = 0 OR tries < most_tries AND clock_timestamp() < until) LOOP
         last := least(reached + size, page.rows);
         numbers := ARRAY(SELECT reached + n::int
@@ -35,7 +48,8 @@ BEGIN
             CONTINUE;
         END IF;
         tries := tries + 1;
-        batch := weir.move_batch(statements, page, numbers);
+        began := clock_timestamp();
+        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines;
 
         IF batch.error IS NULL THEN
             ids := ids || batch.ids;
@@ -49,27 +63,40 @@ BEGIN
             IF undone <> '{}' THEN
                 undone := ARRAY(SELECT key FROM unnest(undone) key WHERE key NOT IN (SELECT page.keys[n] FROM unnest(batch.moved) n));
             END IF;
+            IF batch.cut_short THEN
+                reached := batch.moved[cardinality(batch.moved)];
+                RETURN;
+            END IF;
             reached := last;
-            size := 2 * size;
+            EXIT WHEN reached = page.rows;
+            IF cautious THEN
+                size := greatest(1, least(4 * cardinality(batch.moved), 32,
+                                          cardinality(batch.moved) * extract(epoch FROM until - clock_timestamp())
+                                          / greatest(extract(epoch FROM clock_timestamp() - began), 0.000001)));
+            ELSE
+                size := 2 * size;
+            END IF;
             CONTINUE;
         END IF;
 
-        IF NOT rehearsed THEN -- raises what isn't the fault of a row
-            PERFORM weir.move_batch(statements, page, '{}');
+        IF rehearsed IS NULL THEN -- raises what isn't the fault of a row
+            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines;
             rehearsed := true;
         END IF;
-        IF batch.undone THEN
+        IF batch.marking THEN
             undone := (undone || ARRAY(SELECT page.keys[n]
                                          FROM unnest(numbers) n
                                         WHERE starts_with(page.lines[n], 'order_key ') AND page.keys[n] <> ALL (undone)))[:10000];
         END IF;
         IF cardinality(numbers) > 1 THEN
-            size := (last - reached) / 2;
+            size := CASE WHEN clock_timestamp() < until THEN (last - reached) / 2 ELSE 1 END;
             CONTINUE;
         END IF;
         number := numbers[1];
-        IF weir.hold_row(entry.name, page.lines[number], page.keys[number], batch.error, batch.waited) THEN
-            held := held || jsonb_build_object('key', left(page.keys[number], 200), 'error', left(batch.error, 500));
+        batch.error := weir.move_error(entry, batch.error, batch.state, batch.marking);
+        IF weir.hold_row(entry.name, page.lines[number], page.keys[number], batch.error,
+                         locked => batch.state IN ('55P03', '40P01')) THEN -- lock_not_available, deadlock_detected
+            held := coalesce(held, '[]') || jsonb_build_object('key', left(page.keys[number], 200), 'error', left(batch.error, 500));
         END IF;
         blocked := blocked || page.lines[number];
         reached := last;

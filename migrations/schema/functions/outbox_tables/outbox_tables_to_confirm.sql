@@ -1,5 +1,5 @@
 -- Lists what a person must know before weir.configure_outbox_tables applies these settings: which rows would begin to
--- move, and which would stop.
+-- move or go to other lanes, and which would stop.
 CREATE OR REPLACE FUNCTION weir.outbox_tables_to_confirm(settings jsonb)
  RETURNS TABLE(subscription text, change text)
  LANGUAGE plpgsql
@@ -8,16 +8,25 @@ CREATE OR REPLACE FUNCTION weir.outbox_tables_to_confirm(settings jsonb)
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    given   jsonb;
-    stored  weir.outbox_tables;
-    entry   weir.outbox_tables;
-    counted record;
+    given     jsonb;
+    stored    weir.outbox_tables;
+    entry     weir.outbox_tables;
+    same_rows boolean;
+    counted   record;
 BEGIN
     FOR subscription, given IN SELECT * FROM jsonb_each(settings) ORDER BY 1 LOOP
         entry := weir.resolve_outbox_table(subscription, given);
         stored := (SELECT t FROM weir.outbox_tables t WHERE t.name = subscription);
-        CONTINUE WHEN (stored.relation, stored.settings -> 'pending', stored.settings -> 'set')
-                      IS NOT DISTINCT FROM (entry.relation, given -> 'pending', given -> 'set');
+        same_rows := (stored.relation, stored.settings -> 'pending', stored.settings -> 'set')
+                     IS NOT DISTINCT FROM (entry.relation, given -> 'pending', given -> 'set');
+        -- A further item that takes all rows can lose none.
+        CONTINUE WHEN same_rows
+            AND (stored.settings ->> 'unmatched' = 'hold' AND given ->> 'unmatched' IS DISTINCT FROM 'hold') IS NOT TRUE
+            AND NOT EXISTS (SELECT
+                              FROM jsonb_to_recordset(stored.settings -> 'items') was (name text, lane text, "where" text)
+                              FULL JOIN jsonb_to_recordset(given -> 'items') item (name text, lane text, "where" text)
+                                   USING (name, lane, "where")
+                             WHERE item.name IS NULL OR was.name IS NULL AND item."where" <> 'true');
         counted := weir.count_pending(entry, NULL);
         change := format('Send the pending rows of %s to %s, and %s them.', entry.relation,
                          (SELECT string_agg(DISTINCT 'the lane ' || (item ->> 'lane'), ' and ')
@@ -30,6 +39,8 @@ BEGIN
                   || ' old, and the newest ' || date_trunc('second', now() - counted.newest) || '.',
             CASE WHEN counted.pending > 0 THEN 'If some were sent already, narrow subscriptions.' || subscription || '.pending.' END);
         RETURN NEXT;
+        RETURN QUERY SELECT subscription, weir.describe_pending(entry, settings);
+        CONTINUE WHEN same_rows;
         change := 'Has your old relay stopped? A row that both send arrives twice, and is billed twice.';
         RETURN NEXT;
     END LOOP;

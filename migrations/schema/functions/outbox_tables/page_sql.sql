@@ -1,20 +1,32 @@
 -- Returns the query for the next $1 pending rows of an outbox table, without those of the lines $2. Its result has an
 -- array for each column. Rows that order_by can't tell apart come in the order of their inserts, which cmin knows until
--- somebody writes to the row. So those with the keys $3 come first. With careful, a key or order_key that fails is NULL.
+-- somebody writes to the row. So those with the keys $3 come first.
+--
+-- way is search; careful, a search in which a key or order_key that fails is NULL; or announced, which reads only the rows
+-- whose primary keys are in $4, one column after the other.
 --
 -- The inner query sorts by order_by alone, so that an index serves it whatever the table's statistics say.
-CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, careful boolean)
+CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text)
  RETURNS text
  LANGUAGE plpgsql
- IMMUTABLE
+ STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
     key       text := format(E'(%s\n)::text', entry.key);
     order_key text := format(E'(%s\n)::text', entry.settings ->> 'order_key');
+    pending   text := entry.settings ->> 'pending';
+    order_by  text := entry.settings ->> 'order_by';
     line      text;
 BEGIN
-    IF careful THEN
+    IF way = 'announced' THEN -- CASE and tableoid hide the search's index from the planner
+        SELECT format(E'(%s) IN (SELECT %s FROM generate_series(0, cardinality($4) - 1, %s) weir_at) AND CASE WHEN (%s\n) THEN true END',
+                      string_agg(quote_ident(k.name), ', '), string_agg(format('($4)[weir_at + %s]::%s', k.number, k.type), ', '),
+                      count(*), pending)
+          INTO pending
+          FROM weir.primary_key_columns(to_regclass(entry.relation)) k;
+        order_by := 'tableoid = 0, ' || order_by;
+    ELSIF way = 'careful' THEN
         key := format('weir.text_or_null(%L, %s.*)', key, entry.relation);
         order_key := format('weir.text_or_null(%L, %s.*)', order_key, entry.relation);
     END IF;
@@ -30,11 +42,11 @@ BEGIN
                                ) AS weir_rank
                           FROM %1$s
                          WHERE (%2$s
-                               ) AND (cardinality($2) = 0 OR %5$s <> ALL ($2))
+                               ) AND (cardinality($2) = 0 OR %5$s NOT IN (SELECT unnest($2)))
                          ORDER BY %3$s
                          FETCH FIRST ($1) ROWS WITH TIES) first_rows
                  ORDER BY weir_rank, array_position($3, weir_key), weir_command::text::bigint, weir_place
                  LIMIT $1) page$sql$,
-        entry.relation, entry.settings ->> 'pending', entry.settings ->> 'order_by', key, line);
+        entry.relation, pending, order_by, key, line);
 END
 $function$;

@@ -11,9 +11,9 @@ DECLARE
     statements record := weir.move_sql(entry);
     statement  text;
 BEGIN
-    EXECUTE 'EXPLAIN ' || weir.page_sql(entry, careful => false) USING 1, '{}'::text[], '{}'::text[];
+    EXECUTE 'EXPLAIN ' || weir.page_sql(entry, 'search') USING 1, '{}'::text[], '{}'::text[];
     FOREACH statement IN ARRAY ARRAY[statements.locking, statements.enqueueing, statements.marking] LOOP
-        EXECUTE 'EXPLAIN ' || statement USING '{}'::integer[], '{}'::oid[], '{}'::tid[], '{}'::xid[];
+        EXECUTE 'EXPLAIN ' || statement USING '{}'::integer[], '{}'::oid[], '{}'::tid[], '{}'::xid[], now(), '{}'::timestamptz[];
     END LOOP;
 END
 $function$;

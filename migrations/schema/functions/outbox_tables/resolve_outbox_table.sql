@@ -45,15 +45,25 @@ BEGIN
 
     setting := '.key';
     entry.name := name;
-    entry.settings := settings;
+    entry.settings := settings - 'database';
     entry.relation := id::text;
-    SELECT CASE count(*) WHEN 1 THEN min(quote_ident(a.attname)) ELSE 'ROW(' || string_agg(quote_ident(a.attname), ', ' ORDER BY k.n) || ')' END
+    SELECT CASE count(*) WHEN 1 THEN min(quote_ident(k.name)) ELSE 'ROW(' || string_agg(quote_ident(k.name), ', ' ORDER BY k.number) || ')' END
       INTO entry.key
-      FROM pg_constraint c, unnest(c.conkey) WITH ORDINALITY k (attnum, n), pg_attribute a
-     WHERE c.conrelid = id AND c.contype = 'p' AND a.attrelid = id AND a.attnum = k.attnum;
+      FROM weir.primary_key_columns(id) k;
     entry.key := coalesce(settings ->> 'key', entry.key);
     IF entry.key IS NULL THEN
         RAISE EXCEPTION '% has no primary key: name a column that is different in each row', id;
+    END IF;
+    -- The field database says that there are several, and has this one's label if that is known. A table keeps its
+    -- references, also under another entry's name, until key_version changes.
+    SELECT t.origin
+      INTO entry.origin
+      FROM weir.outbox_tables t
+     WHERE t.relation = entry.relation AND t.settings -> 'key_version' IS NOT DISTINCT FROM settings -> 'key_version'
+     ORDER BY t.name <> name, t.name
+     LIMIT 1;
+    IF NOT FOUND AND settings ? 'database' THEN
+        entry.origin := coalesce(nullif(settings ->> 'database', ''), left(gen_random_uuid()::text, 13));
     END IF;
     entry.time_column := (
         SELECT attname

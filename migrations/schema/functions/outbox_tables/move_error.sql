@@ -1,0 +1,20 @@
+-- Adds the likely cause and its cure to the error with which a row of an outbox table is held.
+CREATE OR REPLACE FUNCTION weir.move_error(entry weir.outbox_tables, error text, state text, marking boolean)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF marking AND state IN ('42P01', '42883', '42704') THEN
+        RETURN error || ': give the table''s trigger functions their own path, with ALTER FUNCTION … SET search_path = public, pg_temp';
+    ELSIF state IN ('WE001', 'WR003') AND entry.settings @? '$.items[*] ? (!exists(@.subject_ref))' THEN
+        RETURN format('%s, so the row''s key was used before, as after a restart of its sequence. If the pending rows are new '
+                      'events, set subscriptions.%s.key_version: %s and run weir migrate up. If this one was sent, %s it%s',
+                      error, entry.name, coalesce((entry.settings ->> 'key_version')::bigint, 1) + 1,
+                      CASE WHEN entry.settings ? 'set' THEN 'mark' ELSE 'delete' END,
+                      CASE WHEN state = 'WR003' THEN format('; with key: %s, weir lets all such repeats go', entry.key) END);
+    END IF;
+    RETURN error;
+END
+$function$;

@@ -1,0 +1,89 @@
+-- Returns the function weir.usual_of_NAME, which makes the usual move in one statement: no row is locked, and each becomes
+-- new items. Otherwise it changes nothing and returns NULL for rows, and the caller takes the careful way.
+--
+-- It is only for a table that is ordered by its primary key, since a move that it takes back erases the rows' cmin. Nor is
+-- it for one that has partitions or another entry, or whose marks may be slow.
+CREATE OR REPLACE FUNCTION weir.usual_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
+ RETURNS record
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    id      constant regclass := to_regclass(entry.relation);
+    pending constant text := format(E'FROM %s WHERE (%s\n) ORDER BY %s', entry.relation, entry.settings ->> 'pending',
+                                    entry.settings ->> 'order_by');
+    chosen  constant text := '(SELECT weir_table, weir_place FROM weir_wanted) weir_row WHERE ctid = weir_place AND tableoid = weir_table';
+    marking text := format('DELETE FROM %s USING %s RETURNING true', entry.relation, chosen);
+    moving  text;
+BEGIN
+    name := 'usual_of_' || entry.name;
+    arguments := 'weir_size integer, weir_until timestamptz, weir_since timestamptz, OUT weir_rows integer,
+        OUT weir_emptied boolean, OUT weir_ids bigint[], OUT weir_lanes text[], OUT weir_wasted bigint';
+    IF ARRAY[btrim(entry.settings ->> 'order_by')] <> ARRAY(SELECT quote_ident(k.name) COLLATE "default" FROM weir.primary_key_columns(id) k)
+       OR weir.mark_calls_code(entry)
+       OR (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id)
+       OR EXISTS (SELECT FROM weir.outbox_tables t WHERE t.name <> entry.name AND id = ANY (weir.table_family(to_regclass(t.relation)))) THEN
+        body := 'BEGIN END';
+        RETURN;
+    END IF;
+    IF entry.settings ? 'set' THEN
+        marking := format(E'UPDATE %s SET %s\n FROM %s RETURNING (%s\n) IS NOT TRUE',
+                          entry.relation, entry.settings ->> 'set', chosen, entry.settings ->> 'pending');
+    END IF;
+    -- As in weir.move_sql, rows flow through one by one. One that has changed since the snapshot gets no item and no mark.
+    moving := format($sql$
+        WITH weir_taken AS MATERIALIZED (
+            SELECT weir_table, weir_place
+              FROM (SELECT *, bool_and(clock_timestamp() < $2) OVER (ROWS UNBOUNDED PRECEDING) AS in_time
+                      FROM (SELECT tableoid AS weir_table, ctid AS weir_place %s LIMIT $1 FOR UPDATE NOWAIT) locked) timed
+             WHERE in_time
+        ), weir_wanted AS MATERIALIZED (
+            SELECT *
+              FROM weir_taken, LATERAL (SELECT weir_items.* FROM %s, LATERAL (%s) weir_items
+                                         WHERE ctid = weir_place AND tableoid = weir_table OFFSET 0) weir_row
+        ), weir_marked (gone) AS (%s
+        ), added AS (
+            INSERT INTO weir.outbox (exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
+                                     destination_account, payload, order_key, traceparent, due_at)
+            SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
+                   destination_account, payload, order_key, traceparent, due_at
+              FROM weir_wanted
+                ON CONFLICT DO NOTHING
+            RETURNING id, exporter
+        )
+        SELECT ARRAY(SELECT id FROM added), ARRAY(SELECT exporter FROM added), cardinality(ARRAY(SELECT 1 FROM weir_wanted)),
+               cardinality(ARRAY(SELECT 1 FROM weir_taken)), cardinality(ARRAY(SELECT 1 FROM weir_marked WHERE gone))$sql$,
+        pending, entry.relation, weir.items_sql(entry, '$3'), marking);
+    body := format($body$
+#variable_conflict use_column
+DECLARE
+    weir_triggers boolean; -- on DELETE or UPDATE; NULL if no row is pending
+    weir_due      integer; -- items
+    weir_gone     integer;
+BEGIN
+    weir_wasted := pg_stat_get_xact_blocks_fetched(%1$L::regclass);
+    %2$s;
+    weir_wasted := pg_stat_get_xact_blocks_fetched(%1$L::regclass) - weir_wasted;
+    IF weir_triggers IS NULL THEN
+        weir_rows := 0;
+        weir_emptied := true;
+    ELSIF NOT weir_triggers THEN
+        %3$s;
+        IF weir_rows = 0 OR weir_gone <> weir_rows OR weir_due <> cardinality(weir_ids) THEN
+            RAISE EXCEPTION 'this move is not the usual one';
+        END IF;
+        weir_emptied := weir_rows < weir_size AND clock_timestamp() < weir_until;
+        weir_wasted := weir_wasted - weir_rows;
+    END IF;
+EXCEPTION WHEN OTHERS THEN
+    weir_rows := NULL;
+    weir_ids := NULL;
+    weir_lanes := NULL;
+END
+$body$, entry.relation,
+        weir.prepared_sql(format('SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = %L::regclass AND tgtype & 24 <> 0) %s LIMIT 1',
+                                 entry.relation, pending), 1, 'weir_triggers'),
+        weir.prepared_sql(moving, 3, 'weir_ids, weir_lanes, weir_due, weir_rows, weir_gone'));
+END
+$function$;

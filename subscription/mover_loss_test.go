@@ -1,0 +1,148 @@
+package subscription
+
+import (
+	"strings"
+	"testing"
+)
+
+// These tests defend one rule: a row leaves in silence only as a new item, or if the settings let it go.
+
+// plainSettings replace the usual ones for the manual's table for high volume.
+const plainSettings = `, "table": "public.outbox", "pending": "true", "order_by": "id", "order_key": "tenant", "set": null`
+
+// plain switches to that table, and has emit write to it.
+func (w outboxWorld) plain() outboxWorld {
+	w.exec(w.documentedIn("own-outbox.md", "A table for high volume")[0] + `
+CREATE OR REPLACE FUNCTION public.emit(aggregate text, n int) RETURNS void LANGUAGE sql AS $$
+    INSERT INTO public.outbox (tenant, kind, payload) VALUES (aggregate, 'paid', jsonb_build_object('n', n))
+$$`)
+	w.configure(plainSettings, "")
+	return w
+}
+
+func TestRowThatMeetsNoWhere(t *testing.T) {
+	const typo = `, "where": "kind = 'payed'"`
+	w := outbox(t).plain()
+	w.configure(plainSettings+`, "unmatched": "hold"`, typo)
+	w.exec(`SELECT emit('a', 1), emit('a', 2), emit('b', 3)`)
+	w.sends("")
+	w.holds(2, "meets no item's where")
+	w.configure(plainSettings, "")
+	w.sends("1 2 3")
+
+	for _, c := range []struct {
+		setting  string
+		reported bool
+	}{{`, "unmatched": "skip"`, false}, {"", true}} {
+		w.configure(plainSettings+c.setting, typo)
+		w.exec(`SELECT emit('a', 4)`)
+		w.sends("")
+		logged := strings.Contains(w.log.String(), "subscription.skipped")
+		if s := w.status(); s.Waiting != 0 || s.Unmatched != c.reported || logged != c.reported {
+			t.Errorf("with %q: %+v, and the log has:\n%s", c.setting, s, w.log)
+		}
+	}
+}
+
+func TestRestartedSequenceLosesNoRow(t *testing.T) {
+	for name, settings := range map[string]string{
+		"deleted": plainSettings,
+		"marked":  plainSettings + `, "pending": "kind <> 'sent'", "set": "kind = 'sent'"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := outbox(t).plain()
+			w.configure(settings, "")
+			w.exec(`SELECT emit('a', 1), emit('b', 2)`)
+			w.empty()
+			w.exec(`TRUNCATE outbox RESTART IDENTITY; SELECT emit('a', 1), emit('b', 3), emit('a', 4)`) // equal, different, new
+			w.empty()
+			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%restart%subscriptions.events.key_version: 2%'`, "2")
+			w.configure(settings+`, "key_version": 2`, "")
+			w.sends("1 2 1 3 4")
+			w.holds(0, "")
+		})
+	}
+}
+
+func TestRepeatGoesUnderAChosenKey(t *testing.T) {
+	for entry, item := range map[string]string{`, "key": "payload"`: "", "": `, "subject_ref": "payload"`} {
+		w := outbox(t).plain()
+		w.configure(plainSettings+entry, item)
+		w.exec(`SELECT emit('a', 1), emit('a', 1), emit('a', 2)`)
+		w.sends("1 2")
+		w.has(`SELECT count(*) FROM outbox`, "0")
+	}
+}
+
+func TestTwoEntriesOnOneTable(t *testing.T) {
+	const unsent = `, "pending": "a IS NULL", "set": "a = true"`
+	for name, c := range map[string]struct{ events, hooks, items, held string }{
+		"both delete":   {"", `, "pending": "id > 1"`, "{events1}", "2"},
+		"the same mark": {unsent, unsent, "{}", "4"},
+		"a partition":   {"", `, "table": "public.t2"`, "{events1}", "2"},
+		"other rows":    {`, "pending": "id = 1"`, `, "pending": "id = 2"`, "{events1,hooks2}", "0"},
+		"two marks":     {unsent, `, "pending": "b IS NULL", "set": "b = true"`, "{events1,events2,hooks1,hooks2}", "0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := outbox(t)
+			w.exec(`CREATE TABLE t (id int PRIMARY KEY, tenant text, payload jsonb DEFAULT '{}', a bool, b bool) PARTITION BY LIST (id);
+				CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1);
+				CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
+				INSERT INTO t VALUES (1), (2)`)
+			entry := func(lane, more string) string {
+				return `"` + lane + `": {` + eventsSettings + plainSettings + `, "table": "public.t"` + more +
+					`, "items": [{` + eventsItem + `, "lane": "` + lane + `"}]}`
+			}
+			w.exec(`SELECT weir.configure_outbox_tables(jsonb_strip_nulls($${` + entry("events", c.events) + `,` + entry("hooks", c.hooks) + `}$$), true)`)
+			w.empty()
+			w.mover = NewMover(w.relay, "hooks", Config{}, w.mover.log, nil)
+			w.empty()
+			w.has(`SELECT ARRAY(SELECT exporter || right(subject_ref, 1) FROM weir.outbox ORDER BY id)`, c.items)
+			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%also pending%items: {%'`, c.held)
+		})
+	}
+}
+
+// Each row takes at least 50 ms, so more than five can't fit into a quarter of a second, however fast the machine is.
+func TestMoveOfExpensiveRowsEndsInTime(t *testing.T) {
+	for name, c := range map[string]struct{ trigger, entry, item string }{
+		"payload":              {item: `, "payload": "public.slow(payload)"`},
+		"usual move":           {entry: plainSettings, item: `, "payload": "public.slow(payload)"`},
+		"usual move's trigger": {entry: plainSettings, trigger: `CREATE TRIGGER f AFTER DELETE ON outbox FOR EACH ROW EXECUTE FUNCTION public.f()`},
+		"mark":                 {entry: `, "set": "status = 'sent', payload = public.slow(payload)"`},
+		"trigger":              {trigger: `CREATE TRIGGER f AFTER UPDATE ON event_outbox FOR EACH ROW EXECUTE FUNCTION public.f()`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := outbox(t)
+			if c.entry == plainSettings {
+				w.plain()
+			}
+			w.exec(`CREATE FUNCTION public.slow(p jsonb) RETURNS jsonb LANGUAGE sql AS 'SELECT p FROM pg_sleep(0.05)';
+				CREATE FUNCTION public.f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.05); RETURN NULL; END';
+				SELECT emit('a', n) FROM generate_series(1, 7) n;` + c.trigger)
+			w.configure(c.entry, c.item)
+			if done := w.moveOnce(); done.Items < 1 || done.Items > 5 || !done.More {
+				t.Errorf("the first move: %+v", done)
+			}
+			w.sends(numbers(1, 7))
+		})
+	}
+}
+
+func TestCopyMovesNothing(t *testing.T) {
+	w := outbox(t).plain()
+	w.exec(`UPDATE weir.home SET history = history || '0', seen_at = now(); SELECT emit('a', 1)`)
+	w.sends("")
+	w.has(`SELECT outcome FROM weir.move_rows('events')`, "copy") // as a relay of an earlier release calls it
+	w.has(`SELECT count(*) FROM outbox`, "1")
+}
+
+// A kept plan must not keep the time at which it was made.
+func TestNowAsAText(t *testing.T) {
+	w := outbox(t).plain()
+	w.configure(plainSettings+`, "pending": "created_at <= 'now'"`, "")
+	for _, n := range []string{"1", "2"} {
+		w.exec(`SELECT emit('a', ` + n + `)`)
+		w.sends(n)
+	}
+}
