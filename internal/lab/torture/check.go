@@ -33,6 +33,7 @@ func (w *world) check(ctx context.Context) {
 	w.checkItems(rows)
 	w.checkLedger(rows)
 	w.checkUsage(ctx)
+	w.checkPings(ctx)
 	if w.history != nil {
 		for _, r := range rows {
 			w.checkHistory(r, w.history.rows[r.id], w.decisions[r.id])

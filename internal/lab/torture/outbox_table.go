@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-relay/weir/internal/app/outboxtable"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file has the plain outbox table of make torture. Producers insert some of their items there, and relays move them
@@ -16,7 +17,8 @@ import (
 const outboxTableSQL = `
 CREATE TABLE public.events (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-    tenant text NOT NULL, ref text NOT NULL, mode text NOT NULL, key text NOT NULL, payload jsonb NOT NULL);
+    tenant text NOT NULL, ref text NOT NULL, mode text NOT NULL, key text NOT NULL, payload jsonb NOT NULL,
+    created_at timestamptz NOT NULL DEFAULT now());
 GRANT INSERT ON public.events TO ` + producerRole
 
 // outboxTableYAML is the part of the settings that empties the table.
@@ -26,26 +28,32 @@ const outboxTableYAML = `subscriptions:
     order_by: id
     order_key: key
     after_move: delete
+    unmatched: hold
     items:
       live: {lane: stripe, mode: live, where: mode = 'live', tenant_key: tenant, subject_ref: ref}
       test: {lane: stripe, mode: test, where: mode = 'test', tenant_key: tenant, subject_ref: ref}
-`
+` + pingsYAML
 
 // createOutboxTable creates the table and applies its settings, as the owner in url.
 func createOutboxTable(ctx context.Context, url string) error {
-	var file struct{ Subscriptions outboxtable.Settings }
-	if err := yaml.Unmarshal([]byte(outboxTableYAML), &file); err != nil {
-		return fmt.Errorf("read the outbox table's settings: %w", err)
-	}
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, outboxTableSQL); err != nil {
+	if _, err := conn.Exec(ctx, outboxTableSQL+";"+pingsSQL); err != nil {
 		return err
 	}
-	_, err = file.Subscriptions.Apply(ctx, conn, true)
+	return applyOutboxTables(ctx, conn, 1)
+}
+
+// applyOutboxTables applies the settings, with a key_version for public.pings.
+func applyOutboxTables(ctx context.Context, db fetch.DB, keyVersion int) error {
+	var file struct{ Subscriptions outboxtable.Settings }
+	if err := yaml.Unmarshal(fmt.Appendf(nil, "%s    key_version: %d", outboxTableYAML, keyVersion), &file); err != nil {
+		return fmt.Errorf("read the outbox table's settings: %w", err)
+	}
+	_, err := file.Subscriptions.Apply(ctx, db, true)
 	return err
 }
 
@@ -67,6 +75,9 @@ func (w *world) eventsLeft(ctx context.Context) string {
 	var rows int
 	if err := w.db().QueryRow(ctx, `SELECT count(*) FROM public.events`).Scan(&rows); err != nil || rows > 0 {
 		return fmt.Sprintf("%d rows are in the outbox table (%v)", rows, err)
+	}
+	if err := w.pingsLeft(ctx); err != nil {
+		return err.Error()
 	}
 	return ""
 }

@@ -25,6 +25,7 @@ func (w *world) produce(ctx context.Context, line []Transaction) error {
 		if err := w.commit(ctx, &line[i]); err != nil {
 			return err
 		}
+		w.ping(ctx, i)
 	}
 	return nil
 }

@@ -89,6 +89,8 @@ usage:
   meters:
     %s: {lane: windows, grace: 300ms}
 lanes:
+  pings:
+    type: 'null'
   windows:
     type: 'null'
   stripe:
