@@ -151,11 +151,10 @@ func (c *Correction) succeed(r *machine.Record) Successor {
 		s.Problem = err.Error()
 		return s
 	}
-	s.New = outbox.Item{
-		TenantKey: from.TenantKey, SubjectKind: from.SubjectKind, SubjectRef: from.SubjectRef, Exporter: from.Exporter,
-		DestinationAccount: cmp.Or(c.Account, from.DestinationAccount), Mode: cmp.Or(c.Mode, from.Mode), MappingVersion: from.MappingVersion, Payload: intent,
-		OrderKey: deref(from.OrderKey), Source: deref(from.Source), Traceparent: deref(from.Traceparent),
-	}
+	s.New = intentOf(from)
+	s.New.DestinationAccount = cmp.Or(c.Account, from.DestinationAccount)
+	s.New.Mode = cmp.Or(c.Mode, from.Mode)
+	s.New.Payload = intent
 	if s.New.SubjectRef == r.SubjectRef {
 		s.New.SubjectRef = fmt.Sprintf("%s~%d", r.SubjectRef, r.ID)
 	}
@@ -163,6 +162,16 @@ func (c *Correction) succeed(r *machine.Record) Successor {
 		s.Problem = err.Error()
 	}
 	return s
+}
+
+// intentOf returns an item as its producer has enqueued it.
+func intentOf(r *machine.Record) outbox.Item {
+	return outbox.Item{
+		TenantKey: r.TenantKey, SubjectKind: r.SubjectKind, SubjectRef: r.SubjectRef, Exporter: r.Exporter,
+		DestinationAccount: r.DestinationAccount, Mode: r.Mode, MappingVersion: r.MappingVersion,
+		Payload:  json.RawMessage(r.Payload),
+		OrderKey: deref(r.OrderKey), Source: deref(r.Source), Traceparent: deref(r.Traceparent),
+	}
 }
 
 // merged returns a payload with the changed keys. null removes a key.

@@ -12,43 +12,59 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// resend replaces locked items with copies. One that is itself a copy keeps the place of its original.
+// resend replaces locked items with copies.
 func resend(ctx context.Context, tx pgx.Tx, items []machine.Recovery, by machine.Operator) error {
-	f := machine.Filter{IDs: []int64{}, OldestFirst: true}
-	for _, item := range items {
-		f.IDs = append(f.IDs, item.ID)
-	}
+	return inOldOrder(ctx, tx, items, func(page []*machine.Record) error {
+		var copies []Successor
+		for _, r := range page {
+			s := (&Correction{}).succeed(r)
+			if s.Problem != "" {
+				return fmt.Errorf("item %d: %s: run the preview again", r.ID, s.Problem)
+			}
+			copies = append(copies, s)
+		}
+		return replaceAll(ctx, tx, copies, by)
+	})
+}
+
+// inOldOrder calls do for pages of locked items. One that is itself a copy has the place of its original.
+func inOldOrder(ctx context.Context, tx pgx.Tx, items []machine.Recovery, do func([]*machine.Record) error) error {
+	ids := recoveryIDs(items)
 	originals := map[int64]int64{}
-	err := each(ctx, tx, f, func(r *machine.Record) error {
+	err := each(ctx, tx, machine.Filter{IDs: ids, OldestFirst: true, Brief: true}, func(r *machine.Record) error {
 		originals[r.ID] = originalOf(r)
 		return nil
 	})
-	ids := f.IDs
 	slices.SortFunc(ids, func(a, b int64) int { return cmp.Compare(originals[a], originals[b]) })
 	for len(ids) > 0 && err == nil {
 		n := 1
 		for n < len(ids) && ids[n] > ids[n-1] {
 			n++
 		}
-		err = copyItems(ctx, tx, ids[:n], by)
+		err = inPages(ctx, tx, ids[:n], do)
 		ids = ids[n:]
 	}
 	return err
 }
 
-// copyItems replaces items whose ids rise. It holds a page of payloads at a time.
-func copyItems(ctx context.Context, tx pgx.Tx, items []int64, by machine.Operator) error {
-	var page []Successor
+// recoveryIDs never returns nil, which as a filter would select all items.
+func recoveryIDs(items []machine.Recovery) []int64 {
+	ids := []int64{}
+	for _, item := range items {
+		ids = append(ids, item.ID)
+	}
+	return ids
+}
+
+// inPages calls do for items whose ids rise. It holds a page of payloads at a time.
+func inPages(ctx context.Context, tx pgx.Tx, items []int64, do func([]*machine.Record) error) error {
+	var page []*machine.Record
 	bytes := 0
 	return each(ctx, tx, machine.Filter{IDs: items, OldestFirst: true}, func(r *machine.Record) (err error) {
-		s := (&Correction{}).succeed(r)
-		if s.Problem != "" {
-			return fmt.Errorf("item %d: %s: run the preview again", r.ID, s.Problem)
-		}
-		page = append(page, s)
+		page = append(page, r)
 		bytes += len(r.Payload)
 		if bytes > pageBytes || len(items) == 1 {
-			err = replaceAll(ctx, tx, page, by)
+			err = do(page)
 			page = nil
 			bytes = 0
 		}
