@@ -36,6 +36,8 @@ type Filter struct {
 	Payload      []string      // key=value, compared as text: each key must have one of its values
 	Contains     string        // a JSON object that the payload contains, as with the operator @>
 	Age          time.Duration // enqueued at least so long ago
+	Since        time.Time     // enqueued at or after this time
+	Until        time.Time     // enqueued before this time
 	Act          int64         // changed by this act
 	Preview      string        // still to be moved under this token
 
@@ -77,6 +79,8 @@ func (f *Filter) narrowing() []condition {
                                       WHERE (name || '=' || (o.payload ->> name) = ANY ($)) IS NOT TRUE)`, ``),
 		{f.Contains != "", f.Contains, `o.payload @> $::text::jsonb`, ``},
 		{f.Age > 0, toSeconds(f.Age), `o.inserted_at <= now() - $ * interval '1 second'`, `a.since <= now() - $ * interval '1 second'`},
+		{!f.Since.IsZero(), f.Since, `o.inserted_at >= $`, `a.since >= $`},
+		{!f.Until.IsZero(), f.Until, `o.inserted_at < $`, `a.since < $`},
 		{f.Act != 0, f.Act, `d.id IN (SELECT item_id FROM weir.operations WHERE act_id = $)`, ``},
 		{f.Preview != "", f.Preview, `d.id IN (SELECT item_id FROM weir.proofs WHERE preview = $)`, ``},
 	}

@@ -71,6 +71,10 @@ func (l *lane) wake(ago time.Duration) {
 	l.queue.RequestSweep()
 	if ago < wakeLife {
 		l.flow.Resume()
+		select {
+		case l.flow.Freed <- struct{}{}:
+		default:
+		}
 	}
 }
 

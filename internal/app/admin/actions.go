@@ -86,7 +86,7 @@ var (
 
 // ActionNamed returns an action. as is "", or for recover the state that a person has found out.
 func ActionNamed(name, as string) (*Action, error) {
-	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing, Vouch, Resend}
+	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing, Vouch, Resend, Retry, Replay}
 	i := slices.IndexFunc(all, func(act *Action) bool { return act.Name == name })
 	switch {
 	case i < 0:
@@ -143,6 +143,8 @@ func (act *Action) consider(r *machine.Record, fate Fate) Result {
 	switch {
 	case r.AbandonedAt != nil:
 		d.Problem = "it is abandoned. " + afterAbandon(r, fate)
+	case (act == Retry || act == Replay) && !slices.Contains(act.From, r.State):
+		d.Problem = sentAgainBy(r, fate)
 	case r.State == machine.Leased && slices.Contains(act.From, machine.Pending):
 		d.Problem = "a relay is sending it: try again in a moment"
 	case act == Resend && r.State == machine.Quarantined:

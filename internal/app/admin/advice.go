@@ -34,6 +34,9 @@ func Advice(r *machine.Record, fate Fate) []string {
 			return []string{"It is in doubt: " + beforeFailover, command("compares it, if the lane has sums", "reconcile"),
 				command("once you have compared and corrected it yourself", "recover %d --as confirmed", r.ID)}
 		}
+		if fate == Delivered && !IsUsage(r) {
+			return []string{"Nothing: it is delivered.", command("sends it again", "replay %d", r.ID)}
+		}
 		return []string{"Nothing: the provider has accepted it."}
 	case machine.Confirmed:
 		return []string{"Nothing: the provider's records confirm it."}
@@ -63,7 +66,7 @@ func Advice(r *machine.Record, fate Fate) []string {
 		if ReasonFor(r.State, r.Code()).Act == Abandon.Name {
 			return warned(r, fate, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
 		}
-		return warned(r, fate, explain(r), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))
+		return warned(r, fate, fitWords(explain(r), fate), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))
 	case machine.Quarantined:
 		return warned(r, fate, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
 	}

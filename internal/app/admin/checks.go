@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/usage/count"
 )
 
@@ -23,6 +24,8 @@ func (d *draft) check(ctx context.Context) error {
 		d.Checks = append(d.Checks, d.causes.answer())
 	case d.request.Action == Resend:
 		d.Checks = append(d.Checks, d.resendChecks()...)
+	case d.request.Action == Retry:
+		d.Checks = append(d.Checks, retryChecks()...)
 	case d.request.Action == Vouch:
 		d.Checks = append(d.Checks, d.vouching()...)
 	case d.request.Action == Abandon:
@@ -35,7 +38,7 @@ func (d *draft) check(ctx context.Context) error {
 	if len(d.sends.lanes) == 0 {
 		return nil
 	}
-	if d.request.Action != Resend {
+	if act := d.request.Action; act != Resend && act != Retry && act != Replay {
 		d.Checks = append(d.Checks, d.twice())
 	}
 	if err := d.inTime(ctx); err != nil {
@@ -52,6 +55,10 @@ func (d *draft) twice() Answer {
 	case s.risky > 0 && d.Messages:
 		a.Warn = true
 		a.Answer = fmt.Sprintf("Yes. %s may have arrived before, under the same identifier.", units.Plural(s.risky, "item"))
+	case d.Messages && s.tried > 0:
+		a.Answer = fmt.Sprintf("Yes, under the same identifier: an earlier attempt may have arrived for %s.", units.Plural(s.tried, "item"))
+	case d.Messages:
+		a.Answer = "No. The destination has taken none of them."
 	case s.risky > 0 && d.request.Action == Recover:
 		a.Warn, a.Answer = true, fmt.Sprintf("Only if %s's sums still change. They lack %s, for which the %s in which %[1]s recognises an identifier are over, or nearly.", provider, units.Plural(s.risky, "item"), memory)
 	case s.risky > 0:
@@ -100,6 +107,10 @@ func (d *draft) howLong(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	controls, err := control.Read(ctx, d.db)
+	if err != nil {
+		return err
+	}
 	a := Answer{Question: "How long?"}
 	var parts []string
 	for name := range sorted.Map(d.sends.lanes) {
@@ -107,7 +118,13 @@ func (d *draft) howLong(ctx context.Context) error {
 		for _, r := range relays {
 			if l, runs := r.Lanes[name]; runs && waits != "" {
 				waits = cmp.Or(l.Aside, l.Waits)
+				if d.request.Action == Retry && l.Pausable {
+					waits = l.Aside // the retry ends its wait for the destination
+				}
 			}
+		}
+		if p := controls[name].Pause; p != nil {
+			waits = "it is " + PauseWords(p) + ", until somebody runs weir resume " + name
 		}
 		says := "due at once"
 		if waits != "" {

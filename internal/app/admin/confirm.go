@@ -64,12 +64,19 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	case p.Risky > 0 && !c.MayBillTwice && p.Act == nil:
 		return nil, riskRefused(p.Risky, p.Fate())
 	}
+	if err := db.recheckOrder(ctx, p); err != nil {
+		return nil, err
+	}
 	var next action.Step
 	switch {
 	case p.Hour != nil:
 		next, err = db.decision(ctx, p, c.By)
 	case p.Action == Resend.Name:
 		next, err = db.resending(ctx, p, c)
+	case p.Action == Retry.Name:
+		next = db.retrying(ctx, p, c.By)
+	case p.Action == Replay.Name:
+		next, err = db.replaying(ctx, p, c.By)
 	default:
 		next, err = db.portion(ctx, p, c.By)
 	}

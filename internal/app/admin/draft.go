@@ -74,7 +74,9 @@ func (d *draft) add(r *machine.Record, result Result) {
 		d.keyed.add(r)
 	}
 	v, u := r.Version(), UsageOf(r)
-	if result.To == machine.Pending {
+	if act := d.request.Action; act == Retry || act == Replay {
+		d.sends.lanes[r.Exporter]++ // no risk to accept: a relay would retry anyway, and a replay is meant to repeat
+	} else if result.To == machine.Pending {
 		promises := d.db.Settings.Promises(r.Exporter)
 		if promises.Forgetful() && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
 			d.sends.old++
@@ -86,7 +88,7 @@ func (d *draft) add(r *machine.Record, result Result) {
 	d.shown = append(d.shown, machine.Shown{From: r.State, Recovery: machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why}})
 	m := entry(&d.Moves, d.moves, Move{Lane: r.Exporter, From: r.State, To: result.To, Meter: u.Meter})
 	m.Items, m.Value = m.Items+1, m.Value.Add(u.Value)
-	if u.Customer != "" {
+	if u.Customer != "" && (bills || IsUsage(r)) {
 		b := entry(&d.Bills, d.bills, Bill{Customer: u.Customer, Tenant: r.TenantKey, Meter: u.Meter})
 		b.Items, b.Value, b.First = b.Items+1, b.Value.Add(u.Value), earlier(b.First, u.At)
 		if u.At.After(b.Last) {
@@ -110,11 +112,7 @@ func (d *draft) sum() {
 		customers[b.Customer] = true
 	}
 	d.Matched, d.Ready, d.Risky, d.Customers = len(d.Items), len(d.shown), d.sends.risky, len(customers)
-	var lanes []string
-	for _, m := range d.Moves {
-		lanes = append(lanes, m.Lane)
-	}
-	d.Messages = d.types.fate(lanes...) == Delivered
+	d.Messages = d.types.fate(d.lanes()...) == Delivered
 	if d.onWord() && d.Ready > 0 && !d.Messages {
 		d.Checks = append(d.Checks, d.word.answer(d.provider().Name))
 	}

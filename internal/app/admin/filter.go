@@ -56,6 +56,8 @@ func Fields(f *machine.Filter) []Field {
 		{"payload", "payload-has", "only items whose payload has this `key=value`", list(&f.Payload, pair)},
 		{"contains", "payload-contains", "only items whose payload contains this `JSON` object", single(&f.Contains, object)},
 		{"age", "age", "only items enqueued at least this `duration` ago, such as 90m or 2d", single(&f.Age, age)},
+		{"since", "since", "only items enqueued since this `time`: how long ago, such as 1h, or 2026-03-01T14:00:00Z", single(&f.Since, instant)},
+		{"until", "until", "only items enqueued before this `time`, written as for --since", single(&f.Until, instant)},
 		{"operation", "operation", "only items that the operation with this `number` has changed", single(&f.Act, positive[int64])},
 		{"preview", "preview", "only items that the preview with this `token` would change", single(&f.Preview, CheckText)},
 		{"after", "", "", single(&f.After, positive[int64])},
@@ -74,7 +76,7 @@ func ParseFilter(query url.Values) (f machine.Filter, err error) {
 	if f.Limit > pageMost {
 		return f, action.Inputf("n: a page has at most %d items", pageMost)
 	}
-	return f, nil
+	return f, CheckTimes(f)
 }
 
 // AddFilter adds the values of a query to f.
@@ -118,7 +120,8 @@ func FilterValues(f machine.Filter) url.Values {
 // FilterWords says what f selects, as in "state quarantined, tenant t_1 or t_2".
 func FilterWords(f machine.Filter) string {
 	f.Limit = 0
-	say := map[string]string{"ref": "subject", "subject": "subject contains", "key": "order key", "age": "age at least", "contains": "payload contains"}
+	say := map[string]string{"ref": "subject", "subject": "subject contains", "key": "order key", "since": "enqueued since", "until": "enqueued before",
+		"age": "age at least", "contains": "payload contains"}
 	var parts []string
 	for _, field := range Fields(&f) {
 		all, between := field.All(), " or "
@@ -167,6 +170,9 @@ func single[T comparable](to *T, parse func(string) (T, error)) Value {
 			}
 			if d, ok := any(*to).(time.Duration); ok {
 				return []string{units.Duration(d)}
+			}
+			if t, ok := any(*to).(time.Time); ok {
+				return []string{t.UTC().Format(time.RFC3339Nano)}
 			}
 			return []string{fmt.Sprint(*to)}
 		},

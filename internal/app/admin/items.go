@@ -43,7 +43,12 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 	steps := story(found[0], attempts, done)
 	types, _ := db.laneTypes(ctx) // it only chooses a word, which the settings can do too
 	fate := types.fate(found[0].Exporter)
-	return &Item{found[0], done, db.next(ctx, found[0], fate), steps, resent(steps), fate}, nil
+	for i := range steps {
+		if steps[i].Kind == "accepted" {
+			steps[i].Text = fitWords(steps[i].Text, fate)
+		}
+	}
+	return &Item{found[0], done, db.nextWithControls(ctx, found[0], fate), steps, fitWords(resent(steps), fate), fate}, nil
 }
 
 // LastAttempt returns the item's latest recorded attempt, or nil.
@@ -57,10 +62,16 @@ func (it *Item) LastAttempt() *machine.Attempt {
 }
 
 // LastFailure returns the item's last error. If that only says that it was put back unsent, the one before comes first.
+// last_error has only the beginning of a long answer, so the rest comes from the attempt.
 func (it *Item) LastFailure() string {
 	last := deref(it.LastError)
 	if a := it.LastAttempt(); a != nil && a.Code != "" && strings.HasPrefix(last, "handed_back") {
 		return a.Code + ": " + a.Detail + "; then " + last
+	}
+	if a := it.LastAttempt(); a != nil && a.Code != "" {
+		if before, cut, found := strings.Cut(last, a.Code+": "); found && len(a.Detail) > len(cut) {
+			return before + a.Code + ": " + a.Detail
+		}
 	}
 	return last
 }

@@ -28,6 +28,10 @@ const searchMost = 100_000
 
 // List returns a page of the items that f selects: f.Limit of them, or 50.
 func List(ctx context.Context, db machine.DB, f machine.Filter) (*Page, error) {
+	f, err := BoundByTime(ctx, db, f)
+	if err != nil {
+		return nil, err
+	}
 	return page(ctx, db, f, searchMost)
 }
 
@@ -127,6 +131,9 @@ func each(ctx context.Context, db machine.DB, f machine.Filter, do func(*machine
 func (db *Database) choose(ctx context.Context, act *Action, names []string, f machine.Filter) (machine.Filter, error) {
 	for _, name := range names {
 		id, err := machine.FindID(ctx, db, name)
+		if err != nil && db.Settings.Lanes[name] != nil {
+			return f, action.Inputf("%s is a lane: write --lane %[1]s", sanitize.Argument(name))
+		}
 		if err != nil {
 			return f, err
 		}

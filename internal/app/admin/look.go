@@ -56,14 +56,27 @@ func (d *draft) ofItems(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var replay *replayDraft
+	if act == Replay {
+		if replay, err = d.db.beginReplay(ctx, &f); err != nil {
+			return err
+		}
+	}
 	d.Selection = FilterWords(f)
+	if f, err = BoundByTime(ctx, d.db, f); err != nil {
+		return err
+	}
 	var sure []int64
 	if act == Vouch {
 		if sure, err = d.doubted(ctx, &f); err != nil {
 			return err
 		}
 	}
-	if slices.Contains(f.States, machine.Pending) {
+	if act == Retry {
+		if f, err = d.retried(ctx, f); err != nil {
+			return err
+		}
+	} else if slices.Contains(f.States, machine.Pending) {
 		f.States = append(slices.Clone(f.States), machine.Leased) // these are listed with a problem
 	}
 	var proven map[int64]reconcile.Proven
@@ -97,6 +110,12 @@ func (d *draft) ofItems(ctx context.Context) error {
 			result.Problem = "it isn't in doubt: only the provider's sums confirm it"
 		case act == Resend:
 			result = d.resent(r, result, rejected)
+		case act == Replay:
+			if !replay.take(r) {
+				return
+			}
+			result.Problem = replay.problem(r)
+			d.originals = append(d.originals, originalOf(r))
 		case act == Recover:
 			result.follow(r, proven[r.ID])
 		case slices.ContainsFunc(holds, func(h machine.StandingHold) bool { return h.Covers(r) }):
@@ -123,6 +142,11 @@ func (d *draft) ofItems(ctx context.Context) error {
 	}
 	if err := d.standing(ctx, f); err != nil {
 		return err
+	}
+	if act == Replay {
+		if err := d.checkReplay(ctx, f, replay); err != nil {
+			return err
+		}
 	}
 	return d.check(ctx)
 }

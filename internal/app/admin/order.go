@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -18,7 +19,7 @@ import (
 type OutOfOrder struct {
 	Items   int  `json:"items"`
 	Later   int  `json:"later_items"`        // that were sent already, or will be sent first
-	AtLeast bool `json:"at_least,omitempty"` // there were too many to count
+	AtLeast bool `json:"at_least,omitempty"` // only a part of the later items was read, so both may be 0
 
 	// Example is one of Items, and ExampleLater is the latest item that goes before it.
 	Example      int64 `json:"example"`
@@ -27,13 +28,18 @@ type OutOfOrder struct {
 
 // Warning says what would happen, and why that matters.
 func (o *OutOfOrder) Warning() string {
+	const effect = "A receiver that keeps what arrives last would go back to older data."
+	if o.Items == 0 {
+		return "These items may arrive after later ones of the same key: too many have come since to check them all. " + effect
+	}
+	items := units.Plural(o.Items, "item")
 	later := units.Plural(o.Later, "later item")
 	if o.AtLeast {
+		items = "At least " + items
 		later = "at least " + later
 	}
-	return fmt.Sprintf("%s would arrive after %s of the same key, such as item %d after item %d. "+
-		"A receiver that keeps what arrives last would go back to older data.",
-		units.Plural(o.Items, "item"), later, o.Example, o.ExampleLater)
+	return fmt.Sprintf("%s would arrive after %s of the same key, such as item %d after item %d. %s",
+		items, later, o.Example, o.ExampleLater, effect)
 }
 
 // keyedItem is what decides an item's place in the order.
@@ -64,6 +70,9 @@ func (it keyedItem) line(order machine.Order) string {
 	return it.source + "\x1f" + it.key
 }
 
+// laterRange is how many ids a search for later items covers. No index has the keys of delivered items.
+const laterRange = 1_000_000
+
 // laterItemsSQL reads the items after the earliest place of each line. $4 is a JSON object of those places: a join
 // could compare every item with every line.
 const laterItemsSQL = `
@@ -74,7 +83,7 @@ SELECT d.id, l.line, coalesce((SELECT o.subject_ref FROM weir.outbox o WHERE o.i
                             WHEN 'per_source' THEN d.source
                             ELSE d.source || chr(31) || d.order_key END) l (line)
  WHERE d.exporter = $1
-   AND d.id > $3
+   AND d.id > $3 AND d.id <= $7
    AND d.id > ((SELECT $4::text::jsonb) ->> l.line)::bigint
    AND d.state = ANY ($5::text[])
  ORDER BY d.id DESC
@@ -82,7 +91,7 @@ SELECT d.id, l.line, coalesce((SELECT o.subject_ref FROM weir.outbox o WHERE o.i
 
 // outOfOrder returns which of an action's items would arrive after later ones, or nil if none would.
 func (db *Database) outOfOrder(ctx context.Context, act *Action, items keyedItems) (*OutOfOrder, error) {
-	if len(items) == 0 {
+	if len(items) == 0 || act == Retry { // a relay would send them in the same order
 		return nil, nil
 	}
 	relays, err := home.Relays(ctx, db)
@@ -103,10 +112,33 @@ func (db *Database) outOfOrder(ctx context.Context, act *Action, items keyedItem
 			return nil, err
 		}
 	}
-	if found.Items == 0 {
+	if found.Items == 0 && !found.AtLeast {
 		return nil, nil
 	}
 	return found, nil
+}
+
+// recheckOrder refuses to begin a preview that had no warning, if later messages have passed its own since. A replay is
+// exempt, and its preview says so: in a busy lane, every new preview would be out of date in the same way.
+func (db *Database) recheckOrder(ctx context.Context, p *Preview) error {
+	sends := slices.ContainsFunc(p.Moves, func(m Move) bool { return m.To == machine.Pending })
+	if !sends || !p.Messages || p.Action == Replay.Name || p.OutOfOrder != nil || p.Act != nil {
+		return nil
+	}
+	act, err := ActionNamed(p.Action, "")
+	if err != nil {
+		return err
+	}
+	items := keyedItems{}
+	_, err = db.find(ctx, machine.Filter{Preview: p.Token, States: act.From, Brief: true}, items.add)
+	if err != nil {
+		return err
+	}
+	now, err := db.outOfOrder(ctx, act, items)
+	if now != nil {
+		return action.Inputf("later items have come since this preview, so nothing was done. %s Run the preview again", now.Warning())
+	}
+	return err
 }
 
 // orderOf returns a lane's order as a running relay has it, or else as the settings do.
@@ -125,7 +157,7 @@ func (db *Database) orderOf(lane string, relays []home.Relay) machine.Order {
 // goFirst returns the states of the later items that arrive, or may have arrived, before those of the action.
 func (act *Action) goFirst(order machine.Order) []machine.State {
 	sent := []machine.State{machine.Leased, machine.Accepted, machine.Confirmed, machine.Uncertain}
-	joinsTheEnd := act.Name == Resend.Name && order != machine.StopTheLine
+	joinsTheEnd := act == Replay || act.Name == Resend.Name && order != machine.StopTheLine
 	if joinsTheEnd || act == Hold {
 		return append(sent, machine.Pending)
 	}
@@ -152,9 +184,13 @@ func (o *OutOfOrder) addLane(
 		return err
 	}
 	after := slices.Min(slices.Collect(maps.Values(earliest)))
+	newest, err := fetch.Value[int64](ctx, db, "find the newest item", `SELECT coalesce(max(id), 0) FROM weir.deliveries`)
+	if err != nil {
+		return err
+	}
 	unread := len(items) + searchMost
 	rows := fetch.Rows(ctx, db, "find later items with the same key", laterItemsSQL,
-		lane, string(order), after, string(places), act.goFirst(order), unread)
+		lane, string(order), after, string(places), act.goFirst(order), unread, after+laterRange)
 
 	latest := map[string]keyedItem{} // by line
 	var other machine.Record
@@ -172,7 +208,7 @@ func (o *OutOfOrder) addLane(
 		}
 		return nil
 	})
-	o.AtLeast = o.AtLeast || unread == 0
+	o.AtLeast = o.AtLeast || unread == 0 || newest > after+laterRange
 	for _, it := range items {
 		later := latest[it.line(order)]
 		if later.place <= it.place {

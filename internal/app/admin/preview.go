@@ -166,6 +166,15 @@ func (p *Preview) Fate() Fate {
 	return Billed
 }
 
+// lanes returns those of the items that would change. One may come several times.
+func (p *Preview) lanes() []string {
+	var names []string
+	for _, m := range p.Moves {
+		names = append(names, m.Lane)
+	}
+	return names
+}
+
 // LeftOut returns the items that match, but wouldn't change.
 func (p *Preview) LeftOut() []Result {
 	return slices.DeleteFunc(slices.Clone(p.Items), func(r Result) bool { return r.Problem == "" })

@@ -158,6 +158,8 @@ func Offered(r *machine.Record) []*Action {
 	switch {
 	case r.AbandonedAt != nil:
 		return nil
+	case r.State == machine.Pending && r.LastError != nil:
+		return []*Action{Retry, Hold, Abandon}
 	case r.State == machine.Pending:
 		return []*Action{Hold, Abandon}
 	case r.State == machine.Uncertain:

@@ -74,7 +74,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 	if out.OutOfOrder, err = db.outOfOrder(ctx, Replace, keyed); err != nil {
 		return nil, err
 	}
-	act.Show(ready)
+	act.Show(ready, out.OutOfOrder != nil)
 	out.Ready = len(ready)
 	out.Token = act.Token
 	out.Fate = types.fate(lanes...)

@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/purpose"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count"
@@ -37,9 +39,12 @@ func (d *draft) standing(ctx context.Context, f machine.Filter) error {
 				d.Standing = append(d.Standing, machine.StandingHold{Tenant: tenant, Lane: lane})
 			}
 		}
-		answer := "They are held too, until you run weir release. Usage is still counted. Release it before its invoice closes, or it is late."
+		answer := "They are held too, until you run weir release."
+		if d.mayHoldUsage(f.Lanes) {
+			answer += " Usage is still counted. Release it before its invoice closes, or it is late."
+		}
 		if d.db.Settings.Several() {
-			answer += " This holds only in database " + d.db.Settings.Label() + ": repeat it in each that has usage of the tenant."
+			answer += " This holds only in database " + d.db.Settings.Label() + ": repeat it in each that has items of the tenant."
 		}
 		d.warn("And later items?", answer)
 		d.otherTenants(ctx, f.Tenants)
@@ -47,6 +52,10 @@ func (d *draft) standing(ctx context.Context, f machine.Filter) error {
 			if d.db.Settings.Lanes[lane] == nil {
 				d.warn("Is that the lane?", "These settings have no lane "+lane+", so this may hold nothing: correct --lane, or leave it out.")
 			}
+		}
+	case act == Hold && wholeTenants(f):
+		for _, lane := range f.Lanes {
+			d.warn("And later items?", "They are sent, and overtake these. To stop the whole lane in order, use weir pause "+sanitize.Argument(lane)+".")
 		}
 	case act == Release:
 		holds, err := machine.StandingHolds(ctx, d.db, f.Tenants...)
@@ -62,6 +71,15 @@ func (d *draft) standing(ctx context.Context, f machine.Filter) error {
 		return err
 	}
 	return nil
+}
+
+// mayHoldUsage reports whether any of the lanes may carry usage. No lane stands for all.
+func (d *draft) mayHoldUsage(lanes []string) bool {
+	all := purpose.Lanes(d.types)
+	if len(lanes) == 0 {
+		return !all.OnlyMessages()
+	}
+	return slices.ContainsFunc(lanes, func(lane string) bool { return !all[lane].OnlyMessages() })
 }
 
 // otherTenants warns if a name is that of a customer, or if a tenant shares its customer: the others' items aren't held.

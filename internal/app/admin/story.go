@@ -38,7 +38,7 @@ func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operati
 		if len(attempts) == 0 || len(done) > 0 && done[0].At.Before(ended(&attempts[0])) {
 			o := &done[0]
 			steps = append(gaveUp(steps, machine.State(o.FromState)), Step{At: o.At, Kind: "operation", Operation: o,
-				Text: fmt.Sprintf("%s: %s, %s → %s", o.Actor, o.Action, o.FromState, o.ToState), Detail: o.Reason})
+				Text: operationText(o), Detail: o.Reason})
 			done = done[1:]
 			continue
 		}
@@ -67,6 +67,18 @@ func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operati
 	return slices.Insert(steps, at, last...)
 }
 
+func operationText(o *machine.Operation) string {
+	if o.Action == Retry.Name || o.Action == Replay.Name { // they change no state
+		return o.Actor + ": " + o.Action
+	}
+	return fmt.Sprintf("%s: %s, %s → %s", o.Actor, o.Action, o.FromState, o.ToState)
+}
+
+// accepts reports whether a person has made the item accepted.
+func accepts(o machine.Operation) bool {
+	return o.ToState == string(machine.Accepted) && o.FromState != o.ToState
+}
+
 func rejectsAccepted(s Step) bool {
 	return s.Operation != nil && s.Operation.FromState == string(machine.Accepted)
 }
@@ -85,7 +97,7 @@ func lastClaim(r *machine.Record, attempts []machine.Attempt, done []machine.Ope
 	case slices.ContainsFunc(attempts, func(a machine.Attempt) bool { return a.Token == r.LeaseToken }):
 	case r.State == machine.Leased:
 		return []Step{{Kind: "claimed", Text: "Claimed by " + *r.LeaseOwner, Detail: "no outcome yet"}}
-	case r.AcceptedAt != nil && !slices.ContainsFunc(done, func(o machine.Operation) bool { return o.ToState == string(machine.Accepted) }):
+	case r.AcceptedAt != nil && !slices.ContainsFunc(done, accepts):
 		return []Step{{At: *r.AcceptedAt, Kind: "accepted", Text: "Accepted by the provider", Detail: deref(r.ProviderRef)}}
 	}
 	return nil
@@ -135,6 +147,14 @@ func attemptStep(r *machine.Record, a *machine.Attempt) Step {
 	}
 	details = slices.DeleteFunc(details, func(s string) bool { return s == "" })
 	return Step{At: at, Kind: "attempt", Text: text, Detail: strings.Join(details, "; "), Attempt: a}
+}
+
+// fitWords calls the destination of a message that, and not a provider. It is only for weir's own sentences.
+func fitWords(text string, fate Fate) string {
+	if fate != Delivered {
+		return text
+	}
+	return strings.NewReplacer("the provider", "the destination", "The provider", "The destination").Replace(text)
 }
 
 // resent returns why the provider may have got an item more than once, or "" if its story doesn't show that.

@@ -273,6 +273,8 @@ func TestHelpExamples(t *testing.T) {
 	s := newShell(t, b.env...)
 	saved(s.dir, "usage.ndjson", usage("a", "1")+"\n")
 	saved(s.dir, "usage.csv", "tenant_key,subject_ref,payload\nt_42,b,\"{\"\"customer\"\":\"\"cus_42\"\",\"\"meter\"\":\"\"tokens\"\",\"\"value\"\":1}\"\n")
+	b.db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+		VALUES ('ended', '', now(), now() - interval '1 hour', '{"events": {"type": "webhook"}, "stripe": {"type": "stripe"}}')`)
 	examples := 0
 	for _, c := range root(kit.New(nil, io.Discard, io.Discard, nil)).Commands() {
 		for _, line := range pastable(strings.ReplaceAll(c.Example, "\\\n", "")) {

@@ -95,6 +95,12 @@ func TestReplaceCountsTheLaterItemsOfAKey(t *testing.T) {
 	// The copy of an earlier item has a higher id, but isn't later.
 	s.confirm("fixed", "replace", "3").wants(exitOK)
 	s.keepsOrder("replace", "4")
+
+	// The search is bounded, and says if it has stopped.
+	s.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), 5000000)`)
+	s.commit("c/returned")
+	s.run("replace", "1").wants(exitOK, "after at least 2 later items")
+	s.run("replace", "4").wants(exitOK, "too many have come since")
 }
 
 func TestHoldReleaseAndRecoverCountLaterItems(t *testing.T) {
@@ -119,4 +125,16 @@ func TestHoldReleaseAndRecoverCountLaterItems(t *testing.T) {
 		s.run("recover", "1", "--as", "pending").wants(exitOK, warning)
 		s.keepsOrder("recover", "1", "--as", "accepted")
 	}
+}
+
+// A preview without a warning can't be confirmed once it would need one.
+func TestLaterItemAfterThePreview(t *testing.T) {
+	t.Parallel()
+	s := newOrderShop(t, machine.PerKey)
+	s.commit("a/paid")
+	s.confirm("disputed", "hold", "1").wants(exitOK)
+	token := tokenIn(s.run("release", "1").stdout)
+	s.deliver("a/shipped")
+	s.run("release", "--yes", token, "--reason", "agreed").wants(exitUsage, "nothing was done", "after 1 later item")
+	s.confirm("all the same", "release", "1").wants(exitOK, "1 item moved")
 }

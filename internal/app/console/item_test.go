@@ -72,7 +72,7 @@ func TestSearchSaysHowFarItLooked(t *testing.T) {
 	tenant := s.get("/items?q=t_a").lists(3).has("At least 1 item matches.", "Looked back as far as item 3")
 	s.linked(tenant, "Look further back").lists(2, 1).lacks("further back")
 	s.linked(s.get("/items?q=t_b"), "Older").lists(searchRange + 2 - web.ListLength)
-	s.get("/items?q=nobody").has("No item matches so far.", "Show all items")
+	s.get("/items?q=nobody").has("Older ones weren't searched.", "Show all items")
 	s.get("/items?state=accepted&before=4").lists(1)
 	p := s.get("/items?before=4&q=cus_a&meter=seat_minutes&hour=" + s.hour.Format("2006-01-02T15")).lists(3)
 	s.linked(p, "CSV").has("3,pending,stripe").lacks("2,pending")

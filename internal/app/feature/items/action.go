@@ -20,8 +20,8 @@ func actionCommands() []*kit.Command {
 	return []*kit.Command{
 		actionCommand(admin.Requeue, &kit.Command{
 			Short: "Send quarantined items after you have fixed the cause",
-			Long: `Send quarantined items after you have fixed the cause, for example by creating a missing meter.
-The items are sent unchanged. To send them with changes, use weir replace.
+			Long: `Send quarantined items after you have fixed the cause, for example by creating a missing topic
+or meter. The items are sent unchanged. To send them with changes, use weir replace.
 
 The preview lists the items and prints a token. --yes --token sends exactly these.`,
 			Example: `  weir requeue 4711
@@ -34,7 +34,8 @@ The preview lists the items and prints a token. --yes --token sends exactly thes
 held. Items that a relay is sending at the moment are listed, but stay as they are.
 
 With no other filter than --tenant and --lane, the hold stands: the tenant's later items are
-held too.
+held too. --lane alone holds only what is pending, and later items overtake that. To stop a
+lane and keep its order, use weir pause.
 
 The preview lists the items and prints a token. --yes --token holds these back, except those
 that were sent in the meantime.`,
@@ -100,8 +101,14 @@ func (s *selection) flags(c *kit.Command) {
 func (s *selection) guardFlags(c *kit.Command) {
 	c.IntVar(&s.count, "count", 0, "do nothing unless the preview would change exactly this `number` of items")
 	if s.act == admin.Requeue || s.act == admin.Recover {
-		c.BoolVar(&s.twice, "may-bill-twice", false, "also send items that the provider may already have, and may no longer recognise as repeats")
+		twiceFlags(c, &s.twice, "also send items that the destination may already have, and may not recognise as repeats")
 	}
+}
+
+// twiceFlags adds the flag that accepts a repeat, under its names for messages and for usage.
+func twiceFlags(c *kit.Command, accepted *bool, usage string) {
+	c.BoolVar(accepted, "may-arrive-twice", false, usage)
+	c.BoolVar(accepted, "may-bill-twice", false, "the same as --may-arrive-twice: usage that arrives twice is billed twice")
 }
 
 func (s *selection) filtered() bool {
@@ -114,6 +121,8 @@ func (s *selection) check(a *kit.App) error {
 	reason := a.Action.By.Reason
 	narrowed := s.filtered()
 	switch {
+	case len(names) == 0 && !narrowed && (s.act == admin.Retry || s.act == admin.Replay):
+		return action.Inputf("%s: no items are selected: name ids, or add a filter such as --lane, --order-key or --since", s.act.Name)
 	case len(names) == 0 && !narrowed && s.act != admin.Recover && s.act != admin.Vouch:
 		return action.Inputf("%s: no items are selected: name ids or identifiers, or add a filter such as --tenant; weir list --attention shows the items that need you", s.act.Name)
 	case len(names) > 0 && narrowed:
@@ -133,7 +142,7 @@ func (s *selection) check(a *kit.App) error {
 		}
 		s.filter.States = append(s.filter.States, state)
 	}
-	return nil
+	return admin.CheckTimes(s.filter)
 }
 
 // checkAnswer checks the command line of a preview, or of its confirmation.

@@ -39,6 +39,9 @@ func Apply(ctx context.Context, a *kit.App, mayBillTwice bool, fits func(*admin.
 	if !done.Repeated {
 		printUncertain(w, p.Uncertain)
 	}
+	if p.Action == admin.Retry.Name {
+		return nil // an item that was left has had its attempt
+	}
 	return kit.Findings(done.Left)
 }
 
@@ -76,6 +79,8 @@ func printApplied(w kit.Text, done *admin.Applied) {
 			done.Moved[machine.Accepted], done.Moved[machine.Pending], done.Moved[machine.Rejected])
 	case admin.Resend.Name:
 		w.Say("%s replaced %s. To follow the replacements: weir list --operation %d", actor, items, done.ID)
+	case admin.Retry.Name, admin.Replay.Name:
+		w.Say("%s %s %s. To see what comes of it: weir list --operation %d", actor, pastTense[done.Action], items, done.ID)
 	default:
 		w.Say("%s: %s moved, by %s.", done.Action, items, actor)
 	}

@@ -19,6 +19,8 @@ func filterFlags(c *kit.Command, f *machine.Filter) {
 		}
 	}
 	c.Func("filter", "take the filters from this `address` of the console's queue, or from its query string", func(text string) error { return addAddress(f, text) })
+	kit.Alias(&c.FlagSet, "key", "order-key") // as the columns of weir list
+	kit.Alias(&c.FlagSet, "kind", "subject-kind")
 	kit.Alias(&c.FlagSet, "exporter", "lane")
 	kit.Alias(&c.FlagSet, "quarantine-reason", "reason-code")
 }

@@ -22,14 +22,19 @@ func listCommand() *kit.Command {
 	var every time.Duration
 	c := &kit.Command{
 		Use:   "list",
-		Short: "List, watch or export items, newest first",
+		Short: "Find, watch or export items, newest first",
 		Long: `List the items that match all filters, newest first. Repeat a filter for several values.
+
+To find an event, also a delivered one, use --subject, --subject-contains or --order-key. In a
+large table, add --since and --until: the search then reads only the items of that time.
+weir show has an item's attempts, and what the destination has answered.
 
 --json prints one page, with a line for each item. --format exports all pages.
 
 --watch rereads the page at every --interval. In a terminal it redraws the list. In a pipe it
 prints a line for each new or changed item. Changes that don't last until the next read are missed.`,
 		Example: `  weir list --attention
+  weir list --subject-contains order-17 --since 2h
   weir list --lane stripe --reason-code customer_not_found --age 1h
   weir list --expired
   weir list --source orders --order-key sub_42 --oldest-first
@@ -50,7 +55,7 @@ prints a line for each new or changed item. Changes that don't last until the ne
 				return action.Inputf("--interval must be above 0")
 			}
 			f.Brief = l.format == ""
-			return nil
+			return admin.CheckTimes(f)
 		},
 		Run: func(ctx context.Context, a *kit.App) error {
 			switch {
@@ -133,11 +138,15 @@ func PrintItems(a *kit.App, found []*machine.Record) {
 		}
 		return kit.Short(s, n)
 	}
-	t := a.Stdout.Table("ID", "STATE", "EXPORTER", "TENANT", "SUBJECT", "MODE", "ATTEMPTS", "AGE", "REASON")
+	t := a.Stdout.Table("ID", "STATE", "EXPORTER", "TENANT", "SUBJECT", "MODE", "ATTEMPTS", "AGE", "KIND", "KEY", "REASON")
 	for _, r := range found {
+		key := "-"
+		if r.OrderKey != nil {
+			key = *r.OrderKey
+		}
 		t.Row(
 			r.ID, r.State, r.Exporter, cut(r.TenantKey, 24), cut(r.SubjectRef, 32), r.Mode,
-			r.Attempts, units.Age(r.Now.Sub(r.InsertedAt)), cut(r.Reason(), 60),
+			r.Attempts, units.Age(r.Now.Sub(r.InsertedAt)), cut(r.SubjectKind, 24), cut(key, 24), cut(r.Reason(), 60),
 		)
 	}
 	t.PrintBetween("", "")

@@ -68,6 +68,9 @@ func (c *site) previewRequest(r *http.Request) (q admin.Request, err error) {
 		q.Hour = reconcile.Query{Customer: of.Get("customer"), Meter: of.Get("meter"), From: hour, To: hour.Add(time.Hour)}
 		return q, err
 	}
+	for _, field := range []string{"lane", "since", "until", "kind", "tenant"} { // of the form for a replay
+		of[field] = append(of[field], r.PostForm[field]...)
+	}
 	ticked := r.PostForm.Has("ticked")
 	if ticked {
 		of["id"] = r.PostForm["id"]

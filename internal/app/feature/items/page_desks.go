@@ -45,6 +45,7 @@ type decisionPage struct {
 	kit.Choice
 	Command     *kit.Command
 	Button      string
+	From        string // the entry of the menu whose page has the button
 	Refusal     string
 	Reason      string
 	ReasonWrong bool
@@ -97,7 +98,7 @@ func (c *site) decide(w http.ResponseWriter, r *http.Request) error {
 	case p.Done:
 		c.Log.Info("acted in the console", "action", p.Choice.Command, "user", p.User.Name)
 	}
-	v := &web.View{Template: "decision", Title: p.Button, Nav: "Queue", Data: p, Status: status}
+	v := &web.View{Template: "decision", Title: p.Button, Nav: p.From, Data: p, Status: status}
 	c.Show(w, r, v)
 	return nil
 }
@@ -113,20 +114,28 @@ func (c *site) decision(r *http.Request) (*decisionPage, error) {
 	if asks := r.PostForm.Get("asks"); asks != "" {
 		flags.Set(asks, strings.TrimSpace(r.PostForm.Get("value")))
 	}
-	for _, d := range c.desks {
-		if offered, ok := d.Commands[name]; ok {
-			return &decisionPage{
-				Transcript: &kit.Transcript{},
-				Choice:     kit.Choice{Command: name, Flags: flags},
-				Command:    offered.New(),
-				Button:     web.Capital(offered.Verb),
-				Reason:     strings.Join(strings.Fields(r.PostForm.Get("reason")), " "),
-				User:       web.UserOf(r),
-			}, nil
-		}
+	offered, found := laneButtons[name]
+	from := "Controls"
+	for i := 0; i < len(c.desks) && !found; i++ {
+		offered, found = c.desks[i].Commands[name]
+		from = "Queue"
 	}
-	return nil, web.BadRequest("The console has no action %q.", name)
+	if !found {
+		return nil, web.BadRequest("The console has no action %q.", name)
+	}
+	return &decisionPage{
+		Transcript: &kit.Transcript{},
+		Choice:     kit.Choice{Command: name, Flags: flags},
+		Command:    offered.New(),
+		Button:     web.Capital(offered.Verb),
+		From:       from,
+		Reason:     strings.Join(strings.Fields(r.PostForm.Get("reason")), " "),
+		User:       web.UserOf(r),
+	}, nil
 }
+
+// Back returns the page with the button, as its path and sentences name it.
+func (p *decisionPage) Back() string { return strings.ToLower(p.From) }
 
 // Explanation returns the first paragraph of the command's help.
 func (p *decisionPage) Explanation() string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -51,6 +52,9 @@ func (c *site) item(r *http.Request) (*web.View, error) {
 		Failure: it.LastFailure(),
 		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
 	}
+	if it.State == machine.Accepted && it.Fate == admin.Delivered && !admin.IsUsage(it.Record) {
+		p.Offers.Acts = append(p.Offers.Acts, offer{Act: admin.Replay.Name})
+	}
 	if web.GlanceOf(r).ReadOnly {
 		p.Offers = offers{}
 	}
@@ -77,6 +81,9 @@ func (p *itemPage) Title() string {
 		machine.Rejected:    "isn't " + string(p.Fate) + ".",
 		machine.Quarantined: "is quarantined.",
 	}[p.State]
+	if p.Fate == admin.Delivered && slices.Contains(admin.Replay.From, p.State) {
+		says = "is delivered."
+	}
 	if p.State == machine.Rejected && admin.MayBeBilled(p.Record) {
 		says = "is rejected, but may be " + string(p.Fate) + "."
 	}

@@ -18,7 +18,7 @@ import (
 // itemsPage finds items, and answers why a customer was billed something.
 type itemsPage struct {
 	Query  url.Values // without the position in the list
-	Who    string     // a customer or tenant
+	Who    string     // a customer, tenant, subject or key
 	Hour   time.Time  // zero for any
 	Words  string
 	States []machine.State
@@ -29,6 +29,14 @@ type itemsPage struct {
 	Partial   bool  // only the items from Next on were looked through
 	MayExport bool
 	Err       error
+
+	Item         int64     // whose id is Who, or 0
+	SearchedFrom time.Time // when the oldest item of a partial search was enqueued
+	Billing      bool      // the form has the fields for usage
+	Messages     bool      // no row is usage
+
+	Offers    []offer // for all that match
+	Selection url.Values
 }
 
 // searchRange is how many ids one page looks through where no index helps.
@@ -58,9 +66,13 @@ func (c *site) items(r *http.Request) (*web.View, error) {
 	}
 	f.Abandoned, p.Words = true, admin.FilterWords(unpaged(f))
 	if p.Who != "" && p.Words == "" && p.Hour.IsZero() && f.Before == 0 {
-		if id, err := c.FindItem(ctx, p.Who); id != 0 || err != nil {
-			return &web.View{Redirect: c.Link(fmt.Sprint("/items/", id))}, err
+		if p.Item, err = c.FindItem(ctx, p.Who); err != nil {
+			return nil, err
 		}
+	}
+	toItem := &web.View{Redirect: c.Link(fmt.Sprint("/items/", p.Item))}
+	if p.Item != 0 && !c.Read.OnlyMessages(ctx) { // the keys and subjects of messages are often numbers too
+		return toItem, nil
 	}
 	if p.Who != "" && len(f.Meters) == 1 && !p.Hour.IsZero() {
 		if p.Bill, err = c.readHourBill(ctx, p.Who, f.Meters[0], p.Hour); err != nil {
@@ -70,22 +82,60 @@ func (c *site) items(r *http.Request) (*web.View, error) {
 	if p.Bill != nil && len(p.Bill.Windows) > 0 {
 		f.IDs, f.Meters = p.Bill.ids(), nil
 		p.Err = p.list(ctx, c.Read, web.ListLength, f)
-	} else {
+	} else if f.Since.IsZero() && f.Until.IsZero() {
 		p.Err = p.search(ctx, c.Read, f)
+	} else { // the person has asked for a whole range, which may take longer than a page's statement
+		patient, cancel := context.WithTimeout(ctx, c.Patience()*4/5)
+		defer cancel()
+		p.Err = p.search(patient, c.Act, f)
+	}
+	if p.Item != 0 && !slices.ContainsFunc(p.Rows, func(row itemRow) bool { return row.ID != p.Item }) {
+		return toItem, nil
+	}
+	p.Messages = c.onlyMessages(ctx, p.Rows)
+	p.Billing = !p.Messages || !c.Read.OnlyMessages(ctx)
+	if !web.GlanceOf(r).ReadOnly {
+		p.offer(f)
 	}
 	return &web.View{Data: p}, nil
 }
 
+// offer adds the buttons for all items that match, if the filter alone says which those are.
+func (p *itemsPage) offer(f machine.Filter) {
+	if p.Words == "" || p.Who != "" || !p.Hour.IsZero() || f.Preview != "" {
+		return
+	}
+	p.Selection = admin.FilterValues(unpaged(f))
+	has := func(state machine.State) bool {
+		return slices.ContainsFunc(p.Rows, func(r itemRow) bool { return r.State == state })
+	}
+	if has(machine.Pending) {
+		p.Offers = append(p.Offers, offer{Act: admin.Retry.Name})
+	}
+	if has(machine.Accepted) && p.Messages {
+		p.Offers = append(p.Offers, offer{Act: admin.Replay.Name})
+	}
+}
+
 // search finds the items of a query that no window answers.
 func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter) error {
+	f, err := admin.BoundByTime(ctx, db, f)
+	if err != nil {
+		return err
+	}
 	open := len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s machine.State) bool { return !s.Open() })
-	if indexed := open && p.Who == "" || f.Act != 0 || f.Preview != "" || p.Who+p.Words == ""; !indexed {
+	if indexed := open && p.Who == "" || f.Act != 0 || f.Preview != "" || p.Who+p.Words == ""; !indexed && f.Since.IsZero() {
 		newest, err := machine.Records(ctx, db, machine.Filter{Abandoned: true, Before: f.Before, Limit: 1, Brief: true})
 		if len(newest) == 0 {
 			return err
 		}
 		if f.After = max(0, newest[0].ID-searchRange); f.After > 0 {
 			p.Next, p.Partial = f.After+1, true
+			oldest, err := machine.Records(ctx, db, machine.Filter{Abandoned: true, After: f.After, OldestFirst: true, Limit: 1, Brief: true})
+			if len(oldest) == 0 {
+				return err
+			}
+			p.SearchedFrom = oldest[0].InsertedAt
 		}
 	}
 	filters := []machine.Filter{f}
@@ -97,17 +147,35 @@ func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter)
 	if !p.Hour.IsZero() { // a payload may write its time in several ways, which only weir reads
 		most *= 20
 	}
-	err := p.list(ctx, db, most, filters...)
+	err = p.list(ctx, db, most, filters...)
 	if err == nil && p.Partial && p.Who != "" {
 		err = p.older(ctx, db, most, filters[1])
+	}
+	if err == nil && p.Who != "" && len(p.Rows) == 0 {
+		err = p.list(ctx, db, most, bySubjectOrKey(f, p.Who)...)
 	}
 	if p.Hour.IsZero() {
 		return err
 	}
+	p.SearchedFrom = time.Time{}
 	p.Rows = slices.DeleteFunc(p.Rows, func(row itemRow) bool { return !row.Usage.At.Truncate(time.Hour).Equal(p.Hour) })
 	p.Partial = p.Next != 0
 	p.cut(web.ListLength)
 	return err
+}
+
+// bySubjectOrKey returns the filters for a text that is neither a tenant nor a customer.
+func bySubjectOrKey(f machine.Filter, text string) (filters []machine.Filter) {
+	if len(f.SubjectParts) == 0 {
+		bySubject := f
+		bySubject.SubjectParts = []string{text}
+		filters = append(filters, bySubject)
+	}
+	if len(f.OrderKeys) == 0 {
+		f.OrderKeys = []string{text}
+		filters = append(filters, f)
+	}
+	return filters
 }
 
 // older adds a customer's items from before the range that f has searched, by index. If the name is only a tenant's, the

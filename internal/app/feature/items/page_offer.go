@@ -1,9 +1,11 @@
 package items
 
 import (
+	"context"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -11,6 +13,9 @@ import (
 type offer struct{ Act, As string }
 
 func (o offer) Label() string {
+	if o.Act == admin.Retry.Name {
+		return "Preview: retry now"
+	}
 	return "Preview: " + map[string]string{"": o.Act, "pending": "send again", "accepted": "take as arrived", "rejected": "take as refused"}[o.As]
 }
 
@@ -53,6 +58,23 @@ func itemRows(items []*machine.Record) (rows []itemRow) {
 		rows = append(rows, itemRow{item, admin.UsageOf(item)})
 	}
 	return rows
+}
+
+// onlyMessages reports whether a list needs no columns for usage.
+func (c *site) onlyMessages(ctx context.Context, rows []itemRow) bool {
+	lanes := purpose.Configured(c.Config)
+	if len(rows) == 0 {
+		return c.Read.OnlyMessages(ctx)
+	}
+	return !slices.ContainsFunc(rows, func(r itemRow) bool { return lanes[r.Exporter].Bills() || admin.IsUsage(r.Record) })
+}
+
+// Key returns the item's order key, or "".
+func (r itemRow) Key() string {
+	if r.OrderKey == nil {
+		return ""
+	}
+	return *r.OrderKey
 }
 
 // Waits returns why the item needs a person, or nil.

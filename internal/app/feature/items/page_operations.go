@@ -117,7 +117,7 @@ func (p *operationPage) Reached() int { return p.Done + p.Left }
 
 var pastTense = map[string]string{
 	"requeue": "requeued", "hold": "held back", "release": "released", "abandon": "abandoned", "recover": "recovered",
-	"replace": "replaced", "missing": "taken as missing",
+	"replace": "replaced", "missing": "taken as missing", "retry": "retried", "replay": "replayed",
 }
 
 // Outcome returns what has become of the usage that the action has settled, such as "billed". It is "" for an action on

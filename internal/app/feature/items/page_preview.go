@@ -63,6 +63,9 @@ func (p *previewPage) From() string {
 	if p.Hour != nil {
 		return "Reconcile"
 	}
+	if p.Action == admin.Retry.Name || p.Action == admin.Replay.Name {
+		return "Controls"
+	}
 	return "Queue"
 }
 
@@ -93,6 +96,10 @@ func (p *previewPage) Title() string {
 		return "This preview is older than 10 minutes. Nothing was done."
 	case p.Ready == 0 && p.Changes():
 		return "This would " + p.StandingWords() + ". Nothing has changed yet."
+	case p.Matched == 0 && p.Action == admin.Retry.Name:
+		return "No item waits for an attempt. Rejected and uncertain items are in the queue."
+	case p.Matched == 0 && p.Action == admin.Replay.Name:
+		return "No delivered message matches. There is nothing to replay."
 	case p.Matched == 0:
 		return "No item matches any more. There is nothing to " + p.Action + "."
 	case p.Ready == 0:
@@ -126,6 +133,9 @@ func (p *previewPage) valueTo(states ...machine.State) string {
 	}
 	return "usage of " + web.Plural(len(sums), "meter")
 }
+
+// Metered reports whether the page needs columns for usage.
+func (p *previewPage) Metered() bool { return metered(p.Preview) }
 
 // Whom returns the heading of the customers.
 func (p *previewPage) Whom() string {

@@ -42,6 +42,7 @@ type queuePage struct {
 	Fresh   int64 // how many more match than when the page was opened; negative for fewer
 
 	Rows      []itemRow
+	Messages  bool // no row is usage
 	Page      *admin.Page
 	Size      string // of a page, if the address names one
 	Offers    offers
@@ -95,6 +96,7 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	}
 	if p.ListErr == nil {
 		p.Rows, p.Offers = itemRows(p.Page.Items), offersFor(p.Page.Items...)
+		p.Messages = c.onlyMessages(ctx, p.Rows)
 	}
 	return v, nil
 }

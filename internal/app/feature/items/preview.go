@@ -35,6 +35,10 @@ func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
 		if p.Action == admin.Resend.Name {
 			w.Say("As no change is given, only rejected items count. weir requeue sends quarantined ones unchanged.")
 		}
+		if p.Action == admin.Retry.Name {
+			w.Say("retry takes only pending items. weir queue shows those that need another command.")
+		}
+		PrintEffects(w, p)
 		return
 	default:
 		w.Say("Nothing to do.")
@@ -82,19 +86,28 @@ func printCautions(w kit.Text, items []admin.Result) {
 	}
 }
 
+// metered reports whether a preview may be about usage.
+func metered(p *admin.Preview) bool {
+	return !p.Messages || slices.ContainsFunc(p.Moves, func(m admin.Move) bool { return m.Meter != "" })
+}
+
 // PrintEffects shows what moves, what was checked, and whose usage it is.
 func PrintEffects(w kit.Text, p *admin.Preview) {
 	t := w.Table("LANE", "NOW", "THEN", "ITEMS", "METER", "VALUE")
-	metered := !p.Messages || slices.ContainsFunc(p.Moves, func(m admin.Move) bool { return m.Meter != "" })
-	if !metered {
+	if !metered(p) {
 		t = w.Table("LANE", "NOW", "THEN", "ITEMS")
 	}
 	for _, m := range p.Moves {
 		then := string(m.To)
-		if p.Action == admin.Resend.Name {
+		switch p.Action {
+		case admin.Resend.Name:
 			then = "replaced"
+		case admin.Replay.Name:
+			then = "sent again"
+		case admin.Retry.Name:
+			then = "due now"
 		}
-		if metered {
+		if metered(p) {
 			t.Row(m.Lane, m.From, then, m.Items, m.Meter, m.Value)
 		} else {
 			t.Row(m.Lane, m.From, then, m.Items)
@@ -127,7 +140,7 @@ func PrintOffer(a *kit.App, w kit.Text, p *admin.Preview, would string) {
 	w.Say("\nWould %s. Nothing was changed. To do exactly this, run within 10 minutes:", would)
 	fmt.Fprintln(w, " ", a.Kept(p.Verb(), p.Token))
 	if p.Risky > 0 && p.Messages {
-		w.Say("Add --may-bill-twice, if you accept that %s may arrive twice.", units.Plural(p.Risky, "message"))
+		w.Say("Add --may-arrive-twice, if you accept that %s may arrive twice.", units.Plural(p.Risky, "message"))
 	} else if p.Risky > 0 {
 		w.Say("Add --may-bill-twice, if you accept that risk for %s.", units.Plural(p.Risky, "item"))
 	}
@@ -138,6 +151,14 @@ func printOutOfOrder(w kit.Text, o *admin.OutOfOrder) {
 	if o != nil {
 		w.Say("\nOUT OF ORDER: %s", o.Warning())
 	}
+}
+
+// twiceFlag returns the flag that accepts a repeat, by the name that fits the lane.
+func twiceFlag(fate admin.Fate) string {
+	if fate == admin.Delivered {
+		return "--may-arrive-twice"
+	}
+	return "--may-bill-twice"
 }
 
 func printMore(w kit.Text, n int) {

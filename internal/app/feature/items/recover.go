@@ -17,10 +17,13 @@ func recoverCommand() *kit.Command {
 	s := &selection{act: admin.Recover}
 	c := &kit.Command{
 		Use:   "recover [ID|IDENTIFIER…] [--as accepted|pending|rejected|confirmed]",
-		Short: "Resolve uncertain items, by the provider's records or by your own findings",
-		Long: `Resolve uncertain items: those that the provider may or may not have received.
+		Short: "Resolve uncertain items, which may or may not have arrived",
+		Long: `Resolve uncertain items: those that the destination may or may not have received.
 
-Without --as, recover asks the provider for its sum of the hour to which each item belongs. If
+For messages, look at what has arrived, and use --as. To send one again takes --as pending, and
+--may-arrive-twice when you confirm.
+
+Without --as, recover asks a billing provider for its sum of the hour of each item. If
 the sum includes all uncertain items of that hour, they are accepted. If it includes none, they
 are sent again. If it includes some, they stay uncertain. Items that Stripe has reported as failed
 are rejected. While other items of the hour are in flight, the sum proves nothing. At Metronome,
@@ -34,19 +37,18 @@ items that have changed since. If it is interrupted, run it again to continue.
 
 With --as, you say what you have found out yourself:
 
-  --as accepted   the provider has the item
-  --as rejected   the provider refused it
-  --as pending    the provider doesn't have it: send it again
+  --as accepted   the destination has the item
+  --as rejected   the destination refused it
+  --as pending    the destination doesn't have it: send it again
 
-The preview then says whether the provider's records agree with you.
+The preview then says whether a billing provider's records agree with you.
 
 --as confirmed is for the accepted items that a failover has left in doubt (weir list --in-doubt).
 It says that the destination has their content, or that you have corrected it there.
 
 Stripe ignores a repeated item for 24 hours after the first attempt. After that, --as pending
 bills the item twice if Stripe did receive it. So sending an item again needs --may-bill-twice
-from 23 hours after its first attempt, and in lanes without a billing provider. Metronome ignores
-it for 34 days.
+from 23 hours after its first attempt. Metronome ignores it for 34 days.
 
 --as pending doesn't extend the item's horizon, the time within which weir may resend it. If the
 item isn't sent by then, it becomes uncertain again. If less than 10 minutes of the horizon are

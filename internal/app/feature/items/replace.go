@@ -30,14 +30,15 @@ Without a change, it takes rejected items. With one, it takes quarantined items,
 by id or with --state rejected: all in one transaction, or none. --payload changes keys of the
 payload; null removes a key. Or edit the output of weir list --json, and pass it to --from.
 
-A replacement has a new identifier. So it needs --may-bill-twice if the old item may have arrived,
+A replacement has a new identifier. So it needs --may-arrive-twice if the old item may have arrived,
 also from another copy of the database, or if somebody may have inserted a correction of rejected
 usage. Usage that is written off isn't sent.
 
 Uncertain items may have arrived, so replace leaves them to weir recover. In a lane of messages,
 the preview names them, and the command that sends them again.
 
-The preview lists the new items and prints a token. --yes --token enqueues exactly these.`,
+The preview lists the new items, counts the later items of their keys that would arrive first,
+and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace --lane events --reason-code http_400
   weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
   weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'
@@ -51,7 +52,7 @@ The preview lists the new items and prints a token. --yes --token enqueues exact
 	c.StringVar(&r.Payload, "payload", "", "`JSON` object with the payload keys to change; null removes a key")
 	c.StringVar(&r.Mode, "mode", "", "new `mode`: live or test")
 	c.StringVar(&r.Account, "account", "", "new destination `account`")
-	c.BoolVar(&r.MayBillTwice, "may-bill-twice", false, "also replace items that may be billed already")
+	twiceFlags(c, &r.MayBillTwice, "also replace items that may have arrived already")
 	return c
 }
 
@@ -147,7 +148,8 @@ func printReplacements(a *kit.App, w kit.Text, found *admin.Replacements) {
 	}
 	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
 		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, it is %s twice.\n"+
-			"Look at what has arrived first. Add --may-bill-twice, if you accept that risk.", units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why, found.Fate)
+			"Look at what has arrived first. Add %s, if you accept that risk.",
+			units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why, found.Fate, twiceFlag(found.Fate))
 	}
 	printOutOfOrder(w, found.OutOfOrder)
 	a.Offer(w, "\nWould replace %s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"))

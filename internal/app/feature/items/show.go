@@ -19,7 +19,7 @@ import (
 func showCommand() *kit.Command {
 	return &kit.Command{
 		Use:   "show ID|IDENTIFIER",
-		Short: "Show one item: its data, its history, and what you can do",
+		Short: "Show one item: its data, its history, why it failed, and what you can do",
 		Args:  oneItem,
 		Run: func(ctx context.Context, a *kit.App) error {
 			it, err := a.DB.Item(ctx, a.Args[0])
@@ -87,7 +87,11 @@ func printItem(w kit.Text, it *admin.Item) {
 	add("held until", when(it.LeaseExpiresAt))
 	add("accepted", when(it.AcceptedAt))
 	add("confirmed", when(it.ConfirmedAt))
-	add("provider's id", text(it.ProviderRef))
+	if it.Fate == admin.Delivered {
+		add("destination's id", text(it.ProviderRef))
+	} else {
+		add("provider's id", text(it.ProviderRef))
+	}
 	add("quarantined for", text(it.QuarantineReason))
 	add("last error", it.LastFailure())
 	if it.AbandonedAt != nil {

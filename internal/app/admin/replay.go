@@ -1,0 +1,209 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/app/purpose"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/outbox"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// Replay enqueues a copy of each of some delivered messages, in their order. The messages themselves don't change.
+var Replay = &Action{Name: "replay", From: []machine.State{machine.Accepted, machine.Confirmed}, to: machine.Pending}
+
+// refuseReplay returns an InputError unless all named lanes are known to carry only messages.
+func refuseReplay(all purpose.Lanes, names ...string) error {
+	for _, name := range names {
+		if !all[name].Known() {
+			return UnknownLane(all, name)
+		}
+		if !all[name].OnlyMessages() {
+			return action.Inputf("lane %s carries usage, which a replay would bill twice: only messages can be replayed", name)
+		}
+	}
+	return nil
+}
+
+// replayDraft is what the preview of a replay knows while it reads the items.
+type replayDraft struct {
+	lanes   purpose.Lanes
+	taken   map[message]bool
+	repeats int // items that stand for a message that is taken already
+}
+
+// message is the same for an item and all of its copies.
+type message struct {
+	original           int64
+	lane, tenant, kind string
+	subject            string
+}
+
+// beginReplay limits f to the lanes of messages, and refuses any other that it names.
+func (db *Database) beginReplay(ctx context.Context, f *machine.Filter) (*replayDraft, error) {
+	all, err := purpose.Read(ctx, db, db.Settings)
+	if err != nil {
+		return nil, err
+	}
+	if len(f.Lanes) == 0 && f.IDs == nil {
+		for name, lane := range sorted.Map(all) {
+			if lane.OnlyMessages() {
+				f.Lanes = append(f.Lanes, name)
+			}
+		}
+		if len(f.Lanes) == 0 {
+			return nil, action.Inputf("every lane carries usage, which a replay would bill twice: only messages can be replayed")
+		}
+	}
+	return &replayDraft{lanes: all, taken: map[message]bool{}}, refuseReplay(all, f.Lanes...)
+}
+
+// take reports whether an item is the first of its message. So a second replay of an hour doesn't also repeat the
+// copies that the first has made.
+func (d *replayDraft) take(r *machine.Record) bool {
+	m := message{
+		original: originalOf(r),
+		lane:     r.Exporter,
+		tenant:   r.TenantKey,
+		kind:     r.SubjectKind,
+		subject:  replaces.ReplaceAllString(r.SubjectRef, ""),
+	}
+	if d.taken[m] {
+		d.repeats++
+		return false
+	}
+	d.taken[m] = true
+	return true
+}
+
+// problem returns why a delivered item can't be replayed, or "".
+func (d *replayDraft) problem(r *machine.Record) string {
+	if err := refuseReplay(d.lanes, r.Exporter); err != nil {
+		return err.Error()
+	}
+	if IsUsage(r) {
+		return "it is usage, which its receiver could bill twice"
+	}
+	const longOperation = 999_999_999 // its number isn't known yet, and must fit into the subject
+	if err := replayOf(r, longOperation).Validate(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// IsUsage reports whether an item has a quantity to bill. A producer may send those through any lane.
+func IsUsage(r *machine.Record) bool {
+	u := UsageOf(r)
+	return r.SubjectKind == count.Kind || r.SubjectKind != "threshold" && u.Valued && u.Meter != "" && u.Customer != ""
+}
+
+// replayOf returns the copy that an operation makes of a message. originalOf can read its subject.
+func replayOf(r *machine.Record, operation int64) outbox.Item {
+	item := intentOf(r)
+	item.SubjectRef = fmt.Sprintf("%s~%d~%d", r.SubjectRef, r.ID, operation)
+	return item
+}
+
+// deliveredLateSQL finds the messages that were enqueued before a time, and delivered after it. It reads
+// deliveries_awaiting_idx, which has all delivered messages since nothing confirms them.
+const deliveredLateSQL = `
+SELECT count(*), min(o.inserted_at)
+  FROM weir.deliveries d
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
+ WHERE d.accepted_at >= $2 AND d.accepted_at < coalesce($3::timestamptz, 'infinity') AND d.confirmed_at IS NULL
+   AND d.exporter = ANY ($1)
+   AND o.inserted_at < $2`
+
+// checkReplay adds what a person should know before they replay the messages of f.
+func (d *draft) checkReplay(ctx context.Context, f machine.Filter, replay *replayDraft) error {
+	if d.Ready > 0 {
+		d.warn("What is sent?", "A copy of each message, with a new identifier. So a receiver that ignores repeats handles it again.")
+		order := Answer{Question: "In which order?", Answer: "In their old order. A newer message that is enqueued meanwhile arrives before them, even with the same key."}
+		if len(d.originals) > machine.Portion && !slices.IsSorted(d.originals) {
+			order.Warn = true
+			order.Answer += " Among so many, a message that was replaced may keep the later place of its replacement."
+		}
+		d.Checks = append(d.Checks, order)
+	}
+	if replay.repeats > 0 {
+		answer := "Each message is sent once, so this skips " + units.Plural(replay.repeats, "item") + " that they have made."
+		d.Checks = append(d.Checks, Answer{Question: "And earlier replays?", Answer: answer})
+	}
+	if f.Since.IsZero() {
+		return nil
+	}
+	var until, earliest *time.Time
+	if !f.Until.IsZero() {
+		until = &f.Until
+	}
+	var late int
+	err := fetch.Rows(ctx, d.db, "find messages that were delivered late", deliveredLateSQL, f.Lanes, f.Since, until).
+		One(&late, &earliest)
+	if err == nil && late > 0 {
+		d.warn("Is that all?", fmt.Sprintf("The lane also delivered %s in this time, enqueued before it. To include such messages, begin at %s.",
+			units.Plural(late, "message"), earliest.UTC().Format(time.RFC3339)))
+	}
+	return err
+}
+
+// replaying returns the step that copies the next messages of a preview.
+func (db *Database) replaying(ctx context.Context, p *Preview, by machine.Operator) (action.Step, error) {
+	all, err := purpose.Read(ctx, db, db.Settings)
+	if err != nil {
+		return nil, err
+	}
+	if err := refuseReplay(all, p.lanes()...); err != nil {
+		return nil, err
+	}
+	return func(tx pgx.Tx, a *machine.Act) error {
+		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
+		if err != nil {
+			return err
+		}
+		err = inOldOrder(ctx, tx, same, func(page []*machine.Record) error { return replayAll(ctx, tx, page, a.ID, by) })
+		if err != nil {
+			return err
+		}
+		return note(a, same, left)
+	}, nil
+}
+
+// replayedSQL links each message and its copy, in the history of both.
+const replayedSQL = `
+INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
+SELECT $1, 'replay', l.id, l.state, l.state, l.text || ': ' || $2
+  FROM unnest($3::bigint[], $4::text[], $5::bigint[]) r (old, state, new)
+ CROSS JOIN LATERAL (VALUES (r.old, r.state, 'replayed as item ' || r.new),
+                            (r.new, 'pending', 'replays item ' || r.old)) l (id, state, text)`
+
+func replayAll(ctx context.Context, tx pgx.Tx, messages []*machine.Record, operation int64, by machine.Operator) error {
+	var copies []outbox.Item
+	var oldIDs, newIDs []int64
+	var states []string
+	for _, r := range messages {
+		copies = append(copies, replayOf(r, operation))
+		oldIDs = append(oldIDs, r.ID)
+		states = append(states, string(r.State))
+	}
+	receipts, err := outbox.Enqueue(ctx, tx, copies...)
+	if err != nil {
+		return err
+	}
+	for i, r := range receipts {
+		if r.Existing {
+			return fmt.Errorf("item %d already has the subject_ref %s: run the preview again", r.ID, copies[i].SubjectRef)
+		}
+		newIDs = append(newIDs, r.ID)
+	}
+	_, err = tx.Exec(ctx, replayedSQL, by.Actor, by.Reason, oldIDs, states, newIDs)
+	return machine.Wrap("record the replay", err)
+}

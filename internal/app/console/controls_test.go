@@ -1,0 +1,50 @@
+package console
+
+import (
+	"net/http"
+	"testing"
+)
+
+func TestOnlyOperatorsPauseALane(t *testing.T) {
+	s := newStripeSite(t)
+	const pause = "do=pause&lane=stripe"
+	s.reader().get("/controls").has("Nobody has paused a lane.").lacks("Replay")
+	s.reader().post("/decisions", "of", pause).has("acting needs the role operate")
+	token := s.post("/decisions", "of", pause).has("before an invoice closes").find(`name="token" value="([^"]*)"`)
+	s.reader().post("/decisions", "of", pause, "token", token, "reason", "maintenance").is(http.StatusForbidden)
+	s.counts(0, "weir.lane_controls")
+	s.post("/decisions", "of", pause, "token", token, "reason", "maintenance").has("Done.")
+	s.get("/controls").has("1 lane is paused by a person.", "maintenance", "Preview: resume")
+	s.post("/decisions", "of", pause).has("There is nothing to do.")
+}
+
+// A search says how far it has looked, and a range of time has no other limit.
+func TestSearchByRangeOfTime(t *testing.T) {
+	s := newStripeSite(t)
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, order_key, exporter, mode, mapping_version, payload)
+		VALUES ('acme', 'paid/17', 'order-17', 'events', 'test', '1', '{}')`)
+	s.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), 50000)`)
+	s.stage(1, "a", "")
+	for _, search := range []string{"q=paid/17", "q=order-17", "subject=paid", "key=order-17"} {
+		s.get("/items?" + search).has("Older ones weren't searched.").lacks("No item matches")
+		s.get("/items?since=1h&" + search).lists(1)
+		s.get("/items?since=2h&until=1h&" + search).has("No item matches.")
+	}
+	s.get("/items?since=noon").is(http.StatusBadRequest)
+}
+
+// With a lane that bills, the menu has all its entries, and must still fit.
+func TestControlsInABrowser(t *testing.T) {
+	s := newStripeSite(t)
+	tab := s.tab()
+	s.stage(2, "a", "meter_inactive")
+	s.check(tab, "/items")
+	s.check(tab, "/controls")
+	for _, window := range []int64{861, 1001, 1181} {
+		tab.Look(window, "light")
+		var width int64
+		if tab.Eval(`document.documentElement.scrollWidth`, &width); width > window {
+			t.Errorf("the page is %d pixels wide in a window of %d", width, window)
+		}
+	}
+}

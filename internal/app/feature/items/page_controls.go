@@ -1,0 +1,80 @@
+package items
+
+import (
+	"net/http"
+	"net/url"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/purpose"
+	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/control"
+)
+
+// laneButtons are the commands that the page of controls runs, by their names in the record.
+var laneButtons = map[string]kit.Button{
+	"pause":  {Verb: "pause the lane", New: pauseCommand},
+	"resume": {Verb: "resume the lane", New: resumeCommand},
+}
+
+// controlsPage lets a person pause, resume and retry a lane, and replay its messages.
+type controlsPage struct {
+	Lanes      []controlledLane
+	Paused     int
+	Replayable []string // the lanes of messages
+
+	Query     url.Values // always empty: the fields of the forms begin with its values
+	ReadOnly  bool
+	FormToken string
+}
+
+type controlledLane struct {
+	Name      string
+	Pause     *control.Pause
+	IgnoredBy []string
+	admin.OpenItems
+}
+
+// mostCounted limits the open items of a lane that the page reads.
+const mostCounted = 10_000
+
+// More reports whether the lane may have more items than were counted.
+func (l controlledLane) More() bool { return l.Waiting+l.InFlight == mostCounted }
+
+func (c *site) controls(r *http.Request) (*web.View, error) {
+	ctx := r.Context()
+	lanes, err := purpose.Read(ctx, c.Read, c.Read.Settings)
+	if err != nil {
+		return nil, err
+	}
+	controls, err := control.Read(ctx, c.Read)
+	if err != nil {
+		return nil, err
+	}
+	relays, err := home.Relays(ctx, c.Read)
+	if err != nil {
+		return nil, err
+	}
+	p := &controlsPage{ReadOnly: web.GlanceOf(r).ReadOnly, FormToken: web.UserOf(r).FormToken}
+	for name, asked := range controls {
+		if _, listed := lanes[name]; !listed && asked.Pause != nil {
+			lanes[name] = purpose.Lane{}
+		}
+	}
+	for name, known := range sorted.Map(lanes) {
+		l := controlledLane{Name: name, Pause: controls[name].Pause, IgnoredBy: control.IgnoredBy(relays, name)}
+		if l.OpenItems, err = admin.ReadOpenItems(ctx, c.Read, name, mostCounted); err != nil {
+			return nil, err
+		}
+		p.Lanes = append(p.Lanes, l)
+		if l.Pause != nil {
+			p.Paused++
+		}
+		if known.OnlyMessages() {
+			p.Replayable = append(p.Replayable, name)
+		}
+	}
+	return &web.View{Data: p}, nil
+}

@@ -1,0 +1,30 @@
+package items
+
+import (
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+)
+
+func retryCommand() *kit.Command {
+	return actionCommand(admin.Retry, &kit.Command{
+		Short: "Try waiting items now, instead of at their next attempt",
+		Long: `Try pending items now, after you have fixed what made them fail: one item, those of a key, or
+those of a lane. The lane's relays also stop waiting for the destination, even after a
+Retry-After. The order stays, and so does a pause by weir pause.
+
+A filter selects the items that have failed. Those behind them follow by themselves.
+
+Items in other states have other commands:
+
+  rejected      weir replace
+  quarantined   weir requeue
+  uncertain     weir recover
+  accepted      weir replay
+
+The preview lists the items and prints a token. --yes --token retries these.`,
+		Example: `  weir retry 4711
+  weir retry --order-key order-17
+  weir retry --lane events
+  weir retry --yes --token 7F3K-9QXM --reason "the receiver is fixed"`,
+	})
+}
