@@ -235,6 +235,10 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 		probe("old items", wholeBacklog, func(s *Store) error { return errorOf(s.OldItems(ctx)) }),
 		probe("unrecorded", wholeBacklog, func(s *Store) error { return errorOf(Unrecorded(ctx, s.db)) }),
 		probe("audit", 0, func(s *Store) error { return errorOf(s.audit(ctx, time.Minute, true, 50, 0)) }),
+		probe("aged page", 0, func(s *Store) error {
+			_, _, _, err := s.AgedPage(ctx, time.Hour, 1000, 50)
+			return err
+		}),
 		probe("aged", 0, func(s *Store) error { return errorOf(s.Aged(ctx, time.Hour, 1000, 50)) }),
 		probe("remove", 0, func(s *Store) error { return errorOf(s.Remove(ctx, retention, 1000, 1005)) }),
 		probe("removable", 0, func(s *Store) error { return some(s.Removable(ctx, retention, 1000, 1005)) }),

@@ -105,3 +105,20 @@ func (s *Store) Newest(ctx context.Context, exporter string, after, bulk int64, 
 func (s *Store) StillOpen(ctx context.Context, ids []int64) ([]int64, error) {
 	return s.changed(ctx, "find open items", `SELECT id FROM weir.deliveries WHERE id = ANY ($1::bigint[]) AND open`, ids)
 }
+
+// Ids follow the time of insertion closely enough. Both ends of a page count, so one item with a wrong time hides none.
+const agedSQL = `
+SELECT p.last
+  FROM (SELECT min(id) AS first, max(id) AS last FROM (SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT $2) o) p
+ WHERE (SELECT min(inserted_at) FROM weir.outbox WHERE id = ANY (ARRAY[p.first, p.last])) < clock_timestamp() - $3 * interval '1 second'`
+
+// Aged returns the last id of the n items behind the id after, or 0 if they were all enqueued less than age ago.
+//
+// Deprecated: use AgedPage, which also says where the items begin.
+func (s *Store) Aged(ctx context.Context, age time.Duration, after int64, n int) (upTo int64, err error) {
+	last, err := s.changed(ctx, "find old items", agedSQL, after, n, toSeconds(age))
+	if len(last) == 0 {
+		return 0, err
+	}
+	return last[0], err
+}

@@ -16,7 +16,7 @@ import (
 // Errors: RowErrors, after the other items are removed.
 func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
 	remove := func(db DB, after, upTo int64) (int64, error) {
-		return fetch.Value[int64](ctx, db, "remove", removeSQL, r.args(after, upTo)...)
+		return fetch.Value[int64](ctx, db, "remove", removeSQL, append(r.args(after, upTo), r.ForgetIdentities)...)
 	}
 	failure := Try(ctx, s.db, wholePatience, func(db DB) (err error) { removed, err = remove(db, after, upTo); return err })
 	if failure == nil {
@@ -81,7 +81,8 @@ SELECT coalesce(max((unconfirmed ->> $1::text)::timestamptz) + `+ahead+`, $2) FR
 }
 
 // removeSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
-// only the key. The next removal deletes that row, and carries on what RemovedUntil reads.
+// only the key. The next removal deletes that row, and carries on what RemovedUntil reads. The trigger
+// weir.note_removed runs when the statement ends, and reads the setting that its last line makes.
 const removeSQL = `
 WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
        FOR UPDATE SKIP LOCKED
@@ -115,7 +116,7 @@ WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
       FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM removed GROUP BY exporter) e
     HAVING count(*) > 0
 )
-SELECT coalesce(sum(n), 0)::bigint FROM removed`
+SELECT coalesce(sum(n), 0)::bigint FROM removed, set_config('weir.forget_identities', $8::boolean::text, true)`
 
 // Retention says which items Remove removes.
 type Retention struct {
@@ -132,6 +133,9 @@ type Retention struct {
 	KeepAbandoned bool
 	// Lane is the only exporter whose items are removed; "" is all.
 	Lane string
+	// ForgetIdentities leaves no row in weir.removed_items, so an item that is enqueued again is sent again. Abandoned
+	// items, and those of a meter's lane, leave theirs all the same.
+	ForgetIdentities bool `json:",omitempty"`
 }
 
 // args returns the parameters of a statement with the condition finished. bound is its highest id, or its limit.

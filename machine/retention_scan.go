@@ -9,19 +9,25 @@ import (
 
 // This file finds what is old, without an index that every item would pay for.
 
-// Ids follow the time of insertion closely enough. Both ends of a page count, so one item with a wrong time hides none.
-const agedSQL = `
-SELECT p.last
-  FROM (SELECT min(id) AS first, max(id) AS last FROM (SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT $2) o) p
- WHERE (SELECT min(inserted_at) FROM weir.outbox WHERE id = ANY (ARRAY[p.first, p.last])) < clock_timestamp() - $3 * interval '1 second'`
+// Ids follow the time of insertion closely enough. A page ends with its last old item, so one with a wrong time hides
+// none. Its ids are limited too, since removed rows have to be read for as long as an old snapshot keeps them.
+const agedPageSQL = `
+WITH first AS MATERIALIZED (
+    SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT 1
+)
+SELECT coalesce((SELECT id FROM first), 0), coalesce(max(id), 0), count(*)
+  FROM (SELECT id, inserted_at
+          FROM weir.outbox
+         WHERE id >= (SELECT id FROM first) AND id < (SELECT id + 10 * $2::bigint FROM first)
+         ORDER BY id
+         LIMIT $2) page
+ WHERE inserted_at NOT BETWEEN statement_timestamp() - $3 * interval '1 second' AND statement_timestamp() + interval '1 hour'`
 
-// Aged returns the last id of the n items behind the id after, or 0 if they were all enqueued less than age ago.
-func (s *Store) Aged(ctx context.Context, age time.Duration, after int64, n int) (upTo int64, err error) {
-	last, err := s.changed(ctx, "find old items", agedSQL, after, n, toSeconds(age))
-	if len(last) == 0 {
-		return 0, err
-	}
-	return last[0], err
+// AgedPage looks at up to n items behind the id after. It returns the first one's id, the last id of those that were
+// enqueued over age ago, and how many of those there are. An id is 0 if there is no such item.
+func (s *Store) AgedPage(ctx context.Context, age time.Duration, after int64, n int) (first, last int64, aged int, err error) {
+	err = fetch.Rows(ctx, s.db, "find old items", agedPageSQL, after, n, toSeconds(age)).One(&first, &last, &aged)
+	return first, last, aged, err
 }
 
 // attemptLanesSQL reads one entry of the index for each lane.

@@ -99,8 +99,12 @@ type Lane struct {
 	// Which items the relay removes when they are older than keep. confirmed: those that the provider's sums have confirmed.
 	// accepted: also accepted and abandoned ones, for lanes in which nothing confirms. never: none.
 	Remove string `yaml:"remove" oneof:"confirmed accepted never"`
-	// How long an item stays after it has finished. At least 36 days for Stripe and Metronome.
+	// How long an item stays after it has finished. At least 36 days for Stripe and Metronome, a day for a meter's lane,
+	// and otherwise 10 minutes.
 	Keep time.Duration `yaml:"keep"`
+	// Whether a removed item leaves nothing behind, so that it is sent again if it is enqueued again. Not for usage.
+	// Defaults to true if keep is under a day. Kafka, NATS and RabbitMQ lanes without a meter always forget.
+	ForgetIdentities bool `yaml:"forget_identities"`
 	// Settings are those of the section that Type names.
 	Settings exporter.Settings
 }
@@ -168,7 +172,7 @@ type Reconcile struct {
 
 // Retention says when the relay removes old rows. Each lane says which of its items.
 type Retention struct {
-	// How often the relay removes what is old enough.
+	// How often the relay removes what is old enough. It does so more often in a busy lane, and in one with a short keep.
 	Interval time.Duration `yaml:"interval"`
 	// How long recorded attempts stay. Those of items that are open or wait for a person stay in any case.
 	History time.Duration `yaml:"history"`

@@ -161,6 +161,9 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 func (o *overlay) lane(n *yaml.Node, path string) *Lane {
 	l := &Lane{Type: provider.Default.Type, Order: machine.BestEffort, Horizon: o.Policy.Horizon, History: machine.Setbacks, Remove: "confirmed", Keep: defaultKeep}
 	given := o.group(reflect.ValueOf(l).Elem(), n, path, o.typeNames()...)
+	if o.Origin(path+".forget_identities").Kind == "" {
+		l.ForgetIdentities = l.Keep < leastMeteredKeep
+	}
 	others := slices.DeleteFunc(slices.Clone(o.types), func(t exporter.Type) bool {
 		if t.Name != l.Type {
 			return false

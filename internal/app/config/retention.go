@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
@@ -15,6 +16,12 @@ import (
 // enqueue an item again, and only its row shows that it was sent.
 const LeastKeep = 36 * 24 * time.Hour
 
+// The shortest keep of a meter's lane, and of a lane of messages.
+const (
+	leastMeteredKeep = 24 * time.Hour
+	leastMessageKeep = 10 * time.Minute
+)
+
 // defaultKeep is as long as windows stay: a year's bills can be explained.
 const defaultKeep = 400 * 24 * time.Hour
 
@@ -23,7 +30,9 @@ func (c *Config) Removals() (rules []machine.Retention) {
 	for name, l := range sorted.Map(c.Lanes) {
 		if l.Remove != "never" {
 			accepted := l.Remove == "accepted"
-			rules = append(rules, machine.Retention{Lane: name, Keep: l.Keep, Accepted: accepted, KeepAbandoned: !accepted})
+			rules = append(rules, machine.Retention{
+				Lane: name, Keep: l.Keep, Accepted: accepted, KeepAbandoned: !accepted, ForgetIdentities: l.ForgetIdentities,
+			})
 		}
 	}
 	return rules
@@ -32,12 +41,15 @@ func (c *Config) Removals() (rules []machine.Retention) {
 // RemovalsIn returns the Removals that apply to a database. Relays of release 77ac999 kept every item, so a database with
 // its items loses none by a default: the lanes that set neither remove nor keep are returned as unasked instead.
 func (c *Config) RemovalsIn(ctx context.Context, db machine.DB) (rules []machine.Retention, unasked []string, err error) {
-	inherited, err := machine.Inherited(ctx, db)
-	if err != nil {
-		return nil, nil, err
-	}
+	isInherited := sync.OnceValues(func() (bool, error) { return machine.Inherited(ctx, db) })
 	for _, rule := range c.Removals() {
-		if at := "lanes." + rule.Lane; inherited && c.Origin(at+".remove").Kind == "" && c.Origin(at+".keep").Kind == "" {
+		inherited := false
+		if at := "lanes." + rule.Lane; c.Origin(at+".remove").Kind == "" && c.Origin(at+".keep").Kind == "" {
+			if inherited, err = isInherited(); err != nil {
+				return nil, nil, err
+			}
+		}
+		if inherited {
 			unasked = append(unasked, rule.Lane)
 		} else {
 			rules = append(rules, rule)
@@ -67,15 +79,34 @@ func (c *Config) ConfirmsAny() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Lanes)), c.Confirms)
 }
 
+// warnRetention warns of a lane whose settings ask for a removal that never comes.
+func (c *Config) warnRetention(lane string, warn warner) {
+	at := "lanes." + lane
+	if c.Lanes[lane].Remove != "confirmed" || c.Confirms(lane) {
+		return
+	}
+	for _, key := range []string{".keep", ".forget_identities"} {
+		if c.Origin(at+key).Kind != "" {
+			warn(at+key, "removes nothing, because no relay confirms this lane's items: also set %s.remove to accepted, "+
+				"after reading docs/operate/retention.md", at)
+			return
+		}
+	}
+}
+
 func (c *Config) validateRetention(wrong *setting.Problems) {
 	wrong.Check(c.Usage.MergeAfter == 0 || c.Usage.MergeAfter >= LeastKeep, "usage.merge_after",
 		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, or 0 for never", c.Usage.MergeAfter)
 	for _, rule := range c.Removals() {
 		l, at := c.Lanes[rule.Lane], setting.Path("lanes."+rule.Lane)
-		least := 24 * time.Hour
+		least := leastMessageKeep
 		if c.Bills(rule.Lane) {
 			least = LeastKeep
+		} else if c.CarriesUsage(rule.Lane) {
+			least = leastMeteredKeep
 		}
+		wrong.Check(l.Keep < least || !l.ForgetIdentities || !c.CarriesUsage(rule.Lane), at+".forget_identities",
+			"the lane carries usage, which could then be billed twice: remove this setting")
 		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal is sent again: use %v or more", l.Keep, least)
 		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
 			"accepted doesn't go with reconcile.enabled, where an item stays accepted only if its hour needs a person: use confirmed")

@@ -38,6 +38,7 @@ func (c *Config) Warnings() []string {
 	}
 	for name := range sorted.Map(c.Lanes) {
 		c.warnLane(name, c.Lanes[name], warn)
+		c.warnRetention(name, warn)
 	}
 	if need := len(c.Lanes) + 2; c.Database.PoolSize < need {
 		warn("database.pool_size", "%d is too small for %s, which would wait for each other: use at least %d", c.Database.PoolSize, units.Plural(len(c.Lanes), "lane"), need)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -29,12 +31,24 @@ import (
 type remover struct {
 	*work
 	store *machine.Store
-	lanes []*retention.Lane
+	lanes []*removingLane
+
+	// What the database says of the lanes is read once in each retention.interval.
+	readAt  time.Time
+	unasked []string
 
 	stuck atomic.Pointer[[]health.Problem] // lanes whose old items the latest round has left
 
 	removed              *prometheus.CounterVec
 	failing, unconfirmed *prometheus.GaugeVec
+}
+
+// removingLane is a lane with its schedule.
+type removingLane struct {
+	retention.Lane
+	dueAt    time.Time
+	mergedAt time.Time
+	failure  error // of the latest try
 }
 
 func (w *work) remover() *remover {
@@ -53,7 +67,9 @@ func (w *work) remover() *remover {
 	}
 	r.stuck.Store(new([]health.Problem))
 	for _, rule := range w.Settings.Removals() {
-		r.lanes = append(r.lanes, &retention.Lane{Store: r.store, Rule: rule})
+		r.lanes = append(r.lanes, &removingLane{
+			Lane: retention.Lane{Store: r.store, Rule: rule, Interval: w.Settings.Retention.Interval},
+		})
 	}
 	return r
 }
@@ -62,6 +78,8 @@ func (w *work) remover() *remover {
 func (r *remover) jobs() []job.Job {
 	var lock sync.Mutex
 	from := func(table string, remove func(context.Context) (int64, error)) job.Job {
+		var unreported int64
+		var reportedAt time.Time
 		return job.Job{
 			Name:    "retention/" + table,
 			Failure: "old rows of " + table + " aren't removed",
@@ -73,9 +91,12 @@ func (r *remover) jobs() []job.Job {
 				removed, err := remove(ctx)
 				r.failing.WithLabelValues(table).Set(metric.Flag(err != nil && ctx.Err() == nil))
 				r.removed.WithLabelValues(table).Add(float64(removed))
-				if removed > 0 {
-					r.log.Info("removed old rows", "table", table, "rows", removed)
-					text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, removed)
+				unreported += removed
+				if unreported > 0 && time.Since(reportedAt) >= r.Settings.Retention.Interval {
+					r.log.Info("removed old rows", "table", table, "rows", unreported)
+					text := fmt.Sprintf("Retention removed old rows of `%s`: %d.", table, unreported)
+					unreported = 0
+					reportedAt = time.Now()
 					// The log has it too.
 					_ = monitor.Note(ctx, r.Pool,
 						monitor.Event{Kind: "retention", Text: text, By: r.Settings.Relay.Owner})
@@ -84,6 +105,8 @@ func (r *remover) jobs() []job.Job {
 			},
 		}
 	}
+	items := from("items", r.items)
+	items.Pause = r.untilDue
 	return []job.Job{
 		from("inbox", r.messages),
 		from("usage_events", func(ctx context.Context) (int64, error) {
@@ -92,7 +115,7 @@ func (r *remover) jobs() []job.Job {
 		from("attempts", func(ctx context.Context) (int64, error) {
 			return retention.Attempts(ctx, r.store, r.Settings.Retention.History)
 		}),
-		from("items", r.items),
+		items,
 	}
 }
 
@@ -113,33 +136,90 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if len(r.lanes) == 0 {
 		return 0, nil
 	}
-	_, unasked, err := r.Settings.RemovalsIn(ctx, r.Pool)
-	if err != nil {
+	if err := r.readLanes(ctx); err != nil {
 		return 0, err
 	}
 	var stuck []health.Problem
 	defer r.stuck.Store(&stuck)
 	for _, l := range r.lanes {
-		if slices.Contains(unasked, l.Rule.Lane) {
+		if slices.Contains(r.unasked, l.Rule.Lane) {
 			continue
 		}
-		n, err := l.Remove(ctx)
-		if removed, failed = removed+n, errors.Join(failed, err); err != nil {
-			r.unconfirmed.DeleteLabelValues(l.Rule.Lane)
-		} else {
-			r.unconfirmed.WithLabelValues(l.Rule.Lane).Set(float64(l.Unconfirmed))
+		if !time.Now().Before(l.dueAt) {
+			removed += r.removeFrom(ctx, l)
 		}
-		if usage := r.Settings.Usage; usage.MergeAfter > 0 && len(usage.Meters) > 0 && r.Settings.Bills(l.Rule.Lane) {
-			n, err := retention.Merge(ctx, r.Pool, l.Rule.Lane, usage.MergeAfter)
-			removed += n
-			failed = errors.Join(failed, err)
-		}
+		failed = errors.Join(failed, l.failure)
 		if l.Unconfirmed > 0 {
 			stuck = append(stuck, health.New("retention.unconfirmed", health.Warn, "`weir retention` shows the lane's rule",
 				"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane))
 		}
 	}
 	return removed, failed
+}
+
+// readLanes finds the lanes that must keep their items, or their identities, whatever the settings say.
+func (r *remover) readLanes(ctx context.Context) error {
+	if time.Since(r.readAt) < r.Settings.Retention.Interval {
+		return nil
+	}
+	r.readAt = time.Time{}
+	_, unasked, err := r.Settings.RemovalsIn(ctx, r.Pool)
+	if err != nil {
+		return err
+	}
+	for _, l := range r.lanes {
+		if r.Settings.Lanes[l.Rule.Lane].ForgetIdentities {
+			purposes, err := purpose.Read(ctx, r.Pool, r.Settings)
+			if err != nil {
+				return err
+			}
+			l.Rule.ForgetIdentities = purposes[l.Rule.Lane].OnlyMessages()
+		}
+	}
+	r.unasked = unasked
+	r.readAt = time.Now()
+	return nil
+}
+
+// removeFrom removes and merges the old items of a lane, and sets when that is due again.
+func (r *remover) removeFrom(ctx context.Context, l *removingLane) (removed int64) {
+	name := l.Rule.Lane
+	removed, l.failure = l.Remove(ctx)
+	if l.failure != nil {
+		r.unconfirmed.DeleteLabelValues(name)
+	} else {
+		r.unconfirmed.WithLabelValues(name).Set(float64(l.Unconfirmed))
+	}
+	usage := r.Settings.Usage
+	merges := usage.MergeAfter > 0 && len(usage.Meters) > 0 && r.Settings.Bills(name)
+	if merges && time.Since(l.mergedAt) >= l.Interval {
+		merged, err := retention.Merge(ctx, r.Pool, name, usage.MergeAfter)
+		if err == nil {
+			l.mergedAt = time.Now()
+		}
+		removed += merged
+		l.failure = errors.Join(l.failure, err)
+	}
+	pause := l.Pause()
+	if l.failure != nil {
+		pause = min(l.Interval, time.Minute)
+	}
+	l.dueAt = time.Now().Add(pause)
+	return removed
+}
+
+// untilDue returns the time until the next lane is due.
+func (r *remover) untilDue() time.Duration {
+	pause := r.Settings.Retention.Interval
+	if r.readAt.IsZero() { // the job has failed, and its runner chooses when to try again
+		return pause
+	}
+	for _, l := range r.lanes {
+		if !slices.Contains(r.unasked, l.Rule.Lane) {
+			pause = min(pause, time.Until(l.dueAt))
+		}
+	}
+	return pause
 }
 
 // messages removes old records of the consumers in the settings, and of weir's own.

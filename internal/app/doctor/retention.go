@@ -15,7 +15,9 @@ const oldestChecked = 100_000
 func (d *Doctor) retention(ctx context.Context) {
 	const check = "retention"
 	rules, unasked, err := d.Config.RemovalsIn(ctx, d.db)
-	d.failed(check, err)
+	if d.failed(check, err) {
+		return
+	}
 	for _, lane := range unasked {
 		d.add(check, Note, "to remove old items, set lanes."+lane+".remove", "lane %s keeps all items, since the database comes from release 0.1.0", lane)
 	}
@@ -41,4 +43,5 @@ func (d *Doctor) retention(ctx context.Context) {
 			d.ok(check, "lane %s removes %s items after %s, and none is overdue", lane, d.Config.Lanes[lane].Remove, keep)
 		}
 	}
+	d.disk(ctx, rules)
 }

@@ -11,11 +11,14 @@ import (
 // page is the number of rows that one transaction looks at.
 const page = 1000
 
+// leastPageCost is for how many items a nearly empty page counts, since it takes as many statements as a full one.
+const leastPageCost = 50
+
 // pageTimeout turns a database that doesn't respond into a failure that can be reported.
 const pageTimeout = 5 * time.Minute
 
-// paced calls step until it fails or has no more to do, for at most half of the time.
-func paced(ctx context.Context, step func(context.Context) (more bool, err error)) error {
+// paced calls step until it fails or has no more to do. Unless it hurries, that takes at most half of the time.
+func paced(ctx context.Context, hurry bool, step func(context.Context) (more bool, err error)) error {
 	for {
 		began := time.Now()
 		bounded, cancel := context.WithTimeout(ctx, pageTimeout)
@@ -23,6 +26,9 @@ func paced(ctx context.Context, step func(context.Context) (more bool, err error
 		cancel()
 		if err != nil || !more {
 			return err
+		}
+		if hurry {
+			continue
 		}
 		if err := wait.For(ctx, time.Since(began)); err != nil {
 			return err
@@ -39,12 +45,13 @@ type Old struct {
 // place is how far all relays have come in a lane, so that a start reads nothing again. The ids are those behind which
 // the next pages begin.
 type place struct {
-	Rule        machine.Retention `json:"rule"` // another rule begins anew
-	First       int64             `json:"first"`
-	Second      int64             `json:"second"`
-	Round       int64             `json:"round"`
-	Counted     int64             `json:"counted"` // unconfirmed items, by the round so far
-	Unconfirmed int64             `json:"unconfirmed"`
+	Rule        machine.Retention      `json:"rule"` // another rule begins anew
+	First       int64                  `json:"first"`
+	Second      int64                  `json:"second"`
+	Later       [len(laterLooks)]int64 `json:"later,omitzero"`
+	Round       int64                  `json:"round"`
+	Counted     int64                  `json:"counted"` // unconfirmed items, by the round so far
+	Unconfirmed int64                  `json:"unconfirmed"`
 }
 
 // sweep is one call of Remove, Merge or Count.
@@ -53,26 +60,42 @@ type sweep struct {
 	store   *machine.Store
 	dry     bool // it only counts
 	merge   bool // it only merges
+	hurry   bool // it makes no pauses
 	removed int64
 	refused machine.RowErrors
 }
 
-// walk counts the old items behind the id after, removes those that are due, and calls more after each page until that
-// returns false. It ends at the items that were enqueued less than age ago.
-func (w *sweep) walk(ctx context.Context, age time.Duration, after int64,
-	more func(after, upTo, removed int64) bool) (old Old, err error) {
-	err = paced(ctx, func(ctx context.Context) (bool, error) {
-		upTo, err := w.store.Aged(ctx, age, after, page)
-		if upTo == 0 {
+// walk counts the old items behind an id, removes those that are due, and moves the id past them. It ends at the items
+// that were enqueued less than age before it began, or once it has seen limit items in vain, unless that is 0.
+func (w *sweep) walk(ctx context.Context, age time.Duration, id *int64, limit int) (old Old, ended bool, err error) {
+	began := time.Now()
+	inVain := 0
+	err = paced(ctx, w.hurry, func(ctx context.Context) (bool, error) {
+		first, last, aged, err := w.store.AgedPage(ctx, age+time.Since(began), *id, page)
+		if err != nil {
 			return false, err
 		}
-		removed, err := w.page(ctx, &old, after, upTo)
+		if first == 0 {
+			*id = max(*id, w.First) // all items up to there are gone
+		} else {
+			*id = first - 1
+		}
+		if aged == 0 {
+			ended = true
+			return false, nil
+		}
+		removed, err := w.page(ctx, &old, first-1, last)
 		w.removed += removed
-		goOn := more(after, upTo, removed)
-		after = upTo
-		return goOn, w.refused.Keep(err)
+		if err := w.refused.Keep(err); err != nil {
+			return false, err
+		}
+		*id = last
+		if removed == 0 {
+			inVain += max(aged, leastPageCost)
+		}
+		return limit == 0 || inVain < limit, nil
 	})
-	return old, err
+	return old, ended, err
 }
 
 // page adds the old items of one page to old, and removes those that are due.
@@ -99,12 +122,9 @@ func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed 
 
 // Count counts the old items among the first most items, or among all if that is 0. It changes nothing.
 func Count(ctx context.Context, store *machine.Store, rule machine.Retention, most int) (Old, error) {
-	seen := 0
 	w := sweep{place: place{Rule: rule}, store: store, dry: true}
-	return w.walk(ctx, rule.Keep, 0, func(_, _, _ int64) bool {
-		seen += page
-		return most == 0 || seen < most
-	})
+	old, _, err := w.walk(ctx, rule.Keep, new(int64), most)
+	return old, err
 }
 
 // Attempts removes the attempts of all lanes that are older than keep, and returns how many, also if it fails.
@@ -114,7 +134,7 @@ func Attempts(ctx context.Context, store *machine.Store, keep time.Duration) (re
 		return 0, err
 	}
 	var from time.Time
-	err = paced(ctx, func(ctx context.Context) (bool, error) {
+	err = paced(ctx, false, func(ctx context.Context) (bool, error) {
 		n, next, err := store.ForgetAttempts(ctx, lanes[0], keep, from, page)
 		if removed, from = removed+n, next; n < page {
 			lanes, from = lanes[1:], time.Time{}

@@ -1,5 +1,7 @@
--- Only the items of a message broker's lane are forgotten, unless they were abandoned: a broker bills nothing, its
--- consumers expect repeats, and such a lane may remove millions of items a day. Merged items need no identity either:
+-- Keeps the identities of deleted items. Those of a message broker's lane are forgotten, since its consumers expect
+-- repeats, and so are those whose removal asks for it. Abandoned items and those of a meter's lane are never forgotten.
+--
+-- Merged items need no identity either:
 -- their window never repeats a revision, and outlasts the time in which a provider takes their usage.
 CREATE OR REPLACE FUNCTION weir.note_removed()
  RETURNS trigger
@@ -10,6 +12,7 @@ CREATE OR REPLACE FUNCTION weir.note_removed()
 AS $function$
 DECLARE
     brokers text[];
+    forgets boolean := current_setting('weir.forget_identities', true) IS NOT DISTINCT FROM 'true';
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass THEN
         RAISE EXCEPTION 'weir.note_removed() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
@@ -25,7 +28,8 @@ BEGIN
     INSERT INTO weir.removed_items (identity, exporter)
     SELECT o.identity, o.exporter
       FROM removed o
-     WHERE o.exporter <> ALL (brokers)
+     WHERE o.exporter <> ALL (brokers) AND NOT forgets
+        OR o.exporter = ANY (ARRAY(SELECT DISTINCT exporter FROM weir.meters))
         OR (SELECT true FROM weir.operations p WHERE p.item_id = o.id AND p.action = 'abandon' LIMIT 1)
         ON CONFLICT DO NOTHING;
     RETURN NULL;

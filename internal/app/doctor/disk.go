@@ -1,0 +1,155 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/purpose"
+	"github.com/weir-relay/weir/internal/app/retention"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file estimates the size at which weir's tables will level off.
+
+// The approximate bytes of rows with their indexes. The tables' own sizes would also count the space of removed rows.
+const (
+	itemBytes     = 700 // without its payload
+	identityBytes = 150
+	attemptBytes  = 200
+)
+
+const (
+	// fewItems and littleUsage, in bytes, are too little to show a rate.
+	fewItems    = 2000
+	littleUsage = 1 << 20
+	// busyGrowth is the endless growth, in bytes a day, that is worth a warning.
+	busyGrowth = 100 << 20
+	// surprisingSize is worth a warning if it only follows from the default keep.
+	surprisingSize = 100 << 30
+)
+
+// forecast is the disk space that a lane will take.
+type forecast struct {
+	level  float64 // bytes of the rows that are removed in time
+	growth float64 // bytes a day that stay for ever
+	text   string
+	cure   string // "" if none is needed
+}
+
+// disk reports the forecast of each busy lane, of raw usage, and their sum.
+func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
+	const check = "disk"
+	inflows, err := retention.ReadInflows(ctx, d.db, rules)
+	if d.failed(check, err) {
+		return
+	}
+	purposes, _ := purpose.Read(ctx, d.db, d.Config) // the settings alone will do for an estimate
+	var all []forecast
+	for _, in := range inflows {
+		if in.Items >= fewItems && d.Config.Lanes[in.Lane] != nil {
+			removes := slices.ContainsFunc(rules, func(r machine.Retention) bool {
+				return r.Lane == in.Lane && (r.Accepted || d.Config.Confirms(in.Lane))
+			})
+			all = append(all, forecastLane(d.Config, in, purposes[in.Lane], removes))
+		}
+	}
+	usage, err := d.forecastUsage(ctx)
+	if !d.failed(check, err) && usage.level > 0 {
+		all = append(all, usage)
+	}
+	var total forecast
+	for _, f := range all {
+		if f.cure == "" {
+			d.ok(check, "%s", f.text)
+		} else {
+			d.add(check, Warn, f.cure+": see docs/operate/retention.md", "%s", f.text)
+		}
+		total.level += f.level
+		total.growth += f.growth
+	}
+	if len(all) > 1 {
+		d.add(check, Note, "", "together, these will take about %s, and %s more each day", roughBytes(total.level), roughBytes(total.growth))
+	}
+}
+
+func roughBytes(n float64) string { return units.Bytes(int64(n)) }
+
+// forecastLane returns the forecast of a lane. removes says whether any of its items are ever removed.
+func forecastLane(c *config.Config, in retention.Inflow, use purpose.Lane, removes bool) forecast {
+	lane := c.Lanes[in.Lane]
+	at := "lanes." + in.Lane
+	daily := in.Over(24 * time.Hour)
+	size := itemBytes + in.PayloadBytes
+	f := forecast{text: fmt.Sprintf("lane %s got about %s items in the last %s. At that rate ",
+		in.Lane, units.Thousands(fmt.Sprint(in.Items)), units.Age(in.Within))}
+	const rawUsage = "record raw usage, which weir adds up, instead of an item for each event"
+
+	if !removes {
+		f.growth = daily * size
+		f.text += "it grows by " + roughBytes(f.growth) + " a day and never levels off, since nothing removes its items"
+		switch {
+		case f.growth < busyGrowth:
+		case use.OnlyMessages():
+			f.cure = "set " + at + ".remove to accepted, and its keep to a time such as 3d or 1h"
+		default:
+			f.cure = "set " + at + ".remove and keep, or " + rawUsage
+		}
+		return f
+	}
+
+	f.level = in.Over(lane.Keep) * size
+	f.text += "its items level off at about " + roughBytes(f.level) + " after " + units.Age(lane.Keep)
+	if f.level >= surprisingSize && c.Origin(at+".keep").Kind == "" {
+		f.cure = "set " + at + ".keep"
+		if !use.OnlyMessages() {
+			f.cure += ", or " + rawUsage
+		}
+	}
+	if lane.History == "all" {
+		attempts := in.Over(c.Retention.History) * attemptBytes
+		f.level += attempts
+		f.text += ", and its attempts at " + roughBytes(attempts) + " after " + units.Age(c.Retention.History)
+	}
+	broker := slices.Contains([]string{"kafka", "nats", "rabbitmq"}, lane.Type) // as in weir.note_removed
+	if use.OnlyMessages() && (lane.ForgetIdentities || broker) {
+		return f
+	}
+	f.growth = daily * identityBytes
+	f.text += ". The identities of removed items then add " + roughBytes(f.growth) + " a day for ever"
+	switch {
+	case f.growth < busyGrowth || f.cure != "":
+	case use.OnlyMessages():
+		f.cure = "unless its items are billed, set " + at + ".forget_identities to true"
+	default:
+		f.cure = rawUsage
+	}
+	return f
+}
+
+const usageSizeSQL = `
+SELECT (SELECT sum(pg_total_relation_size(relid)) FROM pg_partition_tree('weir.usage'))::float8,
+       (SELECT now() - inserted_at FROM weir.usage ORDER BY xact LIMIT 1)`
+
+// forecastUsage scales the raw usage that is there to usage.keep. The forecast is zero if there is little.
+func (d *Doctor) forecastUsage(ctx context.Context) (forecast, error) {
+	if len(d.Config.Usage.Meters) == 0 {
+		return forecast{}, nil
+	}
+	var size float64
+	var age *time.Duration
+	err := fetch.Rows(ctx, d.db, "measure the raw usage", usageSizeSQL).One(&size, &age)
+	if err != nil || age == nil || size < littleUsage {
+		return forecast{}, err
+	}
+	keep := d.Config.Usage.Keep
+	within := max(*age, time.Minute)
+	level := size * max(1, keep.Seconds()/within.Seconds())
+	text := fmt.Sprintf("the raw usage of the last %s takes %s. At that rate it levels off at about %s after %s",
+		units.Age(within), roughBytes(size), roughBytes(level), units.Age(keep))
+	return forecast{level: level, text: text}, nil
+}

@@ -1,0 +1,57 @@
+package retention
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Inflow is an estimate of what was recently enqueued in a lane.
+type Inflow struct {
+	Lane         string
+	Items        int64
+	Within       time.Duration // a day, or less if the lane is newer or keeps its items for less
+	PayloadBytes float64       // of an average item, as stored
+}
+
+// Over returns how many items come in a time at this rate.
+func (in Inflow) Over(d time.Duration) float64 {
+	return float64(in.Items) * d.Seconds() / in.Within.Seconds()
+}
+
+// inflowSQL looks up at most 3,500 single ids, however large the table is. Going back from the newest, each gap is 0.5 %
+// wider than the one before, and an item stands for all ids of its gap.
+const inflowSQL = `
+WITH probes AS MATERIALIZED (
+    SELECT (SELECT max(id) FROM weir.outbox) + 200 - near AS id, far - near AS weight
+      FROM generate_series(0, 3499) n,
+           CAST(200 * 1.005::float8 ^ n AS bigint) near,
+           CAST(200 * 1.005::float8 ^ (n + 1) AS bigint) far
+), sample AS (
+    SELECT o.*, p.weight, least(($2::float8[])[array_position($1::text[], o.lane)], 86400) * interval '1 second' AS period
+      FROM probes p, LATERAL (
+           SELECT exporter AS lane, now() - inserted_at AS age, pg_column_size(payload) AS bytes
+             FROM weir.outbox
+            WHERE id = p.id
+            LIMIT 1) o
+     WHERE p.id > 0
+)
+SELECT lane, (sum(weight) FILTER (WHERE age < period))::bigint, greatest(least(max(age), period), '1 minute'),
+       (avg(bytes) FILTER (WHERE age < period))::float8
+  FROM sample
+ GROUP BY lane, period
+HAVING min(age) < period
+ ORDER BY lane`
+
+// ReadInflows returns the inflow of each lane that has recent items. The rules say how far back its items are complete.
+func ReadInflows(ctx context.Context, db fetch.DB, rules []machine.Retention) ([]Inflow, error) {
+	var lanes []string
+	var seconds []float64
+	for _, rule := range rules {
+		lanes = append(lanes, rule.Lane)
+		seconds = append(seconds, rule.Keep.Seconds())
+	}
+	return fetch.Structs[Inflow](ctx, db, "estimate the rate of new items", inflowSQL, lanes, seconds)
+}
