@@ -78,7 +78,7 @@ func (d *delivery) tryAll(ctx context.Context, batches []*batch) {
 		case b.doubtful:
 			b.err = nil
 		default:
-			b.err = d.cluster.takeTurn(b.partition)
+			b.err = d.cluster.takeTurn(b.partition, b.trial)
 		}
 		if b.err == nil {
 			byLeader[b.leader] = append(byLeader[b.leader], b)

@@ -149,6 +149,19 @@ func TestTopicIsAwayForLong(t *testing.T) {
 	}
 }
 
+// A partition with trouble is tried with one record, even if its turn comes while a call is filling a batch.
+func TestFullBatchIsNoTrial(t *testing.T) {
+	simulate(t, func(t *testing.T, c *simulated) {
+		e := c.exporter(t)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: 1})
+		deliver(t, e, itemsFor(0)...)
+		e.producers.idle[0].forget()
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.InitProducerID}, Err: kerr.CoordinatorLoadInProgress, Count: 10})
+		deliver(t, e, itemsFor(0, 0, 0)...)
+		c.expectRecords(t, 0)
+	})
+}
+
 func TestRequestsFit(t *testing.T) {
 	simulate(t, func(t *testing.T, c *simulated) {
 		e := c.exporter(t, noRepeats)

@@ -25,14 +25,14 @@ func (c *cluster) dueForTrial(p partition) bool {
 }
 
 // takeTurn returns the trouble of a partition, unless the caller may try it. Then the caller must call learn.
-func (c *cluster) takeTurn(p partition) error {
+func (c *cluster) takeTurn(p partition, trial bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, troubled := c.troubleLocked(p)
 	if !troubled {
 		return nil
 	}
-	if time.Now().Before(t.until) {
+	if !trial || time.Now().Before(t.until) { // the turn may have come since the batch was filled
 		return t.err
 	}
 	t.until = time.Now().Add(c.settings.Timeout)
