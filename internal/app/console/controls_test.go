@@ -40,7 +40,7 @@ func TestControlsInABrowser(t *testing.T) {
 	s.stage(2, "a", "meter_inactive")
 	s.check(tab, "/items")
 	s.check(tab, "/controls")
-	for _, window := range []int64{861, 1001, 1181} {
+	for _, window := range []int64{861, 1001, 1081, 1181} {
 		tab.Look(window, "light")
 		var width int64
 		if tab.Eval(`document.documentElement.scrollWidth`, &width); width > window {
