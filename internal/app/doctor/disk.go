@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
-	"github.com/weir-relay/weir/internal/app/retention"
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
@@ -44,7 +43,7 @@ type forecast struct {
 // disk reports the forecast of each busy lane, of raw usage, and their sum.
 func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
 	const check = "disk"
-	inflows, err := retention.ReadInflows(ctx, d.db, rules)
+	inflows, err := monitor.ReadInflows(ctx, d.db, rules)
 	if d.failed(check, err) {
 		return
 	}
@@ -80,7 +79,7 @@ func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
 func roughBytes(n float64) string { return units.Bytes(int64(n)) }
 
 // forecastLane returns the forecast of a lane. removes says whether any of its items are ever removed.
-func forecastLane(c *config.Config, in retention.Inflow, use purpose.Lane, removes bool) forecast {
+func forecastLane(c *config.Config, in monitor.Inflow, use purpose.Lane, removes bool) forecast {
 	lane := c.Lanes[in.Lane]
 	at := "lanes." + in.Lane
 	daily := in.Over(24 * time.Hour)
@@ -131,18 +130,12 @@ func forecastLane(c *config.Config, in retention.Inflow, use purpose.Lane, remov
 	return f
 }
 
-const usageSizeSQL = `
-SELECT (SELECT sum(pg_total_relation_size(relid)) FROM pg_partition_tree('weir.usage'))::float8,
-       (SELECT now() - inserted_at FROM weir.usage ORDER BY xact LIMIT 1)`
-
 // forecastUsage scales the raw usage that is there to usage.keep. The forecast is zero if there is little.
 func (d *Doctor) forecastUsage(ctx context.Context) (forecast, error) {
 	if len(d.Config.Usage.Meters) == 0 {
 		return forecast{}, nil
 	}
-	var size float64
-	var age *time.Duration
-	err := fetch.Rows(ctx, d.db, "measure the raw usage", usageSizeSQL).One(&size, &age)
+	size, age, err := monitor.ReadUsageSize(ctx, d.db)
 	if err != nil || age == nil || size < littleUsage {
 		return forecast{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
@@ -40,20 +41,17 @@ func (p *Proposal) outboxAdvice() string {
 
 func (s Site) empties(t *table) bool { return slices.Contains(s.Emptied, t.SQL) }
 
-const (
-	storedEmptiedSQL = `SELECT relation FROM weir.outbox_tables WHERE NOT settings ? 'set'`
-	rootTablesSQL    = `
+const rootTablesSQL = `
 SELECT coalesce(pg_partition_root(id), id)::text
   FROM unnest($1::text[]) name, to_regclass(name) id
  WHERE id IS NOT NULL`
-)
 
 // Emptied returns the value of Site.Emptied: the tables that the database says weir empties, and the configured ones.
 func (in Installation) Emptied(ctx context.Context, db fetch.DB, configured []string) ([]string, error) {
 	const step = "look for outbox tables"
 	names := configured
 	if in.hasOutboxTables {
-		stored, err := fetch.Values[string](ctx, db, step, storedEmptiedSQL)
+		stored, err := outboxtable.ReadEmptied(ctx, db)
 		if err != nil {
 			return nil, err
 		}

@@ -1,4 +1,4 @@
-package retention
+package monitor
 
 import (
 	"context"
@@ -54,4 +54,14 @@ func ReadInflows(ctx context.Context, db fetch.DB, rules []machine.Retention) ([
 		seconds = append(seconds, rule.Keep.Seconds())
 	}
 	return fetch.Structs[Inflow](ctx, db, "estimate the rate of new items", inflowSQL, lanes, seconds)
+}
+
+const usageSizeSQL = `
+SELECT (SELECT sum(pg_total_relation_size(relid)) FROM pg_partition_tree('weir.usage'))::float8,
+       (SELECT now() - inserted_at FROM weir.usage ORDER BY xact LIMIT 1)`
+
+// ReadUsageSize returns the bytes of all raw usage, and the age of its oldest row, which is nil if there is none.
+func ReadUsageSize(ctx context.Context, db fetch.DB) (size float64, age *time.Duration, err error) {
+	err = fetch.Rows(ctx, db, "measure the raw usage", usageSizeSQL).One(&size, &age)
+	return size, age, err
 }
