@@ -114,10 +114,9 @@ type Limits struct {
 	Concurrency int
 	// Deprecated: set Concurrency. The relay reads Calls only if Concurrency is 0, and weir's exporters leave it 0.
 	Calls int
-	// Initial is for a receiver that may be too small for Concurrency. Until a response shows how fast the receiver is,
-	// the lane makes only so many calls at once, and after a quiet time at most so many or 4. It also makes fewer calls if
-	// the receiver refuses some as full, and pauses for longer and longer while they time out. 0 is for a large provider,
-	// which gets Concurrency calls from the start.
+	// Initial is for a receiver that may be too small for Concurrency. The lane begins with so many calls at once, also
+	// after an idle time, and adds more while responses are quick. It makes fewer if the receiver refuses some as full,
+	// and probes with one call at a time. 0 is for a large provider, which gets Concurrency calls from the start.
 	Initial int
 	// Batch bounds the items of one call. At least 1.
 	Batch int
@@ -158,7 +157,7 @@ func (k Kind) String() string {
 	return "none"
 }
 
-// Health is what an outcome says about the provider rather than about the item. The lane's breaker and limiter act on
+// Health is what an outcome says about the provider rather than about the item. The lane's breaker and limit act on
 // it.
 type Health uint8
 
@@ -175,7 +174,8 @@ const (
 	// Blocked: something in front of the provider, such as a firewall, refused the call, probably for its content. The
 	// item's key waits; the lane waits if that happens to dozens of keys and no call succeeds.
 	Blocked
-	// Busy: the provider works, but takes nothing for the item's key now. Only that key waits.
+	// Busy: the provider works, but takes nothing for the item's key now. Only the item waits, or at a Billing
+	// provider its key.
 	Busy
 	// NotCalled: the provider wasn't called, so the outcome says nothing about it.
 	NotCalled
@@ -195,7 +195,8 @@ type Outcome struct {
 	// Code names the cause in a word, such as "http_503" or the provider's own code. Accepted may have one too, such as
 	// Duplicate, for metrics and logs.
 	Code string
-	// Detail explains the cause to a person, in one line without secrets. weir keeps 200 characters of it.
+	// Detail explains the cause to a person, in one line without secrets. weir keeps up to 1,000 characters of it
+	// with the attempt, and 200 in last_error.
 	Detail string
 	// After is the least delay before the next attempt; 0 means the policy's backoff. Only for Retry.
 	After time.Duration

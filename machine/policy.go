@@ -16,7 +16,8 @@ type Policy struct {
 	BackoffBase time.Duration `yaml:"backoff_base"`
 	// Longest delay between attempts, before jitter.
 	BackoffMax time.Duration `yaml:"backoff_max"`
-	// Number of counted attempts after which an item becomes uncertain.
+	// Number of counted attempts after which an item becomes uncertain. If you set it, failures also count while the
+	// lane has nothing else to send, unless the destination is known to be down.
 	MaxAttempts int `yaml:"max_attempts"`
 	// How long after its first attempt weir may send an item again. Unless it is set, lanes of messages that may repeat
 	// have 7 days. For a Stripe lane, horizon and lease together must stay below the 24 hours for which Stripe promises

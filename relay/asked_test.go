@@ -31,7 +31,7 @@ func TestOneCustomerIsRefused(t *testing.T) {
 				return exporter.Outcome{Kind: exporter.Accepted}
 			})
 			log := &lines{}
-			r := start(t, db.URL(), keyedProvider{p}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+			r := start(t, db.URL(), billingProvider{p}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 			r.streams(t)
 			db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 				SELECT 'bad', 'b' || g, 'test', '1', '{}' FROM generate_series(1, 5) g`)

@@ -53,6 +53,7 @@ func (c *claimer) run(ctx, sending context.Context) {
 			return
 		}
 		var err error
+		c.flow.Advance(time.Now())
 		if room := c.room(time.Now()); room.Items == 0 {
 			err = c.awaitRoom(ctx, sending, store, room)
 		} else {

@@ -128,6 +128,7 @@ func (c *claimer) sortWoken(ctx context.Context, store *machine.Store, wakes []s
 // queueForTurn lets a due item wait for the turn of its key.
 func (c *claimer) queueForTurn(it *machine.Item, w schedule.Wake) {
 	w.Enqueued = it.InsertedAt
+	w.Retry = c.sender.keyed() && c.flow.HasFailed(it.ID)
 	c.queue.Turn(turnOf(c.sender.keyOf(it), it), w)
 }
 

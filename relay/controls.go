@@ -70,11 +70,7 @@ func (l *lane) needsControls(sinceReading time.Duration) bool {
 func (l *lane) wake(ago time.Duration) {
 	l.queue.RequestSweep()
 	if ago < wakeLife {
-		l.flow.Resume()
-		select {
-		case l.flow.Freed <- struct{}{}:
-		default:
-		}
+		l.flow.RetryNow()
 	}
 }
 

@@ -192,6 +192,7 @@ func TestProbeIsNeverForgotten(t *testing.T) {
 		if !l.claimer.room(time.Now()).Probe {
 			t.Fatal("want a probe")
 		}
+		l.flow.Advance(time.Now())
 		l.sender.send(t.Context(), probe(claimOf(items("c"))))
 		synctest.Wait()
 		if room := l.claimer.room(time.Now()); room.Items != 0 {
@@ -285,12 +286,12 @@ func TestShutdownLeavesACallBehindThatNeverReturns(t *testing.T) {
 	})
 }
 
-// Calls that are slow while others are quick lose their slots, unless their items would then need a person.
+// Calls that are slow while others are quick lose their slots, but only at a billing provider, which ignores repeats.
 func TestSlowCallIsGivenUpOnlyIfItMayBeRepeated(t *testing.T) {
-	for _, once := range []bool{false, true} {
+	for _, tt := range []struct{ bills, once bool }{{true, false}, {true, true}, {false, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			limits := exporter.Limits{Concurrency: 8, Batch: 1, Timeout: 15 * time.Second, Once: once}
-			l := loose(t, keyed{&scripted{limits, func(ctx context.Context, items []machine.Item) []exporter.Outcome {
+			limits := exporter.Limits{Concurrency: 8, Batch: 1, Timeout: 15 * time.Second, Once: tt.once}
+			e := keyed{&scripted{limits, func(ctx context.Context, items []machine.Item) []exporter.Outcome {
 				takes := 2 * time.Second
 				if items[0].TenantKey == "quick" {
 					takes = time.Millisecond
@@ -299,17 +300,21 @@ func TestSlowCallIsGivenUpOnlyIfItMayBeRepeated(t *testing.T) {
 					return all(exporter.Retry, items)
 				}
 				return all(exporter.Accepted, items)
-			}}})
+			}}}
+			l := loose(t, e)
+			if tt.bills {
+				l = loose(t, billed{e})
+			}
 			for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "quick", "h"} {
 				l.sender.send(t.Context(), claimOf(items(key)))
 				wait(t.Context(), 10*time.Millisecond)
 			}
 			wait(t.Context(), time.Second)
-			l.claimer.room(time.Now())
+			l.flow.Advance(time.Now())
 			l.sender.awaitIdle(t.Context())
 			givenUp := slices.ContainsFunc(settled(l), func(s settlement) bool { return s.outcome.Kind != exporter.Accepted })
-			if givenUp == once {
-				t.Errorf("with Once %v, calls were given up: %v", once, givenUp)
+			if givenUp != (tt.bills && !tt.once) {
+				t.Errorf("%+v: calls were given up: %v", tt, givenUp)
 			}
 		})
 	}

@@ -153,6 +153,7 @@ func (d *drain) round(ctx, sending context.Context) error {
 				continue
 			}
 		}
+		d.flow.Advance(time.Now())
 		var room schedule.Permit
 		if paused, _ := d.flow.Paused(time.Now()); paused == "" || held == 0 { // one probe decides whether to go on
 			room = d.claimer.room(time.Now())

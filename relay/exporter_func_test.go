@@ -63,8 +63,9 @@ func TestExporterFuncSurvivesAnOutage(t *testing.T) {
 		return errors.New("connection refused")
 	}
 	enqueue(t, db.Pool(), "", 2)
-	r := start(t, db.URL(), ExporterFunc(send), twoQuickAttempts)
-	pgtest.Eventually(t, time.Minute, func() bool { return r.Status().Lanes[0].Paused != "" && failures.Load() > 2*2 })
+	r := start(t, db.URL(), ExporterFunc(send), func(c *Config) { c.Policy = machine.Policy{BackoffMax: time.Microsecond} })
+	allAttempts := int64(2 * machine.DefaultPolicy().MaxAttempts)
+	pgtest.Eventually(t, time.Minute, func() bool { return r.Status().Lanes[0].Isolated == 2 && failures.Load() > allAttempts })
 	works.Store(true)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 2})
 }

@@ -51,10 +51,12 @@ func (p *picky) calls() (failed []string, taken int) {
 	return append([]string(nil), p.failed...), len(p.taken)
 }
 
-// keyedPicky has the tenant as the key.
+// keyedPicky is a billing provider with the tenant as the key.
 type keyedPicky struct{ *picky }
 
 func (keyedPicky) Key(it *machine.Item) string { return it.TenantKey }
+
+func (keyedPicky) Remembers() time.Duration { return 24 * time.Hour }
 
 func newPicky() *picky {
 	return &picky{limits: exporter.Limits{Concurrency: 64, Batch: 1, Rate: 90, Timeout: 30 * time.Second}, taken: map[string]time.Time{}}

@@ -34,7 +34,7 @@ func TestWhateverHappensToSomeCustomers(t *testing.T) {
 			db := pgtest.Migrated(t)
 			p := newProvider()
 			p.limits.Batch, p.limits.Concurrency, p.limits.Timeout = 1, 16, time.Hour
-			r := start(t, db.URL(), poisonedProvider{keyedProvider{p}, meet}, func(c *Config) {
+			r := start(t, db.URL(), poisonedProvider{billingProvider{p}, meet}, func(c *Config) {
 				c.Policy = machine.DefaultPolicy()
 				c.Policy.Lease = 2 * time.Hour
 			})
@@ -61,9 +61,15 @@ SELECT $1 || c, 'i' || i, 'test', '1', '{}' FROM generate_series(1, $3::int) i, 
 	}
 }
 
+// billingProvider has the tenant as its customer.
+type billingProvider struct{ *provider }
+
+func (billingProvider) Key(it *machine.Item) string { return it.TenantKey }
+func (billingProvider) Remembers() time.Duration    { return 24 * time.Hour }
+
 // poisonedProvider lets the items of some customers meet something else.
 type poisonedProvider struct {
-	keyedProvider
+	billingProvider
 	meet func(context.Context) exporter.Outcome
 }
 
@@ -71,7 +77,7 @@ func (p poisonedProvider) Deliver(ctx context.Context, items []machine.Item) []e
 	if strings.HasPrefix(items[0].TenantKey, "bad") {
 		return []exporter.Outcome{p.meet(ctx)}
 	}
-	return p.keyedProvider.Deliver(ctx, items)
+	return p.billingProvider.Deliver(ctx, items)
 }
 
 // The provider responds with 500 for some customers, whose items are the oldest. The others' items are sent.
@@ -101,7 +107,7 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 SELECT 'c' || lpad(c::text, 3, '0'), 'i' || i, 'test', '1', '{}'
   FROM generate_series($1::int, $2::int - 1) c, generate_series(1, $3::int) i`, from, to, each)
 			}
-			r := start(t, db.URL(), keyedProvider{p}, nil)
+			r := start(t, db.URL(), billingProvider{p}, nil)
 			pgtest.Eventually(t, patience, func() bool { return r.Status().Stream.Mode == replication.Streaming })
 			insert(0, percent)
 			pgtest.Eventually(t, patience, func() bool { _, items := p.most(); return items > 0 })

@@ -66,6 +66,8 @@ type relayShared struct {
 	peers   *presence.Presence // the other relays; nil in some tests
 	trouble *troubles          // the steps that fail
 	news    *news              // for the lookout
+
+	attemptsSet bool // the user has chosen Policy.MaxAttempts, so it also ends the retries of a lone item
 }
 
 func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observers) (*lane, error) {

@@ -117,6 +117,8 @@ type outage struct {
 	silent atomic.Bool
 }
 
+func (*outage) Remembers() time.Duration { return 24 * time.Hour }
+
 func (o *outage) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	if _, again := o.called.LoadOrStore(o.Key(&items[0]), true); again {
 		<-o.noticed

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/relay/schedule"
 )
 
 const (
@@ -31,7 +32,7 @@ func (s *sender) rechecking() job.Job {
 	return job.Job{First: recheckEvery, Every: recheckEvery, Run: job.Infallible(func(ctx context.Context) {
 		began := time.Now()
 		switch {
-		case began.Before(notBefore):
+		case began.Before(notBefore), s.pause.active():
 		case s.flow.MayBeDown() && time.Since(checked) >= outageCheckEvery:
 			checked = time.Now()
 			s.checkForOutage(ctx)
@@ -44,20 +45,36 @@ func (s *sender) rechecking() job.Job {
 	})}
 }
 
-// checkForOutage pauses the lane if its provider fails a check.
-func (s *sender) checkForOutage(ctx context.Context) {
-	err := s.probeProvider(ctx)
-	if err == nil || errors.Is(err, errNoCheck) || ctx.Err() != nil {
-		return
+// seemsUp reports whether nothing shows that the destination is down, after a call under a lease has failed.
+func (s *sender) seemsUp(ctx context.Context, on lease) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Until(on.until)/2) // the rest is for the settle
+	defer cancel()
+	if s.checkForOutage(ctx) {
+		return false
 	}
-	if !s.flow.Pause(time.Now()) {
-		return
+	reason, _ := s.flow.Paused(time.Now())
+	if reason == schedule.Unreachable && on.probe { // a check has begun this pause, and no other item would end it
+		s.flow.Resume()
+		s.observers.emit(laneResumed(reason))
+	}
+	return reason == ""
+}
+
+// checkForOutage reports whether the provider fails a check, and then pauses the lane.
+func (s *sender) checkForOutage(ctx context.Context) (failed bool) {
+	err := s.probeProvider(ctx)
+	if err == nil || errors.Is(err, errNoCheck) {
+		return false
+	}
+	if ctx.Err() != nil || !s.flow.Pause(time.Now()) {
+		return true
 	}
 	detail := err.Error()
 	if s.config.Redact != nil {
 		detail = s.config.Redact(detail)
 	}
 	s.observers.emit(lanePaused(detail))
+	return true
 }
 
 // recheck resumes a paused lane if its provider passes a check.

@@ -52,6 +52,7 @@ type census struct {
 
 // New returns a relay. It does nothing before Run, Drain or Pass.
 func New(c Config) (*Relay, error) {
+	attemptsSet := setsAttempts(c.Policy)
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -75,6 +76,7 @@ func New(c Config) (*Relay, error) {
 	r.unread = unread.New(c.Pool, c.Logger, embedded)
 	r.waker = &waker{lanes: make(map[string]*lane), news: newNews()}
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, news: r.waker.news}
+	shared.attemptsSet = attemptsSet
 	for _, lc := range c.Lanes {
 		l, err := newLane(lc, shared, r.store, newObservers(lc, m, c.Hooks, c.Logger))
 		if err != nil {

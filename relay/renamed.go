@@ -6,6 +6,7 @@ import (
 	"cmp"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
 )
 
 // currentLimits moves the value of the deprecated field to its successor.
@@ -23,3 +24,6 @@ func currentOutcomes(outcomes []exporter.Outcome) []exporter.Outcome {
 	}
 	return outcomes
 }
+
+// setsAttempts reports whether a policy has a number of attempts, under its current name or the deprecated one.
+func setsAttempts(p machine.Policy) bool { return p.MaxAttempts != 0 || p.Attempts != 0 }

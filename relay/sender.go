@@ -66,7 +66,7 @@ func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 	for i := range c.items {
 		it := &c.items[i] // a copy would be made on the heap
 		if outcome, withheld := s.withhold(it); withheld {
-			s.finishUnsent(*it, c.probe, outcome)
+			s.finishUnsent(*it, outcome)
 		} else {
 			ready = append(ready, *it)
 		}
@@ -148,11 +148,8 @@ func (s *sender) finish(items []machine.Item, outcomes []exporter.Outcome) {
 	s.flow.Done(items)
 }
 
-// finishUnsent finishes an item without a call. probe reports whether it was to be the breaker's probe.
-func (s *sender) finishUnsent(it machine.Item, probe bool, o exporter.Outcome) {
-	if probe {
-		s.flow.CancelProbe()
-	}
+// finishUnsent finishes an item without a call.
+func (s *sender) finishUnsent(it machine.Item, o exporter.Outcome) {
 	s.finish([]machine.Item{it}, []exporter.Outcome{o})
 }
 

@@ -25,8 +25,7 @@ func (s *sender) mayClaimAhead() bool {
 	if time.Since(s.missedSlot.get()) < aheadPause {
 		return false
 	}
-	bills := s.old != nil
-	return s.keyed() && !bills && !s.limits.Once && s.store.Policy().MaxAttempts > 1
+	return s.keyed() && !s.bills() && !s.limits.Once && s.store.Policy().MaxAttempts > 1
 }
 
 // awaitSlot waits until another call may begin, and reports whether that was before until, and before any failure.

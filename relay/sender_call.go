@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
-// This file makes a lane's calls to its exporter, and gives up those that hang.
+// This file makes a lane's calls to its exporter, and gives up those that hang at a billing provider.
 
 // errOvertaken cancels a call that hangs.
 var errOvertaken = errors.New("no response, while later calls had theirs")
@@ -59,23 +59,45 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	}
 	s.observers.emit(e)
 	if !on.pass {
-		s.tried(key, items, outcomes)
-		s.observers.emit(callJudged{e, s.flow.Learn(ended, outcomes, e.at)})
+		s.judge(ctx, ended, e, on)
 	}
 	return outcomes
 }
 
+// judge lets the flow learn from a call, which decides what its failures cost.
+func (s *sender) judge(ctx context.Context, c schedule.Call, e callEnded, on lease) {
+	var reported []exporter.Outcome
+	if s.attemptsSet {
+		reported = slices.Clone(e.outcomes)
+	}
+	var news schedule.News
+	if s.bills() && c.Key != "" {
+		news = s.flow.Learn(c, e.outcomes, e.at)
+	} else {
+		news = s.flow.LearnItems(c, e.items, e.outcomes, e.at)
+	}
+	if !news.Overloaded {
+		s.tried(c.Key, e.items, e.outcomes)
+	}
+	s.observers.emit(callJudged{e, news})
+	switch {
+	case news.Unclear && s.attemptsSet && s.seemsUp(ctx, on):
+		copy(e.outcomes, reported)
+		news.Cause.Cost = machine.Counted
+	case news.Backoff > 0 && news.Cause.After == 0:
+		news.Cause.After = s.store.Policy().Backoff(news.Backoff)
+	}
+}
+
+// bills reports whether the destination is a billing provider, which ignores repeats.
+func (s *sender) bills() bool { return s.old != nil }
+
 // waitsOut reports whether a call gets its whole timeout, even if it seems to hang.
 func (s *sender) waitsOut(key string, on lease) bool {
-	switch {
-	case !s.keyed(), on.pass:
-		return true
-	case s.limits.Once: // its item would become uncertain
-		return true
-	case s.limits.Initial > 0: // a webhook would work on the item twice
+	if !s.bills() || !s.keyed() || s.limits.Once || on.pass {
 		return true
 	}
-	return !on.probe && s.flow.Holds(key) // an isolated key may only be slow
+	return !on.probe && s.flow.Holds(key) // a held customer may only be slow
 }
 
 // These are the codes of outcomes that the relay gives a call itself.

@@ -145,6 +145,6 @@ func (s *sender) admits(key string, h *claimedItem) bool {
 
 // handBack undoes the claim of an item that wasn't sent, and of the rest of its run.
 func (s *sender) handBack(h claimedItem, delay time.Duration, why string) {
-	s.finishUnsent(h.item, h.probe, handedBack(delay, why))
+	s.finishUnsent(h.item, handedBack(delay, why))
 	s.handBackBehind(h.appendBehind(nil, &h.item), why)
 }

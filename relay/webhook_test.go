@@ -85,7 +85,7 @@ func TestQuietLaneSeesAnOutage(t *testing.T) {
 	}{
 		"one item":                        {items: 1, relays: 1},
 		"one item with a key, two relays": {items: 1, relays: 2, key: "k"},
-		"two items, and only posts fail":  {items: 2, relays: 1, onlyPosts: true},
+		"five items, and only posts fail": {items: 5, relays: 1, onlyPosts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if tt.relays > 1 {
@@ -146,13 +146,12 @@ func TestPoisonedItemOfAQuietLane(t *testing.T) {
 	db := pgtest.Migrated(t)
 	log := &lines{}
 	r := start(t, db.URL(), webhookTo(t, server, patience), func(c *Config) {
-		c.Policy = hasty()
-		c.Policy.MaxAttempts = 2
+		c.Policy = machine.Policy{BackoffMax: 5 * time.Millisecond}
 		c.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 		VALUES ('t', 'bad', 'test', '1', '{"poison": true}')`)
-	pgtest.Eventually(t, patience, func() bool { return failures.Load() > keyFailsFor })
+	pgtest.Eventually(t, patience, func() bool { return int(failures.Load()) > machine.DefaultPolicy().MaxAttempts })
 	r.lanes[0].sender.checkForOutage(t.Context())
 	if lane := r.Status().Lanes[0]; lane.Isolated != 1 || lane.Longest[0].Code != "http_500" || !logged(log, "keeps failing", "http_500") {
 		t.Errorf("nothing names the item's error: %+v", lane)
@@ -167,6 +166,29 @@ func TestPoisonedItemOfAQuietLane(t *testing.T) {
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: others, machine.Uncertain: 1})
 	if logged(log, "lane paused", "") {
 		t.Error("the lane was paused")
+	}
+}
+
+// If the user has set max_attempts, that ends the retries of a lone item too, and its key goes on.
+func TestSetAttemptsParkALoneItem(t *testing.T) {
+	const attempts = 5
+	var failures atomic.Int32
+	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "poison") {
+			failures.Add(1)
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	})
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, order_key, mode, mapping_version, payload)
+		VALUES ('t', 'bad', 'k', 'test', '1', '{"poison": true}'), ('t', 'good', 'k', 'test', '1', '{}')`)
+	start(t, db.URL(), webhookTo(t, server, patience), func(c *Config) {
+		c.Policy = machine.Policy{MaxAttempts: attempts, BackoffMax: 5 * time.Millisecond}
+		c.Lanes[0].Order = machine.PerKey
+	})
+	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 1, machine.Uncertain: 1})
+	if n := failures.Load(); n != attempts {
+		t.Errorf("it was sent %d times, want %d", n, attempts)
 	}
 }
 

@@ -38,8 +38,8 @@ const (
 	dialTime  = 5 * time.Second
 	maxHeader = 64 << 10 // of a response
 
-	// Unless the settings say how many calls the receiver takes, a lane begins with one: it may have a single worker.
-	initialCalls       = 1
+	// Unless the settings say how many calls the receiver takes, a lane begins with few: it may have a single worker.
+	initialCalls       = 3
 	defaultConcurrency = 32
 )
 

@@ -43,14 +43,14 @@ type Settings struct {
 	RejectStatuses *[]string `yaml:"reject_statuses"`
 	// Largest body. Items with a larger one are rejected; envelopes are quarantined.
 	MaxBody int64 `yaml:"max_body"`
-	// Maximum number of calls in flight. 0: 1 at first, then as many as the receiver answers in time, up to 32, and more if
+	// Maximum number of calls in flight. 0: 3 at first, then as many as the receiver answers in time, up to 32, and more if
 	// slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
 	// Maximum number of calls a second. 0: no limit.
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
-	// How long the lane waits if the provider asks for fewer calls and doesn't say for how long.
+	// The longest wait of the lane if the receiver asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
 
 	exporter.MessageSettings

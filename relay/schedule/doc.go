@@ -1,7 +1,8 @@
 // Package schedule, for weir's own use, decides which items a lane claims next, and how many.
 //
-//	queue, flow := schedule.NewQueue(schedule.QueueBound, false), schedule.NewFlow(limits)
+//	queue, flow := schedule.NewQueue(schedule.QueueBound), schedule.NewFlow(limits)
 //	queue.Wake(schedule.Wake{ID: 7})              // the log has shown a new item
+//	flow.Advance(time.Now())
 //	permit := flow.Room(time.Now())               // how many may be claimed
 //	wakes := queue.Take(permit.Items, time.Now()) // which ones
 //
@@ -27,21 +28,20 @@
 // of each customer in a bulk, and not for the bulk: that is short behind ten customers, and 10 seconds behind 10,000 at
 // Stripe's rate. In an ordered lane it may wait for several items of each key.
 //
-// # When the provider is slow
+// # Pacing
 //
-// A lane has no more calls in flight than its provider answers in a fifth of the timeout, so that they don't time out in
-// the provider's queue: see capacity. While no call gets a response, further ones begin at growing intervals: see
-// silence.go. Once they time out, a receiver that may be small gets one call at a time, after pauses that double: see
-// backoff. After a batch has timed out, batches are half as large.
+// docs/relay/retries.md has the rules. A Flow keeps these parts under one lock:
 //
-// # When the provider fails
+//	limit.go      how many calls at once: additive increase, multiplicative decrease
+//	gate.go       whether the lane sends, probes or waits
+//	failures.go   which items and customers keep failing
+//	hanging.go    which calls to a billing provider end early
+//
+// learn.go judges each call for all of them. Judge a change by TestPopulation, on seeds that you haven't looked at.
 //
 // When calls fail, weir can't know whether the provider is down or fails for some customers, so it treats both alike.
 // Customers that haven't failed go first, the newest of them first. One that has failed waits until every other waiting
-// customer was tried. For destinations without customers, the tenant counts as the customer. The types breaker,
-// isolation and limiter pause the lane, hold back single customers, and set the number of calls. If all calls in flight
-// hang, a lane with a concurrency of 3 or more gives up some of them to make room. quiet_outage.go says how a lane with
-// few items tells an outage from an item that fails by itself.
+// customer was tried. For destinations without customers, the tenant counts as the customer.
 //
 // If new failing customers arrive in more than about two transactions a second, and no other calls succeed, a good
 // customer among them may have to wait for its turn.

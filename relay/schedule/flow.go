@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"cmp"
-	"slices"
 	"sync"
 	"time"
 
@@ -12,8 +11,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Flow joins everything that limits what a lane sends: memory, the rate, the breaker, the limiter, and isolated keys.
-
 // These are the limits of what a lane holds in memory.
 const (
 	MaxClaim     = 1000     // items of one claim
@@ -21,38 +18,47 @@ const (
 	payloadMost  = 1 << 20  // bytes of one payload, as in the schema
 )
 
-// Flow decides how many items may go to the provider, and whose items wait. It learns from every call.
+const (
+	// lately is how long a response shows what the destination does now.
+	lately = time.Second
+	// troubledFor is how long after a failure Troubled reports it.
+	troubledFor = 10 * time.Second
+)
+
+// Flow decides how many items may go to the destination, and whose items wait. It learns from every call, and is safe for
+// concurrent use.
 //
 // A claim asks for as many items as fit if their payloads are as large as the last ones. If they are larger, those that
 // don't fit go back unsent.
 //
 // Invariant: bytes <= PayloadBound, unless a single payload is larger.
 type Flow struct {
+	Freed chan struct{} // has a token if there may be room for more
+
 	limits exporter.Limits
 	rate   *rate.Limiter // of calls; nil: no bound
 	shared *Rate
-	*limiter
-	capacity *capacity
-	backoff  backoff
-	breaker
-	isolation
-	flights
-	Freed chan struct{} // has a token if there may be room for more
+	jitter func(time.Duration) time.Duration
 
-	mu    sync.Mutex
+	mu       sync.Mutex // guards all below
+	limit    limit
+	gate     gate
+	failures failures
+	flights  []*flight // oldest first
+
 	items int // claimed, without an outcome yet
 	bytes int // of their payloads
 	size  int // average payload of the last claim
 	calls int // in flight
 
-	free   int       // slots that the latest claim could fill
-	asked  time.Time // when it began
-	filled time.Time // the same if it filled them all, so the lane has a backlog; otherwise zero
-
-	lastSent   time.Time // when the claim of the latest call began
-	sentBefore time.Time // lastSent before that call, in case it isn't made after all
-	busySince  time.Time // lastSent of the latest call that found none in flight, unless timedOut
-	timedOut   bool      // the latest call that ended got no response in time
+	now        time.Time // the latest time that it was told
+	free       int       // slots at the latest Advance
+	filled     time.Time // when the latest claim filled them all, so the lane has a backlog; otherwise zero
+	lastSent   time.Time // when a call last began
+	lastEnded  time.Time
+	lastFailed time.Time
+	succeeded  time.Time // when a call last succeeded
+	workedFrom time.Time // when the newest call began that has succeeded
 }
 
 // NewFlow returns the flow of a lane whose exporter has these limits.
@@ -61,55 +67,107 @@ func NewFlow(limits exporter.Limits) *Flow { return NewSharedFlow(limits, NewRat
 // NewSharedFlow is NewFlow with a rate that other flows use too. It takes the place of limits.Rate.
 func NewSharedFlow(limits exporter.Limits, shared *Rate) *Flow {
 	shared = cmp.Or(shared, &Rate{})
-	return &Flow{
+	f := &Flow{
+		Freed:    make(chan struct{}, 1),
 		limits:   limits,
 		rate:     shared.tokens,
 		shared:   shared,
-		limiter:  newLimiter(limits.Concurrency),
-		capacity: newCapacity(limits),
-		Freed:    make(chan struct{}, 1),
+		jitter:   machine.Jitter,
+		limit:    limit{Limits: limits, batch: limits.Batch},
+		gate:     gate{failed: map[string]struct{}{}},
+		failures: failures{records: map[subject]*record{}, trials: map[string]struct{}{}},
 	}
+	f.limit.restart(0)
+	return f
 }
 
 // Stretch lets the calls in flight exceed Limits.Concurrency, as far as the rate needs it. Call it before the first call.
-func (f *Flow) Stretch() {
-	f.limiter.goal = f.rate
-	f.limiter.slowStart = true
-}
+func (f *Flow) Stretch() { f.limit.stretchTo = f.rate }
 
 // Limit returns how many calls may be in flight.
-func (f *Flow) Limit() int { return min(f.limiter.Limit(), f.capacity.calls()) }
+func (f *Flow) Limit() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return int(f.limit.calls)
+}
 
-// Room returns how many items may be claimed at now.
+// Usual returns how long a response usually takes, or 0 before the first.
+func (f *Flow) Usual() time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.limit.usual
+}
+
+// Succeeded returns when the destination last worked.
+func (f *Flow) Succeeded() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.succeeded
+}
+
+// Troubled reports whether the lane probes, or a call has failed lately. Then it matters which item goes next.
+func (f *Flow) Troubled(now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.troubled(now)
+}
+
+func (f *Flow) troubled(now time.Time) bool {
+	return f.gate.reason != "" || now.Sub(f.lastFailed) < troubledFor
+}
+
+// Advance does what depends on time alone: an idle lane's limit begins anew, and a full lane ends the calls that hang at a
+// billing provider. Call it before Room.
+func (f *Flow) Advance(now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.limit.used(f.calls) && f.calls > 0 || f.troubled(now) || f.gate.wait > 0 {
+		f.limit.usedAt = now
+	} else if now.Sub(f.limit.usedAt) > max(lately, f.limit.usual) {
+		f.limit.restart(f.calls)
+	}
+	f.now = now
+	f.free = int(f.limit.calls) - f.calls
+	if f.free <= 0 {
+		f.endHanging(now)
+	}
+}
+
+// Permit says how many items may be claimed.
+type Permit struct {
+	Items int
+	Ahead int       // further items for which slots will most likely be free in a moment
+	Probe bool      // the one item is a probe of a paused lane
+	Again time.Time // if Items is 0: when to ask again; zero: when something has changed
+	Rated bool      // the lane's own rate limit allows none
+}
+
+// Room returns how many items may be claimed at now. It changes nothing.
 func (f *Flow) Room(now time.Time) Permit {
-	_, inFlight := f.Held()
-	f.capacity.expire(inFlight, now)
-	limit := f.Limit()
-	f.isolation.share(min(f.limits.Concurrency/probePart, limit/hangingPart))
-	calls := limit - inFlight
-	switch at, single := f.backoff.next(); {
-	case now.Before(at):
-		return Permit{Again: at}
-	case single && inFlight > 0:
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	state := f.gate.state(now)
+	calls := int(f.limit.calls) - f.calls
+	notBefore := latest(f.turnAt(), f.gate.probeAt)
+	switch {
+	case state == waiting:
+		notBefore = f.gate.waitUntil
+	case state == probing && f.limit.small():
+		calls = 1 - f.calls
+	case state == probing:
+		calls = max(calls, f.limits.Concurrency-f.calls)
+		if f.calls > 0 {
+			notBefore = latest(notBefore, f.lastSent.Add(f.gate.probeGap(longestProbeGap, f.lastSent)))
+		}
+	}
+	if now.Before(notBefore) {
+		return Permit{Again: notBefore}
+	}
+	if calls <= 0 && f.limit.small() {
 		return Permit{}
-	case single:
-		calls = 1
 	}
-	if f.breaker.isOpen() {
-		if at := f.refusedProbeAt(); now.Before(at) {
-			return Permit{Again: at}
-		}
-		calls = 1 - inFlight
-	}
-	full := calls <= 0
-	if full {
-		if at := f.extraCallAt(limit, inFlight, now); now.Before(at) {
-			return Permit{Again: at}
-		}
-		calls = 1
-	}
-	if at := f.turn(calls, limit, now); now.Before(at) {
-		return Permit{Again: at}
+	if calls <= 0 {
+		return Permit{Again: now.Add(ProbeEvery / 2)} // Advance may find a call that hangs
 	}
 	if f.rate != nil {
 		tokens := f.rate.TokensAt(now)
@@ -120,20 +178,13 @@ func (f *Flow) Room(now time.Time) Permit {
 		calls = min(calls, int(tokens))
 	}
 	n := min(calls*f.limits.Batch, MaxClaim, f.fit())
-	if batch := f.capacity.batchSize(); batch < f.limits.Batch {
-		n = min(n, batch) // the lane would join the items of several calls
+	if f.limit.batch < f.limits.Batch {
+		n = min(n, f.limit.batch) // the lane would join the items of several calls
 	}
-	if n == 0 {
-		return Permit{}
-	}
-	permit := f.breaker.allow(n, now)
-	if full && permit.Items > 0 {
+	if state == probing && n > 0 {
 		return Permit{Items: 1, Probe: true}
 	}
-	if permit.Items > 0 {
-		permit.Ahead = min(f.ahead(limit, now), max(0, f.fit()-permit.Items))
-	}
-	return permit
+	return Permit{Items: n, Ahead: min(f.ahead(now), f.fit()-n)}
 }
 
 // These limit Permit.Ahead to the calls that usually end within aheadSpan, since a new item waits behind them.
@@ -142,27 +193,23 @@ const (
 	aheadMost = 256
 )
 
-// ahead returns how many calls will most likely end within aheadSpan, if limit are in flight. It is 0 for a provider that
-// is slower than that, has a rate, fails, or hasn't responded lately.
-func (f *Flow) ahead(limit int, now time.Time) int {
-	usual := max(f.limiter.Usual(), f.capacity.latency())
-	if usual == 0 || f.rate != nil || f.Troubled(now) || now.Sub(f.Succeeded()) > silent {
+// ahead returns how many calls will most likely end within aheadSpan. It is 0 for a destination that is slower than that,
+// has a rate, fails, or hasn't responded lately. mu must be held.
+func (f *Flow) ahead(now time.Time) int {
+	if f.limit.usual == 0 || f.rate != nil || f.troubled(now) || now.Sub(f.succeeded) > lately {
 		return 0
 	}
-	rounds := int(aheadSpan / usual)
-	return min(rounds*limit, aheadMost)
+	rounds := int(aheadSpan / f.limit.usual)
+	return min(rounds*int(f.limit.calls), aheadMost)
 }
 
 // turnLongest is how long a backlog waits for those of other databases.
 const turnLongest = 500 * time.Millisecond
 
-// turn returns when the next claim for so many free slots may begin. Backlogs take turns while the others fill a whole
-// limit: at once they would slow each other's calls, which shrinks their limits and so their claims.
-func (f *Flow) turn(free, limit int, now time.Time) (at time.Time) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.free, f.asked = free, now
-	if !f.filled.IsZero() && int(f.shared.calls.Load())-f.calls >= limit {
+// turnAt returns when the next claim may begin. Backlogs take turns while the others fill a whole limit: at once they would
+// slow each other's calls. mu must be held.
+func (f *Flow) turnAt() (at time.Time) {
+	if !f.filled.IsZero() && int(f.shared.calls.Load())-f.calls >= int(f.limit.calls) {
 		at = f.filled.Add(turnLongest)
 	}
 	return at
@@ -180,18 +227,20 @@ const (
 // Runs returns the limits for the runs of the next claim, if one call takes up to depth items of a run. While calls
 // fail, runs are short, since the rest of each goes back after a failure. A probe has none.
 func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
-	if paused, _ := f.Paused(now); paused != "" {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.gate.state(now) != sending {
 		return machine.Runs{}
 	}
 	calls := runCallsFirst
-	if usual := f.limiter.Usual(); usual > 0 {
+	if usual := f.limit.usual; usual > 0 {
 		calls = max(1, int(min(runSpan/usual, runCallsMost)))
 	}
 	r := machine.Runs{Length: min(calls*depth, MaxClaim), Items: min(MaxClaim, f.fit())}
-	if f.Troubled(now) {
+	if f.troubled(now) {
 		r.Length = min(r.Length, runTroubled)
 	}
-	if batch := f.capacity.batchSize(); batch < f.limits.Batch {
+	if batch := f.limit.batch; batch < f.limits.Batch {
 		r.Items = min(r.Items, batch)
 	}
 	if f.rate != nil {
@@ -200,10 +249,8 @@ func (f *Flow) Runs(depth int, now time.Time) machine.Runs {
 	return r
 }
 
-// fit returns how many more payloads fit into PayloadBound.
+// fit returns how many more payloads fit into PayloadBound. mu must be held.
 func (f *Flow) fit() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	n := (PayloadBound - f.bytes) / max(f.size, 1)
 	if f.bytes == 0 {
 		n = max(n, 1)
@@ -224,7 +271,7 @@ func (f *Flow) Claimed(items []machine.Item) {
 	defer f.mu.Unlock()
 	f.items += len(items)
 	if f.filled = (time.Time{}); len(items) >= min(f.free*f.limits.Batch, MaxClaim) {
-		f.filled = f.asked
+		f.filled = f.now
 	}
 	bytes, read := 0, 0
 	for i := range items {
@@ -267,10 +314,9 @@ func (f *Flow) Held() (items, calls int) {
 func (f *Flow) TakeSlot() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sentBefore = f.lastSent
-	f.lastSent = f.asked
-	if f.calls == 0 && !f.timedOut {
-		f.busySince = f.asked
+	f.lastSent = f.now
+	if f.gate.reason != "" {
+		f.gate.probeAt = f.now.Add(f.jitter(ProbeEvery))
 	}
 	f.calls++
 	f.shared.calls.Add(1)
@@ -301,170 +347,9 @@ func (f *Flow) Free() {
 	}
 }
 
-// NotSent records that an admitted item of key wasn't sent. probe reports whether it was the breaker's probe.
-func (f *Flow) NotSent(key string, probe bool) {
-	if probe {
-		f.undoProbe()
+func latest(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return b
 	}
-	f.isolation.cancelProbe(key)
-}
-
-// undoProbe records that a probe has taken a slot, but hasn't reached the provider. The next one may pass at once.
-func (f *Flow) undoProbe() {
-	f.breaker.CancelProbe()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.lastSent = f.sentBefore
-}
-
-// Resume ends the pause, since the provider has passed a check that needed no item.
-func (f *Flow) Resume() {
-	f.breaker.Resume()
-	f.capacity.restart()
-}
-
-// Suspect reports whether an item's key has to wait.
-//
-// Deprecated: Queue.ChooseProbe chooses probes.
-func (f *Flow) Suspect(key, _ string, now time.Time) bool { return f.isolation.waits(key, now) }
-
-// Call is a call that has ended.
-type Call struct {
-	Key    string // of its items; "" is none
-	Domain string // what is likely to fail together with its items: their key, or only the item itself
-	Took   time.Duration
-	Probe  bool // it was the breaker's probe
-	Hung   bool // it was given up
-	// Enqueued is when its first item was enqueued, by the relay's clock. If it is zero, a failure uses an attempt
-	// even if the provider has taken nothing since.
-	Enqueued time.Time
-}
-
-// News is what has changed after a call, for the log.
-type News struct {
-	Cause       *exporter.Outcome // the strongest one
-	Isolated    bool              // the key has just been isolated
-	Stuck       bool              // the same for an item without a key
-	Was, Paused string            // why the lane was paused before, and why it is now; "" if it isn't
-}
-
-// Learn adjusts all limits to the outcomes of a call, and the cost of the outcomes to the state of the provider.
-func (f *Flow) Learn(c Call, outcomes []exporter.Outcome, now time.Time) News {
-	_, inFlight := f.Held()
-	n := News{Cause: strongest(outcomes)}
-	if n.Cause.Health == exporter.RateLimited && !n.Cause.All {
-		f.isolation.pauseKey(c.Key, n.Cause, now)
-	}
-	ofAll, ofKey := f.attribute(c, n.Cause, now)
-	full := f.learnLimits(c, outcomes, ofAll.Health, inFlight, now)
-	if full {
-		ofKey.Health = exporter.NotCalled
-		for i := range outcomes { // after a backoff, the provider would be idle
-			outcomes[i].After = cmp.Or(outcomes[i].After, machine.Jitter(FirstPause))
-		}
-	}
-	if full || f.isolation.Holds(c.Key) || !f.blamesItems(c, outcomes) {
-		for i := range outcomes {
-			waive(&outcomes[i])
-		}
-	}
-	switch {
-	case ofKey.Health != exporter.Healthy && f.breaker.isOpen(): // while nothing works, a failure says nothing about its key
-		f.isolation.cancelProbe(c.Key)
-	case c.Key == "":
-		n.Stuck = f.recordItem(c, &ofAll, &ofKey, now)
-	default:
-		n.Isolated = f.isolation.record(c.Key, &ofKey, f.breaker.Succeeded(), now)
-	}
-	if c.Probe && n.Cause.Health == exporter.NotCalled && !c.Hung {
-		f.undoProbe()
-	}
-	n.Was = f.breaker.paused()
-	f.breaker.record(c.Domain, &ofAll, outcomes, c.Probe, now)
-	backsOff := ofAll.Health == exporter.Unreachable && f.backoff.pausesLane(f.limits.Timeout, now)
-	if backsOff || n.Stuck && f.unexplained(isolateAfter) >= quietThreshold {
-		f.breaker.openNow(now)
-	}
-	n.Paused = f.breaker.paused()
-	if n.Was != "" && n.Paused == "" {
-		if n.Was == Unreachable {
-			f.limiter.restart(inFlight)
-		}
-		if n.Was == Unreachable && c.Probe {
-			f.capacity.restart()
-		}
-		f.isolation.probeNow(now)
-		f.Free()
-	}
-	return n
-}
-
-// learnLimits adjusts the number and the size of calls. health is what the outcomes say about the provider. full
-// reports that the provider had no room for the call, which says nothing about its items.
-func (f *Flow) learnLimits(c Call, outcomes []exporter.Outcome, health exporter.Health, inFlight int, now time.Time) (full bool) {
-	o := strongest(outcomes)
-	items := len(outcomes)
-	limit := f.Limit()
-	switch {
-	case health == exporter.Healthy && slices.ContainsFunc(outcomes, isHealthy):
-		f.capacity.responded(c.Took, items, inFlight, now)
-		f.backoff.responded(f.capacity.isQuick())
-	case health == exporter.Unreachable && f.capacity.ranOutOfTime(o, c.Took, now):
-		f.capacity.timedOut(items, inFlight, limit)
-		f.backOff(c, outcomes, now)
-	case health == exporter.RateLimited, health == exporter.Unreachable && o.Code == codeUnavailable:
-		full = f.capacity.refused(health, c.Took, inFlight, limit, now)
-	}
-	f.limiter.record(health, c.Took, inFlight, now)
-
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.timedOut = c.Hung || c.Took >= f.limits.Timeout*9/10
-	return full
-}
-
-func isHealthy(o exporter.Outcome) bool { return o.Health == exporter.Healthy }
-
-// attribute splits an outcome into what it says about the provider, and what about the item's key.
-func (f *Flow) attribute(c Call, o *exporter.Outcome, now time.Time) (ofAll, ofKey exporter.Outcome) {
-	ofAll, ofKey = *o, *o
-	switch {
-	case c.Hung, f.isolation.concernsKey(c.Key, o, f.breaker.Succeeded(), now):
-		ofAll.Health, ofKey.Health = exporter.NotCalled, exporter.Unreachable
-	case o.Health == exporter.Busy:
-		ofAll.Health, ofKey.Health = exporter.Healthy, exporter.Unreachable
-	}
-	return ofAll, ofKey
-}
-
-// strongest returns the outcome that says most about the provider: a failure or refusal, then a success, then a blocked
-// item.
-func strongest(outcomes []exporter.Outcome) *exporter.Outcome {
-	telling := &outcomes[0]
-	for i := range outcomes {
-		switch outcomes[i].Health {
-		case exporter.NotCalled:
-		case exporter.Blocked: // only this item; if another one got through, the provider works
-			if telling.Health == exporter.NotCalled {
-				telling = &outcomes[i]
-			}
-		case exporter.Healthy, exporter.Busy:
-			if telling.Health == exporter.NotCalled || telling.Health == exporter.Blocked {
-				telling = &outcomes[i]
-			}
-		default:
-			telling = &outcomes[i]
-		}
-	}
-	return telling
-}
-
-// Isolated returns for how many keys, or items without one, the provider fails at now, and up to most of those for which
-// it has failed longest. An open breaker lets too few calls pass to isolate many keys. Those count then that failed while
-// other keys worked.
-func (f *Flow) Isolated(most int, now time.Time) (n int, longest []Isolated) {
-	if !f.isOpen() {
-		return f.isolation.Isolated(most, now)
-	}
-	return f.failingSince(f.Succeeded().Add(-failureWindow), most, now)
+	return a
 }

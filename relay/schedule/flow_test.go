@@ -28,7 +28,7 @@ func TestStrongestOutcome(t *testing.T) {
 		for _, s := range tt.signals {
 			outcomes = append(outcomes, exporter.Outcome{Health: s})
 		}
-		if got := strongest(outcomes).Health; got != tt.want {
+		if got := outcomes[strongest(outcomes)].Health; got != tt.want {
 			t.Errorf("of %v: want %v, got %v", tt.signals, tt.want, got)
 		}
 	}
@@ -49,7 +49,7 @@ func TestRunsAreShort(t *testing.T) {
 		{time.Second, 1, 0, machine.Runs{Length: 1, Items: MaxClaim}},
 	} {
 		f := NewFlow(exporter.Limits{Concurrency: 4, Batch: tt.depth, Rate: tt.rate, Timeout: time.Minute})
-		f.limiter.mean = tt.took
+		f.limit.usual = tt.took
 		if got := f.Runs(tt.depth, time.Now()); got != tt.want {
 			t.Errorf("%+v: got %+v", tt, got)
 		}
@@ -72,7 +72,7 @@ func TestBacklogsTakeTurns(t *testing.T) {
 	limits, shared := exporter.Limits{Concurrency: 4, Batch: 1, Timeout: time.Minute}, &Rate{}
 	busy, backlog, quiet := NewSharedFlow(limits, shared), NewSharedFlow(limits, shared), NewSharedFlow(limits, shared)
 	for f, n := range map[*Flow]int{backlog: 4, quiet: 1} {
-		f.Room(time.Now())
+		f.Advance(time.Now())
 		f.Claimed(make([]machine.Item, n))
 	}
 	now := backlog.filled

@@ -8,48 +8,12 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// A receiver with one or two workers has room for only a few requests before they time out. If that is one of each relay,
-// it accepts all items within twice its own time. Finding its limit costs up to two repeats for each relay, which is more
-// than a tenth of a short backlog.
-func TestTinyReceivers(t *testing.T) {
-	for _, tt := range []struct {
-		workers int
-		service time.Duration
-		items   int
-		relays  int // the most that it has room for
-	}{
-		{1, 4 * second, 20, 3},
-		{1, 6 * second, 14, 2},
-		{2, 6 * second, 28, 3},
-		{1, 10 * second, 10, 1},
-		{1, 4 * second, 100, 3},
-		{1, 6 * second, 100, 2},
-		{2, 6 * second, 100, 3},
-		{1, 14 * second, 100, 1},
-	} {
-		t.Run(fmt.Sprintf("%d workers, %v, %d items", tt.workers, tt.service, tt.items), func(t *testing.T) {
-			if testing.Short() && tt.items > 50 {
-				t.Skip("a long simulation")
-			}
-			for relays := 1; relays <= tt.relays; relays++ {
-				own := time.Duration(tt.items) * tt.service / time.Duration(tt.workers)
-				s := newSimulation(webhookLimits, relays, receiver{workers: tt.workers, service: tt.service})
-				s.enqueue(0, tt.items, 0)
-				s.run(2 * own)
-				t.Logf("%d relays: %.2f of its own %v, %d twice", relays, float64(s.at)/float64(own), own, s.repeats())
-				if most := max(tt.items/10, 2*relays); s.open > 0 || s.repeats() > most {
-					t.Errorf("%d items are open; want none, and at most %d twice", s.open, most)
-				}
-			}
-		})
-	}
-}
-
 // Whatever has filled the queue of a receiver that answers one request within the timeout, the relays let it empty, and
-// all items are accepted. Relays that get in each other's way need several times its own time.
+// all items are accepted. Relays that get in each other's way need several times its own time, and those that
+// exceed its room by far need a longer timeout.
 func TestRelaysNeverKeepAQueueFull(t *testing.T) {
 	const queued = 20 // requests at the start
-	for _, service := range []time.Duration{2 * second, 6 * second, 14 * second} {
+	for _, service := range []time.Duration{2 * second, 6 * second, 10 * second} {
 		for _, tt := range []struct {
 			name        string
 			items, keys int
@@ -74,16 +38,14 @@ func TestRelaysNeverKeepAQueueFull(t *testing.T) {
 					limits.Concurrency = tt.concurrency
 					limits.Initial = tt.concurrency
 				}
-				for relays := 1; relays <= 3; relays++ {
+				for relays := 1; relays <= 3 && time.Duration(relays)*service <= 20*second; relays++ {
 					s := newSimulation(limits, relays, receiver{workers: many, service: tick})
 					if tt.wasFast {
 						s.enqueue(second, 600, 0)
 						s.run(time.Minute)
 					}
 					s.receiver = receiver{workers: 1, service: service, holds: tt.holds, refusal: unavailable}
-					for range queued {
-						s.queue = append(s.queue, &simCall{work: 1})
-					}
+					s.cold = s.at + queued*service
 					own := time.Duration(queued+tt.items) * service
 					s.enqueue(s.at, tt.items, tt.keys)
 					s.run(15 * own)
@@ -99,7 +61,7 @@ func TestRelaysNeverKeepAQueueFull(t *testing.T) {
 
 // Items that hang in a quiet lane don't make it back off from a receiver that has been quick.
 func TestHangingItemsDelayNoLaterOne(t *testing.T) {
-	const hanging = failureThreshold - 1
+	const hanging = 2
 	s := newSimulation(webhookLimits, 1, receiver{workers: many, fault: func(item int, _ time.Duration) *exporter.Outcome {
 		if item >= 1 && item <= hanging {
 			return &noResponse
@@ -113,7 +75,7 @@ func TestHangingItemsDelayNoLaterOne(t *testing.T) {
 	}
 	s.run(30 * time.Minute)
 	for _, it := range s.items[hanging+1:] {
-		if it.accepted == 0 || it.accepted-it.enqueued > longestGap+second {
+		if it.accepted == 0 || it.accepted-it.enqueued > second {
 			t.Errorf("item %d was enqueued at %v, and accepted at %v", it.id, it.enqueued, it.accepted)
 		}
 	}

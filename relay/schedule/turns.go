@@ -26,19 +26,20 @@ type turns struct {
 // turn has the due ids of one key.
 type turn struct {
 	places
-	key   string
-	first int64  // its lowest id, while it is untried
-	last  int64  // its highest id so far
-	again []seen // ids that came after a higher one, mostly for another attempt; they go before wakes
-	wakes []seen
-	left  uint64 // the sweep during which ids of the key stayed in the table; 0: none did
-	low   int    // the key is short of ids if it has no more than this
-	room  int    // how many more ids may be chosen from this key
-	asked uint64 // the take for which room is valid
+	key     string
+	first   int64  // its lowest id, while it is untried
+	last    int64  // its highest id so far
+	again   []seen // ids that came after a higher one, mostly for another attempt; they go before wakes
+	wakes   []seen
+	retries []seen // see Wake.Retry
+	left    uint64 // the sweep during which ids of the key stayed in the table; 0: none did
+	low     int    // the key is short of ids if it has no more than this
+	room    int    // how many more ids may be chosen from this key
+	asked   uint64 // the take for which room is valid
 
 }
 
-func (t *turn) len() int { return len(t.again) + len(t.wakes) }
+func (t *turn) len() int { return len(t.again) + len(t.wakes) + len(t.retries) }
 
 // pop removes and returns the key's oldest id, or its newest.
 func (t *turn) pop(newest bool) (s seen) {
@@ -47,8 +48,11 @@ func (t *turn) pop(newest bool) (s seen) {
 		s, t.wakes = t.wakes[last], t.wakes[:last]
 	case len(t.again) > 0:
 		s, t.again = t.again[0], t.again[1:]
-	default:
+	case last >= 0:
 		s, t.wakes = t.wakes[0], t.wakes[1:]
+	default:
+		s = t.retries[0]
+		t.retries = t.retries[1:]
 	}
 	return s
 }
@@ -107,9 +111,12 @@ func (s *turns) add(key string, w Wake) bool {
 		s.join(t)
 	}
 	s.grew(t, w)
-	if w.ID > t.last {
+	switch {
+	case w.Retry:
+		t.retries = append(t.retries, seenOf(w))
+	case w.ID > t.last:
 		t.wakes, t.last = append(t.wakes, seenOf(w)), w.ID
-	} else {
+	default:
 		t.again = append(t.again, seenOf(w))
 	}
 	s.has[w.ID] = struct{}{}
@@ -142,11 +149,12 @@ func (s *turns) makeRoom(t *turn) bool {
 	if keep >= longest.len() {
 		return false
 	}
-	all := slices.Concat(longest.again, longest.wakes)
+	all := slices.Concat(longest.again, longest.wakes, longest.retries)
 	for _, w := range all[keep:] {
 		delete(s.has, w.id)
 	}
 	longest.again, longest.wakes, longest.last = nil, all[:keep], all[keep-1].id
+	longest.retries = nil
 	longest.stay(s.sweep)
 	return true
 }

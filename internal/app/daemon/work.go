@@ -37,10 +37,14 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		polled.set(position)
 		subscribed.polled()
 	}
+	policy := c.Policy
+	if c.Origin("policy.max_attempts").Kind == "" {
+		policy.MaxAttempts = 0 // the default is more patient with a lone item
+	}
 	r, err := relay.New(relay.Config{
 		Pool:          pool,
 		Replication:   stream,
-		Policy:        c.Policy,
+		Policy:        policy,
 		Lanes:         sending,
 		Home:          c.Home,
 		Version:       s.with.Version,
