@@ -143,6 +143,7 @@ func (d *Doctor) providers(ctx context.Context) {
 		}
 		if l.exporter != nil {
 			d.destination(ctx, l.lane, l.exporter)
+			d.timeouts(ctx, l.lane, l.exporter.Limits())
 		}
 	}
 }

@@ -1,0 +1,52 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+)
+
+// timeoutsSQL looks at a lane's latest attempts. It returns how many items have timed out, and the median time of the calls
+// in which such items were accepted after all, which is NULL if none was.
+const timeoutsSQL = `
+SELECT count(*), percentile_disc(0.5) WITHIN GROUP (ORDER BY accepted_in)
+  FROM (SELECT max(seconds) FILTER (WHERE outcome = 'accepted') AS accepted_in
+          FROM (SELECT item_id, outcome, code, seconds
+                  FROM weir.attempts
+                 WHERE exporter = $1 AND at > now() - interval '1 hour'
+                 ORDER BY at DESC
+                 LIMIT 1000) latest
+         GROUP BY item_id
+        HAVING bool_or(code = 'timeout')) timed_out`
+
+// fewTimeouts is how many items may time out in an hour without advice.
+const fewTimeouts = 2
+
+// timeouts advises a longer timeout for a webhook that is too slow for pacing to avoid repeats.
+func (d *Doctor) timeouts(ctx context.Context, lane string, limits exporter.Limits) {
+	if d.db == nil || !d.migrated || limits.Initial == 0 {
+		return
+	}
+	check := "lane " + lane
+	var items int
+	var seconds *float64
+	err := d.db.QueryRow(ctx, timeoutsSQL, lane).Scan(&items, &seconds)
+	if d.failed(check, err) || items <= fewTimeouts {
+		return
+	}
+	longer := 4 * limits.Timeout
+	fix := fmt.Sprintf("set the lane's timeout to %v, and its concurrency to the receiver's workers divided by the number of relays", longer)
+	if d.Config.Policy.Lease < 2*longer {
+		fix += fmt.Sprintf("; that needs a policy.lease of %v", 2*longer)
+	}
+	switch {
+	case seconds == nil:
+		d.add(check, Warn, "if the receiver is only slow, "+fix,
+			"%d items have timed out in the last hour, and none of them was accepted since", items)
+	case *seconds > limits.Timeout.Seconds()/3:
+		d.add(check, Warn, fix, "%d items have timed out in the last hour, and were sent again: the receiver needs about %v for a call, over a third of the timeout of %v",
+			items, time.Duration(*seconds*float64(time.Second)).Round(100*time.Millisecond), limits.Timeout)
+	}
+}
