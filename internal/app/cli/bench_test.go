@@ -25,7 +25,7 @@ func TestBench(t *testing.T) {
 		fields string // of the JSON
 	}{
 		{"latency --rate 400 --rounds 1 --slice 250ms --prefill 1000 --busy 20000 --backlog 1500",
-			"busy floor floor_claimed floor_expense floor_slowest goal met producer_late_ms rate ratio rounds settled_before started weir weir_accepted weir_claimed weir_expense weir_slowest weir_unseen_ratio"},
+			"busy floor floor_claimed floor_expense floor_slowest goal met producer_late_ms producer_rates rate ratio rounds settled_before started weir weir_accepted weir_claimed weir_expense weir_slowest weir_unseen_ratio"},
 		{"drain --items 3000 --rounds 1",
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"cost --items 3000 --rounds 1",
@@ -35,22 +35,22 @@ func TestBench(t *testing.T) {
 		{"drain --items 3000 --rounds 1 --ordered",
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ordered ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"poison --rate 400 --rounds 1 --slice 250ms",
-			"goal kind met producer_late_ms rate rounds shares"},
+			"goal kind met producer_late_ms producer_rates rate rounds shares"},
 		{"hotkey --rounds 1 --slice 0 --burst 70 --behind 1500 --slow 70",
-			"behind bulk bursts cases goal met producer_late_ms rate rounds slow_calls"},
+			"behind bulk bursts cases goal met producer_late_ms producer_rates rate rounds slow_calls"},
 		{"enqueue --items 20 --bulk 100 --rounds 1",
 			"bulk items rounds ways"},
 		{"tables --items 5 --bulk 50 --rounds 1", "comparisons met writes"},
 		{"idle --duration 1s",
-			"cases checkpoint_per_minute errors_under_load expense goal latency met other_per_minute others seconds status_per_minute"},
+			"cases checkpoint_per_minute errors_under_load expense goal latency met other_per_minute others producer_rates seconds status_per_minute"},
 		{"databases --databases 2 --items 100 --rate 100 --rounds 1 --slice 200ms --idle 400ms",
-			"databases items_per_second polling streaming"},
+			"databases items_per_second polling producer_rates streaming"},
 		{"memory --items 2000 --watch 100ms",
 			"empty_bytes goal items live_max_bytes met restarted_max_bytes"},
 		{"soak --rate 200 --duration 1s --latency 20ms",
-			"accepted arrived billed_twice expense goal items lost met producer_late_ms provider_latency_ms rate relay_cores seconds settled_before stale_writes stream"},
+			"accepted arrived billed_twice expense goal items lost met producer_late_ms producer_rates provider_latency_ms rate relay_cores seconds settled_before stale_writes stream"},
 		{"usage --rounds 1 --slice 100ms --rows 3000 --series 500 --copy 3000",
-			"catch_up commit_to_window copy counted delivery drifts goal ingest inserted memory_max_bytes met parts rounds series so_far"},
+			"catch_up commit_to_window copy counted delivery drifts goal ingest inserted memory_max_bytes met parts producer_rates rounds series so_far"},
 	} {
 		t.Run(test.args, func(t *testing.T) {
 			var found map[string]json.RawMessage

@@ -22,6 +22,7 @@ type DatabasesOptions struct {
 
 // Databases compares a relay that serves many databases with one that serves a single one.
 type Databases struct {
+	Paced
 	Databases int     `json:"databases"`
 	Rate      float64 `json:"items_per_second"`
 	Streaming Further `json:"streaming"` // each database has a server of its own

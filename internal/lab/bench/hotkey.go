@@ -70,6 +70,7 @@ type HotKeyOptions struct {
 
 // HotKey is how bulk reports affect the customers themselves and others.
 type HotKey struct {
+	Paced
 	Rate   float64     `json:"rate"`
 	Bulk   int         `json:"bulk"`
 	Rounds int         `json:"rounds"`

@@ -26,6 +26,7 @@ type IdleOptions struct {
 
 // Idle is what the guide's two relays cost while they have nothing to do.
 type Idle struct {
+	Paced
 	Seconds float64 `json:"seconds"`
 	// Cases are: nothing happens, the application writes to other tables, and the relays have no stream.
 	Cases []IdleCase `json:"cases"`

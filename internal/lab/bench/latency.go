@@ -23,6 +23,7 @@ type LatencyOptions struct {
 
 // Latency is how long a committed item takes.
 type Latency struct {
+	Paced
 	Rate    float64 `json:"rate"`
 	Rounds  int     `json:"rounds"`
 	Settled int     `json:"settled_before"`

@@ -53,6 +53,9 @@ func pace(ctx context.Context, rate float64, n, together int, commit func(ctx co
 	}
 	err := group.Wait()
 	p.to = time.Now()
+	if err == nil {
+		noteRate(ctx, rate, n, p.to.Sub(p.from))
+	}
 	return p, err
 }
 

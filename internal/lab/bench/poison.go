@@ -45,6 +45,7 @@ type PoisonOptions struct {
 
 // Poison is how long the items of the other customers take.
 type Poison struct {
+	Paced
 	Rate   float64 `json:"rate"`
 	Rounds int     `json:"rounds"`
 	Kind   string  `json:"kind"`

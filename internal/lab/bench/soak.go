@@ -84,6 +84,7 @@ type SoakOptions struct {
 
 // Soak is the result of a load.
 type Soak struct {
+	Paced
 	Rate     float64      `json:"rate"`
 	Stream   bool         `json:"stream"`
 	Seconds  float64      `json:"seconds"` // from the first commit to the last acceptance

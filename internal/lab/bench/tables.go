@@ -159,7 +159,7 @@ func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<2
 // Rows returns the report as a table.
 func (s *Soak) Rows() [][]string {
 	return [][]string{
-		{fmt.Sprintf("%.0f items/s, %.0f ms provider", s.Rate, s.Latency), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"},
+		{fmt.Sprintf("asked for %.0f/s, %.0f ms provider", s.Rate, s.Latency), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"},
 		s.Arrived.row("commit → provider"), s.Accepted.row("commit → accepted"),
 		{"p99 commit → accepted", fmt.Sprintf("%.0f ms", s.Accepted.P99), goal("≤", s.Goal.AcceptedP99, s.Accepted.P99 <= s.Goal.AcceptedP99)},
 		{"CPU of the relay", fmt.Sprintf("%.2f cores", s.Cores), goal("≤", s.Goal.Cores, s.Cores <= s.Goal.Cores)},

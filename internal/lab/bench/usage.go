@@ -78,6 +78,7 @@ func UsageParts() []string {
 
 // Usage is how fast raw usage is inserted and counted.
 type Usage struct {
+	Paced
 	Parts   []string `json:"parts"` // that were measured; the fields of the others are empty
 	Rounds  int      `json:"rounds"`
 	Ingest  []Ingest `json:"ingest"`

@@ -258,8 +258,6 @@ INSERT, with weir.enqueue(), with outbox.Enqueue, and as one row of a bulk. No r
 	return c
 }
 
-type report interface{ Rows() [][]string }
-
 // embedding is a pointer to the options of one measurement.
 type embedding[O any] interface {
 	*O
@@ -267,7 +265,7 @@ type embedding[O any] interface {
 }
 
 // measurement completes a command, and returns the options for its flags. common are those of all measurements.
-func measurement[O any, P embedding[O], R report](
+func measurement[O any, P embedding[O], R bench.Report](
 	common *bench.Options, run func(context.Context, O) (R, error), c *kit.Command,
 ) (*kit.Command, P) {
 	var options P = new(O)
@@ -284,7 +282,7 @@ func measurement[O any, P embedding[O], R report](
 		own.Program = cmp.Or(own.Program, program)
 		own.Log = &log
 		own.Progress = func(step string) { fmt.Fprintln(a.Stderr, step) }
-		r, err := run(ctx, *options)
+		r, rows, err := bench.Measure(ctx, run, *options)
 		if err != nil {
 			if log.Len() > 0 {
 				a.Stderr.Say("The relay's log:\n%s", &log)
@@ -292,7 +290,7 @@ func measurement[O any, P embedding[O], R report](
 			return err
 		}
 		t := a.Result(r).Table()
-		for _, row := range r.Rows() {
+		for _, row := range rows {
 			values := []any{}
 			for _, value := range row {
 				values = append(values, value)
