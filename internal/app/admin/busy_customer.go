@@ -1,0 +1,58 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Stripe takes one call at a time for each customer and meter. That limit shows as a backlog that a healthy lane works
+// off more slowly than its rate allows.
+
+const (
+	// busyCustomerAfter is the age of an item from which the limit is worth a word.
+	busyCustomerAfter = 30 * time.Second
+	// busyCustomerBacklog is how many seconds of work are a backlog, and not a few items that wait for a retry.
+	busyCustomerBacklog = 10
+	// fullRate is the share of its rate from which that is what limits a lane.
+	fullRate = 0.8
+)
+
+// waitsForBusyCustomer reports whether Stripe's limit for a customer and meter seems to hold the lane back.
+func (l *Lane) waitsForBusyCustomer() bool {
+	ordered := l.Settings.Order != "" && l.Settings.Order != machine.BestEffort
+	if l.Settings.Type != "stripe" || ordered || l.Sent == nil || *l.Sent == 0 {
+		return false
+	}
+	claimed := 0
+	for _, r := range l.Relays {
+		if r.Report == nil || r.Report.Batch > 1 {
+			return false
+		}
+		claimed += r.Report.InFlight
+	}
+	if allowed := l.Allowed(); allowed > 0 && *l.Sent >= fullRate*allowed {
+		return false
+	}
+	return claimed > 1 && (l.Waiting == nil || float64(*l.Waiting) > busyCustomerBacklog**l.Sent)
+}
+
+// adviseOnBusyCustomer adds the cures to the delay of such a lane, unless that has another cause.
+func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
+	if age < busyCustomerAfter || !l.waitsForBusyCustomer() {
+		return
+	}
+	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+
+		"customer and meter. Set `stream: true`, or record raw usage, which weir adds up before it sends.", *l.Sent)
+	switch {
+	case l.Delay != nil && l.Delay.Code == "delayed.behind":
+		l.Delay.Fix = advice + " " + l.Delay.Fix
+	case l.Delay == nil && l.Waiting != nil:
+		problem := health.New("delayed.behind", health.Info, advice,
+			"Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
+		l.Delay = &Delay{Problem: problem.In(l.Lane), Brief: "behind"}
+	}
+}
