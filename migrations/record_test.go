@@ -56,6 +56,24 @@ func TestRecordUsage(t *testing.T) {
 	}
 }
 
+// weir.record_usage records a new event itself, and weir.record_events judges its repeat. They must agree on its content.
+func TestRepeatOfAnyEventIsRecognized(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `CREATE COLLATION public.any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false)`)
+	for i, arguments := range []string{
+		`'T' COLLATE public.any_case, 'M', key => 'K'`,
+		`'t', 'm', NULL, dimensions => NULL, source => NULL`,
+		`'t', 'm', -2.50, dimensions => 'null'`,
+		`'t"\é', 'm', 0.1234567890123456789012345, key => ''`,
+		`'t', 'm', 1e20, at => '2026-03-01 01:02:03.456789+05:30', dimensions => '{"size": 1.0}'`,
+	} {
+		call := fmt.Sprintf(`SELECT weir.record_usage(%s, event_id => '%d')`, arguments, i)
+		if first, again := one[bool](t, db, call), one[bool](t, db, call); !first || again {
+			t.Errorf("%s: got %t, and then %t", arguments, first, again)
+		}
+	}
+}
+
 // One bad event of a call costs the others nothing.
 func TestRecordEvents(t *testing.T) {
 	db := pgtest.Migrated(t)
