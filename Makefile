@@ -180,8 +180,8 @@ bench: build need-tests ## Measure weir and references in the same run (weir ben
 	bin/weir bench drain
 	bin/weir bench idle
 
-cost: build need-tests ## Print what an item costs each process, next to the recorded figures (it only reports)
-	bin/weir bench cost --baseline .ci/cost.json
+cost: build need-tests ## Print what an item costs each process, and fail if it takes far more WAL or pages than recorded
+	bin/weir bench cost --baseline .ci/cost.json --check
 
 gobench: need-tests ## Run the Go benchmarks, each for BENCHTIME
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -vet=off -p 1 $(TESTFLAGS) \

@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"maps"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -20,6 +21,8 @@ func TestBench(t *testing.T) {
 		t.Skip("a long test: make test-all runs it")
 	}
 	t.Parallel()
+	const soak = "accepted arrived billed_twice expense goal intervals items lost met producer_late_ms producer_rates " +
+		"provider_latency_ms rate relay_cores seconds settled_before stale_writes stream way"
 	for _, test := range []struct {
 		args   string
 		fields string // of the JSON
@@ -29,7 +32,7 @@ func TestBench(t *testing.T) {
 		{"drain --items 3000 --rounds 1",
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ratio read_after_seconds rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"cost --items 3000 --rounds 1",
-			"items others_us relay_calls relay_us statements_us sum_us wal_bytes walsender_us"},
+			"items others_us pages relay_calls relay_us statements_us sum_us wal_bytes walsender_us"},
 		{"drain --items 3000 --rounds 1 --no-stream",
 			"ceiling ceiling_expense ceiling_rates cpu goal items met ratio rounds settled_before stream wal weir weir_expense weir_rates"},
 		{"drain --items 3000 --rounds 1 --ordered",
@@ -47,8 +50,9 @@ func TestBench(t *testing.T) {
 			"databases items_per_second polling producer_rates streaming"},
 		{"memory --items 2000 --watch 100ms",
 			"empty_bytes goal items live_max_bytes met restarted_max_bytes"},
-		{"soak --rate 200 --duration 1s --latency 20ms",
-			"accepted arrived billed_twice expense goal items lost met producer_late_ms producer_rates provider_latency_ms rate relay_cores seconds settled_before stale_writes stream"},
+		{"soak --rate 200 --duration 1s --latency 20ms", soak},
+		{"soak --rate 50 --duration 1s --latency 20ms --way usage", soak},
+		{"soak --rate 100 --duration 1s --way table --production --dir " + os.TempDir(), soak},
 		{"usage --rounds 1 --slice 100ms --rows 3000 --series 500 --copy 3000",
 			"catch_up commit_to_window copy counted delivery drifts goal ingest inserted memory_max_bytes met parts producer_rates rounds series so_far"},
 	} {

@@ -102,3 +102,18 @@ func TestStatementsIn(t *testing.T) {
 		}
 	}
 }
+
+// Only counts fail the check of the cost.
+func TestCostCheck(t *testing.T) {
+	for cost, fails := range map[Cost]bool{
+		{Sum: 900, WALBytes: 1100, Pages: 20}: false,
+		{WALBytes: 1300, Pages: 20}:           true,
+		{WALBytes: 1000, Pages: 26}:           true,
+	} {
+		cost.baseline = &Cost{Sum: 40, WALBytes: 1000, Pages: 20}
+		cost.check = true
+		if err := cost.Err(); (err != nil) != fails {
+			t.Errorf("%+v: %v", cost, err)
+		}
+	}
+}

@@ -7,12 +7,16 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
 // MeasureCost drains backlogs with relays, and adds up the cost of each process.
 func MeasureCost(ctx context.Context, o CostOptions) (_ *Cost, err error) {
-	c := &Cost{Items: o.Items}
+	c := &Cost{Items: o.Items, check: o.Check}
+	if o.Check && o.Baseline == "" {
+		return nil, errors.New("--check needs --baseline")
+	}
 	if o.Baseline != "" {
 		text, err := os.ReadFile(o.Baseline)
 		if err == nil {
@@ -56,6 +60,8 @@ type CostOptions struct {
 	Rounds int
 	// Baseline is a file with the report of an earlier run to compare with, or "".
 	Baseline string
+	// Check makes it an error if a count is far above the baseline.
+	Check bool
 }
 
 // Cost is the cost of one item from a backlog to its acceptance, until the relay has read the log of it. It excludes
@@ -72,8 +78,36 @@ type Cost struct {
 	// insert.
 	Calls    float64 `json:"relay_calls"`
 	WALBytes float64 `json:"wal_bytes"`
+	// Pages is how many pages the relay's statements have read.
+	Pages float64 `json:"pages"`
 
 	baseline *Cost
+	check    bool
+}
+
+// Err returns an error if the counts are checked, and one is too far above the baseline.
+func (c *Cost) Err() error {
+	if !c.check || c.baseline == nil {
+		return nil
+	}
+	if max(ratio(c.WALBytes, c.baseline.WALBytes), ratio(c.Pages, c.baseline.Pages)) <= 1+tolerance {
+		return nil
+	}
+	return fmt.Errorf("an item takes %.0f bytes of WAL and %.0f pages, and the baseline has %.0f and %.0f: find the cause, "+
+		"or record a new baseline", c.WALBytes, c.Pages, c.baseline.WALBytes, c.baseline.Pages)
+}
+
+// pagesRead returns how many pages have been read in the database, after the sessions of all relays have ended.
+func (r *rig) pagesRead(ctx context.Context) (float64, error) {
+	err := awaitOrGiveUp(ctx, func() (bool, error) {
+		return fetch.Value[bool](ctx, r.pool, "wait for the relay's sessions", `
+SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'weir' AND datname = current_database())
+  FROM pg_stat_force_next_flush()`)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return fetch.Value[float64](ctx, r.pool, "count pages", `SELECT `+pagesReadSQL+`::float8`)
 }
 
 func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error) {
@@ -82,6 +116,10 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	}
 	spent := tab{server: r.server}
 	if err := r.backlog(ctx, &spent, weirLane, name, n); err != nil {
+		return c, err
+	}
+	pagesBefore, err := r.pagesRead(ctx)
+	if err != nil {
 		return c, err
 	}
 	relay, err := r.launch(relay{lane: nullLane()})
@@ -115,7 +153,12 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	}
 	c.Others = max(0, each(float64(spent.sum.cpu.Microseconds()))-c.Statements-c.Walsender)
 	c.Sum = c.Relay + c.Statements + c.Walsender + c.Others
-	return c, nil
+	if err := relay.Stop(); err != nil {
+		return c, err
+	}
+	pages, err := r.pagesRead(ctx)
+	c.Pages = each(pages - pagesBefore)
+	return c, err
 }
 
 // cpuOf returns the CPU time of an application's backends since they began, in microseconds.
@@ -145,7 +188,7 @@ func (c *Cost) fields() []field {
 	return []field{
 		{"CPU of the relay", "µs", &c.Relay}, {"CPU of its connections' backends", "µs", &c.Statements}, {"CPU of the walsender", "µs", &c.Walsender},
 		{"CPU of the rest of Postgres", "µs", &c.Others}, {"CPU in all", "µs", &c.Sum}, {"read and write calls of the relay", "", &c.Calls},
-		{"log written", "B", &c.WALBytes},
+		{"log written", "B", &c.WALBytes}, {"pages read", "", &c.Pages},
 	}
 }
 
@@ -161,7 +204,7 @@ func (c *Cost) Rows() [][]string {
 	}
 	for i, f := range c.fields() {
 		row := []string{f.name, fmt.Sprintf("%.1f %s", *f.value, f.unit)}
-		if c.baseline != nil {
+		if c.baseline != nil && *c.baseline.fields()[i].value > 0 {
 			before := *c.baseline.fields()[i].value
 			change := ratio(*f.value, before)
 			row = append(row, fmt.Sprintf("%.1f %s", before, f.unit), fmt.Sprintf("%.2f", change))

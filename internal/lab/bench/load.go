@@ -137,6 +137,7 @@ func (r *rig) openItems(ctx context.Context, lane string) (n int, err error) {
 
 // arrival is how long one item took.
 type arrival struct {
+	commit   time.Time
 	claimed  time.Duration // from the commit to the execution of the claim
 	arrived  time.Duration // from the commit to the first request at the provider
 	accepted time.Duration // from the commit to that of the acceptance; 0 if it isn't accepted
@@ -162,7 +163,7 @@ SELECT 'weir_' || encode(o.identity, 'hex'), pg_xact_commit_timestamp(o.xmin), d
 	var claimed, settled *time.Time
 	err = machine.Each("read commit times", rows, err, []any{&identifier, &commit, &claimed, &settled, &customer}, func() error {
 		entry, _ := p.Entry(identifier)
-		a := arrival{arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed, customer: customer}
+		a := arrival{commit: commit, arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed, customer: customer}
 		if claimed != nil {
 			a.claimed = claimed.Sub(commit)
 		}

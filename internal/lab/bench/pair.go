@@ -95,22 +95,27 @@ func (p *pair) subscribe(ctx context.Context) error {
 	if err := os.WriteFile(p.path("weir.yaml"), append(settings, pairOutboxSettings...), 0o600); err != nil {
 		return err
 	}
-	preview, err := p.weir(ctx, "migrate", "up") // a preview exits with 3
+	return p.confirmSettings(ctx)
+}
+
+// confirmSettings applies settings that weir migrate up first previews.
+func (r *rig) confirmSettings(ctx context.Context) error {
+	preview, err := r.weir(ctx, "migrate", "up") // a preview exits with 3
 	token := previewToken.FindStringSubmatch(preview)
 	if token == nil {
 		return err
 	}
-	_, err = p.weir(ctx, "migrate", "up", "--yes", "--token", token[1])
+	_, err = r.weir(ctx, "migrate", "up", "--yes", "--token", token[1])
 	return err
 }
 
 var previewToken = regexp.MustCompile(`--token (\S+)`)
 
 // weir runs a command as the owner, and returns what it has printed.
-func (p *pair) weir(ctx context.Context, args ...string) (string, error) {
-	command := exec.CommandContext(ctx, p.options.Program, args...)
-	command.Dir = p.dir
-	command.Env = []string{"HOME=" + p.dir}
+func (r *rig) weir(ctx context.Context, args ...string) (string, error) {
+	command := exec.CommandContext(ctx, r.options.Program, args...)
+	command.Dir = r.dir
+	command.Env = []string{"HOME=" + r.dir}
 	out, err := command.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("weir %s: %w\n%s", args[0], err, out)

@@ -197,6 +197,8 @@ type relay struct {
 	// reconciles lets it confirm items. Most measurements count accepted ones.
 	reconciles bool
 	others     string // further lanes, as YAML below lanes
+	// subscriptions are the settings of outbox tables, as YAML on one line.
+	subscriptions string
 }
 
 // slot is the bench's own slot: the database may have a relay with another one.
@@ -242,6 +244,17 @@ func (r *rig) launch(c relay) (*process.Relay, error) {
 	if err != nil {
 		return nil, err
 	}
+	config, err := r.writeSettings(c, listen)
+	if err != nil {
+		return nil, err
+	}
+	return process.Start(process.Options{
+		Program: r.options.Program, Config: config, Home: r.dir, Listen: listen, Log: r.options.Log,
+	})
+}
+
+// writeSettings writes a relay's settings, and returns the file's path.
+func (r *rig) writeSettings(c relay, listen string) (string, error) {
 	config := r.path("weir.yaml")
 	text := fmt.Sprintf(`database:
   url: %s
@@ -262,12 +275,10 @@ lanes:
 	if c.usage != "" {
 		text += "usage: " + c.usage + "\n"
 	}
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		return nil, err
+	if c.subscriptions != "" {
+		text += "subscriptions: " + c.subscriptions + "\n"
 	}
-	return process.Start(process.Options{
-		Program: r.options.Program, Config: config, Home: r.dir, Listen: listen, Log: r.options.Log,
-	})
+	return config, os.WriteFile(config, []byte(text), 0o600)
 }
 
 // dropSlot removes the slot that a relay has left on the server.

@@ -1,75 +1,163 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/machine"
 )
 
 // MeasureSoak keeps up a constant load, and checks that nothing is lost or billed twice.
 func MeasureSoak(ctx context.Context, o SoakOptions) (_ *Soak, err error) {
-	r, err := setUp(ctx, o.Options)
+	if err := o.check(); err != nil {
+		return nil, err
+	}
+	r, err := setUp(ctx, o.server())
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	provider, err := serve(o.Latency)
-	if err != nil {
+	m := &soaking{rig: r, load: o}
+	if m.way, err = r.openWay(ctx, o); err != nil {
 		return nil, err
 	}
-	defer provider.close()
-	relay, err := r.start(ctx, relay{lane: o.lane(provider.address)})
-	if err != nil {
+	defer m.way.close()
+	defer func() { err = errors.Join(err, m.stopRelays()) }()
+	if err := m.startRelays(ctx); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, relay.Stop()) }()
 
-	s := &Soak{Rate: o.Rate, Stream: o.Stream, Latency: ms(o.Latency), Settled: o.Prefill, Items: int(o.Rate * o.Duration.Seconds()), Goal: soakGoal}
+	s := &Soak{Way: o.Way, Rate: o.Rate, Stream: o.Stream, Settled: o.Prefill, Items: int(o.Rate * o.Duration.Seconds()), Goal: soakGoal}
+	if !o.toWebhook() {
+		s.Latency = ms(o.Latency)
+	}
 	r.step(fmt.Sprintf("%.0f items/s for %v", o.Rate, o.Duration))
-	spent := tab{server: r.server}
-	if err := spent.on(ctx); err != nil {
+	if err := m.measure(ctx, s); err != nil {
 		return nil, err
 	}
-	before, err := relay.Cost()
+	return s, errors.Join(m.judge(ctx, s), r.dropSlot(ctx))
+}
+
+// soaking is a soak that is under way.
+type soaking struct {
+	*rig
+	load      SoakOptions
+	way       soakWay
+	relays    []*process.Relay
+	committed atomic.Int64 // events
+	readings  []soakReading
+}
+
+func (m *soaking) startRelays(ctx context.Context) error {
+	settings := m.way.settings()
+	settings.reconciles = m.load.Production
+	if settings.subscriptions != "" {
+		if _, err := m.writeSettings(settings, "off"); err != nil {
+			return err
+		}
+		if err := m.confirmSettings(ctx); err != nil {
+			return err
+		}
+	}
+	first, err := m.start(ctx, settings)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	p, err := r.produce(ctx, weirLane, "soak", o.Rate, s.Items, max(1, o.Batch))
+	m.relays = append(m.relays, first)
+	if !m.load.Production {
+		return nil
+	}
+	second, err := m.launch(settings)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	deadline := time.Now().Add(patience)
-	err = relay.Await(ctx, func() (bool, error) {
-		n, err := r.openItems(ctx, weirLane)
-		return n == 0 || time.Now().After(deadline), err // the rest is reported as lost
+	m.relays = append(m.relays, second)
+	return second.Await(ctx, func() (bool, error) {
+		_, err := second.Status(ctx)
+		return err == nil, nil
 	})
-	if err != nil {
-		return nil, err
+}
+
+func (m *soaking) stopRelays() (err error) {
+	for _, relay := range slices.Backward(m.relays) { // so that none takes over the slot
+		err = errors.Join(err, relay.Stop())
 	}
-	s.Seconds, s.Late = time.Since(p.from).Seconds(), ms(p.late)
-	after, err := relay.Cost()
-	if err != nil {
-		return nil, err
+	return err
+}
+
+// measure runs the load, stops the relays, and notes in s what it has cost.
+func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
+	spent := tab{server: m.server}
+	if err := spent.on(ctx); err != nil {
+		return err
 	}
-	spent.relayed(before, after)
-	stale, err := relay.Metric(ctx, "weir_stale_writes_total", "")
-	if err != nil {
-		return nil, err
+	before := make([]process.Cost, len(m.relays))
+	for i, relay := range m.relays {
+		if before[i], err = relay.Cost(); err != nil {
+			return err
+		}
 	}
-	s.Stale = int(stale)
-	if err := relay.Stop(); err != nil {
-		return nil, err
+	p, err := m.keepUpLoad(ctx, s.Items)
+	if err != nil {
+		return err
+	}
+	if err := m.way.finish(ctx, s.Items); err != nil {
+		return err
+	}
+	s.Seconds = time.Since(p.from).Seconds()
+	s.Late = ms(p.late)
+	for i, relay := range m.relays {
+		after, err := relay.Cost()
+		if err != nil {
+			return err
+		}
+		spent.relayed(before[i], after)
+		stale, err := relay.Metric(ctx, "weir_stale_writes_total", "")
+		if err != nil {
+			return err
+		}
+		s.Stale += int(stale)
+	}
+	if err := m.stopRelays(); err != nil {
+		return err
 	}
 	if err := spent.off(ctx, s.Items); err != nil {
-		return nil, err
+		return err
 	}
 	s.Expense = spent.expense()
 	s.Cores = s.Expense.RelayCPU / s.Seconds
-	return s, errors.Join(r.judge(ctx, provider, s), r.dropSlot(ctx))
+	return nil
+}
+
+// keepUpLoad commits all events, and takes readings meanwhile.
+func (m *soaking) keepUpLoad(ctx context.Context, events int) (p produced, err error) {
+	commit := func(ctx context.Context, from, to int64, due time.Time) error {
+		defer m.committed.Add(to - from)
+		return m.way.commit(ctx, from, to, due)
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	done := make(chan struct{})
+	group.Go(func() error { return m.watch(ctx, done) })
+	group.Go(func() (err error) {
+		defer close(done)
+		p, err = pace(ctx, m.load.Rate, events, max(1, m.load.Batch), commit)
+		return err
+	})
+	if m.load.Production {
+		group.Go(func() error { return m.keepSnapshot(ctx) })
+	}
+	err = group.Wait()
+	return p, err
 }
 
 // SoakOptions set the load and its duration.
@@ -80,11 +168,47 @@ type SoakOptions struct {
 	Latency  time.Duration // of the provider's responses
 	Stream   bool          // by the meter event stream, a hundred items a call
 	Batch    int           // items in one transaction of the producer. Defaults to 1
+	Interval time.Duration // of the report over time
+
+	Way   string // a key of soakWays
+	Order string // of the lane to a webhook
+	Keys  int    // of its messages
+	// Production adds what a real server has: a disk, Postgres's usual checkpoints, a second relay, reconciling, the
+	// retention of messages, and an old snapshot during the middle third.
+	Production bool
+}
+
+func (o SoakOptions) toWebhook() bool { return o.Way == "messages" || o.Way == "table" }
+
+func (o SoakOptions) check() error {
+	switch {
+	case soakWays[o.Way] == "":
+		return fmt.Errorf("there is no way %q: use one of %q", o.Way, slices.Sorted(maps.Keys(soakWays)))
+	case !slices.Contains(machine.Orders, machine.Order(o.Order)):
+		return fmt.Errorf("there is no order %q: use one of %q", o.Order, machine.Orders)
+	case o.Stream && o.Way != "items":
+		return errors.New("--stream needs --way items")
+	case o.Interval <= 0:
+		return errors.New("--interval must be above zero")
+	}
+	return nil
+}
+
+// server returns the options of the private cluster.
+func (o SoakOptions) server() Options {
+	server := o.Options
+	if o.Production {
+		server.Dir = cmp.Or(o.Dir, "/var/tmp")
+		server.Settings = map[string]string{"checkpoint_timeout": "5min", "max_wal_size": "1GB"}
+		maps.Copy(server.Settings, o.Settings)
+	}
+	return server
 }
 
 // Soak is the result of a load.
 type Soak struct {
 	Paced
+	Way      string       `json:"way"`
 	Rate     float64      `json:"rate"`
 	Stream   bool         `json:"stream"`
 	Seconds  float64      `json:"seconds"` // from the first commit to the last acceptance
@@ -101,6 +225,8 @@ type Soak struct {
 	Goal     SoakGoal     `json:"goal"`
 	Met      bool         `json:"met"`
 	Late     float64      `json:"producer_late_ms"`
+
+	Intervals []SoakInterval `json:"intervals"`
 }
 
 // SoakGoal is weir's goal at any rate that Stripe accepts.
@@ -131,30 +257,29 @@ func (o SoakOptions) lane(address string) string {
 	return stripeLane(address, max(64, int(inFlight)))
 }
 
-// judge compares the committed items with the provider's ledger.
-func (r *rig) judge(ctx context.Context, p *provider, s *Soak) error {
-	arrived, accepted := newHistogram(), newHistogram()
-	arrivals, err := r.arrivals(ctx, p, "soak")
-	if err != nil {
-		return err
+// judge compares the committed events with what the destination has.
+func (m *soaking) judge(ctx context.Context, s *Soak) error {
+	times, err := m.way.judge(ctx, s)
+	arrived := newHistogram()
+	for _, event := range times {
+		arrived.add(event.took)
 	}
-	for _, a := range arrivals {
-		switch {
-		case a.billed == 0:
-			s.Lost++
-			continue
-		case a.billed > 1:
-			s.Twice++
-		}
-		arrived.add(a.arrived)
-		if a.accepted > 0 {
-			accepted.add(a.accepted)
-		}
+	s.Arrived = arrived.summary()
+	s.Intervals = m.intervals(times)
+	_, p99, most := s.latencyGoal()
+	s.Met = p99 <= most && s.Cores <= s.Goal.Cores && s.Err() == nil
+	return err
+}
+
+// latencyGoal returns the latency by which the soak's way is judged, its p99 and the goal for that.
+func (s *Soak) latencyGoal() (name string, p99, most float64) {
+	switch s.Way {
+	case "items":
+		return "commit → accepted", s.Accepted.P99, s.Goal.AcceptedP99
+	case "usage":
+		return soakWays[s.Way], s.Arrived.P99, usageGoal.LagP99
 	}
-	s.Lost += s.Items - len(arrivals)
-	s.Arrived, s.Accepted = arrived.summary(), accepted.summary()
-	s.Met = s.Accepted.P99 <= s.Goal.AcceptedP99 && s.Cores <= s.Goal.Cores && s.Lost == 0 && s.Twice == 0
-	return nil
+	return soakWays[s.Way], s.Arrived.P99, s.Goal.AcceptedP99
 }
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

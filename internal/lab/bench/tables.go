@@ -1,6 +1,9 @@
 package bench
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // The Rows methods return the reports of weir bench as tables.
 
@@ -158,10 +161,16 @@ func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<2
 
 // Rows returns the report as a table.
 func (s *Soak) Rows() [][]string {
-	return [][]string{
+	rows := [][]string{
 		{fmt.Sprintf("asked for %.0f/s, %.0f ms provider", s.Rate, s.Latency), "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"},
-		s.Arrived.row("commit → provider"), s.Accepted.row("commit → accepted"),
-		{"p99 commit → accepted", fmt.Sprintf("%.0f ms", s.Accepted.P99), goal("≤", s.Goal.AcceptedP99, s.Accepted.P99 <= s.Goal.AcceptedP99)},
+		s.Arrived.row(soakWays[s.Way]),
+	}
+	if s.Accepted.Count > 0 {
+		rows = append(rows, s.Accepted.row("commit → accepted"))
+	}
+	latency, p99, most := s.latencyGoal()
+	return slices.Concat(rows, [][]string{
+		{"p99 " + latency, fmt.Sprintf("%.0f ms", p99), goal("≤", most, p99 <= most && s.Lost == 0)},
 		{"CPU of the relay", fmt.Sprintf("%.2f cores", s.Cores), goal("≤", s.Goal.Cores, s.Cores <= s.Goal.Cores)},
 		{"items", fmt.Sprint(s.Items), fmt.Sprintf("in %.0f s", s.Seconds)},
 		{"lost", fmt.Sprint(s.Lost), "must be 0"},
@@ -171,7 +180,7 @@ func (s *Soak) Rows() [][]string {
 		{"HOT updates", fmt.Sprintf("%.2f", s.Expense.HOT)},
 		{"CPU of Postgres", fmt.Sprintf("%.2f cores", s.Expense.PostgresCPU/s.Seconds)},
 		{"memory of the relay", mebibytes(s.Expense.MaxRSS) + " at most"},
-	}
+	}, s.intervalRows())
 }
 
 // Rows returns the report as a table.

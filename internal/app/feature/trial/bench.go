@@ -81,11 +81,13 @@ func benchCost(o *bench.Options) *kit.Command {
 		Long: `Measure what one item of a backlog costs the relay, the backends that serve it, the
 walsender and the rest of Postgres, until the relay has read the item's changes from the WAL.
 
-With --baseline, compare with an earlier report. Differences don't fail the command.`,
+With --baseline, compare with an earlier report. Times depend on the machine, so --check only
+compares the counts: WAL and pages.`,
 	})
 	c.IntVar(&k.Items, "items", 60_000, "number of `items` in each backlog")
 	c.IntVar(&k.Rounds, "rounds", 3, "number of backlogs to drain")
 	c.StringVar(&k.Baseline, "baseline", "", "`file` with the output of an earlier weir bench cost --json")
+	c.BoolVar(&k.Check, "check", false, "fail if a count is over a quarter above the baseline")
 	return c
 }
 
@@ -210,13 +212,28 @@ func benchSoak(o *bench.Options) *kit.Command {
 		Use:   "soak",
 		Short: "Keep up a load, and check that nothing is lost or billed twice",
 		Long: `Keep up a load against a slow Stripe sandbox. The command fails if the sandbox's ledger shows
-that an item was lost or billed twice.`,
+that an item was lost or billed twice. The report has each minute's rate, latency, pages, WAL,
+database size and memory. --way chooses what is sent:
+
+  items     from weir.outbox to Stripe
+  usage     from weir.usage to Stripe, in windows of five minutes
+  messages  from weir.outbox to a webhook that answers at once
+  table     from a plain outbox table to that webhook
+
+--production adds what a real server has: a disk (--dir, or else /var/tmp), Postgres's usual
+checkpoints, a second relay, reconciling, the removal of messages after ten minutes, and an old
+snapshot during the middle third of the run.`,
 	})
 	c.Float64Var(&s.Rate, "rate", 1000, "number of items a `second`")
 	c.DurationVar(&s.Duration, "duration", time.Minute, "how long to keep up the load")
 	c.DurationVar(&s.Latency, "latency", 200*time.Millisecond, "how long the sandbox takes to respond")
 	c.BoolVar(&s.Stream, "stream", false, "send through Stripe's meter event stream")
 	c.IntVar(&s.Batch, "batch", 1, "number of items that the producer commits in one transaction")
+	c.StringVar(&s.Way, "way", "items", "`kind` of the events: items, usage, messages or table")
+	c.StringVar(&s.Order, "order", "per_key", "`order` of the lane to the webhook")
+	c.PositiveVar(&s.Keys, "keys", 20, "`number` of keys among the messages to the webhook")
+	c.BoolVar(&s.Production, "production", false, "run on a disk, with two relays, background work and an old snapshot")
+	c.DurationVar(&s.Interval, "interval", time.Minute, "duration of each line in the report over time")
 	return c
 }
 
