@@ -63,6 +63,8 @@ type LaneStatus struct {
 	// Both come from the last check of the database, and are absent if it failed.
 	OldestSeconds *float64                `json:"oldest_open_age_seconds,omitempty"`
 	Attention     map[machine.State]int64 `json:"attention,omitempty"`
+	// OpenFrom is an id below which that check has found no open item, or 0.
+	OpenFrom int64 `json:"-"`
 	// Progress is when the lane last claimed, delivered or settled items, or found nothing to do.
 	Progress time.Time `json:"progress"`
 	// Activity is what the lane has done, and Limits and Policy are what it may do.
@@ -131,6 +133,7 @@ func (l *lane) status() LaneStatus {
 	if seen := l.checked(); seen != nil {
 		age := max(seen.oldest, seen.inSource).Seconds()
 		s.OldestSeconds, s.Attention = &age, seen.attention
+		s.OpenFrom = seen.first
 		if seen.halts != 0 { // before any other pause: that would end with a probe, for which there is no item
 			s.Paused, s.HaltedBy, s.NextProbe = Halted, seen.halts, nil
 		}

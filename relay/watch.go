@@ -131,6 +131,7 @@ func (r *Relay) supervise() {
 // laneCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until.
 type laneCheck struct {
 	until     time.Time
+	first     int64                   // see LaneStatus.OpenFrom
 	oldest    time.Duration           // age of the oldest open item; 0 if there is none
 	inSource  time.Duration           // age of the oldest event that isn't an item yet
 	attention map[machine.State]int64 // items that wait for a person
@@ -180,6 +181,10 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 			if check.halts, err = r.store.Halts(ctx, l.name); err != nil {
 				return err
 			}
+		}
+		check.first = seen.First[l.name]
+		if before := l.lastCheck.Load(); check.first == 0 && before != nil {
+			check.first = before.first
 		}
 		l.lastCheck.Store(&check)
 		l.flow.ForgetFailures(asked.Add(-check.oldest), asked)

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"time"
 
@@ -176,17 +177,24 @@ type Backlog struct {
 // MostOpen limits Backlog.Open.
 const MostOpen = 100_000
 
-// openSQL is the open items of l.lane. With = in place of BETWEEN, the primary key would give the same order, and the
-// planner might walk through all settled items.
-const openSQL = `SELECT d.id FROM weir.deliveries d WHERE d.open AND d.exporter BETWEEN l.lane AND l.lane ORDER BY d.exporter, d.id`
+// openSQL is the open items of l.lane. It compares the lane and the id as a pair, or the planner might walk through all
+// settled items by the primary key.
+const openSQL = `
+SELECT d.id FROM weir.deliveries d
+ WHERE d.open AND (d.exporter, d.id) >= (l.lane, coalesce(($5::text::jsonb ->> l.lane)::bigint, 0)) AND d.exporter <= l.lane
+ ORDER BY d.exporter, d.id`
 
+// backlogSQL finds further lanes between the names of the served ones, as machine.Store.Unserved does.
 const backlogSQL = `
-WITH RECURSIVE waiting (lane, n) AS (
-    (SELECT exporter, 1 FROM weir.deliveries WHERE open ORDER BY exporter LIMIT 1)
+WITH RECURSIVE waiting (lane, below, n) AS (
+    SELECT name, lead(name, 1, '~') OVER (ORDER BY name), 0
+      FROM (SELECT unnest($1::text[] || ''::text) COLLATE "C") served (name)
     UNION ALL
-    SELECT (SELECT d.exporter FROM weir.deliveries d WHERE d.open AND d.exporter > w.lane ORDER BY d.exporter LIMIT 1), w.n + 1
+    SELECT d.exporter, w.below, w.n + 1
       FROM waiting w
-     WHERE w.lane IS NOT NULL AND w.n < 100
+     CROSS JOIN LATERAL (SELECT d.exporter FROM weir.deliveries d
+                          WHERE d.open AND d.exporter > w.lane AND d.exporter < w.below
+                          ORDER BY d.exporter LIMIT 1) d
 )
 SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
@@ -195,7 +203,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
             THEN (SELECT a.id FROM weir.attention a
                    WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
                    ORDER BY a.id LIMIT 1) END AS halted_by
-  FROM (SELECT lane FROM waiting WHERE lane IS NOT NULL UNION SELECT unnest($1::text[] || $4::text[])) l
+  FROM ((SELECT lane FROM waiting WHERE n > 0 LIMIT 100) UNION SELECT unnest($1::text[] || $4::text[])) l
   LEFT JOIN LATERAL (
        SELECT o.id, o.tenant_key AS tenant, o.source,
               CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
@@ -204,8 +212,8 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
         LIMIT 1) u ON true`
 
 // ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items. ordered are
-// further lanes with machine.StopTheLine.
-func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relays []Relay, ordered ...string) ([]Backlog, error) {
+// further lanes with machine.StopTheLine. from may have an id for a lane, below which its items are left out.
+func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relays []Relay, from map[string]int64, ordered ...string) ([]Backlog, error) {
 	served, stopping := []string{}, append([]string{}, ordered...)
 	for _, r := range relays {
 		for name, l := range r.Lanes {
@@ -215,5 +223,6 @@ func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relay
 			}
 		}
 	}
-	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping)
+	starts, _ := json.Marshal(from) // names and numbers can't fail
+	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
 }
