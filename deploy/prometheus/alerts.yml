@@ -1,4 +1,4 @@
-# Alerts on weir. page: money or the database is at risk now. ticket: a person should look today.
+# Alerts on weir. page: delivery, money or the database is at risk now. ticket: a person should look today.
 #
 # Every problem that fails weir doctor raises an alert: its own, or else WeirProblem, the last rule.
 # One cause makes one page. A rule's lines with "unless" keep it quiet while its cause pages, and its "for" begins anew
@@ -16,8 +16,14 @@ groups:
         expr: count by (database) (ALERTS{alertname=~"WeirDatabaseDown|WeirAway|WeirBlocked", step!~"stage|place|row", alertstate="firing"})
 
       - record: weir:lane:paging
-        # Somebody is paged because a lane's provider takes nothing.
+        # Somebody is paged because a lane's destination takes nothing.
         expr: count by (database, exporter) (ALERTS{alertname=~"WeirProviderDown|WeirLaneUnauthorized|WeirWrongMode", alertstate="firing"})
+
+      - record: weir:lane:resting
+        # A person has paused the lane, and no invoice or horizon is in danger. Afterwards it has ten minutes to catch up.
+        expr: |
+          max by (database, exporter) (max_over_time(weir_lane_paused{reason="operator"}[10m])) > 0
+          unless on (database) weir_problems{code="paused.deadline"}
 
   - name: weir-items
     rules:
@@ -36,9 +42,9 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} may or may not be billed'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} may or may not have arrived'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weiruncertain
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}recover` shows what the provider''s sums prove.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}recover` shows what is known of them, and how to resolve them.'
 
       - alert: WeirAttention
         expr: |
@@ -46,7 +52,7 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t billed'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} items of {{ $labels.exporter }} wait for a person: they aren''t delivered'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirattention
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}queue` counts them by reason, with the fix for each.'
 
@@ -148,28 +154,33 @@ groups:
             or (weir_isolated_keys > 1 unless on (database, exporter) increase(weir_deliveries_total{outcome="accepted"}[5m]) > 0)
           )
           unless on (database, exporter) ALERTS{alertname=~"WeirLaneUnauthorized|WeirWrongMode", alertstate="firing"}
+          unless on (database, exporter) weir_lane_paused{reason="operator"} > 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider of the lane {{ $labels.exporter }} is down or can''t be reached: items have waited for {{ $value | humanizeDuration }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the destination of the lane {{ $labels.exporter }} is down or can''t be reached: items have waited for {{ $value | humanizeDuration }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirproviderdown
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows the last error. Check the provider''s status page and the network. Nothing is lost.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows the last error. Check the destination and the network. Nothing is lost.'
 
       - alert: WeirBehind
         expr: |
           max by (database, exporter) (weir_oldest_open_age_seconds) > 300
+          unless on (database, exporter) weir:lane:resting
           unless on (database) weir:database:paging
           unless on (database, exporter) weir:lane:paging
           unless on (database, exporter) ALERTS{alertname=~"WeirLineHalted|WeirBlocked", alertstate="firing"}
           unless on (database) ALERTS{alertname="WeirClock", alertstate="firing"}
+          unless on (database, exporter) (weir_subscription_lag_seconds and on (database, subscription) ALERTS{alertname="WeirSubscriptionFails"})
         for: 5m
         labels: {severity: page}
         annotations:
           summary: >-
-            {{ with $labels.database }}{{ . }}: {{ end }}the oldest open item of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}
+            {{ with $labels.database }}{{ . }}: {{ end }}the oldest event of {{ $labels.exporter }} has waited for {{ $value | humanizeDuration }}
             {{- $lane := printf "database=%q, exporter=%q" $labels.database $labels.exporter }}
-            {{- if printf "max_over_time(weir_lane_paused{reason='rate_limited', %s}[5m]) > 0" $lane | query }}: the provider limits the rate
-            {{- else if printf "weir_isolated_keys{%s} > 0" $lane | query }}: the provider fails for some customers{{ end }}
+            {{- if printf "weir_lane_paused{reason='operator', %s} > 0" $lane | query }}: a person's pause endangers an invoice or a horizon
+            {{- else if printf "weir_subscription_lag_seconds{%s} > 60" $lane | query }}: rows wait in an outbox table
+            {{- else if printf "max_over_time(weir_lane_paused{reason='rate_limited', %s}[5m]) > 0" $lane | query }}: the destination limits the rate
+            {{- else if printf "weir_isolated_keys{%s} > 0" $lane | query }}: the destination fails for some customers or keys{{ end }}
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirbehind
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` shows what waits.'
 
@@ -177,10 +188,11 @@ groups:
         expr: |
           max by (database, exporter) (deriv(weir_oldest_open_age_seconds[15m])) > 0.5
           and max by (database, exporter) (weir_oldest_open_age_seconds) > 60
+          unless on (database, exporter) weir:lane:resting
           unless on (database) weir:database:paging
           unless on (database, exporter) weir:lane:paging
           unless on (database, exporter) ALERTS{alertname=~"WeirLineHalted|WeirBlocked", alertstate="firing"}
-          unless on (database, exporter) (weir_isolated_keys > 0 or weir_lane_paused > 0)
+          unless on (database, exporter) (weir_isolated_keys > 0 or weir_lane_paused > 0 or weir_subscription_lag_seconds > 60)
           unless on (database) ALERTS{alertname="WeirClock", alertstate="firing"}
         for: 15m
         labels: {severity: ticket}
@@ -190,16 +202,18 @@ groups:
           description: 'See WeirBehind.'
 
       - alert: WeirLanePaused
+        # A person's pause counts once an event has waited for a day, since it may have been forgotten.
         expr: |
           max by (database, exporter, reason) (weir_lane_paused{reason!~"unauthorized|halted"}) > 0
+          unless on (database, exporter) (weir:lane:resting unless on (database, exporter) weir_oldest_open_age_seconds > 86400)
           unless on (database, exporter) weir:lane:paging
           unless on (database, exporter) ALERTS{alertname="WeirBehind"}
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} has been paused for 10 minutes: {{ $labels.reason }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} has been paused for over 10 minutes: {{ $labels.reason }}'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlanepaused
-          description: 'The lane continues by itself. Check the provider''s status page and the network in between.'
+          description: '{{ if eq $labels.reason "operator" }}`weir status` says who paused it, and why.{{ else }}The lane continues by itself. Check the destination and the network in between.{{ end }}'
 
       - alert: WeirLineHalted
         expr: max by (database, exporter) (weir_lane_paused{reason="halted"}) > 0
@@ -213,14 +227,15 @@ groups:
       - alert: WeirIsolated
         expr: |
           max by (database, exporter) (weir_isolated_keys) > 0
+          unless on (database, exporter) weir:lane:resting
           unless on (database) weir:database:paging
           unless on (database, exporter) weir:lane:paging
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider fails on the items of {{ $value }} customers of {{ $labels.exporter }}; all others go out'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the destination fails on the items of {{ $value }} customers or keys of {{ $labels.exporter }}; all others go out'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirisolated
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names the customers: ask the provider about them.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` names them, with the error.'
 
       - alert: WeirSentElsewhere
         # No check can show that the other sender has stopped. A person says so, by restarting the relay.
@@ -238,9 +253,9 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the provider refuses the key of the lane {{ $labels.exporter }} on {{ $value }} of the relays'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the destination refuses the key of the lane {{ $labels.exporter }} on {{ $value }} of the relays'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlaneunauthorized
-          description: '`weir doctor` shows the provider''s answer.'
+          description: '`weir doctor` shows the destination''s answer.'
 
       - alert: WeirWrongMode
         expr: max by (database, exporter) (weir_stripe_mode_mismatches_total) > 0
@@ -337,7 +352,7 @@ groups:
             {{- if not $value }}no relay works in this database
             {{- else if printf "weir_database_refusal{database=%q, cause='login'}" $labels.database | query }}Postgres refuses the relays' login
             {{- else if printf "weir_database_refusal{database=%q, cause='connection_limit'}" $labels.database | query }}Postgres has no connection left for the relays
-            {{- else }}weir can't connect to Postgres{{ end }}, so usage waits
+            {{- else }}weir can't connect to Postgres{{ end }}, so nothing is sent
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why, or else the relays'' log. They continue by themselves after the fix.'
 
@@ -657,7 +672,7 @@ groups:
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirsubscriptionholdsrows
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}subscriptions` names them, with the reason. Correct the rows or the view.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}subscriptions` names them, with the reason. Correct the rows, or what refuses them.'
 
   - name: weir-problems
     rules:
@@ -711,7 +726,7 @@ groups:
           unless (weir:problems{code=~"(trouble|row|progress)[.].*"} and on (database) weir:alerts{alertname=~"WeirBlocked"})
           unless (weir:problems{code=~"halted.lane"} and on (database) weir:alerts{alertname=~"WeirLineHalted"})
           unless (weir:problems{code=~"unserved.lane"} and on (database) weir:alerts{alertname=~"WeirUnserved"})
-          unless (weir:problems{code=~"paused.lane|delayed[.].*|progress.stalled"} and on (database) weir:alerts{alertname=~"WeirBehind|WeirLanePaused|WeirIsolated"})
+          unless (weir:problems{code=~"paused.(lane|deadline)|delayed[.].*|progress.stalled"} and on (database) weir:alerts{alertname=~"WeirBehind|WeirLanePaused|WeirIsolated"})
           unless (weir:problems{code=~"(paused|delayed|job|unverified)[.].*|trouble.lane|account.secret_file|periods.failing|cutover.(failing|overdue)"} and on (database) weir:alerts{alertname=~"WeirProviderDown|WeirLaneUnauthorized|WeirWrongMode"})
           unless (weir:problems{code=~"drift.hours"} and on (database) weir:alerts{alertname=~"WeirDrift"})
           unless (weir:problems{code=~"drift.dropped"} and on (database) weir:alerts{alertname=~"WeirReportedFailures"})

@@ -674,7 +674,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Postgres refuses the relays' login, so usage waits
+              summary: Postgres refuses the relays' login, so nothing is sent
               runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
               description: "`weir doctor` says why, or else the relays' log. They continue by themselves after the fix."
 
@@ -812,6 +812,48 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, exporter: stripe}
             exp_annotations:
-              summary: 'the oldest open item of stripe has waited for 10m 0s: the provider limits the rate'
+              summary: 'the oldest event of stripe has waited for 10m 0s: the destination limits the rate'
               runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirbehind
               description: '`weir status` shows what waits.'
+
+  - name: a person's pause pages only before a deadline
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x70}
+      - {series: 'weir_lane_paused{exporter="stripe",reason="operator"}', values: 1x70}
+      - {series: weir_streaming, values: 1x70}
+      - {series: 'weir_isolated_keys{exporter="stripe"}', values: 2x40 0x29}
+      - {series: 'weir_problems{code="paused.deadline",level="fail"}', values: _x45 1x25}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS[1d])', eval_time: 44m}
+      - {expr: 'count(ALERTS{alertname="WeirBehind",alertstate="firing"})', eval_time: 50m, exp_samples: [{value: 1}]}
+      - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 70m, exp_samples: [{value: 1}]}
+
+  - name: a resumed lane has time to catch up
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="hooks"}', values: 3600x30}
+      - {series: 'weir_lane_paused{exporter="hooks",reason="operator"}', values: 1x5 0x24}
+      - {series: weir_streaming, values: 1x70}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 19m}
+      - {expr: 'count(ALERTS{alertname="WeirBehind",alertstate="firing"})', eval_time: 22m, exp_samples: [{value: 1}]}
+
+  - name: a forgotten pause is a ticket
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="hooks"}', values: 86400+60x15}
+      - {series: 'weir_lane_paused{exporter="hooks",reason="operator"}', values: 1x15}
+      - {series: weir_streaming, values: 1x70}
+    promql_expr_test:
+      - {expr: 'count by (severity) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: '{severity="ticket"}', value: 1}]}
+
+  - name: a subscription that fails pages once, and hides no other lane
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="hooks"}', values: 0+60x20}
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x20}
+      - {series: 'weir_subscription_lag_seconds{exporter="hooks",subscription="events"}', values: 0+60x20}
+      - {series: 'weir_subscription_failing{subscription="events"}', values: 1x20}
+    promql_expr_test:
+      - {expr: 'count by (exporter) (ALERTS{alertname="WeirBehind"})', eval_time: 20m, exp_samples: [{labels: '{exporter="stripe"}', value: 1}]}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -41,6 +42,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if c.Origin("policy.max_attempts").Kind == "" {
 		policy.MaxAttempts = 0 // the default is more patient with a lone item
 	}
+	inTables := &tableLag{db: pool, subscribed: subscribed}
 	r, err := relay.New(relay.Config{
 		Pool:          pool,
 		Replication:   stream,
@@ -53,6 +55,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Owner:         c.Relay.Owner,
 		Servers:       &s.with.servers,
 		LeaderLag:     func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
+		SourceLag:     inTables.byLane,
 		PollInterval:  c.Relay.PollInterval,
 		SweepInterval: c.Relay.SweepInterval,
 		Databases:     len(s.with.Settings.Served()),
@@ -79,6 +82,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w.keepCalendar()
 	w.countUsage(recorder, polled)
 	w.follow(subscribed, polled)
+	w.metrics.Add(metric.Scraped(inTables.scrape))
 	old := w.remover()
 	invoices := w.invoiceKeepers(reconcilers)
 	recorder.Problems = func() []health.Problem {

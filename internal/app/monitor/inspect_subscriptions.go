@@ -38,7 +38,8 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 		if s.Held > 0 {
 			found := in.Add("subscription.held", health.Warn, "correct the rows or their mapping; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
-			found.Unbilled = true
+			found.Broken = true
+			found.Unbilled = in.mayCarryUsage(ctx, s.Name)
 			if len(s.Sample) > 0 {
 				found.Text += sanitize.Line(", such as the row " + s.Sample[0].Key + ": " + s.Sample[0].Error)
 			}

@@ -1,0 +1,79 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/machine"
+)
+
+// caughtUpFor is how long after a move has emptied an outbox table its rows count as on their way, without a look.
+// It is longer than a busy mover takes to tell the database, and so the other relays.
+const caughtUpFor = 15 * time.Second
+
+// tableLag measures how long rows wait in the outbox tables, as a part of their lanes' lag. While the movers keep up,
+// it asks the database nothing.
+type tableLag struct {
+	db         machine.DB
+	subscribed *subscriptions
+
+	mu     sync.Mutex
+	tables []monitor.TableLag
+	readAt time.Time
+}
+
+// byLane is the relay's SourceLag. If the tables can't be read, the rows that waited before are taken to wait still.
+// The subscriptions' own check and weir status report such an error.
+func (t *tableLag) byLane(ctx context.Context) map[string]time.Duration {
+	tables, err := t.read(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err == nil {
+		t.tables = tables
+		t.readAt = time.Now()
+	}
+	lags := map[string]time.Duration{}
+	for _, table := range t.tables {
+		for _, lane := range table.Lanes {
+			lags[lane] = max(lags[lane], time.Duration(table.Seconds*float64(time.Second))+time.Since(t.readAt))
+		}
+	}
+	return lags
+}
+
+func (t *tableLag) read(ctx context.Context) ([]monitor.TableLag, error) {
+	emptiedAgo := map[string]float64{}
+	behind := false
+	for name, f := range t.subscribed.followers {
+		if slices.Contains(t.subscribed.movers, f) {
+			ago := time.Since(f.EmptiedAt())
+			emptiedAgo[name] = ago.Seconds()
+			behind = behind || ago > caughtUpFor
+		}
+	}
+	for name, s := range *t.subscribed.status.Load() {
+		_, moved := emptiedAgo[name]
+		behind = behind || !moved && s.Table != "" && s.Waiting > 0 // another relay's table, or nobody's
+	}
+	if !behind {
+		return nil, nil
+	}
+	return monitor.ReadTableLags(ctx, t.db, caughtUpFor, emptiedAgo)
+}
+
+func (t *tableLag) scrape(m metric.Scrape) {
+	lag := m.Series("subscription_lag_seconds",
+		"Seconds that the oldest due row has waited in an outbox table, for each of the table's lanes; absent while "+
+			"relays keep up. weir_oldest_open_age_seconds includes it.", "subscription", "exporter")
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, table := range t.tables {
+		for _, lane := range table.Lanes {
+			lag(table.Seconds, table.Subscription, lane)
+		}
+	}
+}
