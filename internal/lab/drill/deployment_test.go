@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -81,6 +82,19 @@ func deploy(t *testing.T, program string) *deployment {
 	d.write(keyName(0), oldKey)
 	d.write(keyName(1), oldKey)
 	d.writeSettings()
+	d.install(`CREATE TABLE messages (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+		customer text NOT NULL, tokens bigint NOT NULL, created_at timestamptz NOT NULL DEFAULT now())`)
+	d.exec(owner, `GRANT SELECT, INSERT ON messages TO app`)
+	d.succeeds(relayRole, "usage", "meters", "--apply")
+	d.succeeds(relayRole, "doctor")
+	return d
+}
+
+var migrateConfirmation = regexp.MustCompile(`migrate up --yes.*`)
+
+// install starts a server with the application's table, weir's schema, the roles and a pooler.
+func (d *deployment) install(tableSQL string) {
+	t := d.t
 	d.server = pgtest.Cluster(t, postgres.Options{NoFsync: true})
 	d.must(d.server.Set(t.Context(), "max_slot_wal_keep_size", "2GB"))
 	login := " LOGIN PASSWORD '" + password + "'"
@@ -88,23 +102,22 @@ func deploy(t *testing.T, program string) *deployment {
 		`CREATE ROLE app_owner CREATEROLE`+login,
 		`CREATE ROLE weir_stream REPLICATION`+login,
 		`CREATE DATABASE app OWNER app_owner`)
-	d.exec(owner, `CREATE TABLE messages (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-		customer text NOT NULL, tokens bigint NOT NULL, created_at timestamptz NOT NULL DEFAULT now())`)
-	d.succeeds(owner, "migrate", "up")
+	d.exec(owner, tableSQL)
+	preview, err := d.weir(owner, "migrate", "up")
+	if command := migrateConfirmation.FindString(preview); command != "" {
+		_, err = d.weir(owner, strings.Fields(command)...)
+	}
+	d.must(err)
 	d.succeeds(owner, "migrate", "roles")
 	d.exec(owner,
 		`ALTER ROLE weir_relay`+login,
 		`CREATE ROLE on_call IN ROLE weir_operator`+login,
-		`CREATE ROLE app IN ROLE weir_producer`+login,
-		`GRANT SELECT, INSERT ON messages TO app`)
+		`CREATE ROLE app IN ROLE weir_producer`+login)
 	d.pooled = pgtest.Pooler(t, d.url(relayRole), "transaction")
-	d.succeeds(relayRole, "usage", "meters", "--apply")
-	d.succeeds(relayRole, "doctor")
 	for i := range d.listen {
 		d.listen[i] = d.freeAddress()
 		d.write(logName(i), "")
 	}
-	return d
 }
 
 func (d *deployment) startStripe() {
@@ -147,9 +160,13 @@ func (d *deployment) startRelay(i int) {
 	log, err := os.OpenFile(d.path(logName(i)), os.O_APPEND|os.O_WRONLY, 0)
 	d.must(err)
 	defer log.Close()
+	env := append(d.env(relayRole), "WEIR_HTTP_LISTEN="+d.listen[i])
+	if d.stripe != nil {
+		env = append(env, "WEIR_STRIPE_KEY_FILE="+d.path(keyName(i)))
+	}
 	relay, err := process.Start(process.Options{
 		Program: d.program, Config: d.path("weir.yaml"), Home: d.dir, Listen: d.listen[i], Log: log,
-		Env: append(d.env(relayRole), "WEIR_HTTP_LISTEN="+d.listen[i], "WEIR_STRIPE_KEY_FILE="+d.path(keyName(i))),
+		Env: env,
 	})
 	d.must(err)
 	d.relays[i] = relay

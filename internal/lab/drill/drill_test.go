@@ -69,10 +69,7 @@ func TestDrill(t *testing.T) {
 	if _, err := postgres.FindPooler(); err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(t.TempDir(), "weir")
-	if out, err := exec.Command("go", "build", "-o", program, "../loopback/weir").CombinedOutput(); err != nil {
-		t.Fatalf("build weir: %v\n%s", err, out)
-	}
+	program := buildProgram(t)
 	var all sync.WaitGroup // t.Parallel would run only one for each core
 	for name, list := range incidents {
 		all.Go(func() {
@@ -86,6 +83,14 @@ func TestDrill(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+func buildProgram(t *testing.T) string {
+	program := filepath.Join(t.TempDir(), "weir")
+	if out, err := exec.Command("go", "build", "-o", program, "../loopback/weir").CombinedOutput(); err != nil {
+		t.Fatalf("build weir: %v\n%s", err, out)
+	}
+	return program
 }
 
 func (d *deployment) suffer(in incident) {
@@ -276,7 +281,7 @@ func stripeDown(d *deployment) {
 	_, err := d.stripe.AddFault(fault.Rule{Action: fault.Action{Kind: fault.Status, Status: 503}})
 	d.must(err)
 	d.use()
-	d.awaitAlert(alert, "page", "provider")
+	d.awaitAlert(alert, "page", "destination")
 	d.awaitNeed(alert, "paused.lane")
 	d.stripe.ClearFaults()
 }
