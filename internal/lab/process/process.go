@@ -159,24 +159,36 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 
 // Metric returns the sum of a metric over the series whose labels contain label, "" for all.
 func (r *Relay) Metric(ctx context.Context, name, label string) (sum float64, err error) {
+	all, err := r.Metrics(ctx)
+	for series, value := range all {
+		labels, ok := strings.CutPrefix(series, name)
+		if ok && (labels == "" || labels[0] == '{') && strings.Contains(labels, label) {
+			sum += value
+		}
+	}
+	return sum, err
+}
+
+// Metrics returns the values of one scrape, by each series' name and labels.
+func (r *Relay) Metrics(ctx context.Context) (map[string]float64, error) {
 	body, err := r.get(ctx, "/metrics")
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer body.Close()
+	all := map[string]float64{}
 	lines := bufio.NewScanner(body)
 	for lines.Scan() {
-		rest, ok := strings.CutPrefix(lines.Text(), name)
-		if !ok || rest == "" || rest[0] != '{' && rest[0] != ' ' || !strings.Contains(rest, label) {
+		line := lines.Text()
+		space := strings.LastIndexByte(line, ' ')
+		if space < 0 || line[0] == '#' {
 			continue
 		}
-		v, err := strconv.ParseFloat(rest[strings.LastIndexByte(rest, ' ')+1:], 64)
-		if err != nil {
-			return 0, fmt.Errorf("metric %s: %w", name, err)
+		if all[line[:space]], err = strconv.ParseFloat(line[space+1:], 64); err != nil {
+			return nil, fmt.Errorf("metric %s: %w", line[:space], err)
 		}
-		sum += v
 	}
-	return sum, lines.Err()
+	return all, lines.Err()
 }
 
 func (r *Relay) get(ctx context.Context, path string) (io.ReadCloser, error) {

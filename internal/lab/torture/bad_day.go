@@ -88,7 +88,7 @@ func drawBadDay(seed uint64, at time.Time, o Options) *Plan {
 
 // onlyBadDays reports whether the options leave out the first part of each seed.
 func (o Options) onlyBadDays() bool {
-	isOther := func(kind string) bool { return !slices.Contains(badDays, kind) }
+	isOther := func(kind string) bool { return kind != tableStalls && !slices.Contains(badDays, kind) }
 	return len(o.Strikes) > 0 && !slices.ContainsFunc(o.Strikes, isOther)
 }
 
@@ -99,6 +99,9 @@ func (w *world) badDayYAML(url, replicationURL, listen string, caller int) strin
 	if w.plan.BadDay.Webhook {
 		destination = fmt.Sprintf(`type: webhook
     webhook: {token: %s, url: "http://%s%s", networks: [127.0.0.1/32]}`, key, w.provider.address, webhookPath)
+	}
+	if w.plan.BadDay.Kind == tableStalls {
+		destination += "\n  pings: {type: 'null'}\n" + outboxTableYAML
 	}
 	return fmt.Sprintf(`database:
   url: %s
@@ -126,6 +129,8 @@ func (w *world) playBadDay(ctx context.Context) {
 		return
 	}
 
+	stopGauges := w.watchGauges(ctx)
+	defer stopGauges()
 	stopTraffic := w.traffic(ctx)
 	harm, err := w.badDayFault(ctx)
 	w.journal.note("the fault is over")
@@ -138,6 +143,7 @@ func (w *world) playBadDay(ctx context.Context) {
 	}
 
 	w.awaitBacklog(ctx, harm)
+	stopGauges()
 	if !w.readHistory(ctx) {
 		return
 	}
@@ -146,6 +152,7 @@ func (w *world) playBadDay(ctx context.Context) {
 	if w.failed() {
 		return
 	}
+	w.checkGauges(ctx)
 	if err := w.atWork(ctx); err != nil { // the stream comes back later than the items
 		w.fail("after the fault: %w", err)
 		return
@@ -172,7 +179,8 @@ func (w *world) traffic(ctx context.Context) (stop func() error) {
 	producer.Go(func() {
 		_ = wait.For(pauses, first)
 		for n := 0; err == nil && pauses.Err() == nil; n++ {
-			err = w.commit(ctx, &Transaction{Items: []Item{w.itemOf(fmt.Sprint("cus_regular_", n%regulars))}})
+			it := w.itemOf(fmt.Sprint("cus_regular_", n%regulars))
+			err = w.commitTimed(ctx, &Transaction{Items: []Item{it}, ViaTable: day.Kind == tableStalls})
 			_ = wait.For(pauses, pause)
 		}
 	})
@@ -201,7 +209,7 @@ func (w *world) awaitBacklog(ctx context.Context, h harm) {
 			return true, nil
 		}
 		var open bool
-		err := w.db().QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.deliveries WHERE open)`).Scan(&open)
+		err := w.db().QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.deliveries WHERE open) OR EXISTS (TABLE public.events)`).Scan(&open)
 		return err == nil && !open, nil
 	})
 }

@@ -59,6 +59,8 @@ func (w *world) badDayFault(ctx context.Context) (harm, error) {
 		return w.refuseAll(ctx)
 	case receiverSilent:
 		return w.answerNothing(ctx)
+	case tableStalls:
+		return w.stallTable(ctx)
 	case oneCustomerFails:
 		return w.refuseCustomer(ctx)
 	}
@@ -78,7 +80,7 @@ func (w *world) holdCall(ctx context.Context) (caller *relay, release func(), er
 		r.serve()
 	})
 	release = sync.OnceFunc(func() { close(released) })
-	if err := w.commit(ctx, &Transaction{Items: items}); err != nil {
+	if err := w.commitTimed(ctx, &Transaction{Items: items}); err != nil {
 		return nil, release, err
 	}
 	err = within(ctx, trialPatience, func() error {
@@ -99,7 +101,7 @@ func (w *world) killDuringCall(ctx context.Context) (harm, error) {
 		return harm{}, err
 	}
 	h := harm{recovery: afterRelayFault, owner: owner(r.index, r.now()), repeatsMost: anyNumber}
-	if err := r.kill(); err != nil {
+	if err := w.killScraped(ctx, r); err != nil {
 		return h, err
 	}
 	if w.plan.BadDay.Kind == killedAndRestarted {
@@ -162,7 +164,7 @@ func (w *world) lasting(ctx context.Context, customer string, b behaviour) (ende
 	recovers := w.provider.receiver.behave(b)
 	defer recovers()
 	w.journal.note("the receiver's fault begins")
-	if err := w.commit(ctx, &Transaction{Items: []Item{w.itemOf(customer)}}); err != nil {
+	if err := w.commitTimed(ctx, &Transaction{Items: []Item{w.itemOf(customer)}}); err != nil {
 		return ended, err
 	}
 	err = wait.For(ctx, faultLasts)
@@ -232,7 +234,7 @@ func (w *world) limitWorkers(ctx context.Context) (harm, error) {
 	for n := range day.Workers.Items {
 		items = append(items, w.itemOf(fmt.Sprint("cus_backlog_", n%20)))
 	}
-	err := w.commit(ctx, &Transaction{Items: items})
+	err := w.commitTimed(ctx, &Transaction{Items: items})
 	h.ended = time.Now()
 	return h, err
 }

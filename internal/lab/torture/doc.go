@@ -40,6 +40,10 @@
 // A fault also touches the items that wait behind such an item in its line. The times are those of a stopwatch that
 // slows down with the machine.
 //
+// The relays are scraped each second. Their lag must be the wait of the oldest event since its producer's commit, and
+// each bucket of their latency must agree with the receiver's times. One seed of a round has a further day for that,
+// table-stalls, on which a trigger keeps all events in the outbox table for a minute.
+//
 // # Blows
 //
 // make chaos runs seeds of another profile, on the same parts. The seed's last digit selects one major strike, its blow:

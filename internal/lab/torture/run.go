@@ -29,6 +29,9 @@ func (a *Arena) Run(ctx context.Context, seed uint64) error {
 	if badDay := drawBadDay(seed, yesterday(), a.options); badDay != nil {
 		err = errors.Join(err, a.run(ctx, badDay))
 	}
+	if stall := drawTableStall(seed, yesterday(), a.options); stall != nil && err == nil { // it takes the bad day's folder
+		err = a.run(ctx, stall)
+	}
 	return err
 }
 

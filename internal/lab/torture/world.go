@@ -43,6 +43,7 @@ type world struct {
 	decisions map[int64][]decision        // people's decisions by item; read at the end
 	copied    bool                        // the database is a copy
 
+	gauges      *gauges // nil except on a bad day
 	stopwatch   stopwatch
 	faultsBegan time.Time // when the strikes and moods began
 	faultsEnded time.Time // when the last of them was over
