@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -28,7 +29,7 @@ const searchMost = 100_000
 
 // List returns a page of the items that f selects: f.Limit of them, or 50.
 func List(ctx context.Context, db machine.DB, f machine.Filter) (*Page, error) {
-	f, err := BoundByTime(ctx, db, f)
+	f, err := monitor.BoundByTime(ctx, db, f)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -63,7 +64,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 		}
 	}
 	d.Selection = FilterWords(f)
-	if f, err = BoundByTime(ctx, d.db, f); err != nil {
+	if f, err = monitor.BoundByTime(ctx, d.db, f); err != nil {
 		return err
 	}
 	var sure []int64

@@ -2,13 +2,11 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -57,7 +55,8 @@ func (k keyedItems) add(r *machine.Record) {
 	k[r.Exporter] = append(k[r.Exporter], item)
 }
 
-// line names the items among which this one keeps its order, as laterItemsSQL does. It is "" if there are none.
+// line names the items among which this one keeps its order, as monitor.ReadLaterItems does. It is "" if there
+// are none.
 func (it keyedItem) line(order machine.Order) string {
 	switch {
 	case order == machine.StopTheLine:
@@ -69,25 +68,6 @@ func (it keyedItem) line(order machine.Order) string {
 	}
 	return it.source + "\x1f" + it.key
 }
-
-// laterRange is how many ids a search for later items covers. No index has the keys of delivered items.
-const laterRange = 1_000_000
-
-// laterItemsSQL reads the items after the earliest place of each line. $4 is a JSON object of those places: a join
-// could compare every item with every line.
-const laterItemsSQL = `
-SELECT d.id, l.line, coalesce((SELECT o.subject_ref FROM weir.outbox o WHERE o.id = d.id LIMIT 1), '')
-  FROM weir.deliveries d
- CROSS JOIN LATERAL (
-       SELECT CASE $2::text WHEN 'stop_the_line' THEN 'all'
-                            WHEN 'per_source' THEN d.source
-                            ELSE d.source || chr(31) || d.order_key END) l (line)
- WHERE d.exporter = $1
-   AND d.id > $3 AND d.id <= $7
-   AND d.id > ((SELECT $4::text::jsonb) ->> l.line)::bigint
-   AND d.state = ANY ($5::text[])
- ORDER BY d.id DESC
- LIMIT $6`
 
 // outOfOrder returns which of an action's items would arrive after later ones, or nil if none would.
 func (db *Database) outOfOrder(ctx context.Context, act *Action, items keyedItems) (*OutOfOrder, error) {
@@ -179,36 +159,23 @@ func (o *OutOfOrder) addLane(
 	if len(earliest) == 0 {
 		return nil
 	}
-	places, err := json.Marshal(earliest)
-	if err != nil {
-		return err
-	}
-	after := slices.Min(slices.Collect(maps.Values(earliest)))
-	newest, err := fetch.Value[int64](ctx, db, "find the newest item", `SELECT coalesce(max(id), 0) FROM weir.deliveries`)
-	if err != nil {
-		return err
-	}
-	unread := len(items) + searchMost
-	rows := fetch.Rows(ctx, db, "find later items with the same key", laterItemsSQL,
-		lane, string(order), after, string(places), act.goFirst(order), unread, after+laterRange)
-
+	search := monitor.LaterSearch{Lane: lane, Order: order, After: earliest, States: act.goFirst(order), Most: len(items) + searchMost}
 	latest := map[string]keyedItem{} // by line
-	var other machine.Record
-	var line string
-	err = rows.Each([]any{&other.ID, &line, &other.SubjectRef}, func() error {
-		unread--
-		place := originalOf(&other)
-		if seen[place] || place < earliest[line] {
-			return nil
+	more, err := monitor.ReadLaterItems(ctx, db, search, func(other monitor.LaterItem) {
+		var r machine.Record
+		r.ID = other.ID
+		r.SubjectRef = other.SubjectRef
+		place := originalOf(&r)
+		if seen[place] || place < earliest[other.Line] {
+			return
 		}
 		seen[place] = true
 		o.Later++
-		if place > latest[line].place {
-			latest[line] = keyedItem{id: other.ID, place: place}
+		if place > latest[other.Line].place {
+			latest[other.Line] = keyedItem{id: other.ID, place: place}
 		}
-		return nil
 	})
-	o.AtLeast = o.AtLeast || unread == 0 || newest > after+laterRange
+	o.AtLeast = o.AtLeast || more
 	for _, it := range items {
 		later := latest[it.line(order)]
 		if later.place <= it.place {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -113,16 +113,6 @@ func replayOf(r *machine.Record, operation int64) outbox.Item {
 	return item
 }
 
-// deliveredLateSQL finds the messages that were enqueued before a time, and delivered after it. It reads
-// deliveries_awaiting_idx, which has all delivered messages since nothing confirms them.
-const deliveredLateSQL = `
-SELECT count(*), min(o.inserted_at)
-  FROM weir.deliveries d
-  JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
- WHERE d.accepted_at >= $2 AND d.accepted_at < coalesce($3::timestamptz, 'infinity') AND d.confirmed_at IS NULL
-   AND d.exporter = ANY ($1)
-   AND o.inserted_at < $2`
-
 // checkReplay adds what a person should know before they replay the messages of f.
 func (d *draft) checkReplay(ctx context.Context, f machine.Filter, replay *replayDraft) error {
 	if d.Ready > 0 {
@@ -141,13 +131,7 @@ func (d *draft) checkReplay(ctx context.Context, f machine.Filter, replay *repla
 	if f.Since.IsZero() {
 		return nil
 	}
-	var until, earliest *time.Time
-	if !f.Until.IsZero() {
-		until = &f.Until
-	}
-	var late int
-	err := fetch.Rows(ctx, d.db, "find messages that were delivered late", deliveredLateSQL, f.Lanes, f.Since, until).
-		One(&late, &earliest)
+	late, earliest, err := monitor.ReadDeliveredLate(ctx, d.db, f)
 	if err == nil && late > 0 {
 		d.warn("Is that all?", fmt.Sprintf("The lane also delivered %s in this time, enqueued before it. To include such messages, begin at %s.",
 			units.Plural(late, "message"), earliest.UTC().Format(time.RFC3339)))
@@ -177,22 +161,11 @@ func (db *Database) replaying(ctx context.Context, p *Preview, by machine.Operat
 	}, nil
 }
 
-// replayedSQL links each message and its copy, in the history of both.
-const replayedSQL = `
-INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-SELECT $1, 'replay', l.id, l.state, l.state, l.text || ': ' || $2
-  FROM unnest($3::bigint[], $4::text[], $5::bigint[]) r (old, state, new)
- CROSS JOIN LATERAL (VALUES (r.old, r.state, 'replayed as item ' || r.new),
-                            (r.new, 'pending', 'replays item ' || r.old)) l (id, state, text)`
-
 func replayAll(ctx context.Context, tx pgx.Tx, messages []*machine.Record, operation int64, by machine.Operator) error {
 	var copies []outbox.Item
-	var oldIDs, newIDs []int64
-	var states []string
+	var newIDs []int64
 	for _, r := range messages {
 		copies = append(copies, replayOf(r, operation))
-		oldIDs = append(oldIDs, r.ID)
-		states = append(states, string(r.State))
 	}
 	receipts, err := outbox.Enqueue(ctx, tx, copies...)
 	if err != nil {
@@ -204,6 +177,5 @@ func replayAll(ctx context.Context, tx pgx.Tx, messages []*machine.Record, opera
 		}
 		newIDs = append(newIDs, r.ID)
 	}
-	_, err = tx.Exec(ctx, replayedSQL, by.Actor, by.Reason, oldIDs, states, newIDs)
-	return machine.Wrap("record the replay", err)
+	return action.RecordReplay(ctx, tx, messages, newIDs, by)
 }

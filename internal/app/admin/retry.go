@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/control"
@@ -40,7 +41,7 @@ func (d *draft) retried(ctx context.Context, f machine.Filter) (machine.Filter, 
 func (d *draft) checkLanes(ctx context.Context, names []string) error {
 	all := purpose.Lanes(d.types)
 	for _, name := range names {
-		open, err := ReadOpenItems(ctx, d.db, name, 1)
+		open, err := monitor.ReadOpenItems(ctx, d.db, name, 1)
 		if err != nil {
 			return err
 		}

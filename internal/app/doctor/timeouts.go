@@ -6,20 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/app/monitor"
 )
-
-// timeoutsSQL looks at a lane's latest attempts. It returns how many items have timed out, and the median time of the calls
-// in which such items were accepted after all, which is NULL if none was.
-const timeoutsSQL = `
-SELECT count(*), percentile_disc(0.5) WITHIN GROUP (ORDER BY accepted_in)
-  FROM (SELECT max(seconds) FILTER (WHERE outcome = 'accepted') AS accepted_in
-          FROM (SELECT item_id, outcome, code, seconds
-                  FROM weir.attempts
-                 WHERE exporter = $1 AND at > now() - interval '1 hour'
-                 ORDER BY at DESC
-                 LIMIT 1000) latest
-         GROUP BY item_id
-        HAVING bool_or(code = 'timeout')) timed_out`
 
 // fewTimeouts is how many items may time out in an hour without advice.
 const fewTimeouts = 2
@@ -30,9 +18,7 @@ func (d *Doctor) timeouts(ctx context.Context, lane string, limits exporter.Limi
 		return
 	}
 	check := "lane " + lane
-	var items int
-	var seconds *float64
-	err := d.db.QueryRow(ctx, timeoutsSQL, lane).Scan(&items, &seconds)
+	items, seconds, err := monitor.ReadTimeouts(ctx, d.db, lane)
 	if d.failed(check, err) || items <= fewTimeouts {
 		return
 	}

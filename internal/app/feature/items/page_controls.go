@@ -5,8 +5,8 @@ import (
 	"net/url"
 
 	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
@@ -34,7 +34,7 @@ type controlledLane struct {
 	Name      string
 	Pause     *control.Pause
 	IgnoredBy []string
-	admin.OpenItems
+	monitor.OpenItems
 }
 
 // mostCounted limits the open items of a lane that the page reads.
@@ -65,7 +65,7 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 	}
 	for name, known := range sorted.Map(lanes) {
 		l := controlledLane{Name: name, Pause: controls[name].Pause, IgnoredBy: control.IgnoredBy(relays, name)}
-		if l.OpenItems, err = admin.ReadOpenItems(ctx, c.Read, name, mostCounted); err != nil {
+		if l.OpenItems, err = monitor.ReadOpenItems(ctx, c.Read, name, mostCounted); err != nil {
 			return nil, err
 		}
 		p.Lanes = append(p.Lanes, l)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/machine"
 )
@@ -119,7 +120,7 @@ func (p *itemsPage) offer(f machine.Filter) {
 
 // search finds the items of a query that no window answers.
 func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter) error {
-	f, err := admin.BoundByTime(ctx, db, f)
+	f, err := monitor.BoundByTime(ctx, db, f)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -74,7 +75,7 @@ type laneSwitch struct {
 type laneState struct {
 	Database string         `json:"database,omitempty"`
 	Pause    *control.Pause `json:"pause"`
-	admin.OpenItems
+	monitor.OpenItems
 	IgnoredBy []string `json:"ignored_by,omitempty"` // relays that are too old for a pause
 	Error     string   `json:"error,omitempty"`
 
@@ -177,7 +178,7 @@ func (l *laneState) read(ctx context.Context, lane string) error {
 	if err != nil {
 		return err
 	}
-	if l.OpenItems, err = admin.ReadOpenItems(ctx, l.db, lane, 0); err != nil {
+	if l.OpenItems, err = monitor.ReadOpenItems(ctx, l.db, lane, 0); err != nil {
 		return err
 	}
 	l.Pause = controls[lane].Pause

@@ -1,0 +1,55 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// idsInTimeSQL reads only the primary key, which has the times too. Ids don't strictly follow the times, since rows may
+// be restored, so a bisection could miss items.
+const idsInTimeSQL = `
+SELECT coalesce(min(id), 1) - 1, coalesce(max(id), 0) + 1
+  FROM weir.outbox
+ WHERE inserted_at >= $1 AND ($3 OR inserted_at < $2)`
+
+// BoundByTime limits a filter to the ids of its range of time, so that a search reads no row outside it.
+func BoundByTime(ctx context.Context, db machine.DB, f machine.Filter) (machine.Filter, error) {
+	if f.Since.IsZero() && f.Until.IsZero() || f.Attention {
+		return f, nil
+	}
+	var after, before int64
+	rows := fetch.Rows(ctx, db, "find the items of that time", idsInTimeSQL, f.Since, f.Until, f.Until.IsZero())
+	if err := rows.One(&after, &before); err != nil {
+		return f, err
+	}
+	f.After = max(f.After, after)
+	if f.Before == 0 || before < f.Before {
+		f.Before = before
+	}
+	return f, nil
+}
+
+// deliveredLateSQL finds the messages that were enqueued before a time, and delivered after it. It reads
+// deliveries_awaiting_idx, which has all delivered messages since nothing confirms them.
+const deliveredLateSQL = `
+SELECT count(*), min(o.inserted_at)
+  FROM weir.deliveries d
+  JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
+ WHERE d.accepted_at >= $2 AND d.accepted_at < coalesce($3::timestamptz, 'infinity') AND d.confirmed_at IS NULL
+   AND d.exporter = ANY ($1)
+   AND o.inserted_at < $2`
+
+// ReadDeliveredLate counts the messages that a filter's lanes delivered in its range of time, but that were enqueued
+// before it. It also returns when the earliest was enqueued, or nil if there is none.
+func ReadDeliveredLate(ctx context.Context, db machine.DB, f machine.Filter) (late int, earliest *time.Time, err error) {
+	var until *time.Time
+	if !f.Until.IsZero() {
+		until = &f.Until
+	}
+	rows := fetch.Rows(ctx, db, "find messages that were delivered late", deliveredLateSQL, f.Lanes, f.Since, until)
+	err = rows.One(&late, &earliest)
+	return late, earliest, err
+}
