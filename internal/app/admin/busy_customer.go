@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -24,7 +25,7 @@ const (
 // waitsForBusyCustomer reports whether Stripe's limit for a customer and meter seems to hold the lane back.
 func (l *Lane) waitsForBusyCustomer() bool {
 	ordered := l.Settings.Order != "" && l.Settings.Order != machine.BestEffort
-	if l.Settings.Type != "stripe" || ordered || l.Sent == nil || *l.Sent == 0 {
+	if !provider.Of(l.Settings.Type).SerialCalls || ordered || l.Sent == nil || *l.Sent == 0 {
 		return false
 	}
 	claimed := 0

@@ -20,6 +20,7 @@ type Provider struct {
 	InvoiceGrace time.Duration // how long after the end of a period it usually adds usage to the invoice
 
 	LimitsSeries bool   // it takes only so many combinations of dimensions for a customer and meter
+	SerialCalls  bool   // it takes one call at a time for each customer and meter
 	Aliases      bool   // a customer may have several names
 	Reports      bool   // it reports events that it has refused after accepting them
 	Lookups      bool   // weir can look up whether it would take an item, before sending
@@ -37,6 +38,7 @@ var (
 		OldestUsage:  payload.Past,
 		InvoiceGrace: time.Hour,
 		LimitsSeries: true,
+		SerialCalls:  true,
 		Reports:      true,
 		Lookups:      true,
 		ReadRights:   "let the key read billing meters and meter events",
