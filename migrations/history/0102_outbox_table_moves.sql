@@ -19,7 +19,7 @@ CREATE OR REPLACE FUNCTION weir.batch_function_sql(entry weir.outbox_tables, OUT
 AS $function$
 DECLARE
     statements record := weir.move_sql(entry);
-    family     oid[] := weir.table_family(to_regclass(entry.relation));
+    family     oid[] := weir.with_descendants(to_regclass(entry.relation));
     elsewhere  text; -- lists the other entries for which the rows $1 are pending, each with the row's number
     before     text;
     after      text;
@@ -30,7 +30,7 @@ BEGIN
                t.name || ' ', t.relation, t.settings ->> 'pending'), ' UNION ALL ' ORDER BY t.name) || ')'
       INTO elsewhere
       FROM weir.outbox_tables t
-     WHERE t.name <> entry.name AND weir.table_family(to_regclass(t.relation)) && family;
+     WHERE t.name <> entry.name AND weir.with_descendants(to_regclass(t.relation)) && family;
     IF elsewhere IS NOT NULL THEN
         before := weir.prepared_sql(elsewhere, 3, 'weir_before') || ';';
         after := format($part$
@@ -797,7 +797,7 @@ DECLARE
     fetched text := format('pg_stat_get_xact_blocks_fetched(%L::regclass)', entry.relation);
 BEGIN
     IF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id) THEN
-        fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.table_family(%L)) t)', entry.relation);
+        fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
     END IF;
     name := 'page_of_' || entry.name;
     arguments := 'weir_size integer, weir_left_out text[], weir_first text[], weir_announced text[], OUT weir_rows integer,
@@ -1049,7 +1049,7 @@ $function$;
 REVOKE ALL ON ROUTINE weir.running_transactions() FROM PUBLIC;
 
 -- Returns a table, and all tables whose rows a query of it reads: its partitions, and those that inherit from it.
-CREATE OR REPLACE FUNCTION weir.table_family(relation regclass)
+CREATE OR REPLACE FUNCTION weir.with_descendants(relation regclass)
  RETURNS oid[]
  LANGUAGE plpgsql
  STABLE
@@ -1066,7 +1066,7 @@ BEGIN
     RETURN family;
 END
 $function$;
-REVOKE ALL ON ROUTINE weir.table_family(regclass) FROM PUBLIC;
+REVOKE ALL ON ROUTINE weir.with_descendants(regclass) FROM PUBLIC;
 
 -- Returns the function weir.usual_of_NAME, which makes the usual move in one statement: no row is locked, and each becomes
 -- new items. Otherwise it changes nothing and returns NULL for rows, and the caller takes the careful way.
@@ -1093,7 +1093,7 @@ BEGIN
     IF ARRAY[btrim(entry.settings ->> 'order_by')] <> ARRAY(SELECT quote_ident(k.name) COLLATE "default" FROM weir.primary_key_columns(id) k)
        OR weir.mark_calls_code(entry)
        OR (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id)
-       OR EXISTS (SELECT FROM weir.outbox_tables t WHERE t.name <> entry.name AND id = ANY (weir.table_family(to_regclass(t.relation)))) THEN
+       OR EXISTS (SELECT FROM weir.outbox_tables t WHERE t.name <> entry.name AND id = ANY (weir.with_descendants(to_regclass(t.relation)))) THEN
         body := 'BEGIN END';
         RETURN;
     END IF;
@@ -1393,7 +1393,7 @@ $function$;
 
 DROP ROUTINE IF EXISTS weir.usual_function_sql(weir.outbox_tables);
 
-DROP ROUTINE IF EXISTS weir.table_family(regclass);
+DROP ROUTINE IF EXISTS weir.with_descendants(regclass);
 
 DROP ROUTINE IF EXISTS weir.running_transactions();
 

@@ -13,7 +13,7 @@ CREATE OR REPLACE FUNCTION weir.batch_function_sql(entry weir.outbox_tables, OUT
 AS $function$
 DECLARE
     statements record := weir.move_sql(entry);
-    family     oid[] := weir.table_family(to_regclass(entry.relation));
+    family     oid[] := weir.with_descendants(to_regclass(entry.relation));
     elsewhere  text; -- lists the other entries for which the rows $1 are pending, each with the row's number
     before     text;
     after      text;
@@ -24,7 +24,7 @@ BEGIN
                t.name || ' ', t.relation, t.settings ->> 'pending'), ' UNION ALL ' ORDER BY t.name) || ')'
       INTO elsewhere
       FROM weir.outbox_tables t
-     WHERE t.name <> entry.name AND weir.table_family(to_regclass(t.relation)) && family;
+     WHERE t.name <> entry.name AND weir.with_descendants(to_regclass(t.relation)) && family;
     IF elsewhere IS NOT NULL THEN
         before := weir.prepared_sql(elsewhere, 3, 'weir_before') || ';';
         after := format($part$

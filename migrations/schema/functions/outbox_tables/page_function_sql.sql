@@ -17,7 +17,7 @@ DECLARE
     fetched text := format('pg_stat_get_xact_blocks_fetched(%L::regclass)', entry.relation);
 BEGIN
     IF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id) THEN
-        fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.table_family(%L)) t)', entry.relation);
+        fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
     END IF;
     name := 'page_of_' || entry.name;
     arguments := 'weir_size integer, weir_left_out text[], weir_first text[], weir_announced text[], OUT weir_rows integer,

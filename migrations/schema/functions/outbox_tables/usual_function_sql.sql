@@ -23,7 +23,7 @@ BEGIN
     IF ARRAY[btrim(entry.settings ->> 'order_by')] <> ARRAY(SELECT quote_ident(k.name) COLLATE "default" FROM weir.primary_key_columns(id) k)
        OR weir.mark_calls_code(entry)
        OR (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id)
-       OR EXISTS (SELECT FROM weir.outbox_tables t WHERE t.name <> entry.name AND id = ANY (weir.table_family(to_regclass(t.relation)))) THEN
+       OR EXISTS (SELECT FROM weir.outbox_tables t WHERE t.name <> entry.name AND id = ANY (weir.with_descendants(to_regclass(t.relation)))) THEN
         body := 'BEGIN END';
         RETURN;
     END IF;

@@ -1,5 +1,5 @@
 -- Returns a table, and all tables whose rows a query of it reads: its partitions, and those that inherit from it.
-CREATE OR REPLACE FUNCTION weir.table_family(relation regclass)
+CREATE OR REPLACE FUNCTION weir.with_descendants(relation regclass)
  RETURNS oid[]
  LANGUAGE plpgsql
  STABLE
