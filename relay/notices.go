@@ -132,7 +132,7 @@ func (n *notices) failure(e callJudged) {
 	case e.Stuck && e.at.Sub(n.stuck) >= setbackEvery:
 		n.stuck = e.at
 		n.log.Warn("the provider keeps failing for an item", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail,
-			"hint", "weir keeps trying; attempts count only while the provider takes other items", "problem", "delayed.failing")
+			"hint", "weir keeps trying; weir show has its attempts", "problem", "delayed.failing")
 	case e.at.Sub(n.failures[code]) >= sayAgain:
 		if n.failures == nil {
 			n.failures = map[string]time.Time{}
