@@ -81,6 +81,7 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 	d.choosePartitions(ctx)
 	d.sendAll(ctx)
 	e.waitlist.postpone(d.outcomes, time.Now())
+	d.awaitTopics()
 	for i := range items {
 		d.outcomes[i] = d.outcomes[i].OrUncertain(&items[i], e.settings.Repeat)
 		d.outcomes[i] = d.messages[i].QuarantineTooLarge(d.outcomes[i], tooLarge...)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-relay/weir/exporter"
@@ -48,5 +50,22 @@ func (d *delivery) choosePartitions(ctx context.Context) {
 			continue
 		}
 		d.partitions[i].index = int32(partitioner.Partition(&kgo.Record{Key: key(&d.items[i])}, len(t.leaders)))
+	}
+}
+
+// topicWait is how far the wait grows for one of several topics that is forbidden, which needs a person.
+const topicWait = 5 * time.Second
+
+// awaitTopics lengthens the delays of items whose topics are forbidden. A missing one may appear at any moment.
+func (d *delivery) awaitTopics() {
+	for i := range d.outcomes {
+		o := &d.outcomes[i]
+		if o.Health != exporter.Busy || !d.selectsTopics() {
+			continue
+		}
+		if o.Code == code(kerr.TopicAuthorizationFailed, true) {
+			age := d.items[i].ClaimedAt.Sub(d.items[i].InsertedAt)
+			o.After = max(o.After, min(age/4, topicWait))
+		}
 	}
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -54,6 +55,14 @@ func (p *progress) add(r *monitor.LaneReport) {
 	}
 }
 
+// cause returns the last error of the key that has failed longest, for use between backticks.
+func (p progress) cause() string {
+	if p.longest.Detail == "" {
+		return p.longest.Code
+	}
+	return p.longest.Code + ": " + strings.ReplaceAll(p.longest.Detail, "`", "'")
+}
+
 // delay returns nil if the items flow.
 func (p progress) delay(now time.Time) *Delay {
 	age := now.Sub(*p.Since)
@@ -68,13 +77,17 @@ func (p progress) delay(now time.Time) *Delay {
 		d.Code = "delayed.failing"
 		d.Broken = min(age, now.Sub(p.longest.Since)) > longPause
 		d.Brief = "failing for " + units.Plural(p.failing, "key")
-		d.Fix = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.longest.Code)
+		d.Fix = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.cause())
 	}
+	known := reasons[p.longest.Code]
 	switch {
 	case !p.alive:
 		d.Code = "delayed.no_relay"
 		d.Brief, d.Text = "its relay may have died", fmt.Sprintf("The relay of lane `%s` may have died. Items wait.", p.Lane)
 		d.Fix = "It has stopped reading the log, and hasn't said why. Check that `weir run` runs."
+	case known.place == inBroker && min(age, now.Sub(p.longest.Since)) > outageAfter: // it won't pass by itself
+		d.Text = fmt.Sprintf("Items of lane `%s` wait, since their sends fail with `%s`.", p.Lane, p.cause())
+		d.Fix = known.mend + ". They then go on by themselves."
 	case p.failing > 1 && min(now.Sub(p.longest.Since), now.Sub(p.success)) > outageAfter:
 		d.Brief, d.Text = "every send fails", fmt.Sprintf("Lane `%s` gets nothing through.", p.Lane)
 		if p.success.Sub(p.newest) > time.Second { // not a call that was under way

@@ -1,0 +1,26 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/relay/schedule"
+)
+
+// A topic that has been forbidden for a minute needs a person, although the lane's other topics work.
+func TestForbiddenTopicNeedsAPerson(t *testing.T) {
+	now := time.Now()
+	since := now.Add(-61 * time.Second)
+	failing := schedule.Isolated{Since: since, Code: "topic_authorization_failed", Detail: "topic to.read: not authorized"}
+	report := monitor.LaneReport{Isolated: 1, Longest: []schedule.Isolated{failing}, LastSuccess: &now}
+	f := &Flow{Fleet: monitor.Fleet{Now: now}}
+	l := &Lane{Backlog: monitor.Backlog{Lane: "eu", Since: &since}}
+	l.join(&monitor.Relay{Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}})
+	f.add(l)
+	title := (&Overview{Flow: f, Needs: standstills(f)}).Needed()
+	if title == "Nothing needs you." || !strings.Contains(l.Delay.Text, "to.read") || !strings.HasPrefix(l.Delay.Fix, mendAllow) {
+		t.Errorf("got %q, and %+v", title, l.Delay)
+	}
+}
