@@ -27,7 +27,7 @@ type tableLag struct {
 }
 
 // byLane is the relay's SourceLag. If the tables can't be read, the rows that waited before are taken to wait still.
-// The subscriptions' own check and weir status report such an error.
+// The subscriptions' own check and weir status report such an error, and weir doctor a missing grant.
 func (t *tableLag) byLane(ctx context.Context) map[string]time.Duration {
 	tables, err := t.read(ctx)
 	t.mu.Lock()

@@ -22,7 +22,7 @@ import (
 // newWork checks the database's schema, and joins the parts.
 func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*work, error) {
 	c, pool, accounts, log, sending := s.Settings, s.Pool, s.accounts, s.log, s.sending
-	if err := doctor.CheckSchema(ctx, pool, lanes.Afterwards(c), log); err != nil {
+	if err := doctor.CheckSchema(ctx, pool, c, log); err != nil {
 		return nil, err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)

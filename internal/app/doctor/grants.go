@@ -29,14 +29,14 @@ func grants(privileges string, objects ...string) (all []grant) {
 var (
 	// needsAlways are used by the relay and most commands.
 	needsAlways = slices.Concat(
-		grants("SELECT", "outbox", "items", "drifts", "suspects", "removals", "buckets", "removed_items"),
+		grants("SELECT", "outbox", "items", "drifts", "suspects", "removals", "buckets", "removed_items", "lane_controls"),
 		grants("SELECT, INSERT", "operations", "mappings", "terms", "merged_items"),
 		grants("SELECT, UPDATE", "deliveries", "usage_memory"),
 		grants("SELECT, DELETE", "usage_events"),
 		grants("SELECT, INSERT, UPDATE", "home", "checkpoints", "combinations", "reconcilers"),
 		grants("SELECT, INSERT, DELETE", "attempts"),
 		grants("SELECT, INSERT, UPDATE, DELETE", "relays", "invoice_lines"),
-		grants("EXECUTE", "copied", "feature_rule"),
+		grants("EXECUTE", "copied", "feature_rule", "item_epoch", "drawn_ids"),
 	)
 	// needsAfterwards are used by reconcilers and webhooks.
 	needsAfterwards = slices.Concat(
@@ -77,6 +77,9 @@ func (d *Doctor) relayNeeds() []grant {
 	}
 	if d.Config.Usage.Ingest.Listen != "" {
 		all = slices.Concat(all, grants("EXECUTE", "record_events"))
+	}
+	if len(d.Config.Subscriptions.Tables()) > 0 {
+		all = slices.Concat(all, grants("EXECUTE", "move_next", "oldest_due_row", "outbox_table_state"))
 	}
 	if len(d.Config.Inbox.Consumers) > 0 {
 		all = slices.Concat(all, grants("SELECT, DELETE", "inbox"))

@@ -11,9 +11,6 @@ import (
 // outboxTables checks the subscriptions that empty a table. The check health reports those whose rows wait.
 func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscription.Status) {
 	entries := d.Config.Subscriptions
-	if len(entries.Tables()) > 0 && !d.mayMove(ctx, check) {
-		return
-	}
 	differing, err := entries.Differences(ctx, d.db)
 	if d.failed(check, err) {
 		return
@@ -50,20 +47,4 @@ func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscript
 	for _, w := range slices.Concat(warnings, slowdowns, collisions) {
 		d.add(check, Warn, w.Fix, "%s: %s", w.Subscription, w.Text)
 	}
-}
-
-// mayMove reports whether the relays' role may move rows, as far as that role is known. It adds a finding if not.
-func (d *Doctor) mayMove(ctx context.Context, check string) bool {
-	if d.roles.relay == "" {
-		return true
-	}
-	var may bool
-	const sql = `SELECT has_function_privilege($1::name, 'weir.move_rows(text)', 'EXECUTE')`
-	if d.failed(check, d.db.QueryRow(ctx, sql, d.roles.relay).Scan(&may)) {
-		return false
-	}
-	if !may {
-		d.add(check, Fail, "have the schema's owner run weir migrate roles", "role %s may not move the rows of outbox tables", d.roles.relay)
-	}
-	return may
 }

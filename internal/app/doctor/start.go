@@ -5,16 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/relay"
 )
 
 // CheckSchema returns an error if weir run can't work with the database: it lacks weir's schema, or the role may not use
-// it. A database that doesn't respond is no error, since it may start later than weir. afterwards says whether reconcilers
-// or webhooks run besides the lanes.
-func CheckSchema(ctx context.Context, db relay.DB, afterwards bool, log *slog.Logger) error {
+// it. A database that doesn't respond is no error, since it may start later than weir. Other missing grants are only
+// logged, since the relay continues once it has them.
+func CheckSchema(ctx context.Context, db relay.DB, c *config.Config, log *slog.Logger) error {
+	afterwards := lanes.Afterwards(c)
 	var present, reconciles, may bool
 	var role string
 	err := db.QueryRow(ctx, `
@@ -36,7 +40,23 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 	case err != nil:
 		return nil
 	}
-	return checkVersion(ctx, db, log)
+	if err := checkVersion(ctx, db, log); err != nil {
+		return err
+	}
+	d := &Doctor{Config: c, Afterwards: afterwards, db: db, roles: roles{relay: role}}
+	d.logMissingGrants(ctx, log)
+	return nil
+}
+
+// logMissingGrants names what the relay's role lacks. Without some grants no step fails: the relay is only slower, or
+// doesn't see the lag of an outbox table.
+func (d *Doctor) logMissingGrants(ctx context.Context, log *slog.Logger) {
+	missing, err := d.lacks(ctx, d.relayNeeds())
+	if err != nil || len(missing) == 0 { // the relay's own steps report a database that fails
+		return
+	}
+	log.Warn("the relay's role lacks privileges", "role", d.roles.relay, "lacks", strings.Join(missing, ", "),
+		"hint", "have the schema's owner run weir migrate roles, with the names of your roles")
 }
 
 // checkVersion returns an error if the schema lacks what this program needs, and warns if a newer program has changed
