@@ -20,7 +20,8 @@ type request struct {
 	// crowded says that dead rows pile up. The move then returns running and basis, and seldom writes its counts.
 	crowded bool
 	// announced has the primary keys of the only rows to look at. The move searches instead if this is nil, if its basis
-	// isn't this one, or if one of the transactions in unannounced has ended.
+	// isn't this one, or if one of the transactions in unannounced has ended. With a basis and without announced, it also
+	// inspects the table for drafts.
 	announced   []string
 	unannounced []int64
 	basis       string
@@ -51,7 +52,7 @@ type reply struct {
 
 	searched    bool
 	wastedPages int64    // that a search has read beyond one for each row
-	keyColumns  []string // by which rows can be announced; nil if they can't
+	keyColumns  []string // by which rows can be announced; nil if they can't, or if it has found a draft
 	running     []int64  // the transactions that were running before it looked
 	basis       string   // a hash of the settings and the held lines; "" if the move has changed those lines
 }

@@ -126,7 +126,7 @@ func (m *mover) move(ctx context.Context) (Result, error) {
 	m.holding.Store(r.holding)
 	m.pageSize = nextPageSize(m.pageSize, r)
 	if m.relay != nil {
-		m.shortcut.learn(announced, r)
+		m.shortcut.learn(announced, q, r)
 	}
 	if !r.searched { // a search is still to come
 		r.quiet = false

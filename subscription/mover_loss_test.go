@@ -57,6 +57,7 @@ func TestRestartedSequenceLosesNoRow(t *testing.T) {
 			w.exec(`TRUNCATE outbox RESTART IDENTITY; SELECT emit('a', 1), emit('b', 3), emit('a', 4)`) // equal, different, new
 			w.empty()
 			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%restart%subscriptions.events.key_version: 2%'`, "2")
+			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%with key:%'`, "0")
 			w.configure(settings+`, "key_version": 2`, "")
 			w.sends("1 2 1 3 4")
 			w.holds(0, "")
@@ -77,17 +78,22 @@ func TestRepeatGoesUnderAChosenKey(t *testing.T) {
 func TestTwoEntriesOnOneTable(t *testing.T) {
 	const unsent = `, "pending": "a IS NULL", "set": "a = true"`
 	for name, c := range map[string]struct{ events, hooks, items, held string }{
-		"both delete":   {"", `, "pending": "id > 1"`, "{events1}", "2"},
-		"the same mark": {unsent, unsent, "{}", "4"},
-		"a partition":   {"", `, "table": "public.t2"`, "{events1}", "2"},
-		"other rows":    {`, "pending": "id = 1"`, `, "pending": "id = 2"`, "{events1,hooks2}", "0"},
-		"two marks":     {unsent, `, "pending": "b IS NULL", "set": "b = true"`, "{events1,events2,hooks1,hooks2}", "0"},
+		"both delete":          {"", `, "pending": "id > 1"`, "{events1}", "2"},
+		"the same mark":        {unsent, unsent, "{}", "4"},
+		"a partition":          {"", `, "table": "public.t2"`, "{events1}", "2"},
+		"other rows":           {`, "pending": "id = 1"`, `, "pending": "id = 2"`, "{events1,hooks2}", "0"},
+		"due later":            {"", `, "pending": "id = 2 AND due <= now()"`, "{events1}", "1"},
+		"due on a later day":   {"", `, "pending": "due::date <= CURRENT_DATE - 1"`, "{}", "2"},
+		"early or late":        {`, "pending": "due > pg_catalog.now()"`, `, "pending": "due <= current_timestamp(3)"`, "{events1,events2}", "0"},
+		"two marks, one later": {unsent, `, "pending": "b IS NULL AND due <= now()", "set": "b = true"`, "{events1,events2}", "0"},
+		"two marks":            {unsent, `, "pending": "b IS NULL", "set": "b = true"`, "{events1,events2,hooks1,hooks2}", "0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := outbox(t)
 			w.exec(`CREATE TABLE t (id int PRIMARY KEY, tenant text, payload jsonb DEFAULT '{}', a bool, b bool) PARTITION BY LIST (id);
 				CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1);
 				CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
+				ALTER TABLE t ADD due timestamptz DEFAULT now() + '1 hour';
 				INSERT INTO t VALUES (1), (2)`)
 			entry := func(lane, more string) string {
 				return `"` + lane + `": {` + eventsSettings + plainSettings + `, "table": "public.t"` + more +
@@ -127,6 +133,43 @@ func TestMoveOfExpensiveRowsEndsInTime(t *testing.T) {
 			w.sends(numbers(1, 7))
 		})
 	}
+}
+
+func TestSlowRowsAfterCheapOnesEndAMove(t *testing.T) {
+	w := outbox(t)
+	w.exec(`CREATE SEQUENCE slow_marks;
+		CREATE FUNCTION public.f() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN PERFORM nextval('public.slow_marks'), pg_sleep(0.05); RETURN NULL; END$$;
+		CREATE TRIGGER f AFTER UPDATE ON event_outbox FOR EACH ROW WHEN (old.payload -> 'n' > '22') EXECUTE FUNCTION public.f();
+		SELECT emit('a', n) FROM generate_series(1, 32) n`)
+	for more := true; more; {
+		w.exec(`SELECT setval('slow_marks', 1, false)`)
+		more = w.moveOnce().More
+		w.has(`SELECT greatest(last_value, 5) FROM slow_marks`, "5")
+	}
+	w.sends(numbers(1, 32))
+}
+
+func TestCascadeAddedLaterLosesNoRow(t *testing.T) {
+	w := outbox(t).plain()
+	w.exec(`ALTER TABLE outbox ADD parent bigint DEFAULT 1 REFERENCES outbox ON DELETE CASCADE;
+		SELECT emit('a', 1), emit('b', 2), emit('c', 3)`)
+	w.sends("2 3")
+	w.holds(1, "also deletes other rows")
+	w.retryHeld()
+	w.sends("1")
+}
+
+func TestTwoEntriesOnOneLaneAreNamed(t *testing.T) {
+	w := outbox(t).plain()
+	entry := func(name string) string {
+		return `"` + name + `": {` + eventsSettings + plainSettings + `, "pending": "` + name + ` IS NULL", "set": "` + name +
+			` = true", "items": [{` + eventsItem + `}]}`
+	}
+	w.exec(`ALTER TABLE outbox ADD events bool, ADD twin bool;
+		SELECT weir.configure_outbox_tables($${` + entry("events") + `,` + entry("twin") + `}$$, true);
+		SELECT emit('a', 1); SELECT weir.move_next('twin')`)
+	w.empty()
+	w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%subscriptions.twin sends this table to the same lane%'`, "1")
 }
 
 func TestCopyMovesNothing(t *testing.T) {

@@ -61,7 +61,7 @@ func (w snapshotWorld) crowd(removeRows string) {
 	w.exec(`SELECT emit('old', 0) FROM generate_series(1, 8000)`)
 	w.exec(removeRows + `; DO $$ BEGIN FOR n IN 1..500 LOOP UPDATE weir.outbox_tables SET items = 0; END LOOP; END $$`)
 	w.hear()
-	for range 3 { // to find the table crowded, to learn its key, and to begin an epoch
+	for range 4 { // to find the table crowded, to learn its key, to begin an epoch, and to look for drafts
 		w.search()
 	}
 }
@@ -197,6 +197,7 @@ func TestShortcutKeepsTheOrder(t *testing.T) {
 	commit = w.open(`SELECT emit('a', 6)`)
 	w.feed.Message(nil)
 	w.search()
+	w.search()
 	commit()
 	miss()
 	sendsAfter(`SELECT emit('a', 7)`, "6 7")
@@ -214,6 +215,51 @@ func TestShortcutKeepsTheOrder(t *testing.T) {
 	w.state.Lag = time.Hour
 	w.exec(`SELECT emit('a', 13)`)
 	w.sends("13")
+}
+
+func TestNoRowPassesADraftThatBecamePending(t *testing.T) {
+	const draft = `SELECT emit('a', 1); UPDATE event_outbox SET status = 'draft' WHERE status = 'pending'`
+	const markRows = `UPDATE event_outbox SET status = 'sent' WHERE status = 'pending'`
+	for name, prepare := range map[string]func(snapshotWorld){
+		"older than the snapshot": func(w snapshotWorld) {
+			w.exec(draft)
+			w.crowd(markRows)
+		},
+		"announced": func(w snapshotWorld) {
+			w.crowd(markRows)
+			w.exec(draft)
+			w.hear()
+			w.search()
+			w.sends("")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := ownOutbox(t).streaming()
+			prepare(w)
+			w.exec(`UPDATE event_outbox SET status = 'pending' WHERE status = 'draft'; SELECT emit('a', 2)`)
+			w.hear()
+			w.sends("1 2")
+		})
+	}
+}
+
+func TestDraftsAreToldFromMarkedRows(t *testing.T) {
+	w := outbox(t)
+	w.exec(`SELECT emit('a', n) FROM generate_series(1, 3) n;
+		UPDATE event_outbox SET status = 'draft' WHERE payload ->> 'n' = '2';
+		UPDATE event_outbox SET status = 'sent', sent_at = now(), attempts = 1 WHERE payload ->> 'n' = '3'`)
+	for settings, want := range map[string]string{
+		``: "{2}",
+		`, "set": "sent_at=now(),\"status\"='sent'::text"`:                         "{2}",
+		`, "pending": "sent_at IS NULL"`:                                           "{}",
+		`, "pending": "attempts = 0 AND status <> 'draft'", "set": "attempts = 1"`: "{2}",
+		`, "set": "status = 'se' || 'nt'"`:                                         "{2,3}",
+		`, "set": null`:                                                            "{2,3}",
+	} {
+		w.configure(settings, "")
+		draft := w.text(`SELECT weir.draft_sql(t) FROM weir.outbox_tables t`)
+		w.has(`SELECT ARRAY(SELECT payload ->> 'n' FROM event_outbox WHERE `+draft+` ORDER BY 1)`, want)
+	}
 }
 
 // The WAL has a commit that waits for a standby, and its row isn't visible yet.

@@ -11,6 +11,7 @@ ALTER TABLE weir.outbox_tables ADD COLUMN IF NOT EXISTS origin text;
 -- make it fail, it moves none, and returns the error. A ROW LEAVES ONLY WITH NEW ITEMS, UNLESS THE SETTINGS LET IT GO.
 --
 -- THE ORDER: lock, enqueue, mark. A mark that is rolled back erases the rows' cmin, so whatever else may fail comes first.
+-- With singly, it marks one row at a time, and fails with WR004 if it is well past its time before the last one.
 CREATE OR REPLACE FUNCTION weir.batch_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
  RETURNS record
  LANGUAGE plpgsql
@@ -20,16 +21,20 @@ AS $function$
 DECLARE
     statements record := weir.move_sql(entry);
     family     oid[] := weir.with_descendants(to_regclass(entry.relation));
-    elsewhere  text; -- lists the other entries for which the rows $1 are pending, each with the row's number
+    listing    constant text := E'SELECT %L || weir_number FROM unnest($1) weir_number, %s
+        WHERE ctid = ($3)[weir_number] AND tableoid = ($2)[weir_number] AND CASE WHEN (%s\n) OR (%s\n) AND %s THEN true END';
+    still_ours constant text := format(E'EXISTS (SELECT FROM %s WHERE ctid = ($3)[weir_number] AND tableoid = ($2)[weir_number]
+        AND CASE WHEN (%s\n) THEN true END OFFSET 0)', entry.relation, weir.later_sql(entry.settings ->> 'pending'));
+    elsewhere  text; -- lists the other entries that take the rows $1 too, now or once they are due, each with the row's number
+    remaining  text; -- lists those that can still get them
+    deleted    text := format('pg_stat_get_xact_tuples_deleted(%L::regclass)', entry.relation);
     before     text;
     after      text;
 BEGIN
-    SELECT 'SELECT ARRAY(' || string_agg(format(
-               E'SELECT %L || weir_number FROM unnest($1) weir_number, %s
-                  WHERE ctid = ($3)[weir_number] AND tableoid = ($2)[weir_number] AND CASE WHEN (%s\n) THEN true END',
-               t.name || ' ', t.relation, t.settings ->> 'pending'), ' UNION ALL ' ORDER BY t.name) || ')'
-      INTO elsewhere
-      FROM weir.outbox_tables t
+    SELECT 'SELECT ARRAY(' || string_agg(format(listing, t.name || ' ', t.relation, pending, later, still_ours), ' UNION ALL ' ORDER BY t.name) || ')',
+           'SELECT ARRAY(' || string_agg(format(listing, t.name || ' ', t.relation, pending, later, 'true'), ' UNION ALL ' ORDER BY t.name) || ')'
+      INTO elsewhere, remaining
+      FROM weir.outbox_tables t, jsonb_extract_path_text(t.settings, 'pending') pending, weir.later_sql(pending) later
      WHERE t.name <> entry.name AND weir.with_descendants(to_regclass(t.relation)) && family;
     IF elsewhere IS NOT NULL THEN
         before := weir.prepared_sql(elsewhere, 3, 'weir_before') || ';';
@@ -41,16 +46,22 @@ BEGIN
         END LOOP;
         %s;
         IF NOT weir_before <@ weir_after THEN
-            RAISE EXCEPTION 'the row is also pending for subscriptions.%%, which would never get it: keep one entry with an item '
-                            'for each lane, as in items: {events: {}, hooks: {}}, or let their settings pending exclude each other',
+            RAISE EXCEPTION 'the row is also pending for subscriptions.%%, now or once it is due, and that entry would never get it: '
+                            'keep one entry with an item for each lane, as in items: {events: {}, hooks: {}}, give each entry its own mark, '
+                            'or let their settings pending exclude each other',
                             (SELECT min(split_part(b, ' ', 1)) FROM unnest(weir_before) b WHERE b <> ALL (weir_after));
         END IF;
-    END IF;$part$, weir.prepared_sql(elsewhere, 3, 'weir_after'));
+    END IF;$part$, weir.prepared_sql(remaining, 3, 'weir_after'));
+    END IF;
+    IF entry.settings ? 'set' THEN
+        deleted := '0';
+    ELSIF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = family[1]) THEN
+        deleted := format('(SELECT sum(pg_stat_get_xact_tuples_deleted(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
     END IF;
 
     name := 'batch_of_' || entry.name;
     arguments := 'weir_numbers integer[], weir_tables oid[], weir_places tid[], weir_versions xid[], weir_until timestamptz,
-        weir_since timestamptz[], weir_lines text[], OUT weir_moved integer[], OUT weir_locked integer[],
+        weir_since timestamptz[], weir_lines text[], weir_singly boolean, OUT weir_moved integer[], OUT weir_locked integer[],
         OUT weir_cut_short boolean, OUT weir_ids bigint[], OUT weir_lanes text[], OUT weir_skipped bigint,
         OUT weir_repeated bigint, OUT weir_error text, OUT weir_state text, OUT weir_marking boolean';
     body := format($body$
@@ -60,6 +71,7 @@ DECLARE
     weir_gone   record;
     weir_before text[];
     weir_after  text[];
+    weir_count  bigint; -- of deleted rows
 BEGIN
     %1$s;
     IF weir_moved <> weir_numbers THEN
@@ -96,13 +108,26 @@ BEGIN
             RAISE EXCEPTION 'an equal item is there already' USING ERRCODE = 'WR003';
         END IF;
     END IF;
-    %5$s
 
-    weir_marking := true;
-    %3$s;
-    IF cardinality(weir_gone.numbers) <> cardinality(weir_moved) THEN
-        RAISE EXCEPTION 'the row is still pending after after_move: correct that setting, or the trigger that keeps the row';
-    END IF;%6$s
+    weir_count := %7$s;
+    FOR weir_step IN 1..(CASE WHEN weir_singly THEN cardinality(weir_moved) ELSE 1 END) LOOP
+        IF weir_singly THEN
+            IF weir_step > 1 AND clock_timestamp() > weir_until + interval '25 ms' THEN
+                RAISE SQLSTATE 'WR004';
+            END IF;
+            weir_numbers := weir_moved[weir_step:weir_step];
+        END IF;
+        %5$s
+        weir_marking := true;
+        %3$s;
+        IF cardinality(weir_gone.numbers) <> cardinality(weir_numbers) THEN
+            RAISE EXCEPTION 'the row is still pending after after_move: correct that setting, or the trigger that keeps the row';
+        END IF;%6$s
+    END LOOP;
+    IF %7$s - weir_count > cardinality(weir_moved) THEN
+        RAISE EXCEPTION 'deleting the row also deletes other rows of its table, which haven''t been sent: '
+                        'mark the rows instead, or remove the ON DELETE CASCADE or the trigger that does it';
+    END IF;
 EXCEPTION WHEN OTHERS THEN
     -- What fails without rows isn't the fault of one. Nor are errors of the connection, resources or system.
     IF weir_numbers = '{}' OR left(SQLSTATE, 2) IN ('08', '25', '53', '57', '58') THEN
@@ -112,7 +137,7 @@ EXCEPTION WHEN OTHERS THEN
     weir_state := SQLSTATE;
 END
 $body$, weir.prepared_sql(statements.locking, 4, 'weir_moved'), weir.prepared_sql(statements.enqueueing, 6, 'weir_added'),
-        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after);
+        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after, deleted);
 END
 $function$;
 REVOKE ALL ON ROUTINE weir.batch_function_sql(weir.outbox_tables) FROM PUBLIC;
@@ -235,8 +260,16 @@ BEGIN
                                 WHEN entry.settings ? 'set' THEN 'MARKED AND NEVER SENT' ELSE 'DELETED AND NEVER SENT' END);
     END IF;
     FOR part IN SELECT * FROM jsonb_each(entries - entry.name) WHERE to_regclass(value ->> 'table') = to_regclass(entry.relation) LOOP
-        EXECUTE counting || format(E'(%s\n)', part.value ->> 'pending') INTO rows;
-        CONTINUE WHEN rows = 0;
+        CONTINUE WHEN entry.settings ? 'set' AND NOT EXISTS ( -- the mark leaves the other's condition alone
+            SELECT FROM pg_attribute
+             WHERE attrelid = to_regclass(entry.relation)
+               AND weir.mentions(entry.settings ->> 'set', attname) AND weir.mentions(part.value ->> 'pending', attname));
+        EXECUTE counting || format(E'((%s\n) OR (%s\n) AND (%s\n))', part.value ->> 'pending',
+                                   weir.later_sql(part.value ->> 'pending'), weir.later_sql(entry.settings ->> 'pending')) INTO rows;
+        IF rows = 0 THEN
+            RETURN NEXT format('subscriptions.%s reads this table too, and never gets a row that this entry has moved.', part.key);
+            CONTINUE;
+        END IF;
         RETURN NEXT format('subscriptions.%s takes %s of them too, and weir holds a row that only one of the two would get. To send a '
                            'row to several lanes, keep one entry, as in items: {events: {}, hooks: {}}.', part.key, rows);
     END LOOP;
@@ -332,13 +365,14 @@ BEGIN
         running := weir.running_transactions();
         basis := hashtextextended(concat(to_regclass(entry.relation)::oid, entry.key, entry.settings, left_out), 0);
     END IF;
-    read_page := 'SELECT * FROM weir.page_of_' || entry.name || '($1, $2, $3, $4)
+    read_page := 'SELECT * FROM weir.page_of_' || entry.name || '($1, $2, $3, $4, $5)
                   page (rows, tables, places, versions, keys, lines, read, key_columns)';
     BEGIN
-        EXECUTE read_page INTO page USING page_size, left_out, first, CASE WHEN basis = known_basis THEN announced END;
+        EXECUTE read_page INTO page
+          USING page_size, left_out, first, CASE WHEN basis = known_basis THEN announced END, basis = known_basis AND announced IS NULL;
         IF page.read IS NULL AND unannounced <> '{}' THEN
             IF NOT unannounced <@ weir.running_transactions() THEN -- the page may have passed the rows of the one that ended
-                EXECUTE read_page INTO page USING page_size, left_out, first, NULL::text[];
+                EXECUTE read_page INTO page USING page_size, left_out, first, NULL::text[], false;
             END IF;
         END IF;
     EXCEPTION WHEN data_exception OR cardinality_violation OR plpgsql_error THEN
@@ -398,15 +432,29 @@ CREATE OR REPLACE FUNCTION weir.move_error(entry weir.outbox_tables, error text,
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
+DECLARE
+    twin text; -- another entry that can have made the same item of the same row
 BEGIN
     IF marking AND state IN ('42P01', '42883', '42704') THEN
         RETURN error || ': give the table''s trigger functions their own path, with ALTER FUNCTION … SET search_path = public, pg_temp';
     ELSIF state IN ('WE001', 'WR003') AND entry.settings @? '$.items[*] ? (!exists(@.subject_ref))' THEN
+        SELECT min(t.name)
+          INTO twin
+          FROM weir.outbox_tables t, jsonb_array_elements(t.settings -> 'items') theirs, jsonb_array_elements(entry.settings -> 'items') ours
+         WHERE t.relation = entry.relation AND t.settings ->> 'set' <> coalesce(entry.settings ->> 'set', '')
+           AND (theirs -> 'lane', theirs -> 'suffix') = (ours -> 'lane', ours -> 'suffix');
+        IF twin IS NOT NULL THEN
+            RETURN format('%s, and subscriptions.%s sends this table to the same lane. To send a row twice, give one item another '
+                          'name, and set its lane. Otherwise let their settings pending exclude each other; if they do, a key was '
+                          'used again, so raise key_version', error, twin);
+        END IF;
         RETURN format('%s, so the row''s key was used before, as after a restart of its sequence. If the pending rows are new '
                       'events, set subscriptions.%s.key_version: %s and run weir migrate up. If this one was sent, %s it%s',
                       error, entry.name, coalesce((entry.settings ->> 'key_version')::bigint, 1) + 1,
                       CASE WHEN entry.settings ? 'set' THEN 'mark' ELSE 'delete' END,
-                      CASE WHEN state = 'WR003' THEN format('; with key: %s, weir lets all such repeats go', entry.key) END);
+                      -- Any other key may come from a sequence, even from one that only the application knows.
+                      CASE WHEN state = 'WR003' AND ARRAY(SELECT type FROM weir.primary_key_columns(to_regclass(entry.relation))) = '{uuid}'
+                           THEN format('; with key: %s, weir lets all such repeats go', entry.key) END);
     END IF;
     RETURN error;
 END
@@ -553,11 +601,12 @@ DECLARE
     -- Postgres keeps only 64 subtransactions of a session in memory. More slow down all other sessions.
     most_tries constant integer := 50;
     until      constant timestamptz := weir.move_deadline();
-    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7)
+    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7, $8)
                                  batch (moved, locked, cut_short, ids, lanes, skipped, repeated, error, state, marking)';
     size       integer := 200;
     tries      integer := 0;
     cautious   boolean;
+    singly     boolean;
     rehearsed  boolean;
     began      timestamptz;
     last       integer;
@@ -570,13 +619,13 @@ BEGIN
     repeated := 0;
     blocked := '{}';
     undone := entry.undone;
-    -- A batch watches the clock while it enqueues, but not while it marks. So if a mark runs a trigger, a query or a
-    -- function, batches begin with one row, stay small, and go by the time that the last one took.
+    -- If a mark runs a trigger, a query or a function, batches begin with one row, stay small, and go by the time that the
+    -- last one took. If that code runs for each row, any row may be the slow one, so they also watch the clock between marks.
     IF page.rows > 1 THEN
-        cautious := weir.mark_calls_code(entry)
-                    OR EXISTS (SELECT FROM pg_trigger
-                                WHERE tgrelid = ANY (page.tables || to_regclass(entry.relation)::oid)
-                                  AND tgtype & 24 <> 0); -- DELETE or UPDATE
+        SELECT weir.mark_calls_code(entry) OR count(*) > 0, weir.mark_calls_code(entry) OR bool_or(tgtype & 1 = 1)
+          INTO cautious, singly
+          FROM pg_trigger
+         WHERE tgrelid = ANY (page.tables || to_regclass(entry.relation)::oid) AND tgtype & 24 <> 0; -- DELETE or UPDATE
         IF cautious THEN
             size := 1;
         END IF;
@@ -592,7 +641,7 @@ BEGIN
         END IF;
         tries := tries + 1;
         began := clock_timestamp();
-        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines;
+        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines, singly;
 
         IF batch.error IS NULL THEN
             ids := ids || batch.ids;
@@ -623,7 +672,7 @@ BEGIN
         END IF;
 
         IF rehearsed IS NULL THEN -- raises what isn't the fault of a row
-            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines;
+            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines, false;
             rehearsed := true;
         END IF;
         IF batch.marking THEN
@@ -631,6 +680,7 @@ BEGIN
                                          FROM unnest(numbers) n
                                         WHERE starts_with(page.lines[n], 'order_key ') AND page.keys[n] <> ALL (undone)))[:10000];
         END IF;
+        EXIT WHEN batch.state = 'WR004'; -- out of time; the next move begins with one row again
         IF cardinality(numbers) > 1 THEN
             size := CASE WHEN clock_timestamp() < until THEN (last - reached) / 2 ELSE 1 END;
             CONTINUE;
@@ -723,7 +773,7 @@ END
 $function$;
 
 -- Lists what a person must know before weir.configure_outbox_tables applies these settings: which rows would begin to
--- move or go to other lanes, and which would stop.
+-- move, go to other lanes or count as repeats, and which would stop.
 CREATE OR REPLACE FUNCTION weir.outbox_tables_to_confirm(settings jsonb)
  RETURNS TABLE(subscription text, change text)
  LANGUAGE plpgsql
@@ -743,6 +793,18 @@ BEGIN
         stored := (SELECT t FROM weir.outbox_tables t WHERE t.name = subscription);
         same_rows := (stored.relation, stored.settings -> 'pending', stored.settings -> 'set')
                      IS NOT DISTINCT FROM (entry.relation, given -> 'pending', given -> 'set');
+        IF stored.name IS NOT NULL
+           AND (given ->> 'key' <> coalesce(stored.settings ->> 'key', '')
+                OR EXISTS (SELECT
+                             FROM jsonb_to_recordset(stored.settings -> 'items') was (name text, subject_ref text)
+                             JOIN jsonb_to_recordset(given -> 'items') item (name text, subject_ref text) USING (name)
+                            WHERE item.subject_ref <> coalesce(was.subject_ref, ''))) THEN
+            change := format('With the new key or subject_ref of subscriptions.%s, a row that equals an earlier one is %s AND NEVER SENT. '
+                             'That includes held rows (now %s) and those behind them. If a sequence was restarted, raise key_version instead.',
+                             subscription, CASE WHEN given ? 'set' THEN 'MARKED' ELSE 'DELETED' END,
+                             (SELECT count(*) FROM weir.held_rows h WHERE h.subscription = stored.name AND NOT h.locked));
+            RETURN NEXT;
+        END IF;
         -- A further item that takes all rows can lose none.
         CONTINUE WHEN same_rows
             AND (stored.settings ->> 'unmatched' = 'hold' AND given ->> 'unmatched' IS DISTINCT FROM 'hold') IS NOT TRUE
@@ -780,7 +842,10 @@ $function$;
 
 -- Returns the function weir.page_of_NAME, which runs the query of weir.page_sql: for the announced rows, or if those are
 -- NULL, as a search. It also returns how many pages of the table a search has read, and the columns by which rows can be
--- announced. There are none if the table isn't published, or if time can make a row pending.
+-- announced. There are none if the table isn't published, if time can make a row pending, or if it finds a draft.
+--
+-- It looks for drafts among the announced rows, and with inspect in the table's last 64 MB, or in 500,000 rows of its
+-- partitions. It does so BEFORE it reads the page, so that one of the two sees a draft that becomes pending meanwhile.
 CREATE OR REPLACE FUNCTION weir.page_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
  RETURNS record
  LANGUAGE plpgsql
@@ -795,18 +860,35 @@ DECLARE
                                    AND EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
                                                 WHERE r.prrelid = id AND p.pubname = 'weir_inserts'));
     fetched text := format('pg_stat_get_xact_blocks_fetched(%L::regclass)', entry.relation);
+    draft   constant text := weir.draft_sql(entry);
+    drafts  text;
 BEGIN
+    IF draft IS NOT NULL AND columns IS NOT NULL THEN
+        drafts := format($part$
+    IF weir_inspect THEN
+        weir_from := format('(%%s,0)', greatest(pg_relation_size(%1$L) / current_setting('block_size')::int - 8192, 0));
+        weir_drafts := EXISTS (SELECT FROM (SELECT %2$s FROM %1$s WHERE ctid >= weir_from LIMIT %4$s) latest (draft) WHERE draft);
+    ELSIF weir_announced <> '{}' THEN
+        %3$s INTO weir_drafts;
+    END IF;$part$, entry.relation, draft, weir.page_sql(entry, 'drafts'),
+            (SELECT CASE WHEN relkind = 'p' OR relhassubclass THEN '500000' ELSE 'ALL' END FROM pg_class WHERE oid = id));
+    END IF;
     IF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id) THEN
         fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
     END IF;
     name := 'page_of_' || entry.name;
-    arguments := 'weir_size integer, weir_left_out text[], weir_first text[], weir_announced text[], OUT weir_rows integer,
+    arguments := 'weir_size integer, weir_left_out text[], weir_first text[], weir_announced text[], weir_inspect boolean, OUT weir_rows integer,
         OUT weir_tables oid[], OUT weir_places tid[], OUT weir_versions xid[], OUT weir_keys text[], OUT weir_lines text[],
         OUT weir_read bigint, OUT weir_key_columns text[]';
     body := format($body$
 #variable_conflict use_column
-BEGIN
-    weir_key_columns := %1$L;
+DECLARE
+    weir_from   tid;
+    weir_drafts boolean := false;
+BEGIN%5$s
+    IF NOT weir_drafts THEN
+        weir_key_columns := %1$L;
+    END IF;
     IF weir_announced IS NOT NULL AND weir_key_columns IS NOT NULL THEN
         %2$s;
         RETURN;
@@ -816,7 +898,7 @@ BEGIN
     weir_read := %4$s - weir_read;
 END
 $body$, columns, CASE WHEN columns IS NULL THEN 'NULL' ELSE weir.prepared_sql(weir.page_sql(entry, 'announced'), 4, target) END,
-        weir.prepared_sql(weir.page_sql(entry, 'search'), 3, target), fetched);
+        weir.prepared_sql(weir.page_sql(entry, 'search'), 3, target), fetched, drafts);
 END
 $function$;
 REVOKE ALL ON ROUTINE weir.page_function_sql(weir.outbox_tables) FROM PUBLIC;
@@ -826,10 +908,11 @@ REVOKE ALL ON ROUTINE weir.page_function_sql(weir.outbox_tables) FROM PUBLIC;
 -- somebody writes to the row. So those with the keys $3 come first.
 --
 -- way is search; careful, a search in which a key or order_key that fails is NULL; or announced, which reads only the rows
--- whose primary keys are in $4, one column after the other.
+-- whose primary keys are in $4, one column after the other. With the way drafts, the query only says whether one of those
+-- rows is a draft. The argument careful comes from a move of release 0.7.0 that has waited for the schema's upgrade.
 --
 -- The inner query sorts by order_by alone, so that an index serves it whatever the table's statistics say.
-CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text)
+CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text DEFAULT NULL::text, careful boolean DEFAULT NULL::boolean)
  RETURNS text
  LANGUAGE plpgsql
  STABLE
@@ -842,12 +925,17 @@ DECLARE
     order_by  text := entry.settings ->> 'order_by';
     line      text;
 BEGIN
-    IF way = 'announced' THEN -- CASE and tableoid hide the search's index from the planner
+    IF careful IS NOT NULL THEN -- its relay takes this for a busy table, and moves again
+        RAISE EXCEPTION 'the schema was upgraded during this move' USING ERRCODE = 'lock_not_available';
+    ELSIF way IN ('announced', 'drafts') THEN -- CASE and tableoid hide the search's index from the planner
         SELECT format(E'(%s) IN (SELECT %s FROM generate_series(0, cardinality($4) - 1, %s) weir_at) AND CASE WHEN (%s\n) THEN true END',
                       string_agg(quote_ident(k.name), ', '), string_agg(format('($4)[weir_at + %s]::%s', k.number, k.type), ', '),
-                      count(*), pending)
+                      count(*), CASE way WHEN 'drafts' THEN weir.draft_sql(entry) ELSE pending END)
           INTO pending
           FROM weir.primary_key_columns(to_regclass(entry.relation)) k;
+        IF way = 'drafts' THEN
+            RETURN format('SELECT count(*) > 0 FROM %s WHERE %s', entry.relation, pending);
+        END IF;
         order_by := 'tableoid = 0, ' || order_by;
     ELSIF way = 'careful' THEN
         key := format('weir.text_or_null(%L, %s.*)', key, entry.relation);
@@ -873,7 +961,7 @@ BEGIN
         entry.relation, pending, order_by, key, line);
 END
 $function$;
-REVOKE ALL ON ROUTINE weir.page_sql(weir.outbox_tables,text) FROM PUBLIC;
+REVOKE ALL ON ROUTINE weir.page_sql(weir.outbox_tables,text,boolean) FROM PUBLIC;
 
 -- Has Postgres plan each statement of a move, and runs none. So it raises what would fail without rows: a missing
 -- column, type or privilege, row security, or a rule.
@@ -1047,6 +1135,58 @@ BEGIN
 END
 $function$;
 REVOKE ALL ON ROUTINE weir.running_transactions() FROM PUBLIC;
+
+-- Returns a condition with its clocks five years ahead, so that it holds for rows that aren't due yet.
+CREATE OR REPLACE FUNCTION weir.later_sql(condition text)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    word  constant text := $$(?<![\w."'])$$;
+    clock constant text := '((pg_catalog\.)?(now|(clock|statement|transaction)_timestamp)\s*\(\s*\)'
+                           '|(current_|local)timestamp\M(\s*\(\s*\d\s*\))?)';
+BEGIN
+    condition := regexp_replace(condition, word || clock, '(\& + make_interval(years => 5))', 'gi');
+    RETURN regexp_replace(condition, word || 'current_date\M', '(\& + 5 * 365)', 'gi');
+END
+$function$;
+
+REVOKE ALL ON ROUTINE weir.later_sql(text) FROM PUBLIC;
+
+-- Returns the condition for a draft: a row of an outbox table that is neither pending nor marked, so that an UPDATE may yet
+-- make it pending. It knows a mark by a constant, or by a value where pending asks for NULL. With any other mark, all rows
+-- that aren't pending count as drafts. It is NULL if there can be none, or if rows have no order.
+CREATE OR REPLACE FUNCTION weir.draft_sql(entry weir.outbox_tables)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    assignment constant text := $$(?:^|,)\s*(?:(\w+)|"(\w+)")\s*=\s*(?:('[^']*'|\d+|true|false|null)(?:::[\w."]+)?\s*(?=,|$))?$$;
+    pending    constant text := entry.settings ->> 'pending';
+    marked     text;
+BEGIN
+    IF pending = 'true' OR entry.settings ->> 'order_key' = 'NULL' THEN
+        RETURN NULL;
+    END IF;
+    SELECT string_agg(CASE WHEN part[3] IS NOT NULL
+                           THEN format('%I::text IS NOT DISTINCT FROM %s::%s::text', attname, part[3], format_type(atttypid, atttypmod))
+                           WHEN pending ~* format('\m%s"?\s+is\s+null', attname)
+                           THEN format('%I IS NOT NULL', attname) END, ' AND ' ORDER BY attnum)
+      INTO marked
+      FROM regexp_matches(entry.settings ->> 'set', assignment, 'gi') part
+      JOIN pg_attribute ON attrelid = to_regclass(entry.relation) AND attname = coalesce(lower(part[1]), part[2])::name
+     WHERE weir.mentions(pending, attname);
+    RETURN format(E'((%s\n) OR %s) IS NOT TRUE', pending, coalesce(marked, 'false'));
+END
+$function$;
+
+REVOKE ALL ON ROUTINE weir.draft_sql(weir.outbox_tables) FROM PUBLIC;
 
 -- Returns a table, and all tables whose rows a query of it reads: its partitions, and those that inherit from it.
 CREATE OR REPLACE FUNCTION weir.with_descendants(relation regclass)
@@ -1393,6 +1533,10 @@ $function$;
 
 DROP ROUTINE IF EXISTS weir.usual_function_sql(weir.outbox_tables);
 
+DROP ROUTINE IF EXISTS weir.later_sql(text);
+
+DROP ROUTINE IF EXISTS weir.draft_sql(weir.outbox_tables);
+
 DROP ROUTINE IF EXISTS weir.with_descendants(regclass);
 
 DROP ROUTINE IF EXISTS weir.running_transactions();
@@ -1513,7 +1657,7 @@ BEGIN
 END
 $function$;
 
-DROP ROUTINE IF EXISTS weir.page_sql(weir.outbox_tables,text);
+DROP ROUTINE IF EXISTS weir.page_sql(weir.outbox_tables,text,boolean);
 
 DROP ROUTINE IF EXISTS weir.page_function_sql(weir.outbox_tables);
 

@@ -63,7 +63,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 		s := server.relayShell(t, kafka, settings.text+"    interval: 1m\n") // so only the WAL can wake the relay in time
 		owner := "export WEIR_DATABASE_URL='" + server.URL("postgres") + "'\n"
 		output := s.paste(owner+preview.text, exitFindings)
-		if !strings.Contains(output, strings.TrimSpace(sample.text)) || !strings.Contains(output, "SET DEFAULT clock_timestamp()") {
+		if !strings.Contains(output, strings.TrimSpace(sample.text)) || !strings.Contains(output, "ADD seq bigint GENERATED ALWAYS AS IDENTITY") {
 			t.Errorf("the preview differs from the page's, or doesn't warn of now():\n%s", output)
 		}
 		s.paste(owner + pastable(output)[0])
@@ -80,6 +80,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 		}
 		accepted("250")
 		execute(t, app, fix.text)
+		s.paste(owner + "sed -i.old 's/order_by: created_at/order_by: seq/' weir.yaml\n" + preview.text)
 		execute(t, app, fmt.Sprintf(emitEvents, 26))
 		accepted("300")
 		if output := s.paste(after + before); !strings.Contains(output, "has enqueued 300 items") || strings.Contains(output, "out of order") {

@@ -44,6 +44,56 @@ func TestPreviewSaysWhereRowsGo(t *testing.T) {
 	}
 }
 
+func TestLettingRepeatsGoIsConfirmed(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, table)
+	if _, err := settings(nil).Apply(t.Context(), db.Pool(), true); err != nil {
+		t.Fatal(err)
+	}
+	for _, change := range []func(*Entry){
+		func(e *Entry) { e.Key = "id" },
+		func(e *Entry) { e.Items["events"] = Item{SubjectRef: "'public.t:' || id"} },
+	} {
+		if _, err := settings(change).Apply(t.Context(), db.Pool(), false); !strings.Contains(fmt.Sprint(err), "NEVER SENT") {
+			t.Errorf("without a confirmation: %v", err)
+		}
+		for _, confirmed := range []bool{true, false} {
+			if applied, err := settings(change).Apply(t.Context(), db.Pool(), confirmed); err != nil || (len(applied) == 1) != confirmed {
+				t.Errorf("applied %v: %v", applied, err)
+			}
+		}
+	}
+}
+
+func TestEntriesWithTheirOwnMarksDoNotOverlap(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, table+`ALTER TABLE public.t ADD hooked bool; INSERT INTO public.t DEFAULT VALUES`)
+	both := settings(func(e *Entry) {
+		e.Pending = "hooked IS NULL"
+		e.AfterMove = "set hooked = true"
+	})
+	both["u"] = settings(nil)["t"]
+	if changes, err := both.ToConfirm(t.Context(), db.Pool()); err != nil || strings.Contains(fmt.Sprint(changes), " too") {
+		t.Errorf("%v, %v", changes, err)
+	}
+}
+
+func TestNoAdviceForAnIndexThatExists(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, table)
+	for _, step := range []struct {
+		change, pending string
+		advised         bool
+	}{{"SELECT", "", false}, {"SELECT", "sent IS NULL", true}, {"CREATE INDEX ON public.t (id) WHERE sent IS NULL", "sent IS NULL", false}} {
+		db.Exec(t, step.change)
+		got, err := settings(func(e *Entry) { e.Pending = step.pending }).examine(t.Context(), db.Pool(),
+			func(e Entry, facts tableFacts) []Warning { return []Warning{e.expensiveLook(facts, 2*mostPages)} })
+		if err != nil || strings.Contains(fmt.Sprint(got), "CREATE INDEX") != step.advised {
+			t.Errorf("%+v: %v, %v", step, got, err)
+		}
+	}
+}
+
 func TestReferencesOfSeveralDatabases(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, table)

@@ -18,6 +18,11 @@ SELECT coalesce(format_type(a.atttypid, a.atttypmod), '') AS order_type,
        coalesce(pg_get_expr(d.adbin, d.adrelid), '') AS order_default,
        sequence.cached AS cached_sequence,
        sequence.rises AS serial,
+       ARRAY(SELECT c.attname::text FROM pg_attribute c LEFT JOIN pg_attrdef f ON (f.adrelid, f.adnum) = (c.attrelid, c.attnum)
+              WHERE c.attrelid = t.oid AND NOT c.attisdropped AND (c.attidentity <> '' OR pg_get_expr(f.adbin, f.adrelid) ~ '^nextval')
+              ORDER BY c.attnum) AS sequence_columns,
+       EXISTS (SELECT FROM pg_index WHERE indrelid = t.oid AND indisvalid AND indkey[0] = a.attnum AND indpred IS NULL) AS whole_index,
+       EXISTS (SELECT FROM pg_index WHERE indrelid = t.oid AND indisvalid AND indkey[0] = a.attnum AND indpred IS NOT NULL) AS partial_index,
        ARRAY(SELECT attname::text FROM pg_attribute
               WHERE attrelid = t.oid AND attnum > 0 AND atttypid = 'timestamp'::regtype) AS zoneless_columns,
        (SELECT reset_val FROM pg_settings WHERE name = 'TimeZone') AS server_zone,

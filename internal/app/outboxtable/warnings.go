@@ -29,6 +29,9 @@ type tableFacts struct {
 	OrderDefault    string
 	CachedSequence  string
 	Serial          bool // the column has a sequence that only rises
+	SequenceColumns []string
+	WholeIndex      bool // an index of all rows begins with order_by's column
+	PartialIndex    bool // one with a condition does
 	ZonelessColumns []string
 	ServerZone      string
 	Cascades        []string // tables whose rows are deleted with this one's
@@ -64,9 +67,16 @@ func (s Settings) Slowdowns(ctx context.Context, db fetch.DB, streaming bool) ([
 		if err != nil {
 			return nil, err
 		}
-		if pages > mostPages {
-			found = append(found, e.expensiveLook(name, pages))
+		if pages <= mostPages {
+			continue
 		}
+		expensive, err := Settings{name: e}.examine(ctx, db, func(e Entry, facts tableFacts) []Warning {
+			return []Warning{e.expensiveLook(facts, pages)}
+		})
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, expensive...)
 	}
 	return found, nil
 }
@@ -74,16 +84,22 @@ func (s Settings) Slowdowns(ctx context.Context, db fetch.DB, streaming bool) ([
 // mostPages is what a look may read without a warning. With an index and without dead rows, it reads fewer than ten.
 const mostPages = 200
 
-func (e Entry) expensiveLook(name string, pages int64) Warning {
+func (e Entry) expensiveLook(facts tableFacts, pages int64) Warning {
+	text := fmt.Sprintf("each look for pending rows reads %d pages of %s, because of dead rows", pages, e.Table)
+	fix := "end old transactions, which keep dead rows, and run VACUUM " + e.Table
+	switch {
+	case e.Pending == "" && facts.WholeIndex:
+		return Warning{Text: text, Fix: fix}
+	case e.Pending != "" && facts.PartialIndex:
+		return Warning{Text: text + " or an index that doesn't fit", Fix: fix + "; if that doesn't help, compare the index's condition with pending"}
+	}
 	index := fmt.Sprintf("CREATE INDEX CONCURRENTLY ON %s (%s)", e.Table, e.OrderBy)
 	if e.Pending != "" {
 		index += " WHERE " + e.Pending
 	}
 	return Warning{
-		Subscription: name,
-		Text:         fmt.Sprintf("each look for pending rows reads %d pages of %s, because of dead rows or a missing index", pages, e.Table),
-		Fix: fmt.Sprintf("end old transactions, which keep dead rows, and run VACUUM %s; if that doesn't help, "+
-			"create an index like this, without any comparison with the time: %s", e.Table, index),
+		Text: text + " or a missing index",
+		Fix:  fix + "; if that doesn't help, create an index like this, without any comparison with the time: " + index,
 	}
 }
 
@@ -114,7 +130,8 @@ var (
 	transactionStart = regexp.MustCompile(`(?i)\b(now\(\)|current_timestamp|localtimestamp|transaction_timestamp\(\))`)
 	coarseTime       = regexp.MustCompile(`^(date|timestamp\([0-3]\) .*)$`)
 	randomDefault    = regexp.MustCompile(`random|uuid_generate_v4|uuidv4`)
-	clockTime        = regexp.MustCompile(`(?i)^(timezone\('utc'::text, )?\(?clock_timestamp\(\)( AT TIME ZONE 'utc'::text)?\)?$`)
+	quotedText       = regexp.MustCompile(`'[^']*'`)
+	plainName        = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
 	utc              = regexp.MustCompile(`(?i)^(etc/)?(utc|gmt|uct|universal|zulu)$`)
 )
 
@@ -144,6 +161,7 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 			Fix:  "if you still need those, mark the rows instead, with after_move: set …",
 		})
 	}
+	all = append(all, e.sequenceWarnings(facts)...)
 	all = append(all, e.triggerWarnings(facts.triggerFacts)...)
 	for _, mark := range facts.Marks {
 		all = append(all, Warning{
@@ -166,13 +184,52 @@ func (e Entry) mentions(column string) bool {
 	for _, item := range e.Items {
 		sql += " " + item.Payload
 	}
+	return hasWord(sql, column)
+}
+
+func hasWord(sql, column string) bool {
 	return regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(column) + `(\W|$)`).MatchString(sql)
+}
+
+// sequenceWarnings finds the settings that let a repeat go, although a sequence can give its number to a new row.
+func (e Entry) sequenceWarnings(facts tableFacts) []Warning {
+	var all []Warning
+	check := func(setting, sql, further string) {
+		sql = quotedText.ReplaceAllString(sql, " ")
+		if i := slices.IndexFunc(facts.SequenceColumns, func(column string) bool { return hasWord(sql, column) }); i >= 0 {
+			all = append(all, Warning{
+				Text: fmt.Sprintf("%s is built from %s, which comes from a sequence. If that is restarted, "+
+					"new rows that equal old ones are dropped as repeats%s", setting, facts.SequenceColumns[i], further),
+				Fix: "build it from the event's own id, such as a UUID, or leave it out, so that weir goes by the primary key and drops no new row",
+			})
+		}
+	}
+	check("key", e.Key, "")
+	for name, item := range sorted.Map(e.Items) {
+		check("items."+name+".subject_ref", item.SubjectRef, ". With several databases, their references can collide too")
+	}
+	return all
+}
+
+// orderFix advises a sequence. A default of another kind wouldn't do, since ORMs send their own times and UUIDs.
+func (e Entry) orderFix(facts tableFacts) string {
+	for _, column := range facts.SequenceColumns {
+		if column == e.orderColumn() {
+			continue
+		}
+		if !plainName.MatchString(column) {
+			column = "'" + pgx.Identifier{column}.Sanitize() + "'"
+		}
+		return fmt.Sprintf("set order_by: %s, which comes from a sequence, and index the pending rows by it", column)
+	}
+	return fmt.Sprintf("while no row is pending, run ALTER TABLE %s ADD seq bigint GENERATED ALWAYS AS IDENTITY, which blocks "+
+		"the table until it is rewritten; then set order_by: seq, and index the pending rows by it", e.Table)
 }
 
 // orderWarning reports whether a later insert may get a lower value of order_by, even if producers take turns.
 func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
 	column := e.orderColumn()
-	const serial = "order by a serial column, or by a timestamptz whose default is clock_timestamp()"
+	serial := e.orderFix(facts)
 	switch {
 	case coarseTime.MatchString(facts.OrderType):
 		return Warning{
@@ -182,7 +239,7 @@ func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
 	case transactionStart.MatchString(facts.OrderDefault):
 		return Warning{
 			Text: fmt.Sprintf("%s is the time at which a transaction began, so the rows of two overlapping transactions may be sent out of order", column),
-			Fix:  fmt.Sprintf("ALTER TABLE %s ALTER %s SET DEFAULT clock_timestamp()", e.Table, pgx.Identifier{column}.Sanitize()),
+			Fix:  serial,
 		}, true
 	case facts.OrderType == "uuid" && !strings.Contains(facts.OrderDefault, "v7("), randomDefault.MatchString(facts.OrderDefault):
 		return Warning{
@@ -194,12 +251,12 @@ func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
 			Text: fmt.Sprintf("each session draws its own range of values for %s, so the rows of two sessions may be sent out of order", column),
 			Fix:  fmt.Sprintf("ALTER SEQUENCE %s CACHE 1", facts.CachedSequence),
 		}, true
-	case facts.Serial, clockTime.MatchString(facts.OrderDefault), facts.OrderDefault == "uuidv7()":
+	case facts.Serial:
 		return Warning{}, false
 	}
 	return Warning{
-		Text: fmt.Sprintf("order_by: %s isn't known to rise with each insert. If your application gives several rows one value, "+
-			"or its clocks differ, rows may be sent out of order", e.OrderBy),
-		Fix: serial + ", and which your application doesn't set",
+		Text: fmt.Sprintf("order_by: %s isn't known to rise with each insert. If your application sets the value, "+
+			"as most ORMs do despite a default, rows may be sent out of order", e.OrderBy),
+		Fix: serial,
 	}, true
 }

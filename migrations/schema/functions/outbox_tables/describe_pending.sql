@@ -27,8 +27,16 @@ BEGIN
                                 WHEN entry.settings ? 'set' THEN 'MARKED AND NEVER SENT' ELSE 'DELETED AND NEVER SENT' END);
     END IF;
     FOR part IN SELECT * FROM jsonb_each(entries - entry.name) WHERE to_regclass(value ->> 'table') = to_regclass(entry.relation) LOOP
-        EXECUTE counting || format(E'(%s\n)', part.value ->> 'pending') INTO rows;
-        CONTINUE WHEN rows = 0;
+        CONTINUE WHEN entry.settings ? 'set' AND NOT EXISTS ( -- the mark leaves the other's condition alone
+            SELECT FROM pg_attribute
+             WHERE attrelid = to_regclass(entry.relation)
+               AND weir.mentions(entry.settings ->> 'set', attname) AND weir.mentions(part.value ->> 'pending', attname));
+        EXECUTE counting || format(E'((%s\n) OR (%s\n) AND (%s\n))', part.value ->> 'pending',
+                                   weir.later_sql(part.value ->> 'pending'), weir.later_sql(entry.settings ->> 'pending')) INTO rows;
+        IF rows = 0 THEN
+            RETURN NEXT format('subscriptions.%s reads this table too, and never gets a row that this entry has moved.', part.key);
+            CONTINUE;
+        END IF;
         RETURN NEXT format('subscriptions.%s takes %s of them too, and weir holds a row that only one of the two would get. To send a '
                            'row to several lanes, keep one entry, as in items: {events: {}, hooks: {}}.', part.key, rows);
     END LOOP;

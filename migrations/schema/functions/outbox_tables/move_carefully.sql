@@ -33,13 +33,14 @@ BEGIN
         running := weir.running_transactions();
         basis := hashtextextended(concat(to_regclass(entry.relation)::oid, entry.key, entry.settings, left_out), 0);
     END IF;
-    read_page := 'SELECT * FROM weir.page_of_' || entry.name || '($1, $2, $3, $4)
+    read_page := 'SELECT * FROM weir.page_of_' || entry.name || '($1, $2, $3, $4, $5)
                   page (rows, tables, places, versions, keys, lines, read, key_columns)';
     BEGIN
-        EXECUTE read_page INTO page USING page_size, left_out, first, CASE WHEN basis = known_basis THEN announced END;
+        EXECUTE read_page INTO page
+          USING page_size, left_out, first, CASE WHEN basis = known_basis THEN announced END, basis = known_basis AND announced IS NULL;
         IF page.read IS NULL AND unannounced <> '{}' THEN
             IF NOT unannounced <@ weir.running_transactions() THEN -- the page may have passed the rows of the one that ended
-                EXECUTE read_page INTO page USING page_size, left_out, first, NULL::text[];
+                EXECUTE read_page INTO page USING page_size, left_out, first, NULL::text[], false;
             END IF;
         END IF;
     EXCEPTION WHEN data_exception OR cardinality_violation OR plpgsql_error THEN

@@ -10,11 +10,12 @@ DECLARE
     -- Postgres keeps only 64 subtransactions of a session in memory. More slow down all other sessions.
     most_tries constant integer := 50;
     until      constant timestamptz := weir.move_deadline();
-    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7)
+    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7, $8)
                                  batch (moved, locked, cut_short, ids, lanes, skipped, repeated, error, state, marking)';
     size       integer := 200;
     tries      integer := 0;
     cautious   boolean;
+    singly     boolean;
     rehearsed  boolean;
     began      timestamptz;
     last       integer;
@@ -27,13 +28,13 @@ BEGIN
     repeated := 0;
     blocked := '{}';
     undone := entry.undone;
-    -- A batch watches the clock while it enqueues, but not while it marks. So if a mark runs a trigger, a query or a
-    -- function, batches begin with one row, stay small, and go by the time that the last one took.
+    -- If a mark runs a trigger, a query or a function, batches begin with one row, stay small, and go by the time that the
+    -- last one took. If that code runs for each row, any row may be the slow one, so they also watch the clock between marks.
     IF page.rows > 1 THEN
-        cautious := weir.mark_calls_code(entry)
-                    OR EXISTS (SELECT FROM pg_trigger
-                                WHERE tgrelid = ANY (page.tables || to_regclass(entry.relation)::oid)
-                                  AND tgtype & 24 <> 0); -- DELETE or UPDATE
+        SELECT weir.mark_calls_code(entry) OR count(*) > 0, weir.mark_calls_code(entry) OR bool_or(tgtype & 1 = 1)
+          INTO cautious, singly
+          FROM pg_trigger
+         WHERE tgrelid = ANY (page.tables || to_regclass(entry.relation)::oid) AND tgtype & 24 <> 0; -- DELETE or UPDATE
         IF cautious THEN
             size := 1;
         END IF;
@@ -49,7 +50,7 @@ BEGIN
         END IF;
         tries := tries + 1;
         began := clock_timestamp();
-        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines;
+        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines, singly;
 
         IF batch.error IS NULL THEN
             ids := ids || batch.ids;
@@ -80,7 +81,7 @@ BEGIN
         END IF;
 
         IF rehearsed IS NULL THEN -- raises what isn't the fault of a row
-            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines;
+            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines, false;
             rehearsed := true;
         END IF;
         IF batch.marking THEN
@@ -88,6 +89,7 @@ BEGIN
                                          FROM unnest(numbers) n
                                         WHERE starts_with(page.lines[n], 'order_key ') AND page.keys[n] <> ALL (undone)))[:10000];
         END IF;
+        EXIT WHEN batch.state = 'WR004'; -- out of time; the next move begins with one row again
         IF cardinality(numbers) > 1 THEN
             size := CASE WHEN clock_timestamp() < until THEN (last - reached) / 2 ELSE 1 END;
             CONTINUE;

@@ -1,5 +1,5 @@
 -- Lists what a person must know before weir.configure_outbox_tables applies these settings: which rows would begin to
--- move or go to other lanes, and which would stop.
+-- move, go to other lanes or count as repeats, and which would stop.
 CREATE OR REPLACE FUNCTION weir.outbox_tables_to_confirm(settings jsonb)
  RETURNS TABLE(subscription text, change text)
  LANGUAGE plpgsql
@@ -19,6 +19,18 @@ BEGIN
         stored := (SELECT t FROM weir.outbox_tables t WHERE t.name = subscription);
         same_rows := (stored.relation, stored.settings -> 'pending', stored.settings -> 'set')
                      IS NOT DISTINCT FROM (entry.relation, given -> 'pending', given -> 'set');
+        IF stored.name IS NOT NULL
+           AND (given ->> 'key' <> coalesce(stored.settings ->> 'key', '')
+                OR EXISTS (SELECT
+                             FROM jsonb_to_recordset(stored.settings -> 'items') was (name text, subject_ref text)
+                             JOIN jsonb_to_recordset(given -> 'items') item (name text, subject_ref text) USING (name)
+                            WHERE item.subject_ref <> coalesce(was.subject_ref, ''))) THEN
+            change := format('With the new key or subject_ref of subscriptions.%s, a row that equals an earlier one is %s AND NEVER SENT. '
+                             'That includes held rows (now %s) and those behind them. If a sequence was restarted, raise key_version instead.',
+                             subscription, CASE WHEN given ? 'set' THEN 'MARKED' ELSE 'DELETED' END,
+                             (SELECT count(*) FROM weir.held_rows h WHERE h.subscription = stored.name AND NOT h.locked));
+            RETURN NEXT;
+        END IF;
         -- A further item that takes all rows can lose none.
         CONTINUE WHEN same_rows
             AND (stored.settings ->> 'unmatched' = 'hold' AND given ->> 'unmatched' IS DISTINCT FROM 'hold') IS NOT TRUE

@@ -1,6 +1,9 @@
 -- Returns the function weir.page_of_NAME, which runs the query of weir.page_sql: for the announced rows, or if those are
 -- NULL, as a search. It also returns how many pages of the table a search has read, and the columns by which rows can be
--- announced. There are none if the table isn't published, or if time can make a row pending.
+-- announced. There are none if the table isn't published, if time can make a row pending, or if it finds a draft.
+--
+-- It looks for drafts among the announced rows, and with inspect in the table's last 64 MB, or in 500,000 rows of its
+-- partitions. It does so BEFORE it reads the page, so that one of the two sees a draft that becomes pending meanwhile.
 CREATE OR REPLACE FUNCTION weir.page_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
  RETURNS record
  LANGUAGE plpgsql
@@ -15,18 +18,35 @@ DECLARE
                                    AND EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
                                                 WHERE r.prrelid = id AND p.pubname = 'weir_inserts'));
     fetched text := format('pg_stat_get_xact_blocks_fetched(%L::regclass)', entry.relation);
+    draft   constant text := weir.draft_sql(entry);
+    drafts  text;
 BEGIN
+    IF draft IS NOT NULL AND columns IS NOT NULL THEN
+        drafts := format($part$
+    IF weir_inspect THEN
+        weir_from := format('(%%s,0)', greatest(pg_relation_size(%1$L) / current_setting('block_size')::int - 8192, 0));
+        weir_drafts := EXISTS (SELECT FROM (SELECT %2$s FROM %1$s WHERE ctid >= weir_from LIMIT %4$s) latest (draft) WHERE draft);
+    ELSIF weir_announced <> '{}' THEN
+        %3$s INTO weir_drafts;
+    END IF;$part$, entry.relation, draft, weir.page_sql(entry, 'drafts'),
+            (SELECT CASE WHEN relkind = 'p' OR relhassubclass THEN '500000' ELSE 'ALL' END FROM pg_class WHERE oid = id));
+    END IF;
     IF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id) THEN
         fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
     END IF;
     name := 'page_of_' || entry.name;
-    arguments := 'weir_size integer, weir_left_out text[], weir_first text[], weir_announced text[], OUT weir_rows integer,
+    arguments := 'weir_size integer, weir_left_out text[], weir_first text[], weir_announced text[], weir_inspect boolean, OUT weir_rows integer,
         OUT weir_tables oid[], OUT weir_places tid[], OUT weir_versions xid[], OUT weir_keys text[], OUT weir_lines text[],
         OUT weir_read bigint, OUT weir_key_columns text[]';
     body := format($body$
 #variable_conflict use_column
-BEGIN
-    weir_key_columns := %1$L;
+DECLARE
+    weir_from   tid;
+    weir_drafts boolean := false;
+BEGIN%5$s
+    IF NOT weir_drafts THEN
+        weir_key_columns := %1$L;
+    END IF;
     IF weir_announced IS NOT NULL AND weir_key_columns IS NOT NULL THEN
         %2$s;
         RETURN;
@@ -36,6 +56,6 @@ BEGIN
     weir_read := %4$s - weir_read;
 END
 $body$, columns, CASE WHEN columns IS NULL THEN 'NULL' ELSE weir.prepared_sql(weir.page_sql(entry, 'announced'), 4, target) END,
-        weir.prepared_sql(weir.page_sql(entry, 'search'), 3, target), fetched);
+        weir.prepared_sql(weir.page_sql(entry, 'search'), 3, target), fetched, drafts);
 END
 $function$;

@@ -3,10 +3,11 @@
 -- somebody writes to the row. So those with the keys $3 come first.
 --
 -- way is search; careful, a search in which a key or order_key that fails is NULL; or announced, which reads only the rows
--- whose primary keys are in $4, one column after the other.
+-- whose primary keys are in $4, one column after the other. With the way drafts, the query only says whether one of those
+-- rows is a draft. The argument careful comes from a move of release 0.7.0 that has waited for the schema's upgrade.
 --
 -- The inner query sorts by order_by alone, so that an index serves it whatever the table's statistics say.
-CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text)
+CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text DEFAULT NULL::text, careful boolean DEFAULT NULL::boolean)
  RETURNS text
  LANGUAGE plpgsql
  STABLE
@@ -19,12 +20,17 @@ DECLARE
     order_by  text := entry.settings ->> 'order_by';
     line      text;
 BEGIN
-    IF way = 'announced' THEN -- CASE and tableoid hide the search's index from the planner
+    IF careful IS NOT NULL THEN -- its relay takes this for a busy table, and moves again
+        RAISE EXCEPTION 'the schema was upgraded during this move' USING ERRCODE = 'lock_not_available';
+    ELSIF way IN ('announced', 'drafts') THEN -- CASE and tableoid hide the search's index from the planner
         SELECT format(E'(%s) IN (SELECT %s FROM generate_series(0, cardinality($4) - 1, %s) weir_at) AND CASE WHEN (%s\n) THEN true END',
                       string_agg(quote_ident(k.name), ', '), string_agg(format('($4)[weir_at + %s]::%s', k.number, k.type), ', '),
-                      count(*), pending)
+                      count(*), CASE way WHEN 'drafts' THEN weir.draft_sql(entry) ELSE pending END)
           INTO pending
           FROM weir.primary_key_columns(to_regclass(entry.relation)) k;
+        IF way = 'drafts' THEN
+            RETURN format('SELECT count(*) > 0 FROM %s WHERE %s', entry.relation, pending);
+        END IF;
         order_by := 'tableoid = 0, ' || order_by;
     ELSIF way = 'careful' THEN
         key := format('weir.text_or_null(%L, %s.*)', key, entry.relation);
