@@ -76,6 +76,7 @@ var rows = map[string]map[string]string{
 	"cutovers":     {"meter": "'m'", "tenant_key": "''", "at": "'2026-11-30T10:00:00Z'"},
 	"strays": {"source": "'usage'", "tenant_key": "'t'", "meter": "'m'", "from_at": "'2026-11-30T10:00:00Z'", "to_at": "'2026-11-30T11:00:00Z'",
 		"dimensions": "'{}'", "key": "''", "rows": "1", "value": "1", "count": "1", "max": "1", "last": "1", "last_at": "'2026-11-30T10:20:30Z'"},
+	"lane_controls": {"exporter": "'hooks'"},
 	"thresholds":    {"tenant_key": "''", "meter": "'m'", "exporter": "'hooks'"},
 	"crossings":     {"tenant_key": "'t'", "meter": "'m'", "exporter": "'hooks'", "quantity": "1", "step": "80", "begins": "now()", "at": "now()", "total": "1"},
 	"gauges":        {"tenant_key": "'t'", "meter": "'m'", "begins": "now()", "ends": "now()"},
@@ -355,6 +356,8 @@ var violations = map[string][]string{
 	"invoice_lines_status_check": {insert("invoice_lines", "status = 'unsettled'")},
 	"combinations_pkey":          {twice(insert("combinations"))},
 
+	"lane_controls_pkey":               {twice(insert("lane_controls"))},
+	"lane_controls_pause_check":        {insert("lane_controls", "paused_at = now()")},
 	"holds_pkey":                       {twice(insert("holds"))},
 	"mappings_pkey":                    {twice(insert("mappings"))},
 	"handovers_pkey":                   {twice(insert("handovers"))},

@@ -278,6 +278,10 @@ func TestLinkThatNoRowConfirmsIsNoted(t *testing.T) {
 		t.Errorf("got %q", p.Notes)
 	}
 	app.Exec(t, `UPDATE renders SET team_id = 77`)
+	if p := app.propose(t, Answers{}, Site{}); p.Trial.Refusal != "" || !strings.Contains(p.Trial.Warning, "--tenant") {
+		t.Errorf("before the first paying customer: got %+v", p.Trial)
+	}
+	app.Exec(t, `UPDATE teams SET stripe_customer_id = 'cus_' || id`)
 	if p := app.propose(t, Answers{}, Site{}); !strings.Contains(p.Trial.Refusal, "--tenant") {
 		t.Errorf("got %+v", p.Trial)
 	}
