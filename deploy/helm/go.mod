@@ -3,7 +3,7 @@ module github.com/weir-relay/weir/deploy/helm
 go 1.26.0
 
 require (
-	helm.sh/helm/v4 v4.3.2
+	helm.sh/helm/v4 v4.3.3
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	sigs.k8s.io/yaml v1.6.0
