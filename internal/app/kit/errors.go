@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -93,10 +96,16 @@ func Findings(n int) error {
 	return errFindings
 }
 
+// dateAndTime matches a date with a time of day, even one that doesn't exist. That is no secret.
+var dateAndTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[T ][\d:.]{1,18}(Z|[+-][\d:]{2,5})?$`)
+
 // withoutArguments removes from an error about the command line the arguments that may be secrets: a misplaced argument
 // often is one.
 func (a *App) withoutArguments(root *cobra.Command, text string) string {
 	known := append(StateNames(), a.Labels()...)
+	if a.Settings != nil {
+		known = slices.AppendSeq(known, maps.Keys(a.Settings.Lanes))
+	}
 	add := func(f *pflag.Flag) { known = append(known, f.Name) }
 	for _, c := range Tree(root) {
 		known = append(known, c.Name())
@@ -107,7 +116,7 @@ func (a *App) withoutArguments(root *cobra.Command, text string) string {
 		whole := strings.TrimLeft(arg, "-")
 		name, value, _ := strings.Cut(whole, "=")
 		for _, part := range []string{whole, value, name} {
-			if part != "" && !config.Recognised(part, known) {
+			if part != "" && !dateAndTime.MatchString(part) && !config.Recognised(part, known) {
 				text = strings.ReplaceAll(text, strconv.Quote(part), redact.Quote(part))
 				text = strings.ReplaceAll(text, part, redact.Quote(part))
 			}
