@@ -662,7 +662,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}the rows of the subscription {{ $labels.subscription }} don''t become items'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirsubscriptionfails
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirsubscriptionfails
           description: 'The relay''s log says why, and `weir doctor` how to fix it.'
 
       - alert: WeirSubscriptionHoldsRows
@@ -671,7 +671,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} rows of the subscription {{ $labels.subscription }} can''t become items'
-          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/bills.md#weirsubscriptionholdsrows
+          runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirsubscriptionholdsrows
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}subscriptions` names them, with the reason. Correct the rows, or what refuses them.'
 
   - name: weir-problems

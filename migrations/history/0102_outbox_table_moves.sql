@@ -827,7 +827,7 @@ BEGIN
         RETURN NEXT;
         RETURN QUERY SELECT subscription, weir.describe_pending(entry, settings);
         CONTINUE WHEN same_rows;
-        change := 'Has your old relay stopped? A row that both send arrives twice, and is billed twice.';
+        change := 'Has your old relay stopped? A row that both send arrives twice, and its destination counts it as two.';
         RETURN NEXT;
     END LOOP;
     RETURN QUERY

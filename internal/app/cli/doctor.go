@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
@@ -116,7 +117,7 @@ func report(a *kit.App, found []doctor.Finding) error {
 		case f.Database != "":
 			where = " [" + f.Database + "]"
 		}
-		w.Say("%-4s  %s%s: %s", f.Level, f.Check, where, f.What)
+		w.Say("%-4s  %s%s: %s", f.Level, checkTitle(a.Settings, f.Check), where, f.What)
 		if f.Fix != "" {
 			w.Say("      → %s", f.Fix)
 		}
@@ -125,4 +126,12 @@ func report(a *kit.App, found []doctor.Finding) error {
 		}
 	}
 	return kit.Findings(failed)
+}
+
+// checkTitle returns what the text calls a check. JSON always has the check's name, on which scripts rely.
+func checkTitle(settings *config.Config, check string) string {
+	if check == "bills" && purpose.Configured(settings).OnlyMessages() {
+		return "items"
+	}
+	return check
 }
