@@ -53,11 +53,8 @@ func (d *draft) add(r *machine.Record, result Result) {
 			result.Caution = strings.TrimSpace(result.Caution + " " + against)
 		}
 	}
-	if d.Items = append(d.Items, result); len(d.Items) <= foundMost {
-		brief := *r
-		brief.Payload = nil
-		d.Found = append(d.Found, &brief)
-	}
+	d.Items = append(d.Items, result)
+	d.list(r)
 	if d.request.Progress != nil && len(d.Items)%pageSize == 0 {
 		d.request.Progress(len(d.Items))
 	}
@@ -95,6 +92,24 @@ func (d *draft) add(r *machine.Record, result Result) {
 			b.Last = u.At
 		}
 	}
+}
+
+// list keeps the first items for the preview's table. Those that are copied are in the order of their copies.
+func (d *draft) list(r *machine.Record) {
+	at := len(d.Found)
+	if act := d.request.Action; act == Replay || act == Resend {
+		original := originalOf(r)
+		for at > 0 && originalOf(d.Found[at-1]) > original {
+			at--
+		}
+	}
+	if at == foundMost {
+		return
+	}
+	brief := *r
+	brief.Payload = nil
+	d.Found = slices.Insert(d.Found, at, &brief)
+	d.Found = d.Found[:min(len(d.Found), foundMost)]
 }
 
 // onWord reports whether uncertain items are settled by a person's word, without evidence.
