@@ -2,10 +2,12 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 const (
@@ -46,4 +48,21 @@ func (l *Lane) WaitingSince() *time.Time {
 // StalledInTable reports whether rows for the lane have waited in an outbox table for long.
 func (l *Lane) StalledInTable() bool {
 	return l.InTable != nil && l.InTable.Seconds >= tableLagFrom.Seconds()
+}
+
+// TableNotes returns a note on each outbox table whose rows are held or stalled, since no list of items has those rows.
+// It returns none if the tables can't be read: the list is still right, and the status reports the error.
+func (db *Database) TableNotes(ctx context.Context) []string {
+	tables, err := monitor.ReadTableLags(ctx, db, idleMoverSilence, nil)
+	if err != nil {
+		return nil
+	}
+	var notes []string
+	for _, t := range tables {
+		waited := units.Age(time.Duration(t.Seconds * float64(time.Second)))
+		notes = append(notes, fmt.Sprintf(
+			"Rows of the outbox table `%s` aren't items yet, and have waited for up to %s. `weir subscriptions` says why.",
+			t.Table, waited))
+	}
+	return notes
 }

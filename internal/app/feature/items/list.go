@@ -25,8 +25,9 @@ func listCommand() *kit.Command {
 		Short: "Find, watch or export items, newest first",
 		Long: `List the items that match all filters, newest first. Repeat a filter for several values.
 
-To find an event, also a delivered one, use --subject, --subject-contains or --order-key. In a
-large table, add --since and --until: the search then reads only the items of that time.
+To find an event, also a delivered one, use --subject, --subject-contains or --order-key, or
+--payload-has if your id is only in the payload. In a large table, add --since and --until: the
+search then reads only the items of that time.
 weir show has an item's attempts, and what the destination has answered.
 
 --json prints one page, with a line for each item. --format exports all pages.
@@ -65,10 +66,14 @@ prints a line for each new or changed item. Changes that don't last until the ne
 				return admin.Export(ctx, a.DB, a.Stdout, l.format, f)
 			}
 			page, err := admin.List(ctx, a.DB, f)
-			if err == nil {
-				printPage(a, page, f)
+			if err != nil {
+				return err
 			}
-			return err
+			printPage(a, page, f)
+			for _, note := range a.DB.TableNotes(ctx) {
+				a.Stderr.Say("%s", note)
+			}
+			return nil
 		},
 	}
 	c.StringSliceVar(&states, "state", nil, "only items in these `states`, separated by commas")
@@ -123,6 +128,8 @@ func printPage(a *kit.App, p *admin.Page, f machine.Filter) {
 	switch {
 	case p.Searched > 0:
 		a.Stderr.Say("Looked through the payloads of %d items. To go on, add %s.", p.Searched, next)
+	case len(p.Items) == 0 && len(f.Subjects)+len(f.SubjectParts)+len(f.OrderKeys) > 0:
+		a.Stderr.Say("No items match. If your id is only in the payload, search with --payload-has key=value.")
 	case len(p.Items) == 0:
 		a.Stderr.Say("No items match.")
 	case p.Next != 0:

@@ -28,13 +28,14 @@ type itemsPage struct {
 	Rows      []itemRow
 	Next      int64 // where the list goes on; 0 at its end
 	Partial   bool  // only the items from Next on were looked through
-	MayExport bool
+	MayExport bool  // and search payloads
 	Err       error
 
 	Item         int64     // whose id is Who, or 0
 	SearchedFrom time.Time // when the oldest item of a partial search was enqueued
 	Billing      bool      // the form has the fields for usage
 	Messages     bool      // no row is usage
+	TableNotes   []string  // on rows that wait in outbox tables
 
 	Offers    []offer // for all that match
 	Selection url.Values
@@ -92,6 +93,9 @@ func (c *site) items(r *http.Request) (*web.View, error) {
 	}
 	if p.Item != 0 && !slices.ContainsFunc(p.Rows, func(row itemRow) bool { return row.ID != p.Item }) {
 		return toItem, nil
+	}
+	if p.Filtered() || len(p.Rows) == 0 {
+		p.TableNotes = c.Read.TableNotes(ctx)
 	}
 	p.Messages = c.onlyMessages(ctx, p.Rows)
 	p.Billing = !p.Messages || !c.Read.OnlyMessages(ctx)

@@ -31,13 +31,13 @@ the 50 largest tenants of each reason, and --json all. No relay has to run.`,
 			if err != nil {
 				return err
 			}
-			printQueue(a.Result(q), q, now)
+			printQueue(a.Result(q), q, a.DB.TableNotes(ctx), now)
 			return nil
 		},
 	}
 }
 
-func printQueue(w kit.Text, q *admin.Todo, now time.Time) {
+func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {
 	var waiting []string
 	if q.Items > 0 {
 		waiting = append(waiting, units.Plural(q.Items, "item"))
@@ -45,10 +45,13 @@ func printQueue(w kit.Text, q *admin.Todo, now time.Time) {
 	if usage := q.Usage.BesidesItems(); len(usage) > 0 {
 		waiting = append(waiting, usage.Words())
 	}
-	if len(waiting) == 0 {
-		w.Say("No item needs you.")
-	} else {
+	if len(waiting) > 0 {
 		w.Say("Waiting for a person: %s.", strings.Join(waiting, ", and "))
+	} else if len(tableNotes) == 0 {
+		w.Say("No item needs you.")
+	}
+	for _, note := range tableNotes {
+		w.Say("%s", note)
 	}
 	w.Unbilled(q.Usage, kit.MostCases)
 	for _, p := range q.Problems {
