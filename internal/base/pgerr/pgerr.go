@@ -22,7 +22,8 @@ var fixes = []struct{ state, routine, fix string }{
 		"nothing else: CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '…', named in database.replication_url"},
 	{"42501", "set_config_option", unfired},
 	{"42501", "set_config_with_handle", unfired}, // since Postgres 16
-	{"42501", "", "the role lacks a privilege: weir doctor says which a relay's role lacks, docs/operate/roles.md what a producer's needs"},
+	{"42501", "", "the role lacks a privilege: to act on items or lanes, connect as a member of weir_operator; " +
+		"weir doctor says which a relay's role lacks, docs/operate/roles.md what a producer's needs"},
 	{"28P01", "", "the password is wrong or has expired, the server doesn't say which: correct the user and password in {setting}, or ALTER ROLE {role} VALID UNTIL 'infinity'"},
 	{"28000", "InitializeSessionUserId", "ALTER ROLE {role} LOGIN, or correct {setting} if there is no such role"},
 	{"28", "", "the server refuses this role or address: correct {setting}, or let role {role} into database {database} in pg_hba.conf"},

@@ -79,7 +79,7 @@ func printItem(w kit.Text, it *admin.Item) {
 	}
 	attempts := fmt.Sprint(it.Attempts)
 	if a := it.LastAttempt(); a != nil && a.Number > it.Attempts {
-		attempts += fmt.Sprintf(" of %d count towards policy.max_attempts", a.Number)
+		attempts = fmt.Sprintf("%d made, %d counted towards policy.max_attempts", a.Number, it.Attempts)
 	}
 	add("attempts", attempts)
 	add("first attempt", when(it.FirstAttemptAt))

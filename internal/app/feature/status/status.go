@@ -76,7 +76,11 @@ func printStatus(w kit.Text, s *admin.Status) {
 		t.Row(append(stateRow(exporter, states, counts), waits)...)
 	}
 	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
-	t.PrintOr("No items yet.")
+	if s.Counted == "checkpoint" { // newer items may exist, and even wait for a person
+		t.PrintOr("No items are counted yet.")
+	} else {
+		t.PrintOr("No items yet.")
+	}
 	switch {
 	case s.Stale && s.Slot.Active && s.Lag > 0:
 		w.Say("\nThese counts are %s old: the relay is that far behind the WAL, and finds new items in the table meanwhile. To count the table: weir status --count",
