@@ -29,7 +29,7 @@ func pages(s *web.Site, desks []kit.Desk) []web.Route {
 			Parameters: []string{"q"}, Scope: web.AboveAll},
 		{Pattern: "/items", Menu: "Items", Key: "i", Rank: 50, Template: "items", Read: c.items,
 			Parameters: []string{"q", "meter", "hour", "state", "lane", "tenant", "operation", "preview", "before",
-				"subject", "key", "kind", "since", "until"}},
+				"subject", "payload", "key", "kind", "since", "until"}},
 		{Pattern: "/items.csv", Read: c.itemsFile, Parameters: []string{"id"}},
 		{Pattern: "/items.ndjson", Read: c.itemsFile, Parameters: []string{"id"}},
 		{Pattern: "/items/{id}", Menu: "Items", Template: "item", Read: c.item},
