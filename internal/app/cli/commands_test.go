@@ -64,6 +64,7 @@ var uses = map[string]use{
 	"weir migrate roles":                      {given: alone, says: "created, granted"},
 	"weir retention":                          {says: "9600h"},
 	"weir migrate up":                         {says: "The schema is up to date."},
+	"weir resume LANE":                        {given: pausedLane, says: "Would resume lane stripe", then: "is resumed"},
 	"weir reconcile":                          {given: unsent, found: true, says: "weir has 7 more"},
 	"weir reconcile --acknowledge":            {given: surplus, says: "Stripe has 8", then: "acknowledged"},
 	"weir reconcile --apply":                  {given: unsent, found: true, says: "weir has 7 more"},

@@ -157,3 +157,10 @@ func relayed(s *scene) map[string]string {
 	})
 	return map[string]string{"9464": listen}
 }
+
+// pausedLane is a lane that a person has paused.
+func pausedLane(s *scene) map[string]string {
+	s.db.Exec(s.t, `INSERT INTO weir.lane_controls (exporter, paused_at, paused_by, pause_reason)
+		VALUES ('stripe', now(), 'operator', 'maintenance')`)
+	return map[string]string{"LANE": "stripe"}
+}
