@@ -62,6 +62,13 @@ func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, lim
 	return s.statuses(ctx, "items due next", sql, args...)
 }
 
+// OthersTried reports whether any relay has sent one of the lane's oldest open items, other than those with these ids.
+func (s *Store) OthersTried(ctx context.Context, c Claimer, ids []int64) (tried bool, err error) {
+	sql, args := s.laneStatement(c, "others_tried", variant{order: c.Order}, []parameter{{"exporter", c.Exporter}, {"from", c.From}, {"ids", ids}})
+	err = fetch.Rows(ctx, s.db, "look for other tried items", sql, args...).One(&tried)
+	return tried, err
+}
+
 // Due calls show for each of the items that Claim would claim, in the same order, and changes nothing. Large payloads are
 // missing. The item is valid only during the call.
 func (s *Store) Due(ctx context.Context, c Claimer, ids []int64, show func(*Item)) error {
@@ -92,7 +99,8 @@ func (s *Store) due(ctx context.Context, c Claimer, part string, show func(*Item
 	sql, args := s.laneStatement(c, part, v, parameters)
 	var it Item
 	columns := []any{&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
-		&it.MappingVersion, (*identityColumn)(&it.Identity), &it.InsertedAt, &it.OrderKey, &it.Source, (*[]byte)(&it.Payload)}
+		&it.MappingVersion, (*identityColumn)(&it.Identity), &it.InsertedAt, &it.OrderKey, &it.Source, &it.Untried,
+		(*[]byte)(&it.Payload)}
 	return fetch.Rows(ctx, s.db, "find due items", sql, args...).Each(columns, func() error {
 		show(new(it))
 		return nil

@@ -37,7 +37,11 @@ func (c *claimer) claimInTurn(ctx context.Context, store *machine.Store, n int, 
 	}
 	usual := c.flow.Usual()
 	allowed := c.flow.Allowance(time.Now())
-	wakes := c.queue.Choose(n, func(key string) int {
+	choose := c.queue.Choose
+	if c.flow.PrefersNewest(time.Now()) {
+		choose = c.queue.ChooseNewest
+	}
+	wakes := choose(n, func(key string) int {
 		if room := c.sender.keys.room(key, usual); room > 0 {
 			return min(room, allowed(key))
 		}
@@ -128,7 +132,7 @@ func (c *claimer) sortWoken(ctx context.Context, store *machine.Store, wakes []s
 // queueForTurn lets a due item wait for the turn of its key.
 func (c *claimer) queueForTurn(it *machine.Item, w schedule.Wake) {
 	w.Enqueued = it.InsertedAt
-	w.Retry = c.sender.keyed() && c.flow.HasFailed(it.ID)
+	w.Retry = c.sender.keyed() && !c.sender.bills() && !it.Untried // customers keep their turns, and batches their order
 	c.queue.Turn(turnOf(c.sender.keyOf(it), it), w)
 }
 

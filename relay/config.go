@@ -33,7 +33,8 @@ type Config struct {
 	// Replication configures the stream of changes. If it is nil, the relay polls.
 	Replication *replication.Config
 	// Policy says how often and for how long an item is tried. Each field that is 0 defaults to that of
-	// machine.DefaultPolicy; a default backoff is adjusted to fit the fields that are set.
+	// machine.DefaultPolicy; a default backoff is adjusted to fit the fields that are set. A MaxAttempts that equals the
+	// default counts as not set.
 	Policy machine.Policy
 	// Lanes are the exporters, at least one.
 	Lanes []LaneConfig

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -45,11 +46,11 @@ func (s *sender) rechecking() job.Job {
 	})}
 }
 
-// seemsUp reports whether nothing shows that the destination is down, after a call under a lease has failed.
-func (s *sender) seemsUp(ctx context.Context, on lease) bool {
+// seemsUp reports whether nothing shows that the destination is down, after a call for items has failed.
+func (s *sender) seemsUp(ctx context.Context, items []machine.Item, on lease) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Until(on.until)/2) // the rest is for the settle
 	defer cancel()
-	if s.checkForOutage(ctx) {
+	if s.othersFail(ctx, items) || s.checkForOutage(ctx) {
 		return false
 	}
 	reason, _ := s.flow.Paused(time.Now())
@@ -58,6 +59,23 @@ func (s *sender) seemsUp(ctx context.Context, on lease) bool {
 		s.observers.emit(laneResumed(reason))
 	}
 	return reason == ""
+}
+
+// othersFail reports whether further items may be failing. It asks the table, since another relay may have made their calls.
+func (s *sender) othersFail(ctx context.Context, items []machine.Item) bool {
+	store := s.home.Current()
+	if store == nil { // the outcomes won't be written
+		return false
+	}
+	ids := make([]int64, len(items))
+	for i := range items {
+		ids[i] = items[i].ID
+	}
+	tried, err := store.OthersTried(ctx, s.claimant(), ids)
+	if err != nil {
+		s.log.Warn("other failing items not looked up; this failure uses no attempt", "error", err)
+	}
+	return tried || err != nil
 }
 
 // checkForOutage reports whether the provider fails a check, and then pauses the lane.

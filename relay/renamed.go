@@ -25,5 +25,8 @@ func currentOutcomes(outcomes []exporter.Outcome) []exporter.Outcome {
 	return outcomes
 }
 
-// setsAttempts reports whether a policy has a number of attempts, under its current name or the deprecated one.
-func setsAttempts(p machine.Policy) bool { return p.MaxAttempts != 0 || p.Attempts != 0 }
+// setsAttempts reports whether a policy has a number of attempts that somebody chose, and didn't just keep from
+// machine.DefaultPolicy.
+func setsAttempts(p machine.Policy) bool {
+	return p.MaxAttempts != 0 && p.MaxAttempts != machine.DefaultPolicy().MaxAttempts || p.Attempts != 0
+}

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,9 +29,9 @@ type incident struct {
 	last     settlement
 }
 
-func (in *incident) Limits() exporter.Limits     { return in.limits }
-func (in *incident) Key(*machine.Item) string    { return "" }
-func (in *incident) Probe(context.Context) error { return in.down }
+func (in *incident) Limits() exporter.Limits         { return in.limits }
+func (in *incident) Key(*machine.Item) string        { return "" }
+func (in *incident) Probe(ctx context.Context) error { return cmp.Or(ctx.Err(), in.down) }
 
 func (in *incident) Deliver(context.Context, []machine.Item) []exporter.Outcome {
 	time.Sleep(in.takes)
@@ -46,7 +47,7 @@ func (billed) Remembers() time.Duration { return 24 * time.Hour }
 func (in *incident) call(id int64, response exporter.Outcome, takes time.Duration) {
 	in.response = response
 	in.takes = takes
-	c := claimOf([]machine.Item{{ID: id, Attempts: in.attempts[id] + 1}})
+	c := claimOf([]machine.Item{{ID: id, Attempts: in.attempts[id] + 1, Untried: in.last.item.ID != id}})
 	in.lane.flow.TakeSlot()
 	outcome := in.lane.sender.call(context.Background(), fmt.Sprint(id), c.items, c.lease)[0]
 	in.lane.flow.FreeSlot()
@@ -125,7 +126,15 @@ func TestManualPredictsRetries(t *testing.T) {
 		{row: "other 2xx", responses: statuses("", 200, 204), before: busy},
 		{row: "400, 413 or 422", responses: statuses("", 400, 413, 422)},
 		{row: "429, 423 or 503 with", responses: statuses("20", 429, 423, 503), before: busy},
-		{row: "429 without", responses: statuses("", 429), before: busy},
+		{row: "429 without", responses: statuses("", 429), before: func(in *incident, o exporter.Outcome) {
+			in.call(1, o, quick)
+			busy(in, o)
+		}},
+		{row: "other 429", responses: statuses("", 429), before: func(in *incident, o exporter.Outcome) {
+			busy(in, o)
+			in.call(3, o, quick)
+			time.Sleep(time.Second)
+		}},
 		{row: "401, 407, 410", responses: statuses("", 401, 407, 410, 302), calls: 6},
 		{row: "409", responses: statuses("", 409), calls: 12},
 		{row: "five keys", responses: failures, before: failing(2, 3, 4, 5), calls: 6},
@@ -134,16 +143,16 @@ func TestManualPredictsRetries(t *testing.T) {
 			busy(in, o)
 			in.call(3, o, quick)
 		}},
-		{row: "timeout in a busy lane", responses: late, before: busy, takes: timeout},
+		{row: "timeout in a busy lane", responses: late, before: busy},
 		{row: "Stripe customer", responses: statuses("", 500), before: func(in *incident, o exporter.Outcome) {
 			in.lane = loose(t, billed{in})
 			failing(1, 1, 1)(in, o)
 			in.call(2, ok, quick)
 		}},
 		{row: "own failure", responses: failures, calls: 12, before: func(in *incident, _ exporter.Outcome) { in.call(2, ok, quick) }},
-		{row: "you have set", responses: failures[:4], calls: 12, before: func(in *incident, _ exporter.Outcome) { in.lane.attemptsSet = true }},
-		{row: "that is a timeout", responses: late, takes: timeout, calls: 6},
-		{row: "other lone failure", responses: failures, calls: 6},
+		{row: "you have set", responses: append(late, failures[:4]...), calls: 12, before: func(in *incident, _ exporter.Outcome) { in.lane.attemptsSet = true }},
+		{row: "that is a timeout", responses: late, calls: 6},
+		{row: "any other failure", responses: failures, calls: 6},
 		{row: "failed **check**", responses: statuses("", 500), calls: 6, before: func(in *incident, _ exporter.Outcome) {
 			in.lane.attemptsSet = true
 			in.down = errors.New("down")
@@ -167,7 +176,11 @@ func TestManualPredictsRetries(t *testing.T) {
 							play.before(in, response)
 						}
 						limit := in.lane.flow.Limit()
-						in.call(1, response, max(play.takes, quick))
+						takes := max(play.takes, quick)
+						if response.Code == codeTimeout {
+							takes = timeout
+						}
+						in.call(1, response, takes)
 						in.checkItem(t, rows[i][1], rows[i][2], n)
 						in.checkLane(t, rows[i][3], limit)
 					}

@@ -30,15 +30,15 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 		s.flow.NotSent(key, on.probe)
 		return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, len(items))
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.limits.Timeout)
+	calling, cancel := context.WithTimeout(ctx, s.limits.Timeout)
 	defer cancel()
 	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe}
 	start := time.Now()
 	var outcomes []exporter.Outcome
 	if s.waitsOut(key, on) {
-		outcomes = s.deliver(ctx, items)
+		outcomes = s.deliver(calling, items)
 	} else {
-		outcomes, ended.Hung = s.deliverKeyed(ctx, items, start)
+		outcomes, ended.Hung = s.deliverKeyed(calling, items, start)
 	}
 	ended.Took = time.Since(start)
 	if s.mayExcuse(&outcomes[0]) {
@@ -81,7 +81,7 @@ func (s *sender) judge(ctx context.Context, c schedule.Call, e callEnded, on lea
 	}
 	s.observers.emit(callJudged{e, news})
 	switch {
-	case news.Unclear && s.attemptsSet && s.seemsUp(ctx, on):
+	case news.Unclear && s.attemptsSet && s.seemsUp(ctx, e.items, on):
 		copy(e.outcomes, reported)
 		news.Cause.Cost = machine.Counted
 	case news.Backoff > 0 && news.Cause.After == 0:

@@ -146,7 +146,7 @@ func TestPoisonedItemOfAQuietLane(t *testing.T) {
 	db := pgtest.Migrated(t)
 	log := &lines{}
 	r := start(t, db.URL(), webhookTo(t, server, patience), func(c *Config) {
-		c.Policy = machine.Policy{BackoffMax: 5 * time.Millisecond}
+		c.Policy = machine.Policy{MaxAttempts: machine.DefaultPolicy().MaxAttempts, BackoffMax: 5 * time.Millisecond}
 		c.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
@@ -189,6 +189,27 @@ func TestSetAttemptsParkALoneItem(t *testing.T) {
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 1, machine.Uncertain: 1})
 	if n := failures.Load(); n != attempts {
 		t.Errorf("it was sent %d times, want %d", n, attempts)
+	}
+}
+
+// Two items that fail are no lone item, even if another relay makes the calls for one of them.
+func TestSetAttemptsParkNothingInAnOutage(t *testing.T) {
+	for _, order := range []machine.Order{machine.BestEffort, machine.PerKey} {
+		var failures atomic.Int32
+		server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodHead || failures.Add(1) <= 10 {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+		})
+		db := pgtest.Migrated(t)
+		enqueue(t, db.Pool(), "item", 2)
+		db.Exec(t, `UPDATE weir.deliveries SET state = 'leased', from_state = state, attempts = 1, lease_token = 1, lease_owner = 'other',
+			first_attempt_at = now(), lease_expires_at = now() + interval '1 hour' WHERE id = 2`)
+		start(t, db.URL(), webhookTo(t, server, patience), func(c *Config) {
+			c.Policy = machine.Policy{MaxAttempts: 3, BackoffMax: 5 * time.Millisecond}
+			c.Lanes[0].Order = order
+		})
+		eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 1, machine.Leased: 1})
 	}
 }
 

@@ -19,6 +19,7 @@
 )
 SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
        o.mapping_version, o.identity, o.inserted_at, coalesce(o.order_key, ''), coalesce(o.source, ''),
+       due.first_attempt_at IS NULL, -- Item.Untried
        CASE WHEN pg_column_size(o.payload) <= 2000 THEN CASE WHEN octet_length(o.payload::text) <= 8192 THEN o.payload END END
   FROM due
   JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id])
@@ -29,6 +30,20 @@ SELECT c.id, c.state, :due_in, c.open AND NOT (true :first_in_line)
   FROM weir.deliveries c
  WHERE c.id = ANY (:ids::bigint[])
    AND c.exporter = :exporter
+
+-- part: others_tried
+-- It reads only the oldest open items, since a million may wait. Those behind others in a run are leased, but not sent.
+SELECT EXISTS (
+       SELECT FROM (SELECT c.*
+                      FROM weir.deliveries c
+                     WHERE (exporter, id) >= (:exporter, :scan_from)
+                       AND exporter <= :exporter
+                       AND open
+                     ORDER BY exporter, id
+                     LIMIT 1000) c
+        WHERE c.first_attempt_at IS NOT NULL
+          AND c.id <> ALL (:ids::bigint[])
+          :first_in_line)
 
 -- part: next_due
 -- The ItemStatus of the items that become due next. The condition has a form that only the index of open items fits.

@@ -30,6 +30,10 @@ const workedShare = 4
 // items. So after every newestEvery failures in a row, the newest is tried.
 const newestEvery = 16
 
+// Untried items go before retries. But after retriesAfter successes in a row, each success lets one retry go first, or it
+// and its line would wait for as long as a backlog lasts.
+const retriesAfter = 4
+
 // Items belong to one burst if each was enqueued within burstGap of the one before. They tend to fail together, so
 // addedLast tries only one key of each.
 const burstGap = 20 * time.Millisecond
@@ -53,6 +57,8 @@ type choice struct {
 	began   byFirst
 	way     way // the next one
 	share   int // counts turns, up to workedShare
+
+	successes int // in a row; see retriesAfter
 
 	newest   int64     // the highest id so far
 	enqueued time.Time // when that item was enqueued
@@ -145,6 +151,7 @@ func (c *choice) served(t *turn) {
 // record learns how a call of key has ended. t is nil if the key has no due ids.
 func (c *choice) record(key string, t *turn, failed bool) {
 	if !failed {
+		c.successes++
 		delete(c.failures, key)
 		if len(c.works) >= QueueBound {
 			clear(c.works)
@@ -155,6 +162,7 @@ func (c *choice) record(key string, t *turn, failed bool) {
 		}
 		return
 	}
+	c.successes = 0
 	delete(c.works, key)
 	if len(c.failures) >= turnsBound {
 		clear(c.failures)

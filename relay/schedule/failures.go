@@ -153,8 +153,15 @@ func (f *Flow) Asked(key string, now time.Time) time.Duration {
 // Holds reports whether key is held, so that a failure says nothing about the item.
 func (f *Flow) Holds(key string) bool { return f.known(subject{key: key}).held }
 
-// HasFailed reports whether an item has failed while the destination took others.
-func (f *Flow) HasFailed(item int64) bool { return f.known(subject{item: item}).own }
+// failsAlone reports whether nothing else has failed since the last success. mu must be held.
+func (f *Flow) failsAlone(r *record) bool {
+	for _, other := range f.failures.records {
+		if other != r && other.failedAt.After(f.succeeded) {
+			return false
+		}
+	}
+	return true
+}
 
 // ForgetFailures forgets what last failed before the lane's oldest open item was inserted. Those items are settled,
 // perhaps by another relay, so no call would ever clear them.

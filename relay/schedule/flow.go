@@ -57,6 +57,7 @@ type Flow struct {
 	lastSent   time.Time // when a call last began
 	lastEnded  time.Time
 	lastFailed time.Time
+	jammedAt   time.Time // when a timeout last counted as an overload
 	succeeded  time.Time // when a call last succeeded
 	workedFrom time.Time // when the newest call began that has succeeded
 }
@@ -114,6 +115,14 @@ func (f *Flow) Troubled(now time.Time) bool {
 
 func (f *Flow) troubled(now time.Time) bool {
 	return f.gate.reason != "" || now.Sub(f.lastFailed) < troubledFor
+}
+
+// PrefersNewest reports whether a few items may be all that has slowed the lane down. Those enqueued next to them are
+// likely to fail too, so the next claim should use Queue.ChooseNewest.
+func (f *Flow) PrefersNewest(now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.limit.small() && (f.gate.wait > 0 || now.Sub(f.jammedAt) < f.limits.Timeout)
 }
 
 // Advance does what depends on time alone: an idle lane's limit begins anew, and a full lane ends the calls that hang at a

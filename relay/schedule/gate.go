@@ -104,14 +104,15 @@ func (f *Flow) startProbing(reason string, now time.Time) {
 	f.gate.reason = reason
 }
 
-// startWaiting pauses the lane after a refusal that asks for fewer calls.
-func (f *Flow) startWaiting(o *exporter.Outcome, now time.Time) {
+// startWaiting pauses the lane after a refusal that asks for fewer calls. If that names no time, the wait doubles up to
+// longest, or FirstPause if that is more.
+func (f *Flow) startWaiting(o *exporter.Outcome, longest time.Duration, now time.Time) {
 	g := &f.gate
 	switch {
 	case g.state(now) == waiting && (!o.All || o.Pause <= g.wait): // the calls in flight all say the same
 		return
 	case o.Pause == 0:
-		g.wait = max(ProbeEvery, min(2*g.wait, max(o.After, FirstPause)))
+		g.wait = max(ProbeEvery, min(2*g.wait, max(longest, FirstPause)))
 	case o.All || o.Pause <= doubtfulWait:
 		g.wait = o.Pause
 	default:
@@ -126,6 +127,9 @@ func (f *Flow) startWaiting(o *exporter.Outcome, now time.Time) {
 func (f *Flow) startSending(now time.Time) {
 	g := &f.gate
 	if (g.reason != "" || g.wait > lately) && f.limit.usual < lately { // a slow destination may have been overloaded, not down
+		f.limit.slowStart = true
+	}
+	if f.jammedAt.After(f.succeeded) && f.limit.usual > 0 && f.limit.usual < ProbeEvery { // so quick that the items were at fault
 		f.limit.slowStart = true
 	}
 	clear(g.failed)

@@ -44,7 +44,7 @@ type News struct {
 	Stuck       bool              // an item has just been listed as failing
 	Was, Paused string            // why the lane was paused before, and why it is now; "" if it isn't
 	Overloaded  bool              // the call has failed because the lane made too many
-	Unclear     bool              // too few items wait to tell their own fault from an outage, so no attempt was used
+	Unclear     bool              // nothing else has failed or worked, so it may be an outage, and no attempt was used
 	Backoff     int               // the step of the backoff for which an item waits that has used no attempt; 0 is the usual
 }
 
@@ -145,13 +145,12 @@ func (f *Flow) failed(e *ended, i int, n *News) {
 		n.Overloaded = f.overload(e, r)
 		f.charge(e, r, n)
 		f.suspectOutage(e, r.own || charged)
-		n.Unclear = n.Unclear && !f.gate.failsForAll(o.Health)
 		f.lastFailed = e.now
 	}
 	f.remember(e, r, n)
 }
 
-// rateLimited learns from a refusal that asks for fewer calls, and reports whether it concerns the whole lane.
+// rateLimited learns from a refusal that asks for fewer calls, and reports whether it may concern the whole lane.
 func (f *Flow) rateLimited(e *ended, r *record) bool {
 	o := e.cause
 	if !o.All && e.Key != "" {
@@ -164,13 +163,23 @@ func (f *Flow) rateLimited(e *ended, r *record) bool {
 			return false
 		}
 	}
-	if f.gate.state(e.now) != waiting {
+	longest := o.After
+	chance := false
+	if f.limit.small() && o.Pause == 0 && e.items != nil { // it may concern only this item
+		r.pause = min(max(2*r.pause, FirstPause), o.After)
+		o.After = f.jitter(r.pause)
+		if r.own && r.Failures > 0 {
+			return true
+		}
+		if !e.items[0].Untried { // a retry lengthens its own wait, and not the lane's
+			longest = 0
+		}
+		chance = f.gate.wait == 0 && f.limit.slowStart
+	}
+	if f.gate.state(e.now) != waiting && !chance {
 		f.limit.refused(e)
 	}
-	f.startWaiting(o, e.now)
-	if f.limit.small() && o.Pause == 0 {
-		o.After = min(o.After, f.jitter(FirstPause))
-	}
+	f.startWaiting(o, longest, e.now)
 	return true
 }
 
@@ -184,6 +193,7 @@ func (f *Flow) overload(e *ended, r *record) bool {
 		f.limit.slowest = 0
 		f.limit.deadline = min(e.Took, f.limits.Timeout)
 		f.limit.decrease(afterDelay, e)
+		f.jammedAt = e.now
 		if f.limit.small() { // the call is probably still in its queue
 			f.gate.probeAt = e.now.Add(e.Took / 2)
 		}
@@ -223,7 +233,7 @@ func (f *Flow) charge(e *ended, r *record, n *News) {
 		return
 	}
 	saysDown := e.cause.Code == codeBadGateway || e.cause.Code == codeUnavailable
-	n.Unclear = !excused && !saysDown && e.cause.Kind == exporter.Retry && e.cause.Cost == machine.Counted
+	n.Unclear = !excused && !saysDown && e.cause.Kind == exporter.Retry && e.cause.Cost == machine.Counted && f.failsAlone(r)
 	switch late := f.timedOut(e) && f.limit.small(); {
 	case probes: // the probes set the pace
 	case late && r.own:

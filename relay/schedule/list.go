@@ -18,7 +18,7 @@ type Wake struct {
 	firstMiss   time.Time     // when a claim first missed it; zero if none has
 	missBackoff time.Duration // the pause after the last miss
 	Enqueued    time.Time     // when its item was inserted, for Queue.Turn; zero if unknown
-	Retry       bool          // its last call has failed, so in Queue.Turn it goes after the untried items of its key
+	Retry       bool          // some relay has sent it before, so in Queue.Turn it goes after untried items: see retriesAfter
 	Swept       bool          // a sweep found it
 	Inserted    bool          // it is for the item's insert, in the stream
 }

@@ -1,9 +1,11 @@
 package schedule
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -84,11 +86,52 @@ func TestItemWithAKeyUsesUpItsAttempts(t *testing.T) {
 	}
 }
 
+// Items that hang or are refused, all at once, keep the others waiting for about one such call.
+func TestFailingItemsStarveNoOthers(t *testing.T) {
+	for poison, within := range map[*exporter.Outcome]time.Duration{&noResponse: 25 * second, &tooMany: 10 * second} {
+		for _, failing := range []int{1, 3, 4, 10} {
+			for _, gap := range []time.Duration{500 * ms, 3 * second, 10 * second} {
+				for variant := range 4 {
+					relays := 1 + variant%2
+					keyed := variant >= 2
+					s := newSimulation(webhookLimits, relays, receiver{workers: many})
+					add := func(it simItem, key int) {
+						if keyed {
+							it.key = strconv.Itoa(key)
+						}
+						s.add(it)
+					}
+					for at := time.Duration(0); at < 5*time.Minute; at += gap {
+						add(simItem{enqueued: at}, int(at/gap)%8)
+						for i := 0; at == 30*second && i < failing; i++ {
+							add(simItem{enqueued: at + 100*ms, poison: poison}, 8+i)
+						}
+					}
+					s.run(time.Hour)
+					if retries := (s.sent - len(s.items)) / failing; s.longestWait() > within || retries > 20 {
+						t.Errorf("%s for %d, %d relays, keys %v, an item every %v: one has waited %v, with %d retries for each",
+							poison.Code, failing, relays, keyed, gap, s.longestWait(), retries)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestRetryDoesNotWaitForABacklog(t *testing.T) {
+	s := newSimulation(webhookLimits, 1, receiver{workers: 4, service: 200 * ms, fault: during(0, ms, &crashed)})
+	s.enqueue(0, 1000, 0)
+	if s.run(10 * second); s.items[0].accepted == 0 {
+		t.Error("an item that has failed once still waits")
+	}
+}
+
 func TestUntriedItemsGoBeforeRetries(t *testing.T) {
 	q := NewQueue(QueueBound)
+	q.Turn("key", Wake{ID: 0, Retry: true})
 	q.Turn(Unkeyed("t"), Wake{ID: 1, Retry: true})
 	q.Turn(Unkeyed("t"), Wake{ID: 2})
-	if got := q.Choose(3, roomy); len(got) != 2 || got[0].ID != 2 {
+	if got := q.Choose(3, roomy); len(got) != 3 || got[0].ID != 2 {
 		t.Errorf("the order is %+v", got)
 	}
 }

@@ -114,11 +114,13 @@ func (d *draw) drawFault() {
 	if d.cold = oneOf(d, 0, 0, 0, 0, 3*second, 8*second); d.cold > 0 {
 		d.describe("; cold for %v", d.cold)
 	}
-	if poison := oneOf(d, nil, nil, nil, nil, nil, &crashed, &forbidden, &noResponse); poison != nil {
+	if poison := oneOf(d, nil, nil, nil, nil, nil, &crashed, &forbidden, &noResponse, &tooMany); poison != nil {
 		every := oneOf(d, 20, 50, 200)
-		d.describe("; %s for one item in %d", poison.Code, every)
+		inARow := oneOf(d, 0, 0, 3, 10)
+		from := d.random.IntN(len(d.items) / 2)
+		d.describe("; %s for one item in %d, and %d in a row", poison.Code, every, inARow)
 		for i := range d.items {
-			if it := &d.items[i]; d.random.IntN(every) == 0 {
+			if it := &d.items[i]; d.random.IntN(every) == 0 || i >= from && i < from+inARow {
 				it.poison = poison
 				if it.key != "" {
 					it.key = fmt.Sprint("poisoned", i) // no pacing could help the items behind it

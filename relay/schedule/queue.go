@@ -346,10 +346,13 @@ func (q *Queue) Choose(n int, room func(key string) int) []Wake {
 }
 
 // ChooseProbe is Choose for the one item that may be sent while the breaker is open.
-func (q *Queue) ChooseProbe(room func(key string) int) []Wake {
+func (q *Queue) ChooseProbe(room func(key string) int) []Wake { return q.ChooseNewest(1, room) }
+
+// ChooseNewest is Choose, but prefers the items that have least in common with those that have failed.
+func (q *Queue) ChooseNewest(n int, room func(key string) int) []Wake {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.turns.choose(1, true, room)
+	return q.turns.choose(n, true, room)
 }
 
 // Tried records how a call for key has ended, which decides about the key's next turn.

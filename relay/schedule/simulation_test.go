@@ -78,6 +78,7 @@ type simItem struct {
 
 	next     *simItem // in its line
 	due      bool
+	tried    bool          // a call for it may have arrived
 	accepted time.Duration // 0 until it is
 	attempts int           // that have counted
 	taken    int           // how often the receiver has taken it in
@@ -201,7 +202,10 @@ func (s *simulation) wake(it *simItem) {
 	it.due = true
 	for _, r := range s.relays {
 		w := Wake{ID: int64(it.id), Enqueued: s.now().Add(it.enqueued - s.at)}
-		w.Retry = it.key == "" && (r.HasFailed(w.ID) || s.fixed > 0 && it.attempts > 0)
+		w.Retry = it.tried
+		if s.fixed > 0 {
+			w.Retry = it.key == "" && it.attempts > 0
+		}
 		r.queue.Turn(it.turn(), w)
 	}
 }
@@ -268,8 +272,8 @@ func (s *simulation) claim(r *simRelay) bool {
 		return 1
 	}
 	var wakes []Wake
-	if permit.Probe {
-		wakes = r.queue.ChooseProbe(room)
+	if permit.Probe || r.PrefersNewest(s.now()) {
+		wakes = r.queue.ChooseNewest(permit.Items, room)
 	} else if permit.Items > 0 {
 		wakes = r.queue.Choose(permit.Items, room)
 	}
@@ -367,10 +371,12 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 		call.Enqueued = s.now().Add(first.enqueued - s.at)
 		var items []machine.Item
 		for _, it := range c.items {
-			items = append(items, machine.Item{ID: int64(it.id), Attempts: it.attempts + 1})
+			items = append(items, machine.Item{ID: int64(it.id), Attempts: it.attempts + 1, Untried: !it.tried})
 		}
 		news = c.relay.LearnItems(call, items, outcomes, s.now())
-		c.relay.queue.Tried(first.turn(), o != accepted && !news.Overloaded)
+		if !news.Overloaded {
+			c.relay.queue.Tried(first.turn(), o != accepted)
+		}
 	}
 	c.relay.FreeSlot()
 	delete(c.relay.busy, first.key)
@@ -388,6 +394,7 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 }
 
 func (s *simulation) retry(it *simItem, o exporter.Outcome, news News) {
+	it.tried = it.tried || o.Cost != machine.Unsent
 	if s.fixed > 0 { // it is told which items are at fault, and retries the others soon
 		o.After = o.Pause
 		o.Cost = machine.Waived

@@ -51,9 +51,14 @@ func (t *turn) pop(newest bool) (s seen) {
 	case last >= 0:
 		s, t.wakes = t.wakes[0], t.wakes[1:]
 	default:
-		s = t.retries[0]
-		t.retries = t.retries[1:]
+		s = t.popRetry()
 	}
+	return s
+}
+
+func (t *turn) popRetry() seen {
+	s := t.retries[0]
+	t.retries = t.retries[1:]
 	return s
 }
 
@@ -165,18 +170,37 @@ func (s *turns) take(n int, room func(key string) int) []Wake { return s.choose(
 // choose is take. If probe is set, a chosen key has no further turn before the others, unless its call works.
 func (s *turns) choose(n int, probe bool, room func(key string) int) (out []Wake) {
 	s.takes++
-	keys := search{choice: &s.choice, ready: func(t *turn) bool {
+	retriesWait := false
+	retriesGo := false // no untried item is ready
+	earned := func() bool { return !probe && s.successes >= retriesAfter }
+	ready := func(t *turn) bool {
+		if !retriesGo && !earned() && t.len() > 0 && t.len() == len(t.retries) {
+			retriesWait = true
+			return false
+		}
 		if t.len() > 0 && t.asked != s.takes {
 			t.asked, t.room = s.takes, room(t.key)
 		}
 		return t.len() > 0 && t.room > 0
-	}}
+	}
+	keys := search{choice: &s.choice, ready: ready}
 	for len(out) < n {
 		t := keys.next(probe)
+		if t == nil && retriesWait && !retriesGo {
+			retriesGo = true
+			keys = search{choice: &s.choice, ready: ready}
+			continue
+		}
 		if t == nil {
 			break
 		}
-		w := t.pop(s.takesNewest(t.key) || probe && IsUnkeyed(t.key))
+		var w seen
+		if earned() && len(t.retries) > 0 {
+			s.successes = retriesAfter - 1
+			w = t.popRetry()
+		} else {
+			w = t.pop(s.takesNewest(t.key) || probe && IsUnkeyed(t.key))
+		}
 		out = append(out, w.wake())
 		delete(s.has, w.id)
 		t.room--

@@ -39,8 +39,9 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		subscribed.polled()
 	}
 	policy := c.Policy
-	if c.Origin("policy.max_attempts").Kind == "" {
-		policy.MaxAttempts = 0 // the default is more patient with a lone item
+	if c.Origin("policy.max_attempts").Kind != "" {
+		//lint:ignore SA1019 only this field tells a relay that the default number was chosen
+		policy.Attempts = policy.MaxAttempts
 	}
 	inTables := &tableLag{db: pool, subscribed: subscribed}
 	r, err := relay.New(relay.Config{
