@@ -199,7 +199,7 @@ func (f *Flow) Isolated(most int, now time.Time) (n int, longest []Isolated) {
 		}
 		if other, listed := byKey[r.Key]; !listed || r.Since.Before(other.Since) {
 			one := r.Isolated
-			one.Key = strings.ToValidUTF8(strings.ReplaceAll(r.Key, "\x00", " "), "�")
+			one.Key = strings.ToValidUTF8(strings.ReplaceAll(strings.TrimPrefix(r.Key, "\x00"), "\x00", " "), "�")
 			one.Failures = max(r.Failures, 1)
 			one.Probe = latest(now, latest(r.trialAt, r.askedUntil))
 			byKey[r.Key] = one
