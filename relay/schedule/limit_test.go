@@ -53,6 +53,17 @@ func TestLimitOfALargeProvider(t *testing.T) {
 	}
 }
 
+func TestStretchedLimitDoublesInEachRoundTrip(t *testing.T) {
+	p := newProvider()
+	p.Flow = NewFlow(exporter.Limits{Concurrency: 64, Batch: 1, Rate: 950, Timeout: 30 * second})
+	p.Stretch()
+	for _, want := range []int{128, 256, 356} {
+		if p.round(many, 300*ms); p.Limit() != want {
+			t.Fatalf("the limit is %d, want %d", p.Limit(), want)
+		}
+	}
+}
+
 func TestLimitShrinksOnceInARoundTrip(t *testing.T) {
 	p := newProvider()
 	if p.round(0, second); p.Limit() != 22 {

@@ -42,7 +42,7 @@ func TestOutageOfAQuietLane(t *testing.T) {
 				}
 				bound := 12 * second // a backoff, and the gap between probes
 				if fault == &noResponse {
-					bound = time.Minute // a call that hangs when it ends, and the rest after that
+					bound = 35 * second // a call that hangs when it ends, and the rest after that
 				}
 				if t.Logf("all are accepted %v after it", s.at-outage); s.at-outage > bound {
 					t.Errorf("want %v at most", bound)

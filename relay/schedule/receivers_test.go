@@ -13,7 +13,7 @@ import (
 const tick = 50 * ms
 
 // With default settings, a slow receiver accepts all items within twice its own time, and at most a tenth come twice
-// unless a call needs over a third of the timeout.
+// (a fifth with two relays and calls of 10 s or more).
 // One that refuses what it has no room for works on nothing twice, and refuses few calls.
 func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
 	for _, tt := range []struct {
@@ -23,7 +23,7 @@ func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
 		items       int             // defaults to 250
 		keys        int
 		factor      time.Duration // times its own time that it may take; defaults to 2
-		refusedMost int           // defaults to 15 % of the items
+		refusedMost int           // with two relays; defaults to 15 % of the items
 		own         time.Duration // defaults to the time in which the workers do the items
 	}{
 		{name: "5 workers, 2 s", receiver: receiver{workers: 5, service: 2 * second}},
@@ -82,7 +82,15 @@ func TestSlowReceiversGetWhatTheyCanTake(t *testing.T) {
 				s.run(3 * own)
 				t.Logf("%d relays: %.2f of its own %v, %.1f%% twice, %.1f%% refused, paused for %v", relays,
 					float64(s.at)/float64(own), own, 100*float64(s.repeats())/float64(items), 100*float64(s.refused)/float64(items), s.paused)
-				if s.open > 0 || s.at > cmp.Or(tt.factor, 2)*own || s.repeats() > items/10 && tt.service <= limits.Timeout/3 || s.refused > cmp.Or(tt.refusedMost, items*15/100) {
+				refusedMost := items * 15 / 100
+				repeatsMost := items / 10
+				if relays > 1 {
+					refusedMost = cmp.Or(tt.refusedMost, refusedMost)
+				}
+				if relays > 1 && tt.service >= 10*second {
+					repeatsMost = items / 5
+				}
+				if s.open > 0 || s.at > cmp.Or(tt.factor, 2)*own || s.repeats() > repeatsMost || s.refused > refusedMost {
 					t.Errorf("want at most twice its own time, 10%% twice and 15%% refused")
 				}
 			}
