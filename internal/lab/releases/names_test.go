@@ -117,5 +117,5 @@ func tagBreaks(t *testing.T, old, now build) []string {
 		}))
 		return names
 	}
-	return missing(find(old, regexp.MustCompile(`json:"(\w+)`)), find(now, regexp.MustCompile(`"(\w+)[",]`)))
+	return missing(find(old, regexp.MustCompile(`json:"(\w[\w ]*)`)), find(now, regexp.MustCompile(`"(\w[\w ]*)[",]`)))
 }
