@@ -155,7 +155,7 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 
 	s.list("eu", "us!")
 	s.run("invoices").wants(exitFailed, "0 equal, 0 differ", "The comparison is incomplete: database us: ")
-	s.run("invoices", "late").wants(exitFindings, "not compared now", "database us", "-7 still unsent")
+	s.run("invoices", "late").wants(exitFindings, "not compared now", "database us", "-7 still unsent", "weir status")
 	s.run("invoices", "write-off").wants(exitFailed, "not compared", "database us")
 	s.run("invoices", "carry").wants(exitFailed, "not compared", "database us")
 	s.in["eu"].db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)

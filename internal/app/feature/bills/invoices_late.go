@@ -64,6 +64,9 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 			if len(lines) == 0 {
 				return absent
 			}
+			for _, advice := range lineAdvice(lines) {
+				w.Say("%s", advice)
+			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
 				w.Say("Settle them with weir invoices carry or weir invoices write-off.")
 			} else {

@@ -141,6 +141,9 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 		w.Say("lane %s: %s compared with %s: %d agree, %d differ, %d unclear, %d in flight.", l.Lane,
 			units.Plural(len(l.Comparisons), "hour"), units.Plural(l.Requests, "request"), count[reconcile.Agrees], count[reconcile.Differs],
 			count[reconcile.Unclear], count[reconcile.InFlight])
+		for _, advice := range driftAdvice(l.Comparisons) {
+			w.Say("%s", advice)
+		}
 		if n := count[reconcile.Forgotten]; n > 0 {
 			w.Say("%s can't be compared any more: see docs/operate/retention.md.", units.Plural(n, "hour"))
 		}

@@ -1,0 +1,96 @@
+package bills
+
+import (
+	"slices"
+
+	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/reconcile"
+)
+
+// lineAdvice returns what to do about the lines' causes, each once.
+func lineAdvice(lines []LateLine) (all []string) {
+	for _, line := range lines {
+		for _, cause := range line.Causes {
+			all = appendNew(all, causeAdvice(cause.Code))
+		}
+	}
+	return all
+}
+
+// causeAdvice returns "" for a cause that needs no more than a carry or a write-off.
+func causeAdvice(code invoice.Code) string {
+	switch code {
+	case invoice.Unsent, invoice.Quarantined, invoice.Rejected, invoice.Uncertain, invoice.Held:
+		return "Some usage hasn't been accepted: fix what weir status names. Once it is sent, it can be carried forward."
+	case "billed_twice":
+		return "Two prices bill the same usage: correct the subscription and the bill, and write the difference off."
+	case "no_price", "no_subscription":
+		return "No price bills some usage: correct the subscription and the bill, and write the difference off."
+	case "draft":
+		return "An invoice is still a draft: finalize it, which bills its usage."
+	case "credit":
+		return "A credit has reached no invoice: refund it, and write it off with --billed-by-hand."
+	case invoice.Abandoned:
+		return "An abandoned item may have been billed: check whether its replacement was billed too."
+	case invoice.Regenerated:
+		return "A regenerated invoice bills usage that was carried forward: weir invoices carry takes that carry back."
+	case invoice.OldReporter:
+		return "Another job has reported a different quantity: find the hours with weir usage compare, and correct the invoice."
+	case invoice.MoreAtProvider:
+		return "An invoice has more than weir sent: find the other sender, repeat or edit. Meanwhile relays carry only " +
+			"credits for that customer's meter. If your own code has sent missed usage again, write off both that usage " +
+			"and the surplus with --billed-by-hand."
+	case invoice.LessAtProvider:
+		return "An invoice lacks usage that was accepted in time: look for a price change or an edit, " +
+			"and for dropped events with weir reconcile."
+	}
+	return ""
+}
+
+// driftAdvice returns what to do about the hours that differ, each once.
+func driftAdvice(hours []reconcile.Comparison) (all []string) {
+	for _, hour := range hours {
+		if hour.Status != reconcile.Differs {
+			continue
+		}
+		surplus := hour.Side() == "provider"
+		for _, item := range hour.Candidates {
+			all = appendNew(all, candidateAdvice(item.State, surplus))
+		}
+		if len(hour.Candidates) > 0 || hour.Why != "" {
+			continue
+		}
+		if surplus {
+			all = appendNew(all, "Where no item explains a surplus, find who else reports to the meter. "+
+				"If that usage should be billed, select the hour and add --acknowledge.")
+		} else {
+			all = appendNew(all, shortfallAdvice)
+		}
+	}
+	return all
+}
+
+const shortfallAdvice = "Where weir has more, wait a day, since the provider may count late. Use --missing only for " +
+	"items that the provider says it has dropped: any other is billed twice if you enqueue it again."
+
+// candidateAdvice says what to do about an item that could explain a drift. surplus says that the provider has more.
+func candidateAdvice(state machine.State, surplus bool) string {
+	switch {
+	case state == machine.Uncertain:
+		return "An uncertain item may have arrived: run weir recover, which decides only what the sums prove."
+	case state == machine.Rejected:
+		return "A rejected item may have been counted: look in the provider's request log before you replace or abandon it."
+	case surplus:
+		return "An accepted item may have been counted twice, or dropped if it is negative: " +
+			"enqueue a correction only if the provider's request log proves that."
+	}
+	return shortfallAdvice
+}
+
+func appendNew(all []string, advice string) []string {
+	if advice == "" || slices.Contains(all, advice) {
+		return all
+	}
+	return append(all, advice)
+}
