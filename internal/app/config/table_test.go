@@ -16,20 +16,31 @@ import (
 )
 
 // Row describes one setting.
-type Row struct{ Path, Variable, Default, Meaning string }
+type Row struct {
+	Path, Variable, Default, Meaning string
+
+	SecretFile bool // it names a file with the value of another setting
+}
+
+const tableHead = "| Key | Environment | Default | Meaning |\n| --- | --- | --- | --- |\n"
 
 // group finds the part of a setting's path that is the heading of its table.
 var group = regexp.MustCompile(`^(lanes\.<lane>\.\w+|lanes\.<lane>|usage\.meters\.<meter>|usage\.tables\.<name>|usage\.ingest|http\.console|\w+)(\.|$)`)
 
-// Table is the output of weir config reference, and the manual's list of settings.
+func headingOf(path string) string {
+	heading := group.FindStringSubmatch(path)[1]
+	if heading == path && strings.HasPrefix(heading, "lanes.") {
+		return "lanes.<lane>"
+	}
+	return heading
+}
+
+// Table is the output of weir config reference. Programs read it, so each setting has a row of its own.
 func Table(rows []Row) string {
 	var headings []string
 	tables := map[string]string{}
 	for _, r := range rows {
-		heading := group.FindStringSubmatch(r.Path)[1]
-		if heading == r.Path && strings.HasPrefix(heading, "lanes.") {
-			heading = "lanes.<lane>"
-		}
+		heading := headingOf(r.Path)
 		if tables[heading] == "" {
 			headings = append(headings, heading)
 		}
@@ -37,7 +48,7 @@ func Table(rows []Row) string {
 	}
 	page := "# Settings\n"
 	for _, heading := range headings {
-		page += "\n## " + code(heading) + "\n\n| Key | Environment | Default | Meaning |\n| --- | --- | --- | --- |\n" + tables[heading]
+		page += "\n## " + code(heading) + "\n\n" + tableHead + tables[heading]
 	}
 	return page
 }
@@ -82,7 +93,9 @@ func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
 			comment(t, owner.PkgPath(), comments)
 		}
 		meaning := comments[owner.String()+"."+l.field.Name]
-		if key, isFile := strings.CutSuffix(l.path, fileSuffix); isFile && l.field.Type == secretType {
+		key, isFile := strings.CutSuffix(l.path, fileSuffix)
+		secretFile := isFile && l.field.Type == secretType
+		if secretFile {
 			meaning = fmt.Sprintf("File that holds it, for mounted secrets. Use it instead of %s. weir reads it again when it changes.", key[strings.LastIndexByte(key, '.')+1:])
 		}
 		if len(meaning) < 10 || strings.Contains(meaning, "|") {
@@ -92,7 +105,7 @@ func Rows(t *testing.T, types []exporter.Type) (rows []Row) {
 		if l.field.Tag.Get("oneof") == "types" {
 			value = "stripe"
 		}
-		rows = append(rows, Row{path, anyLane(strings.Join(variables(l.path), " ")), value, meaning})
+		rows = append(rows, Row{path, anyLane(strings.Join(variables(l.path), " ")), value, meaning, secretFile})
 	}
 	return rows
 }
