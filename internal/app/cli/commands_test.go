@@ -163,8 +163,8 @@ func TestDocumentedCommands(t *testing.T) {
 	for _, path := range []string{
 		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/operate/configuration.md", "docs/operate/deployment.md",
 		"docs/operate/failover.md", "docs/operate/hosts.md", "docs/operate/install.md", "docs/reference/metrics.md", "docs/operate/monitoring.md",
-		"docs/reference/performance.md", "docs/billing/reconcile.md", "docs/operate/relays.md", "docs/operate/roles.md", "docs/runbook.md",
-		"docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",
+		"docs/reference/performance.md", "docs/billing/invoices.md", "docs/operate/relays.md", "docs/operate/roles.md", "docs/runbook.md",
+		"docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md", "docs/operate/bills.md",
 		"docs/relay/slot.md", "docs/reference/settings.md", "internal/lab/bench/README.md",
 		"docs/start/1-tutorial.md", "docs/start/2-how-it-works.md", "docs/start/3-recording.md",
 		"docs/start/4-customers.md", "docs/start/5-testing.md", "docs/start/6-going-live.md",
