@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-const quickStart = "/docs/start/relay.md"
+const quickStart = "/docs/start/stripe.md"
 
 // openShell is one shell in which a reader pastes block after block, so that variables and jobs carry over.
 type openShell struct {
@@ -47,6 +47,7 @@ func (r reader) open() *openShell {
 		"weir console", "weir console --set http.console.listen=127.0.0.1:0 --set http.console.query_timeout=1m",
 		"127.0.0.1:12111", sandbox,
 		"127.0.0.1:9464", metrics,
+		"8080", freePort(r.t),
 	)
 
 	c := exec.Command("bash") // it outlives the test's context, to stop its jobs
@@ -93,6 +94,8 @@ func (s *openShell) follow(steps ...block) {
 		switch step.language {
 		case "sh":
 			printed = s.run(step.text)
+		case "yaml":
+			s.run("(umask 077; cat >>weir.yaml) <<'YAML'\n" + step.text + "YAML")
 		case "sql":
 			s.run(`psql -Xq -v ON_ERROR_STOP=1 "${WEIR_DATABASE_URL:-$app}" <<'SQL'` + "\n" + step.text + "SQL")
 		case "text":
@@ -112,7 +115,7 @@ func (s *openShell) follow(steps ...block) {
 	}
 }
 
-// followQuickStart goes through the relay's quick start, and opens the console where the page says so.
+// followQuickStart goes through the quick start to Stripe, and opens the console where the page says so.
 func (s *openShell) followQuickStart(t *testing.T) {
 	for _, heading := range regexp.MustCompile(`(?m)^## \d\. .*`).FindAllString(textOf(repository+quickStart), -1) {
 		s.follow(blocks(t, repository+quickStart, heading)...)
