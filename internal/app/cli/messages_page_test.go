@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -21,8 +20,23 @@ import (
 	"github.com/weir-relay/weir/outbox"
 )
 
-// enqueueAsDocumented has the Go code of docs/destinations/messages.md.
-func enqueueAsDocumented(ctx context.Context, tx pgx.Tx, body []byte) error {
+// envelopeTable makes an envelope of each new row of a table with a mark.
+const envelopeTable = `
+CREATE TABLE public.events (
+    id bigserial PRIMARY KEY, account text, headers jsonb, body bytea,
+    weir_events xid8 NOT NULL DEFAULT pg_current_xact_id());
+CREATE INDEX ON public.events (weir_events) WHERE weir_events > '0';
+
+CREATE VIEW weir.subscription_events AS
+SELECT id AS key, weir_events AS xact, 'events' AS exporter,
+       account AS tenant_key, 'event:' || id AS subject_ref, 'test' AS mode, '1' AS mapping_version,
+       jsonb_build_object('weir_headers', headers,
+                          'weir_content_type', 'application/x-protobuf',
+                          'weir_body_base64', encode(body, 'base64')) AS payload
+  FROM public.events;
+SELECT weir.subscribe('events');`
+
+func enqueueEnvelope(ctx context.Context, tx pgx.Tx, body []byte) error {
 	_, err := outbox.Enqueue(ctx, tx, outbox.Item{
 		Exporter: "events", TenantKey: "acme", SubjectRef: "order:18", Mode: "test", MappingVersion: "1",
 		Payload: outbox.Envelope{
@@ -34,16 +48,12 @@ func enqueueAsDocumented(ctx context.Context, tx pgx.Tx, body []byte) error {
 	return err
 }
 
-// The examples of docs/destinations/messages.md bring their headers and bytes to a receiver.
+// The examples of docs/destinations/messages.md bring their headers and bytes to a receiver. So do envelopes from Go and
+// from a table.
 func TestMessagesPage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	page := repository + "/docs/destinations/messages.md"
-	source, err := os.ReadFile(repository + "/internal/app/cli/messages_page_test.go")
-	must(err)
-	if !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), blocks(t, page, "## An envelope from Go")[0].text) {
-		t.Error("enqueueAsDocumented isn't the page's code")
-	}
 	secrets := blocks(t, page, "## Headers for every message")[0].text
 	key := strings.Fields(secrets)[1]
 	var bodies sync.Map // by correlation id
@@ -68,14 +78,14 @@ func TestMessagesPage(t *testing.T) {
 
 	c, db := onDatabase(t)
 	c.env = append(c.env, "WEIR_HTTP_LISTEN=off", "WEIR_LANES_EVENTS_NETWORKS=127.0.0.0/8")
-	here := strings.NewReplacer("https://example.com", server.URL, "weir_relay", "CURRENT_USER",
+	here := strings.NewReplacer("https://example.com", server.URL,
 		"/run/secrets/events-headers", saved(t.TempDir(), "headers", secrets))
-	table := blocks(t, page, "## An envelope from a table")
-	configure(t, c, here.Replace(blocks(t, page, "## Your own headers and bytes")[0].text)+table[1].text)
-	db.Exec(t, here.Replace(table[0].text))
+	steps := blocks(t, page, "## Your own headers and bytes")
+	configure(t, c, here.Replace(steps[0].text)+"subscriptions: {events: {}}")
+	db.Exec(t, envelopeTable)
 
 	// The first envelope comes before the setting.
-	db.Exec(t, blocks(t, page, "## An envelope from SQL")[0].text)
+	db.Exec(t, steps[1].text)
 	c.run("run", "--once", "--set", "lanes.events.webhook.envelopes=false")
 	preview := c.run("requeue", "--reason-code", "envelopes_off").wants(exitOK, "Would requeue 1 item").stdout
 	c.run("requeue", "--yes", "--token", tokenIn(preview), "--reason", "switched on").wants(exitOK)
@@ -83,8 +93,8 @@ func TestMessagesPage(t *testing.T) {
 	c.relay()
 	short := []byte{0x08, 0x11, 0x10, 0x00}
 	long := bytes.Repeat([]byte{0xff, 0x00, '\n'}, 100) // Postgres breaks its Base64 into lines
-	must(pgx.BeginFunc(t.Context(), db.Pool(), func(tx pgx.Tx) error { return enqueueAsDocumented(t.Context(), tx, long) }))
-	db.Exec(t, table[2].text)
+	must(pgx.BeginFunc(t.Context(), db.Pool(), func(tx pgx.Tx) error { return enqueueEnvelope(t.Context(), tx, long) }))
+	db.Exec(t, `INSERT INTO public.events (account, headers, body) VALUES ('acme', '{"Correlation-Id": "c-19"}', '\x08111000');`)
 	arrives("c-17", short)
 	arrives("c-18", long)
 	arrives("c-19", short)
@@ -107,7 +117,7 @@ func TestMessagesPage(t *testing.T) {
 	if strings.Contains(said, key) || strings.Contains(said, warning) {
 		t.Errorf("got the secret, or a false warning:\n%s", said)
 	}
-	view := regexp.MustCompile(`VIEW[^;]*`).FindString(table[0].text)
+	view := regexp.MustCompile(`VIEW[^;]*`).FindString(envelopeTable)
 	db.Exec(t, "CREATE OR REPLACE "+view+" WHERE (headers ->> 'at')::timestamptz <= now()")
 	if said := c.run("doctor", "--offline").stdout; !strings.Contains(said, warning) {
 		t.Errorf("doctor doesn't warn:\n%s", said)
