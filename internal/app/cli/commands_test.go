@@ -169,6 +169,7 @@ func TestDocumentedCommands(t *testing.T) {
 		"docs/start/1-tutorial.md", "docs/start/2-how-it-works.md", "docs/start/3-recording.md",
 		"docs/start/4-customers.md", "docs/start/5-testing.md", "docs/start/6-going-live.md",
 		"docs/start/7-watching.md", "docs/start/8-fixing.md", "docs/start/relay.md", "docs/relay/how-it-works.md",
+		"docs/start/stripe.md", "docs/relay/ways-in.md", "docs/relay/going-live.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {
