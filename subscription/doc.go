@@ -55,8 +55,9 @@
 //     that this transaction has locked.
 //   - Of several relays, one moves: it holds weir.move_lock from before it reads the page.
 //   - A row leaves only with new items, or because the settings let it go, or with the problem subscription.skipped.
-//   - No row is moved before a visible, pending row with its order_key that comes earlier. While dead rows
-//     make a mover take its shortcut, a row that an UPDATE has made pending counts only from the next search on.
+//   - No row is moved before a visible, pending row with its order_key that comes earlier. Beside many dead rows, a
+//     row that became pending after a backlog was listed comes after that backlog. And the shortcut knows a row only as
+//     it was inserted or inspected: one that loses its mark counts from the next search on.
 //   - A move never waits for a row's lock, waits 100 ms for any other, and needs no word from the relay to commit.
 //
 // A move that dies is rolled back, and its rows are still pending. If a failover loses a move, its items come again with

@@ -20,8 +20,8 @@ type request struct {
 	// crowded says that dead rows pile up. The move then returns running and basis, and seldom writes its counts.
 	crowded bool
 	// announced has the primary keys of the only rows to look at. The move searches instead if this is nil, if its basis
-	// isn't this one, or if one of the transactions in unannounced has ended. With a basis and without announced, it also
-	// inspects the table for drafts.
+	// isn't this one, or if one of the transactions in unannounced has ended. Either way it checks that no announced row is
+	// a draft. If unannounced is nil, the rows are the first of a backlog: they need no check, and more may follow.
 	announced   []string
 	unannounced []int64
 	basis       string
@@ -54,7 +54,7 @@ type reply struct {
 	wastedPages int64    // that a search has read beyond one for each row
 	keyColumns  []string // by which rows can be announced; nil if they can't, or if it has found a draft
 	running     []int64  // the transactions that were running before it looked
-	basis       string   // a hash of the settings and the held lines; "" if the move has changed those lines
+	basis       string   // see weir.move_basis; "" if the move has changed the held lines
 }
 
 const moveSQL = `

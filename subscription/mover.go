@@ -30,6 +30,7 @@ func (f *Follower) Table() uint32 { return f.table.Load() }
 func (f *Follower) Join(relay inserted.Source) {
 	f.mover.relay = &relay
 	f.mover.shortcut.list = relay.Feed.NewList(f.Wake)
+	f.mover.shortcut.inspection.log = f.log
 }
 
 // EmptiedAt returns the latest time at which the outbox table is known to have had no pending row. It is zero before the
@@ -53,6 +54,7 @@ type mover struct {
 	pageSize     int
 	carried      carried
 	shortcut     shortcut
+	backlog      backlog
 	holding      atomic.Bool // the latest move has left rows held
 	skipsLogged  time.Time
 	carefulUntil time.Time
@@ -92,9 +94,14 @@ func (m *mover) move(ctx context.Context) (Result, error) {
 		}
 		q.history = &relay.History
 		q.messageLanes = m.relay.MessageLanes
-		announced = m.shortcut.prepare(&q, relay)
+		q.crowded = m.shortcut.crowded()
+		if relay.Standby && !m.follower.latest.More && m.shortcut.searchCanWait(relay) {
+			m.backlog = backlog{}
+			return Result{timed: true}, nil // the relay that streams finds the rows for far less
+		}
+		announced = m.prepareHints(ctx, &q, relay)
 	}
-	if q.announced != nil && len(q.announced)+len(q.unannounced) == 0 && !m.holding.Load() {
+	if q.basis != "" && len(q.announced)+len(q.unannounced) == 0 && !m.holding.Load() {
 		m.noteEmptied(began, relay, false)
 		return Result{timed: true}, nil
 	}
@@ -106,6 +113,7 @@ func (m *mover) move(ctx context.Context) (Result, error) {
 	case err != nil:
 		m.pageSize = 1 // the page may have needed too much time or memory
 		m.shortcut.basis = ""
+		m.backlog = backlog{}
 		return Result{}, fmt.Errorf("move rows: %w", err)
 	case r.outcome == "unknown":
 		return Result{}, errNotApplied
@@ -126,7 +134,7 @@ func (m *mover) move(ctx context.Context) (Result, error) {
 	m.holding.Store(r.holding)
 	m.pageSize = nextPageSize(m.pageSize, r)
 	if m.relay != nil {
-		m.shortcut.learn(announced, q, r)
+		m.learnHints(ctx, announced, q, r)
 	}
 	if !r.searched { // a search is still to come
 		r.quiet = false
@@ -142,6 +150,42 @@ func (m *mover) move(ctx context.Context) (Result, error) {
 		_ = wait.For(ctx, min(time.Since(began)/2, longestRest)) // the caller notices the end of ctx
 	}
 	return r.Result, nil
+}
+
+// prepareHints tells a request where the rows are, if that is known, and returns the rows to pass to learnHints.
+func (m *mover) prepareHints(ctx context.Context, q *request, relay inserted.State) inserted.Rows {
+	if m.backlog.hasRows() {
+		m.backlog.prepare(q)
+		return inserted.Rows{}
+	}
+	rows := m.shortcut.prepare(q, relay)
+	if q.announced != nil && !m.shortcut.inspection.passed {
+		m.shortcut.basis = "" // until a search has followed this step
+		m.logLostHint(m.shortcut.inspection.step(ctx, m.db, m.name, m.shortcut.wastedPages))
+	}
+	return rows
+}
+
+// learnHints takes in the reply of a move that has looked at the table.
+func (m *mover) learnHints(ctx context.Context, rows inserted.Rows, q request, r reply) {
+	if m.backlog.hasRows() {
+		m.backlog.learn(r)
+		return
+	}
+	m.shortcut.learn(rows, q, r)
+	if needsBacklog(r) {
+		var err error
+		m.backlog, err = readBacklog(ctx, m.db, m.name, r)
+		m.logLostHint(err)
+	}
+}
+
+// logLostHint logs an error that only costs time. A move reports what is wrong with the table, and weir doctor a
+// missing grant.
+func (m *mover) logLostHint(err error) {
+	if err != nil {
+		m.follower.log.Debug("moves go on searching the table", "error", pgerr.Text(err))
+	}
 }
 
 // nextPageSize keeps a move from reading far more rows than it has time for.

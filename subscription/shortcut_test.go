@@ -61,7 +61,7 @@ func (w snapshotWorld) crowd(removeRows string) {
 	w.exec(`SELECT emit('old', 0) FROM generate_series(1, 8000)`)
 	w.exec(removeRows + `; DO $$ BEGIN FOR n IN 1..500 LOOP UPDATE weir.outbox_tables SET items = 0; END LOOP; END $$`)
 	w.hear()
-	for range 4 { // to find the table crowded, to learn its key, to begin an epoch, and to look for drafts
+	for range 5 { // to find the table crowded, to learn its key, to begin an epoch, and to look for drafts
 		w.search()
 	}
 }
@@ -225,6 +225,20 @@ func TestNoRowPassesADraftThatBecamePending(t *testing.T) {
 			w.exec(draft)
 			w.crowd(markRows)
 		},
+		"far from the table's end": func(w snapshotWorld) {
+			w.exec(`ALTER TABLE event_outbox SET (fillfactor = 10);` + draft + `;
+				INSERT INTO event_outbox (event_id, aggregate_id, event_type, payload, status)
+				SELECT gen_random_uuid(), gen_random_uuid(), repeat('x', 500), '{}', 'sent' FROM generate_series(1, 8200)`)
+			w.crowd(markRows)
+		},
+		"beyond the inspection's first steps": func(w snapshotWorld) {
+			w.exec(`INSERT INTO event_outbox (event_id, aggregate_id, event_type, payload, status)
+				SELECT gen_random_uuid(), gen_random_uuid(), repeat('x', 1500), '{}', 'sent' FROM generate_series(1, 6000);` + draft)
+			w.crowd(markRows)
+			for range 10 {
+				w.search()
+			}
+		},
 		"announced": func(w snapshotWorld) {
 			w.crowd(markRows)
 			w.exec(draft)
@@ -251,13 +265,14 @@ func TestDraftsAreToldFromMarkedRows(t *testing.T) {
 	for settings, want := range map[string]string{
 		``: "{2}",
 		`, "set": "sent_at=now(),\"status\"='sent'::text"`:                         "{2}",
+		`, "pending": "sent_at IS NULL AND attempts < 9"`:                          "{}",
 		`, "pending": "sent_at IS NULL"`:                                           "{}",
 		`, "pending": "attempts = 0 AND status <> 'draft'", "set": "attempts = 1"`: "{2}",
 		`, "set": "status = 'se' || 'nt'"`:                                         "{2,3}",
 		`, "set": null`:                                                            "{2,3}",
 	} {
 		w.configure(settings, "")
-		draft := w.text(`SELECT weir.draft_sql(t) FROM weir.outbox_tables t`)
+		draft := w.text(`SELECT coalesce(weir.draft_sql(t), 'false') FROM weir.outbox_tables t`)
 		w.has(`SELECT ARRAY(SELECT payload ->> 'n' FROM event_outbox WHERE `+draft+` ORDER BY 1)`, want)
 	}
 }

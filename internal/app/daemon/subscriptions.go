@@ -156,7 +156,7 @@ func (s *subscriptions) once(ctx context.Context) (err error) {
 func (s *subscriptions) look(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	all, err := subscription.ReadStatus(ctx, s.db) // a relay that follows none need not read them; a follower says what fails
+	all, err := subscription.ReadQuickStatus(ctx, s.db) // a relay that follows none need not read them; a follower says what fails
 	was, now := *s.status.Load(), map[string]subscription.Status{}
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {

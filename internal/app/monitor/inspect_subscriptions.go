@@ -13,7 +13,7 @@ import (
 
 // checkSubscriptions looks for rows of the application's tables that don't become items.
 func checkSubscriptions(ctx context.Context, in *Inspection) error {
-	all, err := subscription.ReadStatus(ctx, in.DB)
+	all, err := subscription.ReadQuickStatus(ctx, in.DB)
 	if pgerr.Missing(err) { // a relay that follows none need not read them
 		return nil
 	}

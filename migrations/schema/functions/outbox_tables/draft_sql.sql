@@ -15,6 +15,8 @@ DECLARE
 BEGIN
     IF pending = 'true' OR entry.settings ->> 'order_key' = 'NULL' THEN
         RETURN NULL;
+    ELSIF entry.settings ? 'set' AND pending ~* '^\s*(\w+|"\w+")\s+is\s+null\s*$' THEN -- any value is the mark
+        RETURN NULL;
     END IF;
     SELECT string_agg(CASE WHEN part[3] IS NOT NULL
                            THEN format('%I::text IS NOT DISTINCT FROM %s::%s::text', attname, part[3], format_type(atttypid, atttypmod))

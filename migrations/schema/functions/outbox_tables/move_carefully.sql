@@ -8,6 +8,8 @@ CREATE OR REPLACE FUNCTION weir.move_carefully(entry weir.outbox_tables, page_si
 AS $function$
 #variable_conflict use_variable
 DECLARE
+    partial   constant boolean := unannounced IS NULL; -- the announced rows are only the first of a backlog
+    search    boolean;
     retried   text[] := '{}'; -- the held lines that get another try
     left_out  text[] := '{}'; -- the other held lines
     first     text[];
@@ -31,15 +33,19 @@ BEGIN
 
     IF crowded AND retried = '{}' THEN
         running := weir.running_transactions();
-        basis := hashtextextended(concat(to_regclass(entry.relation)::oid, entry.key, entry.settings, left_out), 0);
+        basis := weir.move_basis(entry, left_out);
     END IF;
     read_page := 'SELECT * FROM weir.page_of_' || entry.name || '($1, $2, $3, $4, $5)
                   page (rows, tables, places, versions, keys, lines, read, key_columns)';
     BEGIN
-        EXECUTE read_page INTO page
-          USING page_size, left_out, first, CASE WHEN basis = known_basis THEN announced END, basis = known_basis AND announced IS NULL;
-        IF page.read IS NULL AND unannounced <> '{}' THEN
-            IF NOT unannounced <@ weir.running_transactions() THEN -- the page may have passed the rows of the one that ended
+        search := (basis = known_basis) IS NOT TRUE;
+        -- Announced rows are looked up before a search too, since they may be drafts.
+        EXECUTE read_page INTO page USING page_size, left_out, first, announced, NOT partial;
+        IF page.read IS NULL THEN
+            IF NOT search AND unannounced <> '{}' THEN -- the page may have passed the rows of one that has ended
+                search := NOT unannounced <@ weir.running_transactions();
+            END IF;
+            IF search THEN
                 EXECUTE read_page INTO page USING page_size, left_out, first, NULL::text[], false;
             END IF;
         END IF;
@@ -62,7 +68,7 @@ BEGIN
     lanes := done.lanes;
     skipped := done.skipped;
     repeated := done.repeated;
-    emptied := reached = page.rows AND page.rows < page_size;
+    emptied := reached = page.rows AND page.rows < page_size AND (page.read IS NOT NULL OR NOT partial);
     IF done.blocked <> '{}' THEN
         held := done.held;
         holding := true;

@@ -2,8 +2,8 @@
 -- NULL, as a search. It also returns how many pages of the table a search has read, and the columns by which rows can be
 -- announced. There are none if the table isn't published, if time can make a row pending, or if it finds a draft.
 --
--- It looks for drafts among the announced rows, and with inspect in the table's last 64 MB, or in 500,000 rows of its
--- partitions. It does so BEFORE it reads the page, so that one of the two sees a draft that becomes pending meanwhile.
+-- With inspect, it looks for drafts among the announced rows. It does so BEFORE it reads the page, so that one of the two
+-- sees a draft that becomes pending meanwhile.
 CREATE OR REPLACE FUNCTION weir.page_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
  RETURNS record
  LANGUAGE plpgsql
@@ -23,13 +23,9 @@ DECLARE
 BEGIN
     IF draft IS NOT NULL AND columns IS NOT NULL THEN
         drafts := format($part$
-    IF weir_inspect THEN
-        weir_from := format('(%%s,0)', greatest(pg_relation_size(%1$L) / current_setting('block_size')::int - 8192, 0));
-        weir_drafts := EXISTS (SELECT FROM (SELECT %2$s FROM %1$s WHERE ctid >= weir_from LIMIT %4$s) latest (draft) WHERE draft);
-    ELSIF weir_announced <> '{}' THEN
-        %3$s INTO weir_drafts;
-    END IF;$part$, entry.relation, draft, weir.page_sql(entry, 'drafts'),
-            (SELECT CASE WHEN relkind = 'p' OR relhassubclass THEN '500000' ELSE 'ALL' END FROM pg_class WHERE oid = id));
+    IF weir_inspect AND weir_announced <> '{}' THEN
+        %s INTO weir_drafts;
+    END IF;$part$, weir.page_sql(entry, 'drafts'));
     END IF;
     IF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id) THEN
         fetched := format('(SELECT sum(pg_stat_get_xact_blocks_fetched(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
@@ -41,7 +37,6 @@ BEGIN
     body := format($body$
 #variable_conflict use_column
 DECLARE
-    weir_from   tid;
     weir_drafts boolean := false;
 BEGIN%5$s
     IF NOT weir_drafts THEN

@@ -1,0 +1,72 @@
+package subscription
+
+import (
+	"context"
+	"fmt"
+)
+
+const (
+	// pagesPerLookUp is about what it costs to find a row by its primary key.
+	pagesPerLookUp = 4
+	largestBacklog = 100_000
+)
+
+// backlog has the primary keys of the next pending rows of a crowded table, in their order. Without it, each page of a
+// backlog would begin with a search through the dead rows of all earlier pages.
+//
+// The keys come from one snapshot. So a row that they lack is behind them, in a held line, or became pending later than
+// all of them. A move searches instead once the held lines or the settings have changed.
+type backlog struct {
+	keys    []string // each row's columns, one after the other
+	columns int
+	basis   string
+
+	portion int // so many of the first rows are being moved
+	moved   int // of those
+}
+
+// needsBacklog reports whether a search has left rows that are cheaper to look up than to search for.
+func needsBacklog(r reply) bool {
+	canLookUp := r.keyColumns != nil && r.basis != ""
+	return r.More && canLookUp && r.wastedPages > max(crowdedPages, pagesPerLookUp*int64(r.reached))
+}
+
+// readBacklog lists two rows for each page that a search has wasted, so a row's share doesn't grow with the dead rows.
+func readBacklog(ctx context.Context, db DB, subscription string, search reply) (backlog, error) {
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	const sql = `SELECT keys, basis FROM weir.pending_keys($1, $2)`
+	b := backlog{columns: len(search.keyColumns)}
+	err := queryRow(ctx, db, []any{&b.keys, &b.basis}, sql, subscription, min(2*search.wastedPages, largestBacklog))
+	if err != nil {
+		return backlog{}, fmt.Errorf("list pending rows: %w", err)
+	}
+	if b.basis != search.basis || len(b.keys)%b.columns != 0 { // the table may have another primary key by now
+		return backlog{}, nil
+	}
+	return b, nil
+}
+
+func (b *backlog) hasRows() bool { return len(b.keys) > 0 }
+
+// prepare has a request look up the first rows.
+func (b *backlog) prepare(q *request) {
+	if b.portion == 0 {
+		b.portion = min(q.pageSize, len(b.keys)/b.columns)
+	}
+	q.announced = b.keys[:b.portion*b.columns]
+	q.basis = b.basis
+}
+
+// learn takes in the reply of a move that prepare has prepared.
+func (b *backlog) learn(r reply) {
+	b.moved += r.reached
+	switch {
+	case r.basis != b.basis || r.searched:
+		*b = backlog{}
+	case b.moved >= b.portion || r.reached == 0: // another relay may have moved some
+		b.keys = b.keys[b.portion*b.columns:]
+		b.portion = 0
+		b.moved = 0
+	}
+}
