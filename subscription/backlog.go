@@ -17,9 +17,11 @@ const (
 // The keys come from one snapshot. So a row that they lack is behind them, in a held line, or became pending later than
 // all of them. A move searches instead once the held lines or the settings have changed.
 type backlog struct {
-	keys    []string // each row's columns, one after the other
-	columns int
-	basis   string
+	keys      []string // each row's columns, one after the other
+	columns   int
+	basis     string
+	whole     bool   // the snapshot had no further rows
+	onEmptied func() // is called once all rows of a whole backlog are moved
 
 	portion int // so many of the first rows are being moved
 	moved   int // of those
@@ -37,13 +39,15 @@ func readBacklog(ctx context.Context, db DB, subscription string, search reply) 
 	defer cancel()
 	const sql = `SELECT keys, basis FROM weir.pending_keys($1, $2)`
 	b := backlog{columns: len(search.keyColumns)}
-	err := queryRow(ctx, db, []any{&b.keys, &b.basis}, sql, subscription, min(2*search.wastedPages, largestBacklog))
+	most := int(min(2*search.wastedPages, largestBacklog))
+	err := queryRow(ctx, db, []any{&b.keys, &b.basis}, sql, subscription, most)
 	if err != nil {
 		return backlog{}, fmt.Errorf("list pending rows: %w", err)
 	}
 	if b.basis != search.basis || len(b.keys)%b.columns != 0 { // the table may have another primary key by now
 		return backlog{}, nil
 	}
+	b.whole = len(b.keys) < most*b.columns
 	return b, nil
 }
 
@@ -68,5 +72,8 @@ func (b *backlog) learn(r reply) {
 		b.keys = b.keys[b.portion*b.columns:]
 		b.portion = 0
 		b.moved = 0
+		if b.whole && !b.hasRows() {
+			b.onEmptied()
+		}
 	}
 }

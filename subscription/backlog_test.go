@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // moveFive makes one move of five rows at most. Beside the dead rows of crowd, that is like a full page beside a million.
@@ -45,6 +46,26 @@ func TestBacklogReadsNoDeadRowsForEachPage(t *testing.T) {
 	w.search()
 	if saved := w.counter.pages - listed; saved < w.mover.mover.shortcut.wastedPages/2 {
 		t.Errorf("five rows of a backlog cost %d pages, and %d with a search", listed, w.counter.pages)
+	}
+}
+
+func TestShortcutBeginsAlthoughNoSearchEmptiesTheTable(t *testing.T) {
+	w := ownOutbox(t).plain().streaming()
+	w.crowd(`DELETE FROM outbox`)
+	w.feed.Message(nil)
+	for round := range 2 { // to begin an epoch, and to look for drafts
+		w.exec(`SELECT emit('a', n + 8 * ` + strconv.Itoa(round) + `) FROM generate_series(1, 8) n`)
+		w.hear()
+		w.moveFive()
+		w.moveFive()
+	}
+	w.mover.mover.shortcut.pause = time.Hour
+	searchedAt := w.mover.mover.shortcut.searchedAt
+	w.exec(`SELECT emit('a', 17)`)
+	w.hear()
+	w.sends(numbersBetween(1, 17))
+	if w.mover.mover.shortcut.searchedAt != searchedAt {
+		t.Error("the mover still searches")
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 const (
 	// mostInspectedPages limits how long a step delays a move.
-	mostInspectedPages = 8192
+	mostInspectedPages = 16384
 	// After a draft was seen, every move searches for this long.
 	pauseAfterDraft = time.Hour
 )

@@ -95,7 +95,8 @@ func (m *mover) move(ctx context.Context) (Result, error) {
 		q.history = &relay.History
 		q.messageLanes = m.relay.MessageLanes
 		q.crowded = m.shortcut.crowded()
-		if relay.Standby && !m.follower.latest.More && m.shortcut.searchCanWait(relay) {
+		unfinished := m.follower.latest.More && m.shortcut.basis == ""
+		if relay.Standby && !unfinished && m.shortcut.searchCanWait(relay) {
 			m.backlog = backlog{}
 			return Result{timed: true}, nil // the relay that streams finds the rows for far less
 		}
@@ -177,6 +178,9 @@ func (m *mover) learnHints(ctx context.Context, rows inserted.Rows, q request, r
 		var err error
 		m.backlog, err = readBacklog(ctx, m.db, m.name, r)
 		m.logLostHint(err)
+		// The backlog finishes this search. Under load, more than a page of rows may arrive during each further one.
+		r.More = false
+		m.backlog.onEmptied = func() { m.shortcut.learn(rows, q, r) }
 	}
 }
 
