@@ -43,6 +43,18 @@ func manCommand() *kit.Command {
 	}
 }
 
+// completeFlagsOnRequest calls completeFlags only when a shell asks for completions. Cobra keeps the functions in a global
+// map for ever, and with them the App and all its commands. That adds up in a process that runs many commands.
+func completeFlagsOnRequest(a *kit.App, root *cobra.Command) {
+	begin := root.PersistentPreRun
+	root.PersistentPreRun = func(c *cobra.Command, args []string) {
+		begin(c, args)
+		if c.Name() == cobra.ShellCompRequestCmd {
+			completeFlags(a, root)
+		}
+	}
+}
+
 // completeFlags tells shells the values of flags. It never connects to the database.
 func completeFlags(a *kit.App, root *cobra.Command) {
 	fixed := func(values ...string) cobra.CompletionFunc {

@@ -64,7 +64,7 @@ Exit codes:` + kit.ExitHelp(),
 		}
 	}
 	keepDeprecated(root)
-	completeFlags(a, root)
+	completeFlagsOnRequest(a, root)
 	showSwitchesPlainly(root)
 	return root
 }
