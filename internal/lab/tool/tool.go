@@ -79,7 +79,31 @@ func build(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	lock, err := lockCache()
+	if err != nil {
+		return "", fmt.Errorf("lock Go's cache: %w", err)
+	}
+	defer lock.Close()
 	return goCommand(root+"/internal/lab/thirdparty", "tool", "-n", name)
+}
+
+// lockCache waits until no other process builds a command. Closing the file releases the lock.
+//
+// Go writes a program into its cache in place. If two processes build the same one, the first can't start it while the
+// second still writes: "text file busy". With the lock, the second finds it complete.
+func lockCache() (*os.File, error) {
+	cache, err := goCommand(origin, "env", "GOCACHE")
+	if err != nil {
+		return nil, err
+	}
+	folder, err := os.Open(cache)
+	if err != nil {
+		return nil, err
+	}
+	if err := lockExclusively(folder); err != nil {
+		return nil, errors.Join(err, folder.Close())
+	}
+	return folder, nil
 }
 
 func goCommand(dir string, args ...string) (string, error) {
