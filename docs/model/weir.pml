@@ -4,7 +4,7 @@
  * A claim is identified by item, lease_token and the history of the database in which it was made. The rows are
  * authoritative; what a worker holds in hand may be old. Time passes in ticks, and only ages and rests of time are kept, so that runs are endless and states finite.
  * Every step that one SQL statement makes is one atomic step here; between two steps anybody may do anything,
- * a worker may stand still for any time, and the clock may run. Labels and comments name the rows T0 to T16 of
+ * a worker may stand still for any time, and the clock may run. Labels and comments name the rows T0 to T17 of
  * machine/state.go. README.md has the properties, and doc.go the assumptions.
  *
  * What is abstracted, and why that is allowed:
@@ -30,6 +30,8 @@
  *     left out: it keeps the horizon, as T3 does. So is one with --may-bill-twice, which gives up P1.
  *   - Holding (T12) is left out: a pending item that a person holds back keeps its token, attempts and horizon, and
  *     comes back by T9. It is the same as a pending item that isn't due for as long.
+ *   - A person's "retry now" (T17) is left out: it only makes a pending item due sooner. It is the same as a T3 without a
+ *     delay, which a worker may always choose, and a claim that comes as much later.
  *   - Payload and mapping version are left out; T9 asks only for the state and that the item isn't abandoned.
  *   - The Idempotency-Key is left out: any response may report a failure, as a replayed one would.
  *
