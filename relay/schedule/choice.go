@@ -26,6 +26,13 @@ const (
 // one in workedShare turns first.
 const workedShare = 4
 
+// A round among more than longRound keys takes long, as after a bulk for many customers. So one in newestShare turns then
+// goes to the newest burst, also while nothing fails.
+const (
+	longRound   = 100
+	newestShare = 8
+)
+
 // A key's items go oldest first, so a failing key uses up the horizons of only a few. But the fault may be with these
 // items. So after every newestEvery failures in a row, the newest is tried.
 const newestEvery = 16
@@ -57,6 +64,7 @@ type choice struct {
 	began   byFirst
 	way     way // the next one
 	share   int // counts turns, up to workedShare
+	crowded int // counts turns in long rounds, up to newestShare
 
 	successes int // in a row; see retriesAfter
 
@@ -187,9 +195,17 @@ type search struct {
 	passedAll, passedWorking *ring.Element // the keys up to these aren't ready
 }
 
-// next returns the key whose turn it is, or nil. While no key has failed, they simply go in order. A probe goes to a key
-// that has failed only if no other waits.
+// next returns the key whose turn it is, or nil. While no key has failed, they go in order, but see longRound. A probe
+// goes to a key that has failed only if no other waits.
 func (s *search) next(probe bool) *turn {
+	if !probe && len(s.failures) == 0 && s.all.Len() > longRound {
+		s.crowded = (s.crowded + 1) % newestShare
+		if s.crowded == 0 && s.added.Len() > 0 {
+			if t := s.by(addedLast); t != nil {
+				return t
+			}
+		}
+	}
 	if !probe && len(s.failures) > 0 {
 		if s.share = (s.share + 1) % workedShare; s.share > 0 {
 			if t := s.by(worked); t != nil {

@@ -120,3 +120,32 @@ func TestWorkingKeysKeepMostTurns(t *testing.T) {
 		t.Errorf("the key that works has %d of %d turns", good, turns)
 	}
 }
+
+// A new item doesn't wait for a turn of each key in a bulk. However many such items come, the bulk keeps its order and
+// most of the turns.
+func TestNewItemPassesABulkOfManyKeys(t *testing.T) {
+	const bulk = 2000
+	s := newTurns(turnsBound)
+	enqueued := time.Unix(1e9, 0)
+	for id := range int64(bulk) {
+		s.add(fmt.Sprint("key", id), Wake{ID: id, Enqueued: enqueued})
+	}
+	newest := int64(bulk)
+	var oldest int64
+	for range 50 {
+		for range 10 {
+			newest++
+			enqueued = enqueued.Add(time.Second)
+			s.add(fmt.Sprint("key", newest), Wake{ID: newest, Enqueued: enqueued})
+		}
+		want := []int64{}
+		for range 7 {
+			want = append(want, oldest)
+			oldest++
+		}
+		want = append(want, newest)
+		if got := idsOf(s.take(8, roomy)); !slices.Equal(got, want) {
+			t.Fatalf("got %v, want %v", got, want)
+		}
+	}
+}

@@ -24,9 +24,10 @@
 // A new item doesn't wait for a backlog, or for a stream that is behind the WAL, as during a batch job. The relay then
 // reads the newest rows from the table every few milliseconds. After a quiet time, it takes up to a second to notice.
 //
-// If more items are due than a lane may send, their customers take turns. So a new customer's item waits for one item
-// of each customer in a bulk, and not for the bulk: that is short behind ten customers, and 10 seconds behind 10,000 at
-// Stripe's rate. In an ordered lane it may wait for several items of each key.
+// If more items are due than a lane may send, their customers take turns. So a new customer's item waits at most for
+// one item of each customer and meter in a bulk, and not for the bulk. Behind 10,000 of them that is 10 seconds at
+// Stripe's rate, so the newest items get a share of the turns, and an occasional one waits only for a few calls. In an
+// ordered lane a turn may have several items of a key.
 //
 // # Pacing
 //
