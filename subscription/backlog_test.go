@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/routine"
 )
 
 // moveFive makes one move of five rows at most. Beside the dead rows of crowd, that is like a full page beside a million.
@@ -99,19 +101,19 @@ func TestBacklogKeepsTheOrder(t *testing.T) {
 	w.sends(numbersBetween(1, 20))
 }
 
-func TestQuickStatusReadsNoDeadRowsWhileMovesKeepUp(t *testing.T) {
+func TestRoutineCheckReadsNoDeadRowsWhileMovesKeepUp(t *testing.T) {
 	w := ownOutbox(t).plain().streaming()
-	w.crowd(`DELETE FROM outbox`)
-	w.exec(`SELECT emit('a', 1); ANALYZE outbox; UPDATE weir.outbox_tables SET emptied_at = now()`)
+	w.crowd(`DELETE FROM outbox; SELECT pg_stat_force_next_flush()`)
+	w.exec(`SELECT emit('a', 1); UPDATE weir.outbox_tables SET emptied_at = now()`)
 	w.counter.pages = 0
-	if _, err := ReadQuickStatus(t.Context(), w.counter); err != nil {
+	if _, err := ReadStatus(routine.Check(t.Context()), w.counter); err != nil {
 		t.Fatal(err)
 	}
 	quick := w.counter.pages
 
 	w.exec(`UPDATE weir.outbox_tables SET emptied_at = now() - interval '1 minute'`)
 	w.counter.pages = 0
-	all, err := ReadQuickStatus(t.Context(), w.counter)
+	all, err := ReadStatus(routine.Check(t.Context()), w.counter)
 	if err != nil || all[0].Waiting != 1 {
 		t.Fatalf("want one row to wait once moves are behind, got %+v: %v", all, err)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/routine"
 )
 
 // countedMost is where weir.outbox_table_state stops counting pending rows.
@@ -23,7 +25,7 @@ SELECT coalesce(json_agg(json_build_object(
            'unmatched', t.skipped > 0 AND NOT t.settings ? 'unmatched',
            'unattended', t.moved_at < now() - make_interval(secs => $1),
            'behind', t.emptied_at < now() - make_interval(secs => $1))), '[]')
-  FROM weir.outbox_tables t, weir.outbox_table_state(t.name, measure => CASE WHEN NOT $2 THEN false END) state`
+  FROM weir.outbox_tables t, weir.outbox_table_state(t.name, measure => $2) state`
 
 // patience is how long an outbox table may go without being emptied. The problems' texts name it.
 const patience = 5 * heartbeat
@@ -37,11 +39,15 @@ type outboxTable struct {
 }
 
 // readOutboxTables returns the status of the subscriptions that empty a table.
-func readOutboxTables(ctx context.Context, db DB, quick bool) ([]Status, error) {
+func readOutboxTables(ctx context.Context, db DB) ([]Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
+	measure := new(false)
+	if routine.IsCheck(ctx) {
+		measure = nil // nor count the pending rows beside many dead ones, as long as moves keep up
+	}
 	var tables []outboxTable
-	if err := queryRow(ctx, db, []any{&tables}, outboxTablesSQL, patience.Seconds(), quick); err != nil {
+	if err := queryRow(ctx, db, []any{&tables}, outboxTablesSQL, patience.Seconds(), measure); err != nil {
 		return nil, fmt.Errorf("outbox tables: %w", err)
 	}
 	all := make([]Status, len(tables))

@@ -226,6 +226,7 @@ func TestNoRowPassesADraftThatBecamePending(t *testing.T) {
 			w.crowd(markRows)
 		},
 		"far from the table's end": func(w snapshotWorld) {
+			pgtest.Long(w)
 			w.exec(`ALTER TABLE event_outbox SET (fillfactor = 10);` + draft + `;
 				INSERT INTO event_outbox (event_id, aggregate_id, event_type, payload, status)
 				SELECT gen_random_uuid(), gen_random_uuid(), repeat('x', 500), '{}', 'sent' FROM generate_series(1, 8200)`)

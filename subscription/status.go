@@ -72,16 +72,6 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
 
 // ReadStatus returns the status of each subscription of the database. It reads no rows of their views.
 func ReadStatus(ctx context.Context, db DB) ([]Status, error) {
-	return readStatus(ctx, db, false)
-}
-
-// ReadQuickStatus is ReadStatus for periodic checks. It leaves out Waiting and Oldest for an outbox table that relays keep
-// up with, if counting would read many dead rows, as beside an old snapshot.
-func ReadQuickStatus(ctx context.Context, db DB) ([]Status, error) {
-	return readStatus(ctx, db, true)
-}
-
-func readStatus(ctx context.Context, db DB, quick bool) ([]Status, error) {
 	all := []Status{}
 	hasMarked, hasTables := kindsPresent(ctx, db)
 	if hasMarked {
@@ -92,7 +82,7 @@ func readStatus(ctx context.Context, db DB, quick bool) ([]Status, error) {
 		all = append(all, marked...)
 	}
 	if hasTables {
-		tables, err := readOutboxTables(ctx, db, quick)
+		tables, err := readOutboxTables(ctx, db)
 		if err != nil {
 			return all, err
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/base/inserted"
+	"github.com/weir-relay/weir/internal/base/routine"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/relay"
@@ -156,7 +157,7 @@ func (s *subscriptions) once(ctx context.Context) (err error) {
 func (s *subscriptions) look(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	all, err := subscription.ReadQuickStatus(ctx, s.db) // a relay that follows none need not read them; a follower says what fails
+	all, err := subscription.ReadStatus(routine.Check(ctx), s.db) // a relay that follows none need not read them; a follower says what fails
 	was, now := *s.status.Load(), map[string]subscription.Status{}
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {

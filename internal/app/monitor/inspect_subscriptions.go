@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/routine"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -13,7 +14,7 @@ import (
 
 // checkSubscriptions looks for rows of the application's tables that don't become items.
 func checkSubscriptions(ctx context.Context, in *Inspection) error {
-	all, err := subscription.ReadQuickStatus(ctx, in.DB)
+	all, err := subscription.ReadStatus(routine.Check(ctx), in.DB)
 	if pgerr.Missing(err) { // a relay that follows none need not read them
 		return nil
 	}
