@@ -11,6 +11,7 @@ type arm struct {
 	destination string
 	name        string
 	debezium    bool
+	river       bool
 	tuned       bool
 	plain       bool // producers insert into the plain table, not into weir.outbox
 	ordered     bool // each tenant's items must first arrive in their order
@@ -29,7 +30,7 @@ func allArms() []arm {
 			arm{destination: to, name: "debezium-default", debezium: true, plain: true, ordered: to == kafka},
 		)
 	}
-	return arms
+	return append(arms, arm{destination: webhook, name: "river-tuned", river: true})
 }
 
 func tunedDebezium(to string) arm {
@@ -37,5 +38,7 @@ func tunedDebezium(to string) arm {
 }
 
 func (a arm) String() string { return a.destination + "/" + a.name }
+
+func (a arm) isWeir() bool { return !a.debezium && !a.river }
 
 func (a arm) needsJava() bool { return a.debezium || a.destination == kafka }

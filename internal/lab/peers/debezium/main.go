@@ -1,4 +1,5 @@
-// This program compares weir with Debezium, to a webhook and to a real Kafka. ../README.md has the method.
+// This program compares weir with Debezium, to a webhook and to a real Kafka, and with River to the webhook.
+// ../README.md has the method.
 //
 //	producers ── COMMIT ──> Postgres ──> relay ──> webhook, or broker and consumer ──> arrivals
 //
@@ -45,6 +46,8 @@ type options struct {
 	rounds      int
 	slice       time.Duration
 	step        time.Duration
+	snapshot    time.Duration
+	plot        string
 	backlog     int
 	bulk        int
 	warmItems   int
@@ -57,34 +60,39 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags := flag.NewFlagSet("debezium", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	arms := flags.String("arms", "", fmt.Sprintf("measure the arms that match this `expression`, of %v", allArms()))
-	trials := flags.String("trials", "200,1000,busy,backlog,highest,crash",
+	trials := flags.String("trials", "200,1000,busy,backlog,highest,snapshot,crash",
 		"`list` of a turn's trials; a number is commits a second. Name a trial again to repeat it; crash runs once, last")
 	flags.StringVar(&o.weir, "weir", "", "weir's `executable` (default: compile this checkout)")
 	flags.StringVar(&o.postgresDir, "dir", "", "`folder` for the private Postgres (default: in memory)")
 	flags.IntVar(&o.rounds, "rounds", 3, "number of turns for each arm")
 	flags.DurationVar(&o.slice, "slice", 4*time.Second, "length of a trial at a rate, and of crash")
 	flags.DurationVar(&o.step, "step", 2*time.Second, "highest: how long each rate is tried")
+	flags.DurationVar(&o.snapshot, "snapshot", 2*time.Minute, "snapshot: how long another session holds it")
+	flags.StringVar(&o.plot, "plot", "", "snapshot: write the waits over time to this SVG `file`")
 	flags.IntVar(&o.backlog, "items", 30_000, "backlog: number of `items`")
 	flags.IntVar(&o.bulk, "busy", 3_000_000, "busy: `rows` of the large INSERT")
 	flags.IntVar(&o.warmItems, "warm-items", 30_000, "`items` of the backlog that warms a JVM up; weir gets a tenth")
 	flags.DurationVar(&o.warmLimit, "warm", 30*time.Second, "longest time for single items to warm a JVM up after that")
-	flags.DurationVar(&o.patience, "patience", 3*time.Minute, "limit for a start or a trial; later items count as lost")
+	flags.DurationVar(&o.patience, "patience", 3*time.Minute, "limit for a start or a trial, beyond its snapshot; later items count as lost")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	if min(o.rounds, o.backlog) < 1 || min(o.slice, o.step) <= 0 {
-		return o, errors.New("-rounds, -items, -slice and -step must be above 0")
+	if min(o.rounds, o.backlog) < 1 || min(o.slice, o.step, o.snapshot) <= 0 {
+		return o, errors.New("-rounds, -items, -slice, -step and -snapshot must be above 0")
 	}
 	for name := range strings.SplitSeq(*trials, ",") {
 		if name == "crash" {
 			o.crash = true
 			continue
 		}
-		next, err := parseTrial(name)
+		next, err := o.parseTrial(name)
 		if err != nil {
 			return o, err
 		}
 		o.trials = append(o.trials, next)
+	}
+	if o.plot != "" && !slices.ContainsFunc(o.trials, func(t trial) bool { return t.name == "snapshot" }) {
+		return o, errors.New("-plot needs the trial snapshot: add it to -trials")
 	}
 	wanted, err := regexp.Compile(*arms)
 	if err != nil {
@@ -105,14 +113,18 @@ type comparison struct {
 	broker   *broker // nil until a turn needs it
 	progress *log.Logger
 	report   report
+	curves   map[arm]curve // of each arm's last snapshot
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
+	if len(args) == 3 && args[0] == riverCommand {
+		return runRiver(ctx, args[1], args[2])
+	}
 	o, err := parseOptions(args, stderr)
 	if err != nil {
 		return err
 	}
-	c := &comparison{options: o, progress: log.New(stderr, "", log.Ltime)}
+	c := &comparison{options: o, progress: log.New(stderr, "", log.Ltime), curves: map[arm]curve{}}
 	if c.dir, err = os.MkdirTemp("", "weir-peers-"); err != nil {
 		return err
 	}
@@ -125,6 +137,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		err = errors.Join(err, c.broker.Kill())
 	}
 	c.report.print(stdout, c.arms)
+	if c.plot != "" {
+		err = errors.Join(err, os.WriteFile(c.plot, drawPlot(c.arms, c.curves, c.snapshot), 0o644))
+	}
 	return err
 }
 

@@ -1,9 +1,12 @@
 package main
 
 import (
+	"encoding/xml"
 	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,7 +18,16 @@ import (
 
 var weirProgram = flag.String("weir", "", "weir's executable (default: compile this checkout)")
 
-// Without Java, the comparison says so, and measures weir from both of its tables.
+// TestMain lets the test program be River's process.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == riverCommand {
+		main()
+		return
+	}
+	m.Run()
+}
+
+// Without Java, the comparison says so, and measures River, and weir from both of its tables.
 func TestWithoutJava(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and runs weir")
@@ -32,21 +44,46 @@ func TestWithoutJava(t *testing.T) {
 	}
 	t.Setenv("WEIR_POSTGRES_BIN", server.Dir)
 	t.Setenv("PATH", t.TempDir())
-	args := strings.Fields("-arms ordered|tuned -trials 200,busy,backlog -rounds 1 -slice 200ms -busy 1000 -items 1500 -warm-items 1000")
+	args := strings.Fields("-arms ordered|tuned -trials 200,busy,backlog,snapshot -snapshot 600ms -rounds 1 -slice 200ms -busy 1000 -items 1500 -warm-items 1000")
+	plot := filepath.Join(t.TempDir(), "plot.svg")
 	var output strings.Builder
-	if err := run(t.Context(), append(args, "-weir", program), &output, t.Output()); err != nil {
+	if err := run(t.Context(), append(args, "-weir", program, "-plot", plot), &output, t.Output()); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
 		`Debezium and Kafka are left out`,
-		`medians \| weir-ordered \| weir-plain-ordered \|\n`,
-		`200 commits/s: p50, ms( \| [\d.]+){2}`,
-		`rows: p99, ms( \| [\d.]+){2}`,
-		`items/s( \| [1-9][\d.]*){2}`,
+		`medians \| weir-ordered \| weir-plain-ordered \| river-tuned \|\n`,
+		`200 commits/s: p50, ms( \| [\d.]+){3}`,
+		`rows: p99, ms( \| [\d.]+){3}`,
+		`items/s( \| [1-9][\d.]*){3}`,
 	} {
 		if !regexp.MustCompile(want).MatchString(output.String()) {
 			t.Errorf("no %s in:\n%s", want, &output)
 		}
+	}
+	drawn, err := os.ReadFile(plot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var svg struct {
+		Curves []struct{} `xml:"polyline"`
+	}
+	if err := xml.Unmarshal(drawn, &svg); err != nil || len(svg.Curves) != 3 {
+		t.Errorf("got %d curves and %v, want one for each arm:\n%s", len(svg.Curves), err, drawn)
+	}
+}
+
+// A step has the median of the items that were committed in it, whenever they arrived.
+func TestCurve(t *testing.T) {
+	got := curveOf([]timedWait{
+		{committed: 2500 * time.Millisecond, wait: 7},
+		{committed: 1, wait: time.Hour},
+		{committed: 2, wait: 1},
+		{committed: 3, wait: 5},
+		{committed: time.Hour, wait: 9},
+	}, time.Second)
+	if want := (curve{0: 5, 2: 7}); got != want {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

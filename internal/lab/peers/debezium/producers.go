@@ -52,6 +52,8 @@ SELECT 'events', tenant, %s, 'usage:' || number, 'live', '1', payload FROM event
 func (a arm) insertSQL(numbers string) string {
 	events := fmt.Sprintf(eventsSQL, numbers, tenants)
 	switch {
+	case a.river:
+		return events + intoRiverSQL
 	case a.plain:
 		return events + intoPlainSQL
 	case a.ordered:
@@ -89,7 +91,20 @@ type flow struct {
 	wanted      int             // commits a second
 	reached     float64         // commits a second
 	waits       []time.Duration // from each commit to the first arrival, sorted
+	timeline    []timedWait     // the same waits, with their commits
 	producerCPU time.Duration
+}
+
+// timedWait is an item's wait, and how long after the start of its flow it was committed.
+type timedWait struct{ committed, wait time.Duration }
+
+func sortedWaits(timeline []timedWait) []time.Duration {
+	waits := make([]time.Duration, len(timeline))
+	for i, item := range timeline {
+		waits[i] = item.wait
+	}
+	slices.Sort(waits)
+	return waits
 }
 
 func (f flow) percentile(p int) time.Duration { return f.waits[(len(f.waits)*p+99)/100-1] }
@@ -126,12 +141,13 @@ func (t *turn) flowDuring(ctx context.Context, rate int, meanwhile func(context.
 	if err := t.awaitDelivery(ctx); err != nil {
 		return flow{}, err
 	}
-	waits, err := t.waitsFrom(ctx, first)
+	timeline, err := t.readWaits(ctx, s)
 	if err != nil {
 		return flow{}, err
 	}
+	waits := sortedWaits(timeline)
 	reached := float64(len(waits)) / length.Seconds()
-	return flow{wanted: rate, reached: reached, waits: waits, producerCPU: time.Duration(cpu.Load())}, nil
+	return flow{wanted: rate, reached: reached, waits: waits, timeline: timeline, producerCPU: time.Duration(cpu.Load())}, nil
 }
 
 // schedule gives each item of a flow its own time, whatever the relay does.
@@ -164,21 +180,19 @@ func (t *turn) produce(ctx context.Context, s *schedule, producer int) (time.Dur
 	}
 }
 
-// waitsFrom returns the sorted times from commit to arrival of the items from a number on.
-func (t *turn) waitsFrom(ctx context.Context, first int) ([]time.Duration, error) {
-	rows, err := t.pool.Query(ctx, `SELECT number, pg_xact_commit_timestamp(xmin) FROM usage WHERE number >= $1`, first)
+// readWaits returns the times from commit to arrival of a flow's items.
+func (t *turn) readWaits(ctx context.Context, s *schedule) ([]timedWait, error) {
+	rows, err := t.pool.Query(ctx, `SELECT number, pg_xact_commit_timestamp(xmin) FROM usage WHERE number >= $1`, s.first)
 	if err != nil {
 		return nil, err
 	}
-	waits, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (time.Duration, error) {
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (timedWait, error) {
 		var number int
 		var committed time.Time
 		if err := row.Scan(&number, &committed); err != nil {
-			return 0, err
+			return timedWait{}, err
 		}
 		arrived, err := t.arrivals.of(number)
-		return arrived.Sub(committed), err
+		return timedWait{committed: committed.Sub(s.began), wait: arrived.Sub(committed)}, err
 	})
-	slices.Sort(waits)
-	return waits, err
 }

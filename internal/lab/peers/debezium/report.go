@@ -48,8 +48,8 @@ func (r *report) ratio(c cell) float64 {
 
 func (r *report) print(w io.Writer, arms []arm) {
 	for _, to := range []string{webhook, kafka} {
-		weirs := slices.DeleteFunc(slices.Clone(arms), func(a arm) bool { return a.destination != to || a.debezium })
-		others := slices.DeleteFunc(slices.Clone(arms), func(a arm) bool { return a.destination != to || !a.debezium })
+		weirs := slices.DeleteFunc(slices.Clone(arms), func(a arm) bool { return a.destination != to || !a.isWeir() })
+		others := slices.DeleteFunc(slices.Clone(arms), func(a arm) bool { return a.destination != to || a.isWeir() })
 		r.printTable(w, to+", medians", slices.Concat(weirs, others), r.median)
 		if slices.Contains(others, tunedDebezium(to)) {
 			r.printTable(w, to+", over the tuned Debezium", weirs, r.ratio)

@@ -13,11 +13,12 @@ import (
 
 // trial is one measurement of a running relay.
 type trial struct {
-	name string
-	run  func(*turn, context.Context) error
+	name  string
+	run   func(*turn, context.Context) error
+	extra time.Duration // that it may take, beyond the patience
 }
 
-func parseTrial(name string) (trial, error) {
+func (o options) parseTrial(name string) (trial, error) {
 	switch name {
 	case "busy":
 		return trial{name: name, run: (*turn).measureBusy}, nil
@@ -25,10 +26,12 @@ func parseTrial(name string) (trial, error) {
 		return trial{name: name, run: (*turn).measureBacklog}, nil
 	case "highest":
 		return trial{name: name, run: (*turn).measureHighest}, nil
+	case "snapshot":
+		return trial{name: name, run: (*turn).measureSnapshot, extra: snapshotTrialLength(o.snapshot)}, nil
 	}
 	rate, err := strconv.Atoi(name)
 	if err != nil || rate < 1 {
-		return trial{}, fmt.Errorf("%q is no trial: write commits a second, busy, backlog, highest or crash", name)
+		return trial{}, fmt.Errorf("%q is no trial: write commits a second, busy, backlog, highest, snapshot or crash", name)
 	}
 	return trial{name: name, run: func(t *turn, ctx context.Context) error { return t.measureRate(ctx, rate) }}, nil
 }

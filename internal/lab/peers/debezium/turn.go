@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -15,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
-// product is weir or Debezium.
+// product is weir, Debezium or River.
 type product interface {
 	// prepare writes the settings, and installs what the database needs.
 	prepare(context.Context) error
@@ -112,9 +113,13 @@ func (t *turn) startRelay(ctx context.Context) (err error) {
 	if t.listen, err = process.FreeAddress(); err != nil {
 		return err
 	}
-	t.product = weir{turn: t}
-	if t.arm.debezium {
+	switch {
+	case t.arm.debezium:
 		t.product = &debezium{turn: t}
+	case t.arm.river:
+		t.product = riverQueue{turn: t}
+	default:
+		t.product = weir{turn: t}
 	}
 	if err := t.product.prepare(ctx); err != nil {
 		return err
@@ -128,11 +133,11 @@ func (t *turn) runTrials(ctx context.Context) error {
 	trials := []trial{{name: "warm-up", run: (*turn).warmUp}}
 	trials = append(trials, t.trials...)
 	trials = append(trials, trial{name: "memory", run: (*turn).measureMemory})
-	if t.crash {
+	if t.crash && !t.arm.river {
 		trials = append(trials, trial{name: "crash", run: (*turn).measureCrash})
 	}
 	for _, next := range trials {
-		ctx, cancel := t.limited(ctx)
+		ctx, cancel := t.limitedAfter(ctx, next.extra)
 		err := next.run(t, ctx)
 		cancel()
 		if err != nil {
@@ -143,11 +148,18 @@ func (t *turn) runTrials(ctx context.Context) error {
 }
 
 func (c *comparison) limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, c.patience, fmt.Errorf("not done within the -patience of %v", c.patience))
+	return c.limitedAfter(ctx, 0)
+}
+
+func (c *comparison) limitedAfter(ctx context.Context, extra time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, extra+c.patience, fmt.Errorf("not done within the -patience of %v", c.patience))
 }
 
 func (t *turn) warmUp(ctx context.Context) error {
 	err := t.relay.Await(ctx, func() (bool, error) {
+		if t.arm.river { // it has no stream
+			return true, nil
+		}
 		return t.ask(ctx, `SELECT EXISTS (SELECT FROM pg_stat_replication WHERE state = 'streaming')`)
 	})
 	if err != nil {
@@ -155,6 +167,15 @@ func (t *turn) warmUp(ctx context.Context) error {
 	}
 	t.progress.Printf("%v: warming up", t.arm)
 	return t.product.warmUp(ctx)
+}
+
+// warmUpBriefly is for a compiled program, which only has to open its connections, and plan its statements.
+func (t *turn) warmUpBriefly(ctx context.Context) error {
+	if err := t.warmUpWithBacklog(ctx, t.warmItems/10); err != nil {
+		return err
+	}
+	_, err := t.flowFor(ctx, 500, min(time.Second, t.slice))
+	return err
 }
 
 func (t *turn) warmUpWithBacklog(ctx context.Context, items int) error {

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"time"
 
 	"github.com/weir-relay/weir/internal/lab/process"
 )
@@ -92,17 +91,11 @@ func (w weir) start() (*process.Relay, error) {
 	return process.Start(process.Options{Program: t.weir, Config: w.config(), Home: t.home, Listen: t.listen, Log: output})
 }
 
-// warmUp is short: weir only has to open its connections, and plan its statements.
 func (w weir) warmUp(ctx context.Context) error {
-	t := w.turn
-	if err := t.relay.AwaitStreaming(ctx); err != nil {
+	if err := w.turn.relay.AwaitStreaming(ctx); err != nil {
 		return err
 	}
-	if err := t.warmUpWithBacklog(ctx, t.warmItems/10); err != nil {
-		return err
-	}
-	_, err := t.flowFor(ctx, 500, min(time.Second, t.slice))
-	return err
+	return w.turn.warmUpBriefly(ctx)
 }
 
 func (w weir) finished(ctx context.Context) (bool, error) {
