@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,7 +56,8 @@ CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
 const dropOutboxes = `
 DO $$
 BEGIN
-    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_items, weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries,
+    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_events, weir.bench_items,
+        weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries,
         weir.bench_strict_items, weir.bench_strict_deliveries;
     DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage, weir.bench_lean_follow, weir.bench_strict_stage,
         weir.bench_strict_follow, weir.bench_strict_refuse;
@@ -77,6 +79,16 @@ SELECT 'bench', $1 || ':' || g, '` + weirLane + `', 'test', '1', $2
   FROM generate_series(1, $3::int) g
     ON CONFLICT DO NOTHING`
 	weirFunction = `SELECT weir.enqueue('bench', $1, 'test', '1', $2, exporter => '` + weirLane + `')`
+)
+
+// These are the other ways in. They take the same arguments.
+const (
+	ownTableOne = `INSERT INTO weir.bench_events (tenant, kind, payload) VALUES ('bench', $1, $2)`
+	usageOne    = `INSERT INTO weir.usage (tenant_key, meter, key) VALUES ($2::jsonb ->> 'customer', 'requests', $1)`
+	usageWithID = `SELECT weir.record_usage($2::jsonb ->> 'customer', 'requests', event_id => $1)`
+	usageBulk   = `
+INSERT INTO weir.usage (tenant_key, meter, key)
+SELECT $2::jsonb ->> 'customer', 'requests', $1 FROM generate_series(1, $3::int)`
 )
 
 // insertOne inserts an item into weir.outbox or a table like it.
@@ -102,7 +114,8 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 		return nil, err
 	}
 	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, dropOutboxes+";"+plainOutbox+";"+bareOutbox+";"+leanOutbox+";"+strictOutbox); err != nil {
+	statements := []string{dropOutboxes, plainOutbox, highVolumeTableSQL("weir.bench_events"), bareOutbox, leanOutbox, strictOutbox}
+	if _, err := conn.Exec(ctx, strings.Join(statements, ";")); err != nil {
 		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
 	defer func() {
@@ -184,8 +197,12 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) [][]enqueu
 		{"bound: INSERT, all checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_strict_items"))}},
 		{"bound: INSERT, essential checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_lean_items"))}},
 		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_items"))}},
+		{"INSERT, table for high volume", o.Items, 1, [2]commit{statement(plainOne), statement(ownTableOne)}},
+		{"INSERT, raw usage", o.Items, 1, [2]commit{statement(plainOne), statement(usageOne)}},
+		{"weir.record_usage() with an id", o.Items, 1, [2]commit{statement(plainOne), statement(usageWithID)}},
 	}, {
 		{"row of a bulk", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(weirBulk, o.Bulk)}},
+		{"row of a bulk, raw usage", 1, o.Bulk, [2]commit{statement(plainBulk, o.Bulk), statement(usageBulk, o.Bulk)}},
 	}}
 }
 

@@ -188,16 +188,18 @@ type soakMessages struct {
 	repeated int
 }
 
-// soakTableSQL is the manual's table for high volume.
-const soakTableSQL = `
-CREATE TABLE public.weir_bench_outbox (
+// highVolumeTableSQL creates the manual's outbox table for high volume.
+func highVolumeTableSQL(name string) string {
+	return `
+CREATE TABLE ` + name + ` (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, tenant text NOT NULL, kind text NOT NULL, payload jsonb NOT NULL,
     created_at timestamptz NOT NULL DEFAULT now()
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = off)`
+}
 
 func (r *rig) openMessages(ctx context.Context, o SoakOptions) (soakWay, error) {
 	if o.Way == "table" {
-		if _, err := r.pool.Exec(ctx, soakTableSQL); err != nil {
+		if _, err := r.pool.Exec(ctx, highVolumeTableSQL("public.weir_bench_outbox")); err != nil {
 			return nil, fmt.Errorf("create the outbox table: %w", err)
 		}
 	}

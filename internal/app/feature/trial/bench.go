@@ -267,7 +267,8 @@ func benchEnqueue(o *bench.Options) *kit.Command {
 		Use:   "enqueue",
 		Short: "Measure the server's CPU time for an enqueue against a plain outbox table",
 		Long: `Measure the CPU time that a producer's backend spends on one committed item: with a prepared
-INSERT, with weir.enqueue(), with outbox.Enqueue, and as one row of a bulk. No relay runs.`,
+INSERT, with weir.enqueue(), with outbox.Enqueue, and as one row of a bulk. It also measures raw
+usage, and an outbox table of your own. No relay runs.`,
 	})
 	c.IntVar(&e.Items, "items", 500, "number of `items` in one measurement, each in its own transaction")
 	c.IntVar(&e.Bulk, "bulk", 5000, "number of `items` in each bulk")
