@@ -126,11 +126,23 @@ func TestQuickStartInsertIsOneItemInEverySession(t *testing.T) {
 	}
 }
 
-// README's first example records usage as it stands there.
+// The README's lane, insert and request are those of the quick start, which TestRelayQuickStart runs.
+func TestREADMEQuotesTheQuickStart(t *testing.T) {
+	page := textOf(repository + "/docs/start/relay.md")
+	for _, b := range blocks(t, repository+"/README.md", "## What it looks like")[:3] {
+		for line := range strings.Lines(b.text) {
+			if !strings.HasPrefix(line, "database:") && !strings.Contains(page, line) { // there, a variable names it
+				t.Errorf("the quick start lacks %q", line)
+			}
+		}
+	}
+}
+
+// The README's example records usage as it stands there.
 func TestREADMERecordsUsage(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Exec(t, blocks(t, repository+"/README.md", "## Ways in")[0].text)
+	db.Exec(t, blocks(t, repository+"/README.md", "## What it looks like")[3].text)
 	var total string
 	err := db.Pool().QueryRow(t.Context(), `SELECT sum(value)::text FROM weir.usage WHERE meter = 'tokens'`).Scan(&total)
 	if err != nil || total != "1734" {
