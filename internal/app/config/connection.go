@@ -19,6 +19,19 @@ func (c *Config) connection(dsn DSN) error {
 	if at := torn(dsn.Reveal()); at != "" && strings.Contains(dsn.Reveal(), "://") {
 		return fmt.Errorf("contains an unescaped %s that seems to belong to the password: write it as %%%02X; %s", at, at, form)
 	}
+	if err := c.checkFiles(dsn); err != nil {
+		return err
+	}
+	settings, err := pgx.ParseConfig(dsn.Reveal())
+	if err != nil {
+		return fmt.Errorf("%v is not a connection string: %s", dsn, form) // the parser's own message may quote the password
+	}
+	c.secrets.Add(settings.Password) // it may come from a password file
+	return nil
+}
+
+// checkFiles returns an error if the driver must not read one of a connection string's files.
+func (c *Config) checkFiles(dsn DSN) error {
 	// The driver would block on a pipe, read a device forever, and believe a file that others may change.
 	for _, name := range dsn.files(c.driver) {
 		switch _, err := readGuarded(name, settingsSize); {
@@ -27,11 +40,6 @@ func (c *Config) connection(dsn DSN) error {
 			return fmt.Errorf("needs the file %s: %w", shownPath(name), reason(err))
 		}
 	}
-	settings, err := pgx.ParseConfig(dsn.Reveal())
-	if err != nil {
-		return fmt.Errorf("%v is not a connection string: %s", dsn, form) // the parser's own message may quote the password
-	}
-	c.secrets.Add(settings.Password) // it may come from a password file
 	return nil
 }
 

@@ -35,6 +35,7 @@ func Load(s Sources) (*Config, error) {
 	o.name = c.file
 	o.checkTypes()
 	o.all(text)
+	c.dropUnsafe(s.Unused)
 	c.resolve()
 	if len(o.errs) == 0 {
 		o.errs = c.validate()
@@ -54,6 +55,8 @@ type Sources struct {
 	Flags []Flag
 	// Secrets learns every secret that is found, even those in invalid settings. Optional.
 	Secrets *redact.Secrets
+	// Unused are the connections that the caller never opens.
+	Unused Unused
 }
 
 // DefaultFile is read from the working directory if no other file is named.

@@ -99,7 +99,7 @@ func (a *App) Load() (*config.Config, error) {
 	if a.Settings != nil {
 		return a.Settings, nil
 	}
-	sources := config.Sources{Types: a.Types, File: a.file, Env: a.env, Secrets: a.secrets}
+	sources := config.Sources{Types: a.Types, File: a.file, Env: a.env, Secrets: a.secrets, Unused: unusedBy(a.command)}
 	var bad error // returned after the rest is loaded, which sets the log format
 	for _, set := range a.sets {
 		path, value, ok := strings.Cut(set, "=")
@@ -140,6 +140,19 @@ func (a *App) Load() (*config.Config, error) {
 	}
 	a.Settings = c
 	return c, nil
+}
+
+// unusedBy returns the connections that a command neither opens nor checks.
+func unusedBy(command string) config.Unused {
+	switch strings.TrimPrefix(command, "weir ") {
+	case "run", "doctor", "config check", "config show":
+		return config.Unused{}
+	case "adopt", "slot create", "slot drop", "migrate remove":
+		return config.Unused{Console: true}
+	case "console":
+		return config.Unused{Stream: true}
+	}
+	return config.Unused{Stream: true, Console: true}
 }
 
 // Labels returns those of all databases, if the settings are valid and have a list.

@@ -67,11 +67,11 @@ func open[E any](settings *config.Config, name string, log *slog.Logger, make fu
 
 // Reread returns a function that logs whether a changed secret was read. what names the secret.
 func Reread(log *slog.Logger, what string) func(config.Secret, error) {
-	return func(found config.Secret, err error) {
+	return func(_ config.Secret, err error) {
 		if err != nil {
 			log.Warn(what+" has changed, but can't be used; the old one stays in use", "error", err)
 			return
 		}
-		log.Info(what+" has changed, and is in use", "now", found)
+		log.Info(what + " has changed, and is in use")
 	}
 }
