@@ -67,7 +67,7 @@ func (in *incident) fill() {
 
 // manualRows returns the cells of the manual's table of retries.
 func manualRows(t *testing.T) (rows [][]string) {
-	page, err := os.ReadFile("../docs/relay/retries.md")
+	page, err := os.ReadFile("schedule/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // This file decides what a call that has ended says about the destination, and what about its items. The table in
-// docs/relay/retries.md has the same rules for operators.
+// README.md has the same rules in words.
 
 // These are the codes of responses that say more than their Health does.
 const (
