@@ -38,6 +38,7 @@ const (
 	leastFloor   = 200  // so few items are quickly read without one
 	mostHeads    = 1000 // the floor stops at the next
 	bookmarkPage = 2000 // open items above the floor that one statement reads
+	idsPerHead   = 50   // a scan passes so many settled items for the cost of looking up one head
 )
 
 // openItem is a row of the statement open_from_bookmark.
@@ -75,6 +76,10 @@ func (s *Store) bookmarkOf(c Claimer) *bookmark {
 
 // laneStatement is statement for a part that may begin at the claimer's bookmark.
 func (s *Store) laneStatement(c Claimer, part string, v variant, parameters []parameter) (sql string, args []any) {
+	if c.HeadsEnd != 0 && c.Order.hasLines() {
+		v.rest = true
+		parameters = append(parameters, parameter{"heads_end", c.HeadsEnd})
+	}
 	if b := s.bookmarkOf(c); b != nil {
 		return b.statement(part, v, parameters)
 	}
@@ -215,30 +220,39 @@ func firstOfEachLine(order Order, open []openItem) (heads []openItem) {
 	return heads
 }
 
-// Heads returns the value of Claimer.Heads for a sweep that begins now. That is nil if the lane has no bookmark, or too
-// many open items. outdated reports that MoveBookmark may help.
-func (s *Store) Heads(ctx context.Context, c Claimer) (ids []int64, outdated bool, err error) {
+// Heads returns Claimer.Heads and Claimer.HeadsEnd for a sweep that begins now. ids is nil if the lane has no bookmark,
+// or if a scan is cheaper. outdated reports that MoveBookmark may help.
+func (s *Store) Heads(ctx context.Context, c Claimer) (ids []int64, end int64, outdated bool, err error) {
 	b := s.bookmarkOf(c)
 	if b == nil {
-		return nil, false, nil
+		return nil, 0, false, nil
 	}
-	if len(b.heads) == mostHeads {
-		return nil, true, nil
+	full := len(b.heads) == mostHeads
+	if full && !b.hasOldHead() {
+		return nil, 0, true, nil
 	}
 	heads, unread, err := s.readHeads(ctx, c.Exporter, b)
 	const missingOrForbidden = "42" // then claims fail too, but only with a bookmark
 	switch {
 	case errors.Is(err, errOtherEpoch), pgerr.Is(err, missingOrForbidden):
 		s.keeper(c.Exporter).current.CompareAndSwap(b, nil)
-		return nil, true, nil
+		return nil, 0, true, nil
 	case err != nil:
-		return nil, false, err
-	case unread != 0:
-		return nil, true, nil
+		return nil, 0, false, err
 	case c.Order == StopTheLine: // a replacement may go before the first item
-		return nil, false, nil
+		return nil, 0, unread != 0, nil
+	case unread == 0:
+		return idsOfOpen(heads), 0, full, nil
+	case !b.hasOldHead():
+		return nil, 0, true, nil
 	}
-	return idsOfOpen(heads), false, nil
+	return idsOfOpen(heads), unread, true, nil
+}
+
+// hasOldHead reports whether a scan from the first head could pass so many settled items that looking up each head is
+// cheaper.
+func (b *bookmark) hasOldHead() bool {
+	return len(b.heads) > 0 && b.floor-b.heads[0].id > idsPerHead*int64(len(b.heads))
 }
 
 // CheckBookmark drops the lane's bookmark if it hides an open item, and reports whether it has dropped it. That takes

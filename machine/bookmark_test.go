@@ -78,6 +78,9 @@ func (f *fixture) answers(s *Store, c Claimer, ids []int64) map[string][]int64 {
 	}
 	sweep := func(name string) {
 		f.succeed(s.DueAfter(ctx, c, 0, 10_000, note(name)))
+		if c.HeadsEnd != 0 {
+			f.succeed(s.DueAfter(ctx, c, c.HeadsEnd-1, 10_000, note(name)))
+		}
 		next, err := s.NextDue(ctx, c, time.Hour, 10_000)
 		f.succeed(err)
 		all["next after "+name] = column(next, func(it *ItemStatus) int64 { return it.ID })
@@ -90,7 +93,7 @@ func (f *fixture) answers(s *Store, c Claimer, ids []int64) map[string][]int64 {
 	survey, err := s.Survey(ctx, []string{c.Exporter})
 	f.succeed(err)
 	all["oldest"] = []int64{survey.First[c.Exporter]}
-	c.Heads, _, err = s.Heads(ctx, c)
+	c.Heads, c.HeadsEnd, _, err = s.Heads(ctx, c)
 	f.succeed(err)
 	sweep("sweep among heads")
 	for _, found := range all {
@@ -340,6 +343,51 @@ func TestOldSnapshotCostsNoPages(t *testing.T) {
 	compare()
 }
 
+// The sweep of a backlog passes over all that was settled behind an old item, and keeps that item's line waiting.
+func TestBacklogBehindAnOldItem(t *testing.T) {
+	const settled = 4000
+	f := newFixture(t, DefaultPolicy())
+	ctx := t.Context()
+	f.succeed(errorOf(f.openTransaction(pgx.RepeatableRead).Exec(ctx, `SELECT 1`)))
+	f.claimed(f.stage(f.pool, inLineOf("failing")))
+	f.settleMany(settled)
+	stores := map[Order]*Store{}
+	for _, order := range []Order{BestEffort, PerKey, PerSource} {
+		f.Store = NewStore(f.pool, f.policy)
+		f.moveBookmark(Claimer{Exporter: "stripe", Order: order})
+		stores[order] = f.Store
+	}
+	f.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, source, order_key)
+SELECT 't', i, 'test', '1', '{}', 'k0', 'k0' FROM generate_series(1, $1::int) i`, bookmarkPage)
+	for _, line := range []string{"failing", "k0", "k1", "a", ""} {
+		f.stage(f.pool, inLineOf(line))
+	}
+	for order, store := range stores {
+		f.Store = store
+		c := Claimer{Exporter: "stripe", Owner: "w1", Order: order}
+		f.wantPlainAnswers(c)
+		var err error
+		c.Heads, c.HeadsEnd, _, err = f.Heads(ctx, c)
+		f.succeed(err)
+		tx := f.openTransaction(pgx.ReadCommitted)
+		before := f.pagesRead(tx)
+		items, err := f.on(tx).Sweep(ctx, c, max(0, c.HeadsEnd-1), 3)
+		if pages := f.pagesRead(tx) - before; err != nil || len(items) != 3 || pages > 100 {
+			t.Errorf("%s: claimed %d items from %d pages, %v", order, len(items), pages, err)
+		}
+		f.succeed(tx.Rollback(ctx))
+	}
+}
+
+// pagesRead returns a counter of the pages of weir.deliveries that a transaction has read.
+func (f *fixture) pagesRead(tx pgx.Tx) int {
+	f.Helper()
+	n, err := fetch.Value[int](f.Context(), tx, "read", `SELECT pg_stat_get_xact_blocks_fetched('weir.deliveries'::regclass)`)
+	f.succeed(err)
+	return n
+}
+
 // pagesByStatement returns how many pages of weir.deliveries each statement of a lane reads for one new item.
 func (f *fixture) pagesByStatement(order Order) map[string]int {
 	f.Helper()
@@ -353,8 +401,7 @@ func (f *fixture) pagesByStatement(order Order) map[string]int {
 	sum := 0
 	count := func(name string, err error) {
 		f.succeed(err)
-		now, err := fetch.Value[int](ctx, tx, "read", `SELECT pg_stat_get_xact_blocks_fetched('weir.deliveries'::regclass)`)
-		f.succeed(err)
+		now := f.pagesRead(tx)
 		pages[name] = now - sum
 		sum = now
 	}
@@ -364,9 +411,12 @@ func (f *fixture) pagesByStatement(order Order) map[string]int {
 	count("look-up", errorOf(s.Lookup(ctx, c, ids)))
 	count("successors", errorOf(s.Successors(ctx, c, []Item{{Source: "k1", OrderKey: "k1"}})))
 	var err error
-	c.Heads, _, err = s.Heads(ctx, c)
+	c.Heads, c.HeadsEnd, _, err = s.Heads(ctx, c)
 	count("heads", err)
 	count("sweep", errorOf(s.Sweep(ctx, c, 0, 100)))
+	if order != StopTheLine { // there, nothing is settled behind an item that fails
+		count("others tried", errorOf(s.OthersTried(ctx, c, []int64{1})))
+	}
 	count("next due", errorOf(s.NextDue(ctx, c, time.Hour, 100)))
 	count("survey", errorOf(s.Survey(ctx, []string{"stripe"})))
 	count("unserved", errorOf(s.Unserved(ctx, []string{"stripe"})))

@@ -121,7 +121,7 @@ func bookmarkProbes(ctx context.Context, order Order) []burst.Probe {
 		marked("next due", wholeBacklog, func(s *Store) error { return some(s.NextDue(ctx, c, time.Hour, 5)) }),
 		marked("next due among heads", 0, func(s *Store) error { return some(s.NextDue(ctx, among, time.Hour, 5)) }),
 		marked("heads", 2*bookmarkPage, func(s *Store) error {
-			_, _, err := s.Heads(ctx, c)
+			_, _, _, err := s.Heads(ctx, c)
 			return err
 		}),
 		marked("check", 0, func(s *Store) error { return errorOf(s.CheckBookmark(ctx, c)) }),

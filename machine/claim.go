@@ -30,9 +30,12 @@ type Claimer struct {
 	// From is an id below which the claimer knows of no open items, so a scan needn't read what is left of the settled
 	// ones. A scan by lines ignores it.
 	From int64
-	// Heads, unless it is nil, has the only items that Sweep, DueAfter and NextDue look at, in id order. Store.Heads
-	// returns it. It must be the same for all pages of a sweep.
+	// Heads, unless it is nil, has the only items that Sweep, DueAfter, NextDue and OthersTried look at, in id order.
+	// Store.Heads returns it. It must be the same for all pages of a sweep.
 	Heads []int64
+	// HeadsEnd, unless it is 0, says that Heads only stands for the items below this id. A sweep then has two parts: at
+	// the end of Heads, go on after HeadsEnd-1, for a scan of the rest.
+	HeadsEnd int64
 	// Runs lets a claim take the items behind the first of a line too. They come after all first items in the result.
 	Runs Runs
 }
@@ -41,7 +44,7 @@ type Claimer struct {
 // lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
 // with lower ids, so a relay always sweeps from 0 again. Items that follow others in a run don't count for limit or after.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
-	if c.Heads != nil {
+	if c.amongHeads(after) {
 		return s.claim(ctx, c, "sweep_among_heads", limit, c.headsAfter(after), parameter{"limit", limit})
 	}
 	return s.claim(ctx, c, "sweep", limit, parameter{"after", c.after(after)}, parameter{"limit", limit})
@@ -49,10 +52,18 @@ func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([
 
 // after returns the item after which a scan begins that is to go on after id.
 func (c *Claimer) after(id int64) int64 {
-	if c.Order.hasLines() {
-		return id
+	switch {
+	case !c.Order.hasLines():
+		return max(id, c.From-1)
+	case id < c.HeadsEnd:
+		return 0
 	}
-	return max(id, c.From-1)
+	return id
+}
+
+// amongHeads reports whether the page of a sweep that follows an id takes its items from Heads.
+func (c *Claimer) amongHeads(after int64) bool {
+	return c.Heads != nil && (c.HeadsEnd == 0 || after < c.HeadsEnd-1)
 }
 
 // headsAfter returns the heads that a sweep hasn't passed.

@@ -1,8 +1,10 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -48,10 +50,24 @@ SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id
 // them, since no change in the log will announce them. Items that have been due for longer than since are left out, as
 // are those that wait behind others in their line.
 func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, limit int) ([]ItemStatus, error) {
-	part := "next_due"
-	if c.Heads != nil {
-		part = "next_due_among_heads"
+	if c.Heads == nil {
+		return s.nextDue(ctx, c, "next_due", since, limit)
 	}
+	next, err := s.nextDue(ctx, c, "next_due_among_heads", since, limit)
+	if err != nil || c.HeadsEnd == 0 {
+		return next, err
+	}
+	c.From = max(c.From, c.HeadsEnd)
+	rest, err := s.nextDue(ctx, c, "next_due", since, limit)
+	if err != nil {
+		return nil, err
+	}
+	next = append(next, rest...)
+	slices.SortStableFunc(next, func(a, b ItemStatus) int { return cmp.Compare(a.DueIn, b.DueIn) })
+	return next[:min(len(next), limit)], nil
+}
+
+func (s *Store) nextDue(ctx context.Context, c Claimer, part string, since time.Duration, limit int) ([]ItemStatus, error) {
 	sql, args := s.laneStatement(c, part, variant{order: c.Order}, []parameter{
 		{"exporter", c.Exporter},
 		{"limit", limit},
@@ -64,7 +80,16 @@ func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, lim
 
 // OthersTried reports whether any relay has sent one of the lane's oldest open items, other than those with these ids.
 func (s *Store) OthersTried(ctx context.Context, c Claimer, ids []int64) (tried bool, err error) {
-	sql, args := s.laneStatement(c, "others_tried", variant{order: c.Order}, []parameter{{"exporter", c.Exporter}, {"from", c.From}, {"ids", ids}})
+	part := "others_tried"
+	if c.Heads != nil {
+		part = "others_tried_among_heads"
+	}
+	sql, args := s.laneStatement(c, part, variant{order: c.Order}, []parameter{
+		{"exporter", c.Exporter},
+		{"from", c.From},
+		{"ids", ids},
+		c.headsAfter(0),
+	})
 	err = fetch.Rows(ctx, s.db, "look for other tried items", sql, args...).One(&tried)
 	return tried, err
 }
@@ -77,7 +102,7 @@ func (s *Store) Due(ctx context.Context, c Claimer, ids []int64, show func(*Item
 
 // DueAfter is like Due, for the items that Sweep would claim.
 func (s *Store) DueAfter(ctx context.Context, c Claimer, after int64, limit int, show func(*Item)) error {
-	if c.Heads != nil {
+	if c.amongHeads(after) {
 		return s.due(ctx, c, "show_due_by_scan_among_heads", show, c.headsAfter(after), parameter{"limit", limit})
 	}
 	return s.due(ctx, c, "show_due_by_scan", show, parameter{"after", c.after(after)}, parameter{"limit", limit})

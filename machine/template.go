@@ -32,6 +32,7 @@ type variant struct {
 	mapping  bool // the claim notes a Mapping
 	unlocked bool // Store.Unlocked
 	bookmark bool // searches begin at a bookmark
+	rest     bool // a scan by lines leaves out the items below Claimer.HeadsEnd
 }
 
 // meets reports whether the variant meets a condition that follows "when" in a template.
@@ -51,6 +52,8 @@ func (v variant) meets(condition string) bool {
 		return v.mapping
 	case "bookmark":
 		return v.bookmark
+	case "rest":
+		return v.rest
 	case "unlocked":
 		return v.unlocked
 	}

@@ -84,11 +84,11 @@ func (l *laneShared) checkBookmark(ctx context.Context) error {
 	return err
 }
 
-// heads returns machine.Claimer.Heads for a sweep that begins now.
-func (l *laneShared) heads(ctx context.Context) ([]int64, error) {
-	ids, outdated, err := l.store.Heads(ctx, l.claimant())
+// heads returns machine.Claimer.Heads and HeadsEnd for a sweep that begins now.
+func (l *laneShared) heads(ctx context.Context) (ids []int64, end int64, err error) {
+	ids, end, outdated, err := l.store.Heads(ctx, l.claimant())
 	if outdated {
 		l.queue.bookmark.request()
 	}
-	return ids, err
+	return ids, end, err
 }

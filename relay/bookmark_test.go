@@ -24,13 +24,31 @@ func TestItemBelowTheBookmarkIsFound(t *testing.T) {
 	db.Exec(t, `SELECT setval('weir.outbox_id_seq', 10000)`)
 	enqueue(t, db.Pool(), "new", 1)
 	pgtest.Eventually(t, patience, func() bool {
-		heads, err := r.lanes[0].heads(t.Context())
+		heads, _, err := r.lanes[0].heads(t.Context())
 		return err == nil && heads != nil
 	})
 	db.Exec(t, `
 INSERT INTO weir.outbox (id, tenant_key, subject_ref, mode, mapping_version, payload)
 OVERRIDING SYSTEM VALUE VALUES (7, 't', 'own id', 'test', '1', '{}')`)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 2})
+}
+
+// A sweep that begins with the heads goes on with the rest of a backlog.
+func TestSweepGoesOnBehindTheHeads(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'old', 'test', '1', '{}');
+SELECT setval('weir.outbox_id_seq', 100000);
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+SELECT 't', g, 'test', '1', '{}' FROM generate_series(1, 3100) g;
+UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() + interval '1 hour'`)
+	r := start(t, db.URL(), newProvider(), func(c *Config) { c.Replication = nil })
+	pgtest.Eventually(t, patience, func() bool {
+		_, end, err := r.lanes[0].heads(t.Context())
+		return err == nil && end != 0
+	})
+	db.Exec(t, `UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() WHERE id IN (1, 103100)`)
+	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 2, machine.Pending: 3099})
 }
 
 // Beside an old snapshot, two relays read no more for an item after many others, while one old item keeps failing.

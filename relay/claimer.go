@@ -25,6 +25,7 @@ type claimer struct {
 	lastSource claimSource // of the latest ordinary claim
 	foundRuns  bool        // most items of the latest claim followed others
 	sweepHeads []int64     // machine.Claimer.Heads of the current sweep
+	headsEnd   int64       // and its HeadsEnd
 	sieving    claimSieving
 	lost       lostClaims
 }

@@ -45,14 +45,16 @@ func (c *claimer) sweepPage(ctx context.Context, n int, page func(after int64) (
 		if err := c.beginSweep(ctx); err != nil {
 			return err
 		}
-		heads, err := c.heads(ctx) // after beginSweep, so it has the items of all transactions that had ended by then
+		heads, end, err := c.heads(ctx) // after beginSweep, so it has the items of all transactions that had ended by then
 		if err != nil {
 			return err
 		}
 		c.sweepHeads = heads
+		c.headsEnd = end
 		c.sweepAgainBehind(len(heads))
 	}
-	found, last, err := page(c.queue.SweepCursor())
+	after := c.queue.SweepCursor()
+	found, last, err := page(after)
 	if err != nil {
 		c.queue.SweepFailed()
 		c.queue.paging.Store(false)
@@ -61,6 +63,9 @@ func (c *claimer) sweepPage(ctx context.Context, n int, page func(after int64) (
 	c.sweepAgainBehind(found)
 	if found < n {
 		last = 0
+		if after < c.headsEnd-1 { // only the heads have ended
+			last = c.headsEnd - 1
+		}
 	}
 	wasPaging := c.queue.paging.Swap(last > 0)
 	if last > 0 && !wasPaging && !c.queue.streaming.Load() {
@@ -76,6 +81,7 @@ func (c *claimer) sweepPage(ctx context.Context, n int, page func(after int64) (
 // inSweep returns the claimant for a statement of the current sweep.
 func (c *claimer) inSweep(claimant machine.Claimer) machine.Claimer {
 	claimant.Heads = c.sweepHeads
+	claimant.HeadsEnd = c.headsEnd
 	return claimant
 }
 

@@ -57,7 +57,8 @@ func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration)
 // overdue returns an item that is overdue, or 0.
 func (l *lane) overdue(ctx context.Context) (id int64, err error) {
 	claimant := l.claimant()
-	if claimant.Heads, err = l.heads(ctx); err != nil {
+	// In a backlog these are only the oldest items, which is enough.
+	if claimant.Heads, _, err = l.heads(ctx); err != nil {
 		return 0, err
 	}
 	if claimant.Heads == nil {

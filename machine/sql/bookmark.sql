@@ -56,6 +56,22 @@ e.exporter BETWEEN :exporter AND :exporter
 -- part: before_lane when bookmark
 :start_of_lane - 1
 
+-- part: from_start_of_scan
+:from_start_of_lane
+
+-- part: from_start_of_scan when rest
+AND e.id >= :heads_end
+
+-- part: before_scan
+:before_lane
+
+-- part: before_scan when rest
+:heads_end::bigint - 1
+
+-- part: behind_no_head when rest
+-- The first item that a scan of the rest finds in a line may wait for one below :heads_end.
+:first_in_line
+
 -- part: scan_after
 :after
 

@@ -45,6 +45,14 @@ SELECT EXISTS (
           AND c.id <> ALL (:ids::bigint[])
           :first_in_line)
 
+-- part: others_tried_among_heads
+SELECT EXISTS (
+       SELECT FROM weir.deliveries c
+        WHERE c.id = ANY (:heads_left::bigint[])
+          AND c.state IN ('pending', 'leased')
+          AND c.first_attempt_at IS NOT NULL
+          AND c.id <> ALL (:ids::bigint[]))
+
 -- part: next_due
 -- The ItemStatus of the items that become due next. The condition has a form that only the index of open items fits.
 SELECT c.id, state, :due_in, false
@@ -67,6 +75,7 @@ SELECT c.id, state, :due_in, false
           AND id >= :from
           AND :due_at >= clock_timestamp() - :since_seconds * interval '1 second'
           AND c.id = heads.id
+          :behind_no_head
        OFFSET 0) c
  ORDER BY :due_at
  LIMIT :limit

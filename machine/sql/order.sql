@@ -66,7 +66,7 @@ line (source, order_key, id) AS (
              FROM weir.deliveries e
             WHERE exporter = :exporter AND open AND source IS NOT NULL
               AND (source, order_key) > (line.source, line.order_key)
-              :from_start_of_lane
+              :from_start_of_scan
               AND :through_line_index
             ORDER BY source, order_key, id
             LIMIT 1) n
@@ -76,7 +76,7 @@ line (source, order_key, id) AS (
    (SELECT id
       FROM weir.deliveries
      WHERE open AND order_key IS NULL
-       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND order_key IS NULL), :before_lane))
+       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND order_key IS NULL), :before_scan))
        AND exporter <= :exporter
      ORDER BY exporter, id)
 )
@@ -94,7 +94,7 @@ line (source, id) AS (
              FROM weir.deliveries e
             WHERE exporter = :exporter AND open AND source <> ''
               AND (source) > (line.source)
-              :from_start_of_lane
+              :from_start_of_scan
               AND :through_line_index
             ORDER BY source, id
             LIMIT 1) n
@@ -104,7 +104,7 @@ line (source, id) AS (
    (SELECT id
       FROM weir.deliveries
      WHERE open AND coalesce(source, '') = ''
-       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND coalesce(source, '') = ''), :before_lane))
+       AND (exporter, id) > (:exporter, coalesce((SELECT id FROM weir.deliveries WHERE id = :after AND coalesce(source, '') = ''), :before_scan))
        AND exporter <= :exporter
      ORDER BY exporter, id)
 )

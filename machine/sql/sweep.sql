@@ -45,6 +45,7 @@ WITH RECURSIVE :heads, due AS MATERIALIZED (
     :due_items
        AND c.exporter = :exporter
        AND c.id = heads.id
+       :behind_no_head
     OFFSET 0) c
      LIMIT :limit
 
