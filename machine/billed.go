@@ -37,11 +37,16 @@ var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending',
 
 const unrecordedSQL = `
 SELECT 'item ' || id || ' waits: ' || last_error
-  FROM weir.deliveries
- WHERE open AND starts_with(last_error, 'combinations_unread')
+  FROM (` + openFromSQL + `) o
+ WHERE starts_with(last_error, 'combinations_unread')
  LIMIT 1`
 
 // Unrecorded describes one of the items that wait since weir.combinations refuses their dimensions, if there are any.
 func Unrecorded(ctx context.Context, db DB) ([]string, error) {
-	return fetch.Values[string](ctx, db, "find items that wait for weir.combinations", unrecordedSQL)
+	return NewStore(db, DefaultPolicy()).Unrecorded(ctx)
+}
+
+// Unrecorded is like the function of that name.
+func (s *Store) Unrecorded(ctx context.Context) ([]string, error) {
+	return fetch.Values[string](ctx, s.db, "find items that wait for weir.combinations", unrecordedSQL, s.startsJSON())
 }

@@ -288,6 +288,7 @@ func (s *Store) lanesFrom(exporters ...string) (sql string, arg any) {
 		lanes[i].Name = name
 		b := s.keeper(name).current.Load()
 		if b == nil {
+			lanes[i].Start = s.starts[name]
 			continue
 		}
 		lanes[i].Epoch = b.epoch

@@ -264,6 +264,16 @@ SELECT 't', i, 'test', '1', '{}', 'k' || i / $1, i FROM generate_series(1, $1::i
 	}
 }
 
+// Other processes learn where to search even if no check ever meets an open item.
+func TestSurveyOfAnEmptyLane(t *testing.T) {
+	f := newFixture(t, DefaultPolicy())
+	f.withBookmark(BestEffort)
+	got, err := f.Survey(t.Context(), []string{"stripe"})
+	if err != nil || got.OpenFrom["stripe"] != leastFloor+1 || len(got.First) != 0 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 // The floor moves although some producer is always in a transaction.
 func TestBookmarkBesideBusyProducers(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())

@@ -172,7 +172,7 @@ type OldItems struct {
 
 const oldItemsSQL = `
 SELECT exporter, split_part(last_error, ':', 1), count(*), min(last_error)
-  FROM (SELECT exporter, last_error FROM weir.deliveries WHERE open AND state = 'pending'
+  FROM (SELECT exporter, last_error FROM (` + openFromSQL + `) o WHERE state = 'pending'
          UNION ALL
         SELECT exporter, last_error FROM weir.deliveries WHERE attention AND state = 'uncertain') d
  WHERE split_part(last_error, ':', 1) IN ('` + CodeAwaitingSums + `', '` + CodeUnverified + `', '` + CodeAlreadyCounted + `')
@@ -181,5 +181,5 @@ SELECT exporter, split_part(last_error, ':', 1), count(*), min(last_error)
 
 // OldItems counts the old items that wait for the provider's sums, or for a person.
 func (s *Store) OldItems(ctx context.Context) ([]OldItems, error) {
-	return fetch.Structs[OldItems](ctx, s.db, "count old items", oldItemsSQL)
+	return fetch.Structs[OldItems](ctx, s.db, "count old items", oldItemsSQL, s.startsJSON())
 }

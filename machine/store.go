@@ -31,6 +31,8 @@ type Store struct {
 	step      func() int64 // returns by how much a claim raises lease_token
 	mappings  *sync.Map    // has each keptMapping; the copies of a store share it
 	bookmarks *sync.Map    // has the *bookmarkKeeper of each exporter; likewise
+
+	starts map[string]int64 // see From
 }
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.

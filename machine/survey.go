@@ -17,6 +17,8 @@ type Survey struct {
 	Oldest map[string]time.Duration
 	// First is the id of that item.
 	First map[string]int64
+	// OpenFrom has for each exporter an id below which it has no open item.
+	OpenFrom map[string]int64
 	// Attention is how many items of each exporter wait for a person, by state: uncertain, rejected or quarantined, and
 	// not abandoned. Only the latest 10,000 of each exporter count.
 	Attention map[string]map[State]int64
@@ -29,7 +31,7 @@ const attentionMost = 10000
 func surveySQL(lanes string) string {
 	return `
 SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby_names'), ` + stagedSQL + `,
-       e.name, oldest.age, coalesce(oldest.id, 0),
+       e.name, oldest.age, coalesce(oldest.id, e.start),
        a.uncertain, a.rejected, a.quarantined
   FROM ` + lanes + `
   LEFT JOIN LATERAL (` + oldestSQL + `) oldest (age, id) ON true
@@ -43,6 +45,7 @@ SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby
 // Survey reads what concerns the exporters, of which there must be at least one.
 func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) {
 	v := Survey{Oldest: map[string]time.Duration{}, First: map[string]int64{}, Attention: map[string]map[State]int64{}}
+	v.OpenFrom = map[string]int64{}
 	var at time.Time
 	var waits float64
 	var exporter string
@@ -54,6 +57,7 @@ func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) 
 	columns := []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &first,
 		&uncertain, &rejected, &quarantined}
 	err := rows.Each(columns, func() error {
+		v.OpenFrom[exporter] = first
 		if oldest != nil {
 			v.Oldest[exporter] = age(*oldest)
 			v.First[exporter] = first

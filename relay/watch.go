@@ -182,10 +182,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 				return err
 			}
 		}
-		check.first = seen.First[l.name]
-		if before := l.lastCheck.Load(); check.first == 0 && before != nil {
-			check.first = before.first
-		}
+		check.first = seen.OpenFrom[l.name]
 		l.lastCheck.Store(&check)
 		l.flow.ForgetFailures(asked.Add(-check.oldest), asked)
 		if l.queue.lowerFloor(seen.First[l.name]) && !l.queue.streaming.Load() {

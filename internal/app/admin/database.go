@@ -18,10 +18,6 @@ import (
 
 // Database is what an operator works on: a database with weir's schema, and the settings of its relays.
 type Database struct {
-	// OpenFrom, unless nil, returns relay.LaneStatus.OpenFrom for each lane. With it, a relay's regular look doesn't read
-	// what an old snapshot keeps of the settled items, and sees a requeued item a few seconds later.
-	OpenFrom func() map[string]int64
-
 	*connect.Pool
 	Settings *config.Config
 	Logger   *slog.Logger

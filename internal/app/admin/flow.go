@@ -138,11 +138,7 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			ordered = append(ordered, name)
 		}
 	}
-	var from map[string]int64
-	if db.OpenFrom != nil {
-		from = db.OpenFrom()
-	}
-	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.billing, f.Relays, from, ordered...)
+	backlogs, f.BacklogErr = monitor.ReadBacklogs(ctx, db, f.billing, f.Relays, ordered...)
 	for _, b := range backlogs {
 		lane(b.Lane).Backlog = b
 	}

@@ -45,7 +45,7 @@ func (db *Database) readPauses(ctx context.Context, f *Flow, lane func(name stri
 		if !f.types.onlyMessages(l.Lane) {
 			invoicer = cmp.Or(provider.Of(f.types[l.Lane].Types...), f.billing)
 		}
-		deadlines, err := monitor.ReadDeadlines(ctx, db, l.Lane, invoicer)
+		deadlines, err := monitor.ReadDeadlines(ctx, db, l.Lane, monitor.OpenFrom(f.Relays)[l.Lane], invoicer)
 		if err != nil {
 			return err
 		}

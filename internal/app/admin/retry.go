@@ -41,7 +41,7 @@ func (d *draft) retried(ctx context.Context, f machine.Filter) (machine.Filter, 
 func (d *draft) checkLanes(ctx context.Context, names []string) error {
 	all := purpose.Lanes(d.types)
 	for _, name := range names {
-		open, err := monitor.ReadOpenItems(ctx, d.db, name, 1)
+		open, err := monitor.ReadOpenItems(ctx, d.db, name, 0, 1)
 		if err != nil {
 			return err
 		}

@@ -79,7 +79,8 @@ func (db *Database) Status(ctx context.Context, recount bool) (s *Status, err er
 		}
 	}
 	s.States = view.Counts.Nested()
-	waits, err := machine.NewStore(db, machine.DefaultPolicy()).Oldest(ctx, slices.Collect(maps.Keys(view.Counts)))
+	store := machine.NewStore(db, machine.DefaultPolicy()).From(monitor.ReadOpenFrom(ctx, db))
+	waits, err := store.Oldest(ctx, slices.Collect(maps.Keys(view.Counts)))
 	if err != nil {
 		return nil, err
 	}

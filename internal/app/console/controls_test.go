@@ -3,6 +3,8 @@ package console
 import (
 	"net/http"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 func TestOnlyOperatorsPauseALane(t *testing.T) {
@@ -16,6 +18,20 @@ func TestOnlyOperatorsPauseALane(t *testing.T) {
 	s.post("/decisions", "of", pause, "token", token, "reason", "maintenance").has("Done.")
 	s.get("/controls").has("1 lane is paused by a person.", "maintenance", "Preview: resume")
 	s.post("/decisions", "of", pause).has("There is nothing to do.")
+}
+
+func TestControlsWithoutCounts(t *testing.T) {
+	pgtest.Long(t)
+	s := newStripeSite(t, "http.console.query_timeout=1s")
+	tx, err := s.db.Pool().Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(t.Context())
+	if _, err := tx.Exec(t.Context(), `LOCK TABLE weir.deliveries`); err != nil {
+		t.Fatal(err)
+	}
+	s.get("/controls").has("not counted in time", "Preview: pause")
 }
 
 // A search says how far it has looked, and a range of time has no other limit.

@@ -86,7 +86,7 @@ SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE rel
 	for range 7 { // from the sixth time on, the server may use a generic plan
 		before := fetched()
 		var errs [5]error
-		_, errs[0] = monitor.ReadBacklogs(ctx, tx, provider.Stripe, relays, nil)
+		_, errs[0] = monitor.ReadBacklogs(ctx, tx, provider.Stripe, relays)
 		_, errs[1] = monitor.ReadSafety(ctx, tx, provider.Stripe)
 		_, errs[2] = monitor.ReadCounting(ctx, tx, provider.Stripe)
 		_, errs[3] = monitor.ReadHour(ctx, tx, "t7", "tokens", hour)

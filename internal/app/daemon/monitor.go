@@ -22,13 +22,6 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	}
 	auditor := &monitor.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c, Checks: w.with.Checks}
 	watched := admin.Of(w.with.All, w.Database, w.log)
-	watched.OpenFrom = func() map[string]int64 {
-		from := map[string]int64{}
-		for _, l := range w.relay.Status().Lanes {
-			from[l.Name] = l.OpenFrom
-		}
-		return from
-	}
 	watch := &healthWatch{read: watched.Overview, changes: recorder.Changes}
 	watch.log = &problemLog{log: w.log, history: &w.with.logged, database: w.Label}
 	watch.read = w.measureUnbilled(watch.read)

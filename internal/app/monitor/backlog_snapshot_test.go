@@ -1,16 +1,21 @@
 package monitor
 
 import (
+	"errors"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/subscription"
 )
 
-// A relay's look at the backlogs reads no dead rows of its lane, and still finds the lanes before and after that.
+// A look at the backlogs reads no dead rows of a relay's lane, and still finds the lanes before and after that.
 func TestBacklogsPassOverDeadRows(t *testing.T) {
 	ctx := t.Context()
 	tx, err := relaytest.Pool(t, pgtest.Migrated(t)).Begin(ctx) // it keeps its dead rows, as an old snapshot would
@@ -21,23 +26,35 @@ func TestBacklogsPassOverDeadRows(t *testing.T) {
 	_, err = tx.Exec(ctx, `DO $$ BEGIN
 INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload)
 SELECT CASE i WHEN 1002 THEN 'a' WHEN 1003 THEN 'z' ELSE 'served' END, 't', i, 'test', '1', '{}' FROM generate_series(1, 1003) i;
-UPDATE weir.deliveries SET state = 'quarantined', from_state = state, quarantine_reason = 'held' WHERE id <= 1000;
+UPDATE weir.deliveries SET state = 'quarantined', from_state = state, quarantine_reason = 'held',
+       abandoned_at = now(), abandoned_by = 'ada', abandon_reason = 'test' WHERE id <= 1000;
+UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums' WHERE id > 1000;
 END $$`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages := func() int {
-		n, err := fetch.Value[int](ctx, tx, "count pages", `SELECT pg_stat_get_xact_blocks_fetched('weir.deliveries'::regclass)`)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n
-	}
 	relays := []Relay{{Relay: home.Relay{Lanes: map[string]home.Lane{"served": {}}}}}
-	before := pages()
-	backlogs, err := ReadBacklogs(ctx, tx, provider.Default, relays, map[string]int64{"served": 990})
-	if read := pages() - before; err != nil || len(backlogs) != 3 || read > 15 {
+	relays[0].Report = &Report{Lanes: map[string]LaneReport{"served": {OpenFrom: 990}}}
+	before := pagesRead(t, tx)
+	backlogs, err := ReadBacklogs(ctx, tx, provider.Default, relays)
+	if read := pagesRead(t, tx) - before; err != nil || len(backlogs) != 3 || read > 15 {
 		t.Fatalf("got %+v from %d pages, %v", backlogs, read, err)
+	}
+	before = pagesRead(t, tx)
+	open, err := ReadOpenItems(ctx, tx, "served", OpenFrom(relays)["served"], 0)
+	if read := pagesRead(t, tx) - before; err != nil || open.Waiting != 1 || read > 5 {
+		t.Errorf("got %+v from %d pages, %v", open, read, err)
+	}
+	before = pagesRead(t, tx)
+	db := struct {
+		pgx.Tx
+		subscription.DB // these checks begin no transaction
+	}{Tx: tx}
+	in := Inspection{DB: db, openFrom: OpenFrom(relays)}
+	ages, err := in.openItems().Oldest(ctx, []string{"a", "served"})
+	err = errors.Join(err, checkOldItems(ctx, &in), checkCombinations(ctx, &in))
+	if read := pagesRead(t, tx) - before; err != nil || len(ages) != 2 || len(in.found) != 3 || read > 20 {
+		t.Errorf("got %v and %d problems from %d pages, %v", ages, len(in.found), read, err)
 	}
 	want := map[string]int64{"served": 1001, "a": 1002, "z": 1003}
 	for _, b := range backlogs {
@@ -45,4 +62,14 @@ END $$`)
 			t.Errorf("got %+v", b)
 		}
 	}
+}
+
+// pagesRead returns a counter of the pages of weir.deliveries that a transaction has read.
+func pagesRead(t *testing.T, tx machine.DB) int {
+	t.Helper()
+	n, err := fetch.Value[int](t.Context(), tx, "count pages", `SELECT pg_stat_get_xact_blocks_fetched('weir.deliveries'::regclass)`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
 }

@@ -18,7 +18,7 @@ func TestReadsDontDependOnStatistics(t *testing.T) {
 	const wholeBacklog = 12_000 // it counts the open items of lanes without a relay
 	burst.Check(t, machine.SessionParameters(), burst.FewMoments, []burst.Probe{
 		{Name: "backlogs", Most: wholeBacklog, Run: func(ctx context.Context, tx pgx.Tx) error {
-			_, err := ReadBacklogs(ctx, tx, provider.Provider{}, nil, nil, burst.Lane)
+			_, err := ReadBacklogs(ctx, tx, provider.Provider{}, nil, burst.Lane)
 			return err
 		}},
 		{Name: "safety", Run: func(ctx context.Context, tx pgx.Tx) error {

@@ -14,6 +14,7 @@ type Check struct {
 
 // Problems returns what the quick checks find, never nil.
 func (in Inspection) Problems(ctx context.Context) []health.Problem {
+	in.openFrom = ReadOpenFrom(ctx, in.DB)
 	return in.run(ctx, append([]Check{
 		{"Locked items", checkLocked},
 		{"Refused items", checkRefused},

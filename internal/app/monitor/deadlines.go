@@ -21,7 +21,7 @@ const deadlinesSQL = `
 WITH items AS (
     SELECT d.first_attempt_at, o.tenant_key, o.inserted_at
       FROM (SELECT id, first_attempt_at FROM weir.deliveries
-             WHERE open AND exporter BETWEEN $1 AND $1 ORDER BY exporter, id LIMIT $3::integer) d,
+             WHERE open AND (exporter, id) >= ($1, $5) AND exporter <= $1 ORDER BY exporter, id LIMIT $3::integer) d,
            LATERAL (SELECT tenant_key, inserted_at FROM weir.outbox WHERE id = d.id LIMIT 1) o
 )
 SELECT min(first_attempt_at) AS first_attempt,
@@ -31,8 +31,9 @@ SELECT min(first_attempt_at) AS first_attempt,
             CASE WHEN count(*) = $3::integer THEN max(inserted_at) + $2 * interval '1 second' END) END AS closes
   FROM items`
 
-// ReadDeadlines returns the deadlines of a lane whose usage p invoices. p is zero for a lane of messages.
-func ReadDeadlines(ctx context.Context, db machine.DB, lane string, p provider.Provider) (Deadlines, error) {
+// ReadDeadlines returns the deadlines of a lane whose usage p invoices. p is zero for a lane of messages. from is
+// the lane's OpenFrom, or 0.
+func ReadDeadlines(ctx context.Context, db machine.DB, lane string, from int64, p provider.Provider) (Deadlines, error) {
 	return read[Deadlines](ctx, db, "read the deadlines of the open items", deadlinesSQL,
-		lane, p.InvoiceGrace.Seconds(), Most, p.Bills())
+		lane, p.InvoiceGrace.Seconds(), Most, p.Bills(), from)
 }

@@ -159,6 +159,33 @@ func (f *Fleet) Lag() time.Duration {
 	return time.Duration(leader.Report.Stream.LagSeconds * float64(time.Second))
 }
 
+// OpenFrom returns for each lane an id below which its relays have lately found no open item. A search from there
+// doesn't read what an old snapshot keeps of the settled items, but sees a requeued item a few seconds later. So it is
+// only for showing items.
+func OpenFrom(relays []Relay) map[string]int64 {
+	from := map[string]int64{}
+	for _, r := range relays {
+		if r.Report == nil {
+			continue
+		}
+		for name, lane := range r.Report.Lanes {
+			if other, known := from[name]; !known || lane.OpenFrom < other {
+				from[name] = lane.OpenFrom
+			}
+		}
+	}
+	return from
+}
+
+// ReadOpenFrom is OpenFrom for the relays of a database. If it can't read them, searches begin at the first item.
+func ReadOpenFrom(ctx context.Context, db machine.DB) map[string]int64 {
+	fleet, err := ReadFleet(ctx, db)
+	if err != nil {
+		return nil
+	}
+	return OpenFrom(fleet.Relays)
+}
+
 // Backlog is the open items of a lane.
 type Backlog struct {
 	Lane string `json:"lane"`
@@ -212,8 +239,8 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
         LIMIT 1) u ON true`
 
 // ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items. ordered are
-// further lanes with machine.StopTheLine. from may have an id for a lane, below which its items are left out.
-func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relays []Relay, from map[string]int64, ordered ...string) ([]Backlog, error) {
+// further lanes with machine.StopTheLine.
+func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relays []Relay, ordered ...string) ([]Backlog, error) {
 	served, stopping := []string{}, append([]string{}, ordered...)
 	for _, r := range relays {
 		for name, l := range r.Lanes {
@@ -223,6 +250,6 @@ func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relay
 			}
 		}
 	}
-	starts, _ := json.Marshal(from) // names and numbers can't fail
+	starts, _ := json.Marshal(OpenFrom(relays)) // names and numbers can't fail
 	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
 }

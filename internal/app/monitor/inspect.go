@@ -32,7 +32,13 @@ type Inspection struct {
 	// Checks are those of the features. They run with the quick ones.
 	Checks []Check
 
-	found []*health.Problem
+	found    []*health.Problem
+	openFrom map[string]int64
+}
+
+// openItems returns a store for the checks that read all open items.
+func (in *Inspection) openItems() *machine.Store {
+	return machine.NewStore(in.DB, machine.DefaultPolicy()).From(in.openFrom)
 }
 
 // Counts reports whether the settings have meters of raw usage.
@@ -64,7 +70,7 @@ func checkRefused(ctx context.Context, in *Inspection) error {
 
 // checkOldItems looks for items that aren't sent because another copy of the database may have billed them.
 func checkOldItems(ctx context.Context, in *Inspection) error {
-	all, err := machine.NewStore(in.DB, machine.DefaultPolicy()).OldItems(ctx)
+	all, err := in.openItems().OldItems(ctx)
 	for _, o := range all {
 		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+sanitize.Argument(o.Code)
 		switch o.Code {
@@ -83,7 +89,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 }
 
 func checkCombinations(ctx context.Context, in *Inspection) error {
-	waits, err := machine.Unrecorded(ctx, in.DB)
+	waits, err := in.openItems().Unrecorded(ctx)
 	for _, text := range waits {
 		in.Add("combinations.unrecorded", health.Bad, combinationsFix(text), "%s", text)
 	}

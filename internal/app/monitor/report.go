@@ -45,6 +45,9 @@ func (s *Stream) late() bool { return s.LagSeconds > lateSeconds }
 // lateSeconds is the lag from which a stream is worth a word.
 const lateSeconds = 1
 
+// openFromStep keeps a few new items from changing a report. So many settled items are quickly read.
+const openFromStep = 1000
+
 // LaneReport is what a relay does in a lane.
 type LaneReport struct {
 	// Committed and Sent are items a second, over ten seconds. Committed is nil unless the relay streams.
@@ -58,6 +61,8 @@ type LaneReport struct {
 	NextProbe   *time.Time          `json:"next_probe,omitempty"`
 	Isolated    int                 `json:"isolated_keys"`
 	Longest     []schedule.Isolated `json:"isolated_longest,omitempty"`
+	// OpenFrom is relay.LaneStatus.OpenFrom, rounded down to a multiple of openFromStep.
+	OpenFrom int64 `json:"open_from,omitempty"`
 	// OldItems is why the lane can't ask the provider about its old items, or "".
 	OldItems string `json:"old_items,omitempty"`
 	// Verifying is nil unless the relay compares the lane's items with the provider's sums.
@@ -108,6 +113,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 				lane.NextProbe = l.NextProbe
 			}
 		}
+		lane.OpenFrom = l.OpenFrom - l.OpenFrom%openFromStep
 		lane.OldItems = clean(l.OldItems)
 		if v := s.verifying[l.Name]; v != nil {
 			lane.Verifying = &Verifying{Required: v.Required, Error: clean(v.Error), Denied: v.Denied}

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/control"
 )
@@ -34,6 +35,7 @@ type controlledLane struct {
 	Name      string
 	Pause     *control.Pause
 	IgnoredBy []string
+	Uncounted bool // counting took too long, which mustn't keep anybody from pausing the lane
 	monitor.OpenItems
 }
 
@@ -57,6 +59,7 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
+	from := monitor.ReadOpenFrom(ctx, c.Read)
 	p := &controlsPage{ReadOnly: web.GlanceOf(r).ReadOnly, FormToken: web.UserOf(r).FormToken}
 	for name, asked := range controls {
 		if _, listed := lanes[name]; !listed && asked.Pause != nil {
@@ -65,7 +68,10 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 	}
 	for name, known := range sorted.Map(lanes) {
 		l := controlledLane{Name: name, Pause: controls[name].Pause, IgnoredBy: control.IgnoredBy(relays, name)}
-		if l.OpenItems, err = monitor.ReadOpenItems(ctx, c.Read, name, mostCounted); err != nil {
+		l.OpenItems, err = monitor.ReadOpenItems(ctx, c.Read, name, from[name], mostCounted)
+		const queryCanceled = "57014"
+		l.Uncounted = pgerr.Is(err, queryCanceled)
+		if err != nil && !l.Uncounted {
 			return nil, err
 		}
 		p.Lanes = append(p.Lanes, l)

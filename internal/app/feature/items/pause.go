@@ -178,7 +178,7 @@ func (l *laneState) read(ctx context.Context, lane string) error {
 	if err != nil {
 		return err
 	}
-	if l.OpenItems, err = monitor.ReadOpenItems(ctx, l.db, lane, 0); err != nil {
+	if l.OpenItems, err = monitor.ReadOpenItems(ctx, l.db, lane, 0, 0); err != nil {
 		return err
 	}
 	l.Pause = controls[lane].Pause
