@@ -64,6 +64,33 @@ END $$`)
 	}
 }
 
+func TestSafetyPassesOverRemovedMessages(t *testing.T) {
+	ctx := t.Context()
+	tx, err := relaytest.Pool(t, pgtest.Migrated(t)).Begin(ctx) // it keeps its dead rows, as an old snapshot would
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(ctx)
+	_, err = tx.Exec(ctx, `DO $$ BEGIN
+INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload)
+SELECT 'events', 't', i, 'test', '1', '{}' FROM generate_series(1, 1001) i;
+SET LOCAL session_replication_role = replica;
+UPDATE weir.deliveries SET state = 'accepted', accepted_at = to_timestamp(1e9 + id);
+END $$`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := machine.NewStore(tx, machine.DefaultPolicy()).Remove(ctx, machine.Retention{Accepted: true}, 0, 1000)
+	if err != nil || n != 1000 {
+		t.Fatalf("removed %d, %v", n, err)
+	}
+	before := pagesRead(t, tx)
+	s, err := ReadSafety(ctx, tx, provider.Default, "events")
+	if read := pagesRead(t, tx) - before; err != nil || s.Accepted == nil || s.Accepted.Unix() != 1e9+1001 || read > 10 {
+		t.Errorf("got %+v from %d pages, %v", s, read, err)
+	}
+}
+
 // pagesRead returns a counter of the pages of weir.deliveries that a transaction has read.
 func pagesRead(t *testing.T, tx machine.DB) int {
 	t.Helper()

@@ -22,7 +22,8 @@ type Safety struct {
 	Unplaced int64      `json:"unplaced"`           // counted rows of usage that no window has; negative if windows have too many
 	// UsageAudited reports that raw usage was audited in those 26 hours.
 	UsageAudited bool `json:"usage_audited"`
-	// Accepted is when the first item of any lane was accepted that no provider's sum has confirmed, or nil.
+	// Accepted is when the first item of any lane was accepted that no provider's sum has confirmed, or nil. If
+	// the relays only send messages, it is the first one after the latest removed message, if there is any.
 	Accepted *time.Time `json:"first_accepted"`
 	// Twice are the items that the provider may have counted twice, as long as its sums don't show otherwise.
 	Twice []int64 `json:"twice"`
@@ -94,6 +95,21 @@ SELECT json_agg(h ORDER BY since, meter)
                  ORDER BY since, meter
                  LIMIT least(20, $1::integer)) u) h`
 
+// firstAcceptedSQL begins behind the removed messages, whose rows an old snapshot may keep.
+const firstAcceptedSQL = `coalesce(
+       (SELECT accepted_at FROM weir.deliveries
+         WHERE confirmed_at IS NULL AND state = 'accepted'
+           AND accepted_at > (SELECT max(u.value::timestamptz)
+                                FROM weir.removals, jsonb_each_text(unconfirmed) u
+                               WHERE u.key = ANY ($4::text[])
+                                 AND NOT EXISTS (SELECT FROM weir.relays WHERE lanes - $4::text[] <> '{}'))
+         ORDER BY accepted_at
+         LIMIT 1),
+       (SELECT accepted_at FROM weir.deliveries
+         WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted'
+         ORDER BY accepted_at
+         LIMIT 1))`
+
 const safetySQL = `
 WITH audits AS (
     SELECT * FROM weir.audits WHERE kind IN ('usage', 'problems', 'meters') AND at > now() - interval '26 hours'
@@ -109,10 +125,7 @@ SELECT (SELECT at FROM latest) AS audited,
        EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
        (SELECT result::jsonb FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes')
        || coalesce((SELECT result::jsonb FROM audits WHERE kind = 'meters' AND next_at > now() - interval '20 minutes'), '[]') AS problems,
-       (SELECT accepted_at FROM weir.deliveries
-         WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted'
-         ORDER BY accepted_at
-         LIMIT 1) AS first_accepted,
+       ` + firstAcceptedSQL + ` AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
               WHERE (SELECT d.state = 'accepted' AND ` + machine.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
