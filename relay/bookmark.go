@@ -15,7 +15,7 @@ import (
 // These are the numbers of new and of claimed items, together, after which the bookmark moves. In an ordered lane each
 // claim begins at the bookmark; in others, only sweeps and checks do.
 const (
-	orderedStride   = 200
+	orderedStride   = 100
 	unorderedStride = 2000
 )
 
