@@ -31,7 +31,7 @@
 //
 // # Pacing
 //
-// docs/relay/retries.md has the rules. A Flow keeps these parts under one lock:
+// README.md has the rules. A Flow keeps these parts under one lock:
 //
 //	limit.go      how many calls at once: additive increase, multiplicative decrease
 //	gate.go       whether the lane sends, probes or waits
