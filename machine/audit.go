@@ -51,6 +51,13 @@ type auditRound struct {
 // auditSameFor is how long an unchanged result isn't written again.
 const auditSameFor = 10 * time.Minute
 
+// Once a table has had manyIDs, rounds without a reason to hurry begin at least roundsApart. Retention may leave few
+// items, but beside an old snapshot each round reads the removed ones too.
+const (
+	manyIDs     = 10 * ComparePage
+	roundsApart = 10 * time.Minute
+)
+
 // readAuditSQL ignores a next_at beyond the caller's own rest: the clock was set back, or another relay rests longer.
 // Unlike a Scan, it takes no turn, so that an idle relay writes nothing. Two relays at once only read a page twice.
 const readAuditSQL = `
@@ -101,13 +108,14 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	}
 	stale := (count || r.Counts != nil) && (is.Newest != a.Newest || a.Counts == nil) || count && is != a.latest
 	hurry := stale || a.Incomplete != Incomplete{} || at == nil
-	if r.After == 0 || count && r.Counts == nil {
+	tooSoon := !hurry && r.After == 0 && is.Newest > manyIDs && now.Sub(*at).Abs() < roundsApart
+	if !tooSoon && (r.After == 0 || count && r.Counts == nil) {
 		if *r = (auditRound{Began: now, latest: is}); count {
 			r.Counts = Counts{}
 		}
 	}
 	var took *time.Duration
-	for more := true; more; more = took == nil && hurry && time.Now().Before(until) {
+	for more := !tooSoon; more; more = took == nil && hurry && time.Now().Before(until) {
 		found, next, err := s.compare(ctx, r.After, page, r.Counts)
 		if err != nil {
 			return a.Audited, err
