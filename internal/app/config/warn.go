@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -40,6 +41,7 @@ func (c *Config) Warnings() []string {
 		c.warnLane(name, c.Lanes[name], warn)
 		c.warnRetention(name, warn)
 	}
+	c.warnTableOrder(warn)
 	if need := len(c.Lanes) + 2; c.Database.PoolSize < need {
 		warn("database.pool_size", "%d is too small for %s, which would wait for each other: use at least %d", c.Database.PoolSize, units.Plural(len(c.Lanes), "lane"), need)
 	}
@@ -77,6 +79,19 @@ func (c *Config) warnLane(name string, l *Lane, warn warner) {
 	}
 	if c.Account(name).webhooks && c.HTTP.Webhooks == "" {
 		warn(section+".webhook_secret", "has no effect, because http.webhooks is off")
+	}
+}
+
+// warnTableOrder warns of an outbox table whose order its lane only seems to keep.
+func (c *Config) warnTableOrder(warn warner) {
+	for name, entry := range sorted.Map(c.Subscriptions) {
+		for itemName, item := range sorted.Map(entry.Items) {
+			lane := cmp.Or(item.Lane, itemName)
+			if l := c.Lanes[lane]; l != nil && l.Order == machine.PerSource {
+				warn("lanes."+lane+".order", "is per_source, but the items of subscriptions.%s have no source, so they are sent "+
+					"in any order: use per_key, with that entry's order_key", name)
+			}
+		}
 	}
 }
 
