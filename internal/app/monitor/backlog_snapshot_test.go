@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -50,11 +51,17 @@ END $$`)
 		pgx.Tx
 		subscription.DB // these checks begin no transaction
 	}{Tx: tx}
-	in := Inspection{DB: db, openFrom: OpenFrom(relays)}
+	in := Inspection{DB: db, Settings: &config.Config{}, openFrom: OpenFrom(relays)}
 	ages, err := in.openItems().Oldest(ctx, []string{"a", "served"})
 	err = errors.Join(err, checkOldItems(ctx, &in), checkCombinations(ctx, &in))
 	if read := pagesRead(t, tx) - before; err != nil || len(ages) != 2 || len(in.found) != 3 || read > 20 {
 		t.Errorf("got %v and %d problems from %d pages, %v", ages, len(in.found), read, err)
+	}
+	before = pagesRead(t, tx)
+	in = Inspection{DB: db, Settings: &config.Config{Lanes: map[string]*config.Lane{"served": {Type: "webhook"}}}}
+	err = errors.Join(checkOldItems(ctx, &in), checkCombinations(ctx, &in))
+	if read := pagesRead(t, tx) - before; err != nil || len(in.found) != 2 || read > 10 {
+		t.Errorf("with a lane of messages: got %d problems from %d pages, %v", len(in.found), read, err)
 	}
 	want := map[string]int64{"served": 1001, "a": 1002, "z": 1003}
 	for _, b := range backlogs {

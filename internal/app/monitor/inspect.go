@@ -3,11 +3,14 @@ package monitor
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -36,9 +39,17 @@ type Inspection struct {
 	openFrom map[string]int64
 }
 
-// openItems returns a store for the checks that read all open items.
+// openItems returns a store for the checks that read all open items. They look for waits that only a billing provider's
+// lane has, so they pass over lanes of messages. There, one old item would make them read all that a snapshot keeps.
 func (in *Inspection) openItems() *machine.Store {
-	return machine.NewStore(in.DB, machine.DefaultPolicy()).From(in.openFrom)
+	starts := map[string]int64{}
+	maps.Copy(starts, in.openFrom)
+	for name, lane := range purpose.Configured(in.Settings) {
+		if lane.OnlyMessages() {
+			starts[name] = math.MaxInt64
+		}
+	}
+	return machine.NewStore(in.DB, machine.DefaultPolicy()).From(starts)
 }
 
 // Counts reports whether the settings have meters of raw usage.
