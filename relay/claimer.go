@@ -22,12 +22,13 @@ type claimer struct {
 	sender  *sender  // gets the claimed items, and knows which keys are in flight
 	settler *settler // is asked whether it has room, and told when items wait for its outcomes
 
-	lastSource claimSource // of the latest ordinary claim
-	foundRuns  bool        // most items of the latest claim followed others
-	sweepHeads []int64     // machine.Claimer.Heads of the current sweep
-	headsEnd   int64       // and its HeadsEnd
-	sieving    claimSieving
-	lost       lostClaims
+	lastSource  claimSource // of the latest ordinary claim
+	foundRuns   bool        // most items of the latest claim followed others
+	sweepHeads  []int64     // machine.Claimer.Heads of the current sweep
+	headsEnd    int64       // and its HeadsEnd
+	missedTurns int         // ids that were chosen in turn since such a claim last got an item
+	sieving     claimSieving
+	lost        lostClaims
 }
 
 func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {

@@ -41,16 +41,39 @@ func (c *claimer) claimInTurn(ctx context.Context, store *machine.Store, n int, 
 	if c.flow.PrefersNewest(time.Now()) {
 		choose = c.queue.ChooseNewest
 	}
-	wakes := choose(n, func(key string) int {
+	roomOf := func(key string) int {
 		if room := c.sender.keys.room(key, usual); room > 0 {
 			return min(room, allowed(key))
 		}
 		return 0
-	})
+	}
+	wakes := choose(n, roomOf)
 	if len(wakes) == 0 {
 		return claimed{more: more}, nil
 	}
-	return c.claimWoken(ctx, store, wakes)
+	got, err := c.claimWoken(ctx, store, wakes)
+	if err != nil || len(got.items) > 0 {
+		c.missedTurns = 0
+		return got, err
+	}
+	err = c.dropStaleTurns(ctx, store, roomOf)
+	c.missedTurns += len(wakes)
+	return got, err
+}
+
+// dropStaleTurns sorts the next waiting ids again, which drops those that another relay has sent. Claims would find that
+// out only for a few at a time, so a relay that has fallen behind would stay there, with new items last in line.
+// It reads as many ids as were missed in a row: none after a single lost race, and then twice as many each time.
+func (c *claimer) dropStaleTurns(ctx context.Context, store *machine.Store, roomOf func(key string) int) error {
+	page := min(c.missedTurns, schedule.MaxClaim)
+	wakes := c.queue.Choose(page, func(key string) int {
+		if roomOf(key) > 0 {
+			return page
+		}
+		return 0
+	})
+	c.missedTurns += len(wakes)
+	return c.sortWoken(ctx, store, wakes)
 }
 
 // claimProbe claims the one item that may be sent while the breaker is open.
