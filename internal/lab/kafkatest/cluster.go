@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -140,7 +141,8 @@ func (b *Broker) settings(id, controllerID int, controller string) []string {
 	}
 }
 
-// command returns a Java process that starts quickly, and needs little memory.
+// command returns a Java process that starts quickly, and needs little memory. It is killed when the thread that has
+// started it ends, so the caller must keep that thread to itself meanwhile.
 func (b *Broker) command(arguments ...string) *exec.Cmd {
 	options := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Djava.io.tmpdir=" + b.folder}
 	command := exec.Command(java, append(options, arguments...)...)
@@ -155,6 +157,8 @@ func (b *Broker) format(t testing.TB) {
 	if err := os.RemoveAll(filepath.Join(b.folder, "data")); err != nil {
 		t.Fatal(err)
 	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	format := b.command("kafka.tools.StorageTool", "format", "--cluster-id", "d2Vpci10ZXN0LWthZmthLg", "--config", "settings")
 	if output, err := format.CombinedOutput(); err != nil {
 		t.Fatalf("format Kafka's storage: %v:\n%s", err, output)
@@ -171,16 +175,20 @@ func (b *Broker) launch(t testing.TB) {
 	command := b.command("kafka.Kafka", "settings")
 	command.Stdout = output
 	command.Stderr = output
-	if err := command.Start(); err != nil {
-		t.Fatalf("start Kafka: %v", err)
-	}
+	started := make(chan error)
 	ended := make(chan struct{})
-	b.process = command.Process
-	b.ended = ended
 	go func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		started <- command.Start()
 		command.Wait() //nolint:errcheck // the output says more
 		close(ended)
 	}()
+	if err := <-started; err != nil {
+		t.Fatalf("start Kafka: %v", err)
+	}
+	b.process = command.Process
+	b.ended = ended
 }
 
 // await waits until the broker answers.
