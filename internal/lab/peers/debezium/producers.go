@@ -173,7 +173,12 @@ func (t *turn) produce(ctx context.Context, s *schedule, producer int) (time.Dur
 			after, err := process.ThreadCPU(backend)
 			return after - before, err
 		}
-		if _, err := conn.Exec(ctx, statement, s.first+i); err != nil {
+		if queue, isRiver := t.product.(riverQueue); isRiver {
+			err = queue.commit(ctx, conn, s.first+i)
+		} else {
+			_, err = conn.Exec(ctx, statement, s.first+i)
+		}
+		if err != nil {
 			return 0, fmt.Errorf("commit an item: %w", err)
 		}
 		t.committed.Add(1)

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/riverqueue/river"
 	"github.com/riverqueue/river/riverdriver/riverpgxv5"
@@ -21,13 +23,39 @@ import (
 // riverCommand, as the first argument, makes this program River's process.
 const riverCommand = "river"
 
-// intoRiverSQL inserts jobs and notifies the workers, as River's client does.
-const intoRiverSQL = `,
-     jobs AS (INSERT INTO river_job (kind, args, max_attempts) SELECT 'event', payload, 25 FROM events)
-SELECT pg_notify('public.river_insert', '{"queue": "default"}')`
+// These are the intervals of River's own benchmark.
+const (
+	riverCooldown = 2 * time.Millisecond
+	riverPoll     = 20 * time.Millisecond
+)
+
+// intoRiverSQL inserts a backlog, which the workers find by polling.
+const intoRiverSQL = `
+INSERT INTO river_job (kind, args, max_attempts) SELECT 'event', payload, 25 FROM events`
 
 // riverQueue is River, with a worker that posts each job to the webhook.
-type riverQueue struct{ turn *turn }
+type riverQueue struct {
+	turn     *turn
+	producer *river.Client[pgx.Tx]
+}
+
+func newRiverQueue(t *turn) (riverQueue, error) {
+	producer, err := river.NewClient(riverpgxv5.New(t.pool), &river.Config{FetchCooldown: riverCooldown})
+	return riverQueue{turn: t, producer: producer}, err
+}
+
+// commit inserts a row of the application, and a job through River's client, which also wakes the workers.
+func (r riverQueue) commit(ctx context.Context, conn *pgx.Conn, number int) error {
+	statement := fmt.Sprintf(eventsSQL, "VALUES ($1)", tenants) + ` SELECT payload FROM events`
+	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		var job eventJob
+		if err := tx.QueryRow(ctx, statement, number).Scan(&job.RawMessage); err != nil {
+			return err
+		}
+		_, err := r.producer.InsertTx(ctx, tx, job, nil)
+		return err
+	})
+}
 
 func (r riverQueue) prepare(ctx context.Context) error {
 	migrator, err := rivermigrate.New(riverpgxv5.New(r.turn.pool), &rivermigrate.Config{Logger: slog.New(slog.DiscardHandler)})
@@ -63,8 +91,8 @@ func (r riverQueue) finished(ctx context.Context) (bool, error) {
 // resumable is false, since the jobs of a killed process wait for an hour.
 func (r riverQueue) resumable() bool { return false }
 
-// eventJob has no fields, since the worker posts a job's arguments as they are.
-type eventJob struct{}
+// eventJob is a job whose arguments are an item's payload.
+type eventJob struct{ json.RawMessage }
 
 func (eventJob) Kind() string { return "event" }
 
@@ -90,8 +118,8 @@ func runRiver(ctx context.Context, databaseURL, webhookURL string) error {
 		return nil
 	}))
 	client, err := river.NewClient(riverpgxv5.New(pool), &river.Config{
-		FetchCooldown:     2 * time.Millisecond,
-		FetchPollInterval: 20 * time.Millisecond,
+		FetchCooldown:     riverCooldown,
+		FetchPollInterval: riverPoll,
 		Queues:            map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: mostWorkers}},
 		Workers:           workers,
 	})

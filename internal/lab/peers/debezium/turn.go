@@ -117,7 +117,9 @@ func (t *turn) startRelay(ctx context.Context) (err error) {
 	case t.arm.debezium:
 		t.product = &debezium{turn: t}
 	case t.arm.river:
-		t.product = riverQueue{turn: t}
+		if t.product, err = newRiverQueue(t); err != nil {
+			return err
+		}
 	default:
 		t.product = weir{turn: t}
 	}
