@@ -77,6 +77,8 @@ func manualRows(t *testing.T) (rows [][]string) {
 				cells[i] = strings.TrimSpace(cells[i])
 			}
 			rows = append(rows, cells[1:])
+		} else if len(rows) > 0 { // the end of the first table
+			break
 		}
 	}
 	return rows[2:]

@@ -18,7 +18,7 @@ func TestNoClockAndNoGoroutine(t *testing.T) {
 	}
 	clocks := []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 	for _, file := range files {
-		if strings.HasSuffix(file.Name(), "_test.go") {
+		if !strings.HasSuffix(file.Name(), ".go") || strings.HasSuffix(file.Name(), "_test.go") {
 			continue
 		}
 		fset := token.NewFileSet()

@@ -74,7 +74,8 @@ func TestDocumentedConfiguration(t *testing.T) {
 			}
 			s := newShell(t, "WEIR_STRIPE_KEY=", "WEIR_DATABASE_URL=postgres://localhost/app")
 			text := regexp.MustCompile(`/run/secrets/stripe\w*`).ReplaceAllString(b.text, secret(s.dir))
-			if !strings.Contains(text, "key_file") || strings.Contains(text, "stripe: {}") {
+			toWebhook := strings.HasSuffix(path, "README.md")
+			if !toWebhook && !strings.Contains(text, "key_file") || strings.Contains(text, "stripe: {}") {
 				s.env = append(s.env, "WEIR_STRIPE_KEY=sk_test_weir")
 			}
 			if err := os.WriteFile(filepath.Join(s.dir, "weir.yaml"), []byte(text), 0o600); err != nil {
