@@ -127,14 +127,15 @@ func TestOldSnapshotDoesNotSlowAMove(t *testing.T) {
 	for name, c := range map[string]struct {
 		setUp      func(outboxWorld)
 		removeRows string
+		table      string
 	}{
-		"marked":  {func(outboxWorld) {}, `UPDATE event_outbox SET status = 'sent'`},
-		"deleted": {func(w outboxWorld) { w.plain() }, `DELETE FROM outbox`},
+		"marked":  {func(outboxWorld) {}, `UPDATE event_outbox SET status = 'sent'`, "event_outbox"},
+		"deleted": {func(w outboxWorld) { w.plain() }, `DELETE FROM outbox`, "outbox"},
 		"partitioned": {func(w outboxWorld) {
 			pgtest.Long(w)
 			w.plain().exec(partitionedSQL)
 			w.configure(plainSettings, "")
-		}, `DELETE FROM outbox`},
+		}, `DELETE FROM outbox`, "outbox"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := ownOutbox(t)
@@ -142,7 +143,7 @@ func TestOldSnapshotDoesNotSlowAMove(t *testing.T) {
 			w := table.streaming()
 			w.pagesOfAMove(1)
 			before := w.pagesOfAMove(2)
-			w.crowd(c.removeRows)
+			w.crowd(c.removeRows + `; ANALYZE ` + c.table)             // as autovacuum does, while no row is pending
 			w.exec(`UPDATE weir.outbox_tables SET emptied_at = now()`) // as another relay's move does
 			w.pagesOfAMove(3)
 			after := w.pagesOfAMove(4)

@@ -26,10 +26,16 @@ DECLARE
 BEGIN
     IF careful IS NOT NULL THEN -- its relay takes this for a busy table, and moves again
         RAISE EXCEPTION 'the schema was upgraded during this move' USING ERRCODE = 'lock_not_available';
-    ELSIF way IN ('announced', 'drafts') THEN -- CASE and tableoid hide the search's index from the planner
-        SELECT format(E'(%s) IN (SELECT %s FROM generate_series(0, cardinality($4) - 1, %s) weir_at) AND CASE WHEN (%s\n) THEN true END',
+    ELSIF way IN ('announced', 'drafts') THEN
+        -- Each key gets its own look-up. A join would scan the whole index whenever ANALYZE has found the table empty.
+        -- CASE and tableoid hide all other ways from the planner. Partitions share values of ctid, so the key is checked again.
+        SELECT format($where$ctid = ANY (ARRAY(SELECT weir_found.ctid
+                                                 FROM %3$s, LATERAL (SELECT ctid FROM %4$s WHERE (%1$s) = (%2$s) OFFSET 0) weir_found))
+                             AND CASE WHEN (%1$s) IN (SELECT %2$s FROM %3$s) AND (%5$s
+                                      ) THEN true END$where$,
                       string_agg(quote_ident(k.name), ', '), string_agg(format('($4)[weir_at + %s]::%s', k.number, k.type), ', '),
-                      count(*), CASE way WHEN 'drafts' THEN weir.draft_sql(entry) ELSE pending END)
+                      format('generate_series(0, cardinality($4) - 1, %s) weir_at', count(*)), entry.relation,
+                      CASE way WHEN 'drafts' THEN weir.draft_sql(entry) ELSE pending END)
           INTO pending
           FROM weir.primary_key_columns(to_regclass(entry.relation)) k;
         IF way = 'drafts' THEN
