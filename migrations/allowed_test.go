@@ -10,7 +10,7 @@ import (
 
 // What release 77ac999 allowed still works, or the manual lists it.
 func TestWhatTheFirstReleaseAllowed(t *testing.T) {
-	page, err := os.ReadFile("older-releases.md")
+	page, err := os.ReadFile("../docs/upgrading.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestWhatTheFirstReleaseAllowed(t *testing.T) {
 			t.Errorf("got %v:\n%s", pg, tt.statements)
 		}
 		if !strings.Contains(breaks, tt.listed) {
-			t.Errorf("older-releases.md doesn't list %q", tt.listed)
+			t.Errorf("docs/upgrading.md doesn't list %q", tt.listed)
 		}
 	}
 }
