@@ -107,7 +107,11 @@ func (c *Config) validateRetention(wrong *setting.Problems) {
 		}
 		wrong.Check(l.Keep < least || !l.ForgetIdentities || !c.CarriesUsage(rule.Lane), at+".forget_identities",
 			"the lane carries usage, which could then be billed twice: remove this setting")
-		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal is sent again: use %v or more", l.Keep, least)
+		fate := setting.Text("can be sent again")
+		if c.CarriesUsage(rule.Lane) { // such a lane keeps the identities of its removed items
+			fate = "waits for a person"
+		}
+		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal %s: use %v or more", l.Keep, fate, least)
 		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
 			"accepted doesn't go with reconcile.enabled, where an item stays accepted only if its hour needs a person: use confirmed")
 	}
