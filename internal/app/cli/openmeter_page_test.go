@@ -42,7 +42,7 @@ func (o *openMeter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// The recipe's meter counts the recipe's item once, for its tenant and its time.
+// The recipe's meter counts the recipe's item once, for its tenant and its time. A replay of it is refused.
 func TestOpenMeterRecipe(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -56,6 +56,8 @@ func TestOpenMeterRecipe(t *testing.T) {
 	relayProcess(t, db, here.Replace(steps[1].text), "lanes.tokens.webhook.networks=127.0.0.1/32", "policy.backoff_base=100ms")
 	db.Exec(t, steps[2].text)
 	awaitAccepted(t, db, 1)
+	operator := newCLI(t, "WEIR_DATABASE_URL="+db.URL())
+	operator.run("replay", "1").wants(exitFindings, "it is usage, which its receiver could bill twice")
 
 	var at time.Time
 	must(db.Pool().QueryRow(t.Context(), `SELECT (payload ->> 'timestamp')::timestamptz FROM weir.outbox`).Scan(&at))
