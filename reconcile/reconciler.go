@@ -125,8 +125,9 @@ type Config struct {
 	// customer on a meter; Metronome needs two or three for that. They count towards read_allowance, and slow down as that runs low.
 	RequestsPerHour int `yaml:"requests_per_hour"`
 	// Maximum number of requests to the provider in any 30 days, for each lane. Billing periods come first, then
-	// invoices, then sums. 0: 200 for each paid invoice of the last month, where Stripe allows 500, and at least 10000
-	// for each 12 of requests_per_hour; at Metronome 200 for each customer, and at least 100000.
+	// invoices, then sums. With 0, weir estimates it. At Stripe it takes 200 for each paid invoice of the last month,
+	// and at least 10000; that minimum grows in proportion if you raise requests_per_hour. At Metronome it takes 200 for
+	// each customer, and at least 100000.
 	Allowance int `yaml:"read_allowance"`
 	// PeriodEnds returns when the billing periods end in which tenants had usage at these times. Old items of the nearest
 	// invoice are asked about first. Nil: those with the oldest usage are.
