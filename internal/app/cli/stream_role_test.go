@@ -49,7 +49,7 @@ func TestStreamRole(t *testing.T) {
 	exec(app, `CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD 'stream-secret'`)
 	exec(app, `GRANT USAGE ON SCHEMA weir TO weir_relay`)
 	exec(app, `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA weir TO weir_relay`)
-	exec(app, `GRANT EXECUTE ON FUNCTION weir.copied, weir.feature_rule TO weir_relay`)
+	exec(app, `GRANT EXECUTE ON FUNCTION weir.copied, weir.feature_rule, weir.item_epoch, weir.drawn_ids TO weir_relay`)
 	var file string
 	if err := app.QueryRow(t.Context(), `SHOW hba_file`).Scan(&file); err != nil {
 		t.Fatal(err)
