@@ -193,7 +193,7 @@ func (f *Flow) Isolated(most int, now time.Time) (n int, longest []Isolated) {
 	byKey := map[string]Isolated{}
 	f.mu.Lock()
 	for _, r := range f.failures.records {
-		beforePause := f.gate.reason != "" && r.Failures > 0 && f.succeeded.Sub(r.Since) > lately
+		beforePause := f.gate.reason != "" && !r.failedAt.IsZero() && f.succeeded.Sub(r.Since) > lately
 		if r.Failures < isolateAfter && !beforePause && !now.Before(r.askedUntil) {
 			continue
 		}

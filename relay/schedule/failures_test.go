@@ -123,3 +123,24 @@ func TestHangingCallsAreEnded(t *testing.T) {
 		t.Errorf("%d of 32 calls are ended, want 24", cancelled)
 	}
 }
+
+// Customers whose failures have paused the lane are all listed once another has worked. That includes the one whose
+// failure began the pause: with fewer, weir status would report an outage.
+func TestCustomersThatPauseTheLaneAreListed(t *testing.T) {
+	p := newProvider()
+	for customer := range outageAfter {
+		p.answer(customer, crashed)
+	}
+	p.pass(2 * second)
+	if n, _ := p.Isolated(0, p.at); n != 0 || p.reason() != Unreachable {
+		t.Fatalf("paused for %q, with %d customers listed; want an outage", p.reason(), n)
+	}
+	p.answer("good", accepted)
+	p.pass(2 * second)
+	for customer := range outageAfter {
+		p.answer(outageAfter+customer, crashed)
+	}
+	if n, _ := p.Isolated(0, p.at); n != outageAfter || p.reason() != Unreachable {
+		t.Errorf("paused for %q, with %d customers listed; want the first %d", p.reason(), n, outageAfter)
+	}
+}
