@@ -22,12 +22,15 @@ const moment = 3 * time.Second
 // persistence is how long a strike that misses is repeated.
 const persistence = 30 * time.Second
 
-// persist repeats f while it returns errMissed.
+// persist repeats f while it returns errMissed. Its time begins again when relays become able to send: after their first
+// start, which can take 20 seconds with the race detector on a busy machine, and after a copy was adopted.
 func (w *world) persist(ctx context.Context, f func() error) error {
 	for begun := time.Now(); ; {
 		err := f()
-		if adopted := w.adopted.Load(); adopted != nil && adopted.After(begun) {
-			begun = *adopted // until then no relay could send
+		for _, ready := range []*time.Time{w.provider.firstItem.Load(), w.adopted.Load()} {
+			if ready != nil && ready.After(begun) {
+				begun = *ready
+			}
 		}
 		if !errors.Is(err, errMissed) || time.Since(begun) > persistence {
 			return err

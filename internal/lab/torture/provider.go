@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
@@ -27,6 +28,8 @@ type provider struct {
 	open    sync.RWMutex // held while a request is handled
 
 	receiver *receiver // stands in front of the sandbox on a bad day; otherwise nil
+
+	firstItem atomic.Pointer[time.Time] // when the first call with an item came; nil if none has
 
 	mu    sync.Mutex
 	whose map[string]int     // relays by their authorization: a key, or a session's token
@@ -113,6 +116,7 @@ func (s *provider) record(next http.Handler) http.Handler {
 		for _, id := range identifiers(r, body) {
 			gone = gone || s.lost[id] && len(s.calls[id]) > 0
 			s.calls[id] = append(s.calls[id], c)
+			s.firstItem.CompareAndSwap(nil, &received)
 		}
 		s.mu.Unlock()
 		defer func() {
