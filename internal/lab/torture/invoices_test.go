@@ -140,7 +140,7 @@ func TestInvoiceMutants(t *testing.T) {
 
 func simulate(t *testing.T, o invoices.Options) *invoices.Arena {
 	t.Helper()
-	o.Dir = t.TempDir()
+	o.Dir = evidenceFolder(t)
 	arena, err := invoices.Open(t.Context(), o)
 	if errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)

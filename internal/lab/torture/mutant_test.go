@@ -116,7 +116,7 @@ func TestMutants(t *testing.T) {
 	slow(t)
 	for _, m := range slices.Concat(mutants, usageMutants) {
 		t.Run(m.name, func(t *testing.T) {
-			arena := open(t, Options{Program: m.build(t), Schema: m.schema(), Dir: t.TempDir(), Strikes: m.strikes, Relays: m.relays, Patience: 12 * time.Second})
+			arena := open(t, Options{Program: m.build(t), Schema: m.schema(), Dir: evidenceFolder(t), Strikes: m.strikes, Relays: m.relays, Patience: 12 * time.Second})
 			for seed := firstSeed; seed < firstSeed+m.seeds; seed++ {
 				err := arena.Run(t.Context(), seed)
 				if err != nil && slices.ContainsFunc(m.notice, func(text string) bool { return strings.Contains(err.Error(), text) }) {

@@ -61,7 +61,7 @@ func TestShardMutants(t *testing.T) {
 
 func shard(t *testing.T, o shards.Options) *shards.Arena {
 	t.Helper()
-	o.Databases, o.Servers, o.Dir = 3, 2, t.TempDir()
+	o.Databases, o.Servers, o.Dir = 3, 2, evidenceFolder(t)
 	arena, err := shards.Open(t.Context(), o)
 	if errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)

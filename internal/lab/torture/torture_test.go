@@ -99,7 +99,7 @@ func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and runs weir")
 	}
-	arena := open(t, Options{Program: build(t, effort.Race()...), Dir: t.TempDir()})
+	arena := open(t, Options{Program: build(t, effort.Race()...), Dir: evidenceFolder(t)})
 	for seed := uint64(1); seed <= 2; seed++ {
 		if err := arena.Run(t.Context(), seed); err != nil {
 			t.Error(err)
@@ -131,7 +131,7 @@ func TestPages(t *testing.T) {
 // One seed of make chaos, with a failover.
 func TestScenarioBlow(t *testing.T) {
 	slow(t)
-	if err := RunBlow(t.Context(), 1, Options{Program: build(t), Sources: root(t), Dir: t.TempDir()}); err != nil {
+	if err := RunBlow(t.Context(), 1, Options{Program: build(t), Sources: root(t), Dir: evidenceFolder(t)}); err != nil {
 		t.Error(err)
 	}
 }

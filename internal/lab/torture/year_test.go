@@ -62,7 +62,7 @@ func TestRestlessWeeks(t *testing.T) {
 
 func openYear(t *testing.T, program string) *year.Arena {
 	t.Helper()
-	arena, err := year.Open(t.Context(), year.Options{Program: program, Dir: t.TempDir()})
+	arena, err := year.Open(t.Context(), year.Options{Program: program, Dir: evidenceFolder(t)})
 	if errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)
 	} else if err != nil {
