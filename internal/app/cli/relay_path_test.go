@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
 
@@ -56,14 +56,14 @@ func (s *openShell) followWaysIn(t *testing.T) {
 	)
 }
 
-// Going live with a webhook works in the roles that the page names, and a signed event arrives over TLS.
+// Going live with a webhook works in the roles that the page names, and a signed event and sum arrive over TLS.
 func TestRelayGoesLive(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("the receiver's certificate needs SSL_CERT_FILE")
 	}
 	d := &deployment{shell: newShell(t)}
-	var received atomic.Value
+	var received sync.Map // the latest body for each path
 	receiver := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodHead {
 			return
@@ -75,7 +75,7 @@ func TestRelayGoesLive(t *testing.T) {
 		if err := secret.Verify(body, r.Header); err != nil {
 			t.Errorf("signature: %v", err)
 		}
-		received.Store(string(body))
+		received.Store(r.URL.Path, string(body))
 	}))
 	t.Cleanup(receiver.Close)
 
@@ -105,7 +105,11 @@ func TestRelayGoesLive(t *testing.T) {
 			d.follow(step) // the second host
 		}
 	}
-	if got := received.Load(); got != `{"order": 17}` {
+	if got, _ := received.Load("/events"); got != `{"order": 17}` {
 		t.Errorf("received %v", got)
 	}
+	pgtest.Eventually(t, time.Minute, func() bool {
+		sum, arrived := received.Load("/usage")
+		return arrived && strings.Contains(sum.(string), `"value": "1734"`)
+	})
 }
