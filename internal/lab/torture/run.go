@@ -171,6 +171,13 @@ func (w *world) play(ctx context.Context) {
 			return
 		}
 	}
+	if w.scene == nil && len(slices.Concat(w.plan.Tracks...)) == 0 {
+		// Only the producers' items test the wakes here. If they came before the stream, its first sweep would find all.
+		if err := w.atWork(ctx, w.relays...); err != nil {
+			w.fail("harness: %w", err)
+			return
+		}
+	}
 	w.faultsBegan = time.Now()
 	w.turnMoody()
 	watching, stopWatching := context.WithCancel(ctx)
