@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -79,11 +78,11 @@ func parts(ctx context.Context, db Queryer, columns string) ([]Part, error) {
 	return fetch.Structs[Part](ctx, db, "read the schema", strings.Replace(partsSQL, ":columns", columns, 1))
 }
 
-// created returns the parts of schema.
-var created = sync.OnceValues(func() (made []Part, err error) {
+// created returns the parts of schema. It doesn't keep them: they take a megabyte, and a relay rarely needs them.
+func created() (made []Part, err error) {
 	err = json.Unmarshal(schema, &made)
 	return made, err
-})
+}
 
 // Lacks returns the parts that somebody has dropped, disabled or replaced since the migrations, in an order in which
 // they can be created again. It is meaningful only if Compare finds no difference. It ignores additional parts.

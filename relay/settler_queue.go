@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -84,14 +85,15 @@ func (q *settleQueue) take() []settlement {
 	defer q.mu.Unlock()
 	n := min(len(q.waiting), settleBound)
 	clear(q.taken)
-	batch, rest := q.waiting[:n:n], append(q.taken[:0], q.waiting[n:]...)
-	q.taken, q.waiting = q.waiting, rest
+	q.taken = append(q.taken[:0], q.waiting[:n]...)
+	q.waiting = slices.Delete(q.waiting, 0, n)
 	q.writing, q.since = n, time.Time{}
-	q.urgent, q.quiet = len(rest) > 0, false
+	q.urgent = len(q.waiting) > 0
+	q.quiet = false
 	if n > 0 {
 		q.since = time.Now()
 	}
-	return batch
+	return slices.Clip(q.taken)
 }
 
 // depth returns how many outcomes aren't written yet.
