@@ -22,8 +22,12 @@ const moment = 3 * time.Second
 // persistence is how long a strike that misses is repeated.
 const persistence = 30 * time.Second
 
+// slowestStart takes its place until relays have sent their first item. With the race detector on a busy machine, their
+// start alone can take longer than persistence.
+const slowestStart = 90 * time.Second
+
 // persist repeats f while it returns errMissed. Its time begins again when relays become able to send: after their first
-// start, which can take 20 seconds with the race detector on a busy machine, and after a copy was adopted.
+// start, and after a copy was adopted.
 func (w *world) persist(ctx context.Context, f func() error) error {
 	for begun := time.Now(); ; {
 		err := f()
@@ -32,7 +36,11 @@ func (w *world) persist(ctx context.Context, f func() error) error {
 				begun = *ready
 			}
 		}
-		if !errors.Is(err, errMissed) || time.Since(begun) > persistence {
+		limit := persistence
+		if w.provider.firstItem.Load() == nil {
+			limit = slowestStart
+		}
+		if !errors.Is(err, errMissed) || time.Since(begun) > limit {
 			return err
 		}
 		w.journal.note("again: %v", err)
