@@ -61,7 +61,9 @@ func TestShardMutants(t *testing.T) {
 
 func shard(t *testing.T, o shards.Options) *shards.Arena {
 	t.Helper()
-	o.Databases, o.Servers, o.Dir = 3, 2, evidenceFolder(t)
+	o.Databases = 3
+	o.Servers = 2
+	o.Dir = evidenceFolder(t)
 	arena, err := shards.Open(t.Context(), o)
 	if errors.Is(err, stage.ErrNoClock) {
 		t.Skip(err)
