@@ -22,6 +22,7 @@ import (
 // The relay's quick start brings a row to its receiver, and leaves nothing running. Before its last step, the examples
 // of the next page work on the same set-up.
 func TestRelayQuickStart(t *testing.T) {
+	pgtest.Long(t)
 	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("the page's receiver needs python3")
