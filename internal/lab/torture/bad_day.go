@@ -143,6 +143,7 @@ func (w *world) playBadDay(ctx context.Context) {
 	}
 
 	w.awaitBacklog(ctx, harm)
+	w.gauges.awaitLag(ctx)
 	stopGauges()
 	if !w.readHistory(ctx) {
 		return

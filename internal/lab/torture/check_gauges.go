@@ -103,6 +103,18 @@ func (g *gauges) scrape(ctx context.Context, relay int, p *process.Relay) error 
 	return nil
 }
 
+// awaitLag waits up to lagAge for the first report of a lag. A fault can spoil a relay's first check, and a short bad
+// day is over before its second.
+func (g *gauges) awaitLag(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lagAge)
+	defer cancel()
+	_ = poll(ctx, func() bool { // checkLag fails if none came
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return len(g.lags) > 0
+	})
+}
+
 // killScraped kills a relay right after a scrape, since its counts die with it.
 func (w *world) killScraped(ctx context.Context, r *relay) error {
 	asked := time.Now()
