@@ -118,6 +118,10 @@ func (s *Sessions) take(ctx context.Context, application string) (*session, erro
 	if err != nil {
 		return nil, err
 	}
+	// After a slow write, pgx reads in the background, and would take the answer to the client's first request.
+	if err := conn.SyncConn(ctx); err != nil {
+		return nil, errors.Join(err, conn.Close(ctx))
+	}
 	raw, err := conn.Hijack()
 	if err != nil {
 		return nil, err
