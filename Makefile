@@ -50,6 +50,9 @@ CONCURRENT ?= ./relay/... ./replication ./checkpoint ./subscription ./exporter/k
 # The packages whose tests take longest. They start first, so that none of them runs alone at the end.
 LONGEST   := ./internal/app/cli ./internal/lab/torture ./usage/count ./relay ./internal/app/console ./usage/attach \
              ./invoice ./migrations ./replication ./reconcile ./machine ./subscription
+# The packages of RACE that get the machine to themselves. They time relays, which the race detector slows down so much
+# that other tests starve them.
+ALONE     := ./internal/lab/torture
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
 CORE      ?= ./usage/count ./replication ./machine ./outbox ./home ./internal/app/doctor \
@@ -77,7 +80,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-plain test-race test-thirdparty test-listed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
+.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-listed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -103,19 +106,24 @@ LONG_SUITE = newest=$$(.ci/newest $(TOOLS) $(NEWEST)); export WEIR_TEST_POSTGRES
 # PACKAGES has those of PKG, the longest first. go test ignores that it names these twice.
 list = $(or $(shell $(GO) list -e -find -buildvcs=false $(1)),$(error no package matches $(1)))
 PACKAGES = $(filter $(call list,$(PKG)),$(call list,$(LONGEST))) $(call list,$(PKG))
+RACE_PACKAGES = $(filter $(call list,$(RACE)),$(PACKAGES))
 
 test: need-tests ## Run the short tests, which need only Go and Postgres (installs Postgres if it is missing, on Debian and Ubuntu as root)
 	@$(SUITE) -skips count -- -short -timeout 20m $(TESTFLAGS) $(PACKAGES)
 
 test-all: need-tools ## Run all tests: also the long ones, brokers, browser and other languages (installs what they need)
-	@$(MAKE) --no-print-directory --keep-going --assume-old=need-tools test-plain test-race $(if $(filter ./...,$(PKG)),test-thirdparty)
+	@$(MAKE) --no-print-directory --keep-going --assume-old=need-tools test-plain test-race test-alone $(if $(filter ./...,$(PKG)),test-thirdparty)
 
 test-plain: need-tools ## Run a part of test-all: the packages that aren't in RACE
 	@packages='$(filter-out $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
 	$(LONG_SUITE) -- -timeout 65m $(TESTFLAGS) $$packages
 
-test-race: need-tools ## Run a part of test-all: the packages in RACE, with the race detector
-	@packages='$(filter $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
+test-race: need-tools ## Run a part of test-all: the packages in RACE but not in ALONE, with the race detector
+	@packages='$(filter-out $(call list,$(ALONE)),$(RACE_PACKAGES))'; test -n "$$packages" || exit 0; \
+	$(LONG_SUITE) -- -race -timeout 65m $(TESTFLAGS) $$packages
+
+test-alone: need-tools ## Run a part of test-all: the packages in both RACE and ALONE, with the race detector
+	@packages='$(filter $(call list,$(ALONE)),$(RACE_PACKAGES))'; test -n "$$packages" || exit 0; \
 	$(LONG_SUITE) -- -race -timeout 65m $(TESTFLAGS) $$packages
 
 test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/thirdparty
