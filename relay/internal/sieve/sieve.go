@@ -110,15 +110,7 @@ func (s *Sieve[T]) Next(most int, now time.Time) *Part[T] {
 	if len(s.parts) == 0 {
 		return nil
 	}
-	// However many rows fail, newer ones don't wait for all of them: every other part is the one with the highest id.
-	i := 0
-	if s.newestWent = !s.newestWent; s.newestWent {
-		for j, p := range s.parts {
-			if s.id(p.Rows[len(p.Rows)-1]) > s.id(s.parts[i].Rows[len(s.parts[i].Rows)-1]) {
-				i = j
-			}
-		}
-	}
+	i := s.takeTurn()
 	p := s.parts[i]
 	s.trying = true
 	if rest := len(p.Rows) - most; rest > 0 {
@@ -128,6 +120,20 @@ func (s *Sieve[T]) Next(most int, now time.Time) *Part[T] {
 	}
 	s.parts = slices.Delete(s.parts, i, i+1)
 	return p
+}
+
+// takeTurn returns the index of the part to try next. mu must be held.
+//
+// However many rows fail, newer ones don't wait for all of them: every other turn goes to the part with the highest id.
+// The others go to the part that has waited longest.
+func (s *Sieve[T]) takeTurn() int {
+	s.newestWent = !s.newestWent
+	if s.newestWent {
+		return slices.Index(s.parts, slices.MaxFunc(s.parts, func(a, b *Part[T]) int {
+			return cmp.Compare(s.id(a.Rows[len(a.Rows)-1]), s.id(b.Rows[len(b.Rows)-1]))
+		}))
+	}
+	return 0
 }
 
 // soonest returns the refused row that is next, and when. mu must be held.
