@@ -26,6 +26,8 @@ const (
 	// For WaryFor after a statement has failed for its rows, those for further rows may take WaryTimeout.
 	WaryFor     = 10 * time.Second
 	WaryTimeout = time.Second
+	// The search for a single refused row leaves no more than fewParts waiting.
+	fewParts = 16
 )
 
 // Sieve has the rows of statements that have failed. It is machine.Apart in steps, so that a lane goes on between
@@ -125,12 +127,18 @@ func (s *Sieve[T]) Next(most int, now time.Time) *Part[T] {
 // takeTurn returns the index of the part to try next. mu must be held.
 //
 // However many rows fail, newer ones don't wait for all of them: every other turn goes to the part with the highest id.
-// The others go to the part that has waited longest.
+// The others go to the part that has waited longest. But only a row that has failed alone is reported, and while parts
+// pile up, neither kind of turn gets that far. So the smallest part then goes first, until there is such a row.
 func (s *Sieve[T]) takeTurn() int {
 	s.newestWent = !s.newestWent
 	if s.newestWent {
 		return slices.Index(s.parts, slices.MaxFunc(s.parts, func(a, b *Part[T]) int {
 			return cmp.Compare(s.id(a.Rows[len(a.Rows)-1]), s.id(b.Rows[len(b.Rows)-1]))
+		}))
+	}
+	if len(s.parts) > fewParts && len(s.refused) == 0 {
+		return slices.Index(s.parts, slices.MinFunc(s.parts, func(a, b *Part[T]) int {
+			return cmp.Compare(len(a.Rows), len(b.Rows))
 		}))
 	}
 	return 0
