@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay/schedule"
 )
@@ -33,7 +34,9 @@ func (c *claimer) claimPage(ctx context.Context, store *machine.Store, n int) (c
 		c.sieving.sweepFailed = time.Now()
 	}
 	if rowsAtFault && ctx.Err() == nil { // the next sweep names its items
-		c.flow.ClaimFailed()
+		if !pgerr.Is(err, "23", "P0") { // a constraint or a trigger would refuse a smaller claim too
+			c.flow.ClaimFailed()
+		}
 		return got, nil
 	}
 	return got, err
