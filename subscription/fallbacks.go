@@ -11,7 +11,7 @@ const (
 	pauseAfterFallback = time.Second
 	// A table that doesn't suit the usual move changes only with its settings or triggers.
 	pauseWhileUnsuited = 10 * time.Minute
-	// A cause lasts once it has made so many fallbacks in a row.
+	// A cause lasts once it has made so many fallbacks.
 	lastingFallbacks = 5
 )
 
@@ -22,12 +22,9 @@ type fallbacks struct {
 	log *slog.Logger
 
 	count       atomic.Int64
-	pausedUntil time.Time // no usual move is tried before
-
-	latest   decline
-	unjudged bool // no search has followed the latest fallback yet
-	inARow   int  // with the latest cause
-	logged   map[decline]bool
+	pausedUntil time.Time       // no usual move is tried before
+	takenBack   *decline        // of the latest usual move, until another move has succeeded
+	byCause     map[decline]int // the fallbacks whose cause no search has reported
 }
 
 func (f *fallbacks) paused() bool { return time.Now().Before(f.pausedUntil) }
@@ -40,44 +37,40 @@ func (f *fallbacks) usualDeclined(why decline) {
 		f.pausedUntil = time.Now().Add(pauseWhileUnsuited)
 	case "held": // nor here
 	default:
-		f.count.Add(1)
-		if why != f.latest {
-			f.inARow = 0
-		}
-		f.latest = why
-		f.unjudged = true
+		f.takenBack = &why
 	}
 }
 
 // usualMoved takes in a usual move that has succeeded.
-func (f *fallbacks) usualMoved(r moved) {
-	f.unjudged = false
-	if r.reached > 0 {
-		f.inARow = 0
-	}
-}
+func (f *fallbacks) usualMoved() { f.takenBack = nil }
 
 // searched takes in a search that has succeeded.
 func (f *fallbacks) searched(r moved) {
-	if !f.unjudged {
+	if f.takenBack == nil {
 		return
 	}
-	f.unjudged = false
-	if r.holding {
-		f.inARow = 0
+	why := *f.takenBack
+	f.takenBack = nil
+	if why.cause == "row" && r.unsent.Skipped > 0 {
+		return // only a search skips rows, and the settings ask for that
+	}
+	f.count.Add(1)
+	if r.holding && why.cause != "locked" { // a row that is only locked is held without a word
 		return
 	}
-	f.inARow++
-	if f.inARow < lastingFallbacks || f.logged[f.latest] {
-		return
+	f.byCause[why]++
+	if f.byCause[why] == lastingFallbacks {
+		f.logCause(why)
 	}
-	f.logged[f.latest] = true
-	if f.latest.cause == "error" {
-		f.log.Warn("the usual move keeps failing, so rows are moved in a slower way; none is lost", "sqlstate", f.latest.errorCode,
+}
+
+func (f *fallbacks) logCause(why decline) {
+	if why.cause == "error" {
+		f.log.Warn("moves fall back to a slower way after an error; no row is lost", "sqlstate", why.errorCode,
 			"hint", "if the table has changed, run weir migrate up")
 		return
 	}
-	f.log.Info("the usual move keeps giving way, so rows are moved in a slower way", "cause", describeCause(f.latest.cause))
+	f.log.Info("some moves fall back to a slower way", "cause", describeCause(why.cause))
 }
 
 func describeCause(cause string) string {
@@ -85,7 +78,7 @@ func describeCause(cause string) string {
 	case "locked":
 		return "other transactions lock pending rows"
 	case "row":
-		return "rows meet no item's where, or change during the move"
+		return "rows change during the move"
 	case "repeated":
 		return "rows have their items already"
 	case "sequence":

@@ -12,8 +12,8 @@ func (w outboxWorld) fellBack(count int64, lines int) {
 	if got := w.mover.Fallbacks(); got != count {
 		w.Errorf("want %d fallbacks, got %d", count, got)
 	}
-	if got := strings.Count(w.log.String(), "the usual move"); got != lines {
-		w.Errorf("want %d lines about the usual move, got:\n%s", lines, w.log)
+	if got := strings.Count(w.log.String(), "fall back"); got != lines {
+		w.Errorf("want %d lines about fallbacks, got:\n%s", lines, w.log)
 	}
 }
 
@@ -36,7 +36,8 @@ func TestLastingFallbackIsCountedAndLoggedOnce(t *testing.T) {
 	w.fellBack(2*lastingFallbacks, 1)
 }
 
-func TestLockedRowsAreCountedButNotLogged(t *testing.T) {
+// Between the locks, moves succeed.
+func TestRecurringLocksAreNamedWithoutAWarning(t *testing.T) {
 	w := outbox(t).plain()
 	for range lastingFallbacks + 1 {
 		w.exec(`SELECT emit('a', 1)`)
@@ -45,18 +46,23 @@ func TestLockedRowsAreCountedButNotLogged(t *testing.T) {
 		commit()
 		w.retryHeld()
 		w.sends("1")
+		w.exec(`SELECT emit('a', 2)`)
+		w.sends("2")
 	}
-	w.fellBack(lastingFallbacks+1, 0)
+	w.fellBack(lastingFallbacks+1, 1)
+	if log := w.log.String(); strings.Contains(log, "level=WARN") || !strings.Contains(log, "lock pending rows") {
+		t.Errorf("want the cause, and no warning:\n%s", log)
+	}
 }
 
-func TestSkippedRowsRaiseNoWarningOfFallbacks(t *testing.T) {
+func TestSkippedRowsAreNoFallbacks(t *testing.T) {
 	w := outbox(t).plain()
 	w.configure(plainSettings+`, "unmatched": "skip"`, `, "where": "false"`)
 	for range lastingFallbacks {
 		w.exec(`SELECT emit('a', 1)`)
 		w.sends("")
 	}
-	w.fellBack(lastingFallbacks, 1)
+	w.fellBack(0, 0)
 	if strings.Contains(w.log.String(), "level=WARN") {
 		t.Errorf("a false alarm:\n%s", w.log)
 	}

@@ -20,7 +20,7 @@ func NewMover(db DB, name string, config Config, log *slog.Logger, enqueued func
 	f := NewFollower(db, name, config, log)
 	f.mover = &mover{follower: f, db: db, name: name, enqueued: enqueued, pageSize: largestPage}
 	f.mover.fallbacks.log = f.log
-	f.mover.fallbacks.logged = map[decline]bool{}
+	f.mover.fallbacks.byCause = map[decline]int{}
 	f.cut = f.mover.move
 	return f
 }
@@ -170,7 +170,7 @@ func (m *mover) moveUsual(ctx context.Context, a attempt) (Result, error) {
 		return Result{}, err
 	}
 	m.noteMoved(r)
-	m.fallbacks.usualMoved(r)
+	m.fallbacks.usualMoved()
 	if m.relay != nil {
 		m.announcements.searched(a.news, f, !r.more())
 	}

@@ -175,7 +175,7 @@ func (s *subscriptions) scrape(m metric.Scrape) {
 	skipped := m.Series("subscription_skipped_rows_total",
 		"Rows of a subscription that this relay has skipped, since they map to nothing.", "subscription")
 	fallbacks := m.Series("subscription_move_fallbacks_total",
-		"Moves from an outbox table that this relay has taken back and repeated in a slower way. The log names a lasting cause.",
+		"Moves from an outbox table that this relay has taken back and repeated in a slower way. No row is lost by that. The log names a cause once, after five such moves.",
 		"subscription")
 	held := m.Series("subscription_held_rows",
 		"Rows of a subscription that can't become items. weir subscriptions says why.", "subscription")
