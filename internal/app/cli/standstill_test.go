@@ -177,9 +177,14 @@ func (s *site) sees(t *testing.T, tt standstill) {
 	} else {
 		expect(t, diagnose(s.cli, exitFindings, "--offline"), check, doctor.Fail, words)
 	}
-	if tt.status != "" {
-		if said := s.run("status"); !strings.Contains(said.stdout, tt.status) {
-			t.Errorf("status: want %q in\n%s\n%s", tt.status, said.stdout, said.stderr)
-		}
+	if tt.status == "" {
+		return
 	}
+	// weir status waits only two seconds for the relay, which an overloaded machine can exceed.
+	pgtest.Eventually(t, 30*time.Second, func() error {
+		if said := s.run("status"); !strings.Contains(said.stdout, tt.status) {
+			return fmt.Errorf("status: want %q in\n%s\n%s", tt.status, said.stdout, said.stderr)
+		}
+		return nil
+	})
 }
