@@ -6,8 +6,8 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// These tests defend two rules: a sent row that comes again sends nothing and stops nothing, and new rows under old
-// keys are held.
+// These tests defend three rules: a sent row that comes again sends nothing and stops nothing, new rows under old keys
+// are held, and so is a row that may be either.
 
 const (
 	deletedRows = plainSettings
@@ -16,9 +16,13 @@ const (
 	carefully = `, "order_by": "id, tenant"`
 
 	withoutTime  = `ALTER TABLE outbox DROP created_at`
+	clockAhead   = `ALTER TABLE outbox ALTER created_at SET DEFAULT now() + '30 s'`
+	twoColumns   = `ALTER TABLE outbox DROP CONSTRAINT outbox_pkey, ADD PRIMARY KEY (tenant, id)`
 	withTextKeys = `ALTER TABLE outbox ALTER id DROP IDENTITY; ALTER TABLE outbox ALTER id TYPE text, ALTER id SET DEFAULT clock_timestamp()::text`
 
 	threeRows = `SELECT emit('a', 1), emit('a', 2), emit('b', 3);`
+	setBack   = `UPDATE outbox SET sent_at = NULL`
+	saveAgain = `INSERT INTO outbox OVERRIDING SYSTEM VALUE TABLE copies`
 	rewind    = `DELETE FROM outbox; SELECT setval('outbox_id_seq', 1, false);`
 )
 
@@ -49,21 +53,19 @@ func TestSetBackRowAndRestartAreToldApart(t *testing.T) {
 
 func TestSentRowThatComesAgainStopsNothing(t *testing.T) {
 	pgtest.Long(t)
-	const setBack = `UPDATE outbox SET sent_at = NULL`
-	const saveAgain = `INSERT INTO outbox OVERRIDING SYSTEM VALUE TABLE copies`
 	for name, c := range map[string]struct{ alter, settings, again string }{
-		"the oldest":              {"", markedRows, setBack + ` WHERE id = 1`},
-		"the newest":              {"", markedRows, setBack + ` WHERE id = 3`},
-		"with a new time":         {"", markedRows, setBack + `, created_at = now() WHERE id > 1`},
-		"all":                     {"", markedRows, setBack},
-		"all, without a time":     {withoutTime, markedRows, setBack},
-		"after a clean-up":        {"", markedRows, `DELETE FROM outbox WHERE id < 3;` + setBack},
-		"text keys":               {withTextKeys, markedRows, setBack},
-		"two columns":             {`ALTER TABLE outbox DROP CONSTRAINT outbox_pkey, ADD PRIMARY KEY (tenant, id)`, markedRows, setBack},
-		"deleted":                 {"", deletedRows, saveAgain},
-		"deleted, without a time": {withoutTime, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`},
-		"deleted, text keys":      {withTextKeys, deletedRows, saveAgain},
-		"deleted, a clock ahead":  {`ALTER TABLE outbox ALTER created_at SET DEFAULT now() + '30 s'`, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`},
+		"the oldest":                  {"", markedRows, setBack + ` WHERE id = 1`},
+		"the newest":                  {"", markedRows, setBack + ` WHERE id = 3`},
+		"with a new time":             {"", markedRows, setBack + `, created_at = now() WHERE id > 1`},
+		"all":                         {"", markedRows, setBack},
+		"without a time":              {withoutTime, markedRows, setBack + ` WHERE id > 1`},
+		"a clock ahead":               {clockAhead, markedRows, setBack + ` WHERE id = 2`},
+		"two columns, without a time": {withoutTime + `;` + twoColumns, markedRows, setBack + ` WHERE id > 1`},
+		"after a clean-up":            {"", markedRows, `DELETE FROM outbox WHERE id < 3;` + setBack},
+		"text keys":                   {withTextKeys, markedRows, setBack},
+		"two columns":                 {twoColumns, markedRows, setBack},
+		"deleted":                     {"", deletedRows, saveAgain},
+		"deleted, text keys":          {withTextKeys, deletedRows, saveAgain},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := afterThreeRows(t, c.alter, c.settings)
@@ -87,14 +89,14 @@ func TestChangedRowGetsNoAdviceToRaiseKeyVersion(t *testing.T) {
 func TestSetBackRowWhoseItemIsGone(t *testing.T) {
 	w := afterThreeRows(t, "", markedRows)
 	w.sends("1 2 3")
-	const setBack = `UPDATE outbox SET sent_at = NULL WHERE id = 3;`
+	const setBackOne = setBack + ` WHERE id = 3;`
 	const items = `SELECT array_agg(subject_ref || ' ' || state ORDER BY id) FROM weir.items`
-	w.exec(setBack + `SELECT emit('b', 4)`)
+	w.exec(setBackOne + `SELECT emit('b', 4)`)
 	w.empty()
 	w.has(items, `{"public.outbox:3 quarantined","public.outbox:4 pending"}`)
 
 	w.forget()
-	w.exec(setBack + `SELECT emit('b', 5)`)
+	w.exec(setBackOne + `SELECT emit('b', 5)`)
 	w.empty()
 	w.has(items, `{"public.outbox:3 pending","public.outbox:5 pending"}`) // with its old identifier
 }
@@ -130,6 +132,72 @@ func TestRestartIsNoticedWithoutIdentities(t *testing.T) {
 
 			w.configure(c.settings+`, "key_version": 2`, "")
 			w.sends(c.sent)
+			w.holds(0, "")
+		})
+	}
+}
+
+// The sequence shows nothing of these restarts, and the new rows equal the old ones.
+func TestNewRowIsNeverTakenForAnOldOne(t *testing.T) {
+	const later = clockAhead + `;` // stands for the time that has passed
+	const twoRows = `SELECT emit('a', 1), emit('a', 2);`
+	const crash = `SELECT setval('outbox_id_seq', 33)` // it skips up to 32 values
+	const lastKeyAgain = `DELETE FROM outbox; SELECT setval('outbox_id_seq', 2); SELECT emit('b', 3)`
+	const unknownHeight = `UPDATE weir.outbox_tables SET moved_keys = jsonb_set(moved_keys, '{highest}', '0');` // as beside an old snapshot
+	const draft = `INSERT INTO outbox (id, tenant, kind, payload, created_at, sent_at) OVERRIDING SYSTEM VALUE
+		VALUES (0, 'a', 'never pending', '{}', now() - interval '1 day', now());`
+	for name, c := range map[string]struct{ alter, settings, restart, sent string }{
+		"after a crash":                 {"", deletedRows, later + rewind + twoRows + crash, "1 2"},
+		"after a crash, without a time": {withoutTime, deletedRows, rewind + twoRows + crash, "1 2"},
+		"after a crash, marked":         {"", markedRows, later + rewind + twoRows + crash, "1 2"},
+		"marked, without a time":        {withoutTime, markedRows, rewind + threeRows, "1 2 3"},
+		"an unsent row stays":           {"", markedRows, later + rewind + draft + threeRows, "1 2 3"},
+		"only the last key":             {"", deletedRows, later + lastKeyAgain, "3"},
+		"an unknown height":             {withoutTime, deletedRows, unknownHeight + rewind + twoRows, "1 2"},
+		"two columns":                   {twoColumns, markedRows, later + rewind + threeRows, "1 2 3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := afterThreeRows(t, c.alter, c.settings)
+			w.exec(c.restart)
+			w.empty()
+			w.retryHeld()
+			w.empty()
+
+			w.configure(c.settings+`, "key_version": 2`, "")
+			w.sends("1 2 3 " + c.sent)
+		})
+	}
+}
+
+// The first new row has a key that no old row had, so it is moved and marked. That is no evidence for the second.
+func TestMarkedNewRowDoesNotPassForAnOldOne(t *testing.T) {
+	w := outbox(t).plain()
+	w.exec(`ALTER TABLE outbox ADD sent_at timestamptz;` + withoutTime)
+	w.configure(markedRows, "")
+	w.exec(`SELECT nextval('outbox_id_seq'); SELECT emit('a', 2)`)
+	w.empty()
+	w.exec(rewind + `SELECT emit('b', 1), emit('a', 2)`)
+	w.empty()
+	w.holds(1, "it needs a new key")
+}
+
+// With key_version, such a row would be billed a second time.
+func TestSentRowThatMayBeNewIsHeldWithBothCures(t *testing.T) {
+	for name, c := range map[string]struct{ alter, settings, again, cure string }{
+		"all, without a time":     {withoutTime, markedRows, setBack, `UPDATE outbox SET sent_at = now() WHERE id <= 3`},
+		"deleted, without a time": {withoutTime, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`, `DELETE FROM outbox WHERE id <= 3`},
+		"deleted, a clock ahead":  {clockAhead, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`, `DELETE FROM outbox WHERE id <= 3`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := afterThreeRows(t, c.alter, c.settings)
+			w.exec(c.again + `; SELECT emit('b', 4), emit('c', 5)`)
+			w.empty()
+			w.has(`SELECT bool_and(error LIKE '%If this is that row%If it is a new event%' AND error NOT LIKE '%key_version%')
+			         FROM weir.held_rows`, "true")
+
+			w.exec(c.cure)
+			w.retryHeld()
+			w.sends("1 2 3 5 4")
 			w.holds(0, "")
 		})
 	}

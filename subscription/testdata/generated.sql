@@ -283,7 +283,9 @@ BEGIN
     END IF;
     weir_repeated := cardinality(weir_added.wanted) - cardinality(weir_ids);
     IF weir_repeated > 0 THEN
-        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new)) THEN
+        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new))
+           OR weir.repeat_may_be_new('events', ARRAY(SELECT weir_tables[n] FROM unnest(weir_moved) n),
+                                     ARRAY(SELECT weir_places[n] FROM unnest(weir_moved) n), weir_ids) THEN
             RAISE EXCEPTION 'an equal item is there already' USING ERRCODE = 'WR003';
         END IF;
     END IF;

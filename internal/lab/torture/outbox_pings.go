@@ -44,9 +44,14 @@ func (w *world) ping(ctx context.Context, n int) {
 	}
 }
 
-// curePings does what the error of a held row advises.
+// curePings does what the error of a held row advises. No ping is ever set back, so one that may be new is new.
 func (w *world) curePings(ctx context.Context) error {
-	const sql = `SELECT coalesce(max(substring(error FROM 'key_version: ([0-9]+)')::int), 0) FROM weir.held_rows`
+	const sql = `
+SELECT coalesce(max(CASE WHEN h.error LIKE '%it needs a new key%' THEN coalesce((t.settings ->> 'key_version')::int, 1) + 1
+                         ELSE substring(h.error FROM 'key_version: ([0-9]+)')::int END), 0)
+  FROM weir.held_rows h
+  JOIN weir.outbox_tables t ON t.name = h.subscription
+ WHERE t.name = 'pings'`
 	version, err := fetch.Value[int](ctx, w.db(), "read the held rows", sql)
 	if err != nil || version == 0 {
 		return err

@@ -22,6 +22,7 @@ DECLARE
     elsewhere  text; -- lists the other entries that take the rows $1 too, now or once they are due, each with the row's number
     remaining  text; -- lists those that can still get them
     deleted    text := format('pg_stat_get_xact_tuples_deleted(%L::regclass)', entry.relation);
+    doubt      text; -- a further reason why a row whose item is there already may not go
     before     text;
     after      text;
 BEGIN
@@ -51,6 +52,12 @@ BEGIN
         deleted := '0';
     ELSIF (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = family[1]) THEN
         deleted := format('(SELECT sum(pg_stat_get_xact_tuples_deleted(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
+    END IF;
+
+    IF weir.keys_may_recur(entry) THEN
+        doubt := format($part$
+           OR weir.repeat_may_be_new(%L, ARRAY(SELECT weir_tables[n] FROM unnest(weir_moved) n),
+                                     ARRAY(SELECT weir_places[n] FROM unnest(weir_moved) n), weir_ids)$part$, entry.name);
     END IF;
 
     name := 'batch_of_' || entry.name;
@@ -98,7 +105,7 @@ BEGIN
     END IF;
     weir_repeated := cardinality(weir_added.wanted) - cardinality(weir_ids);
     IF weir_repeated > 0 THEN
-        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new)) THEN
+        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new))%8$s THEN
             RAISE EXCEPTION 'an equal item is there already' USING ERRCODE = 'WR003';
         END IF;
     END IF;
@@ -131,6 +138,6 @@ EXCEPTION WHEN OTHERS THEN
     weir_state := SQLSTATE;
 END
 $body$, weir.prepared_sql(statements.locking, 4, 'weir_moved'), weir.prepared_sql(statements.enqueueing, 6, 'weir_added'),
-        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after, deleted);
+        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after, deleted, doubt);
 END
 $function$;

@@ -8,11 +8,9 @@ CREATE OR REPLACE FUNCTION weir.items_sql(entry weir.outbox_tables, since text)
 AS $function$
 DECLARE
     prefix  constant text := weir.reference_prefix(entry);
-    numbers constant boolean := EXISTS (SELECT FROM weir.primary_key_columns(to_regclass(entry.relation))
-                                         WHERE type IN ('smallint', 'integer', 'bigint', 'numeric'));
     -- A row with a known item has come again. But a number may be a new row's if the old row was deleted and
-    -- weir.sequence_restarted can't watch its sequence.
-    repeats constant boolean := entry.settings ? 'key' OR NOT numbers
+    -- weir.sequence_restarted can't watch its sequence. For other numbers, weir.repeat_may_be_new has the last word.
+    repeats constant boolean := NOT weir.keys_may_recur(entry)
                                 OR (entry.settings ? 'set' OR entry.key_sequence IS NOT NULL) AND weir.twin_entry(entry) IS NULL;
     items   text;
 BEGIN
