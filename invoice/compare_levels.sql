@@ -100,6 +100,7 @@ level_bounds AS MATERIALIZED (
 
 -- 5. Leave out a line that may lack a tenant. Without a history of who pays, only its windows show a tenant who has
 -- left the customer, and has never sent the sum. The odd expressions are those of windows_level_idx.
+-- Also leave out a line if the new price at its end is another customer's, to whom its tenants have moved since.
 ), complete_lines AS (
     SELECT s.*
       FROM line_levels s
@@ -110,6 +111,9 @@ level_bounds AS MATERIALIZED (
               AND w.billed_at IS NULL AND w.last_at >= s.opens_at AND w.last_at < s.closes
               AND w.tenant_key <> ALL (ARRAY(SELECT l.tenant_key FROM lines l WHERE l.n = s.n))
            OFFSET 0)
+       AND (NOT s.ends_at_new_price OR EXISTS (
+           SELECT FROM weir.earlier_lines(s.tenants, s.meter, s.address ->> 'customer', s.closes) own
+            WHERE upper(own.during) = s.closes))
 
 -- 6. What the period is owed up to the line's end, and how much of that its earlier lines have. A line that ends at a
 -- new price keeps what it bills, as far as its own level or the period's final one reaches. least and greatest ignore
