@@ -100,7 +100,8 @@ level_bounds AS MATERIALIZED (
 
 -- 5. Leave out a line that may lack a tenant. Without a history of who pays, only its windows show a tenant who has
 -- left the customer, and has never sent the sum. The odd expressions are those of windows_level_idx.
--- Also leave out a line if the new price at its end is another customer's, to whom its tenants have moved since.
+-- Also leave out a line that ends at a new price, unless weir.earlier_lines lists that end for the line's customer. The
+-- price may be another customer's, to whom its tenants have moved since.
 ), complete_lines AS (
     SELECT s.*
       FROM line_levels s
