@@ -17,6 +17,7 @@ const (
 
 	withoutTime  = `ALTER TABLE outbox DROP created_at`
 	clockAhead   = `ALTER TABLE outbox ALTER created_at SET DEFAULT now() + '30 s'`
+	clockBehind  = `ALTER TABLE outbox ALTER created_at SET DEFAULT now() - interval '8 h'` // local times, taken for UTC
 	twoColumns   = `ALTER TABLE outbox DROP CONSTRAINT outbox_pkey, ADD PRIMARY KEY (tenant, id)`
 	withTextKeys = `ALTER TABLE outbox ALTER id DROP IDENTITY; ALTER TABLE outbox ALTER id TYPE text, ALTER id SET DEFAULT clock_timestamp()::text`
 
@@ -56,7 +57,7 @@ func TestSentRowThatComesAgainStopsNothing(t *testing.T) {
 	for name, c := range map[string]struct{ alter, settings, again string }{
 		"the oldest":                  {"", markedRows, setBack + ` WHERE id = 1`},
 		"the newest":                  {"", markedRows, setBack + ` WHERE id = 3`},
-		"with a new time":             {"", markedRows, setBack + `, created_at = now() WHERE id > 1`},
+		"a clock behind":              {clockBehind, markedRows, setBack + ` WHERE id > 1`},
 		"all":                         {"", markedRows, setBack},
 		"without a time":              {withoutTime, markedRows, setBack + ` WHERE id > 1`},
 		"a clock ahead":               {clockAhead, markedRows, setBack + ` WHERE id = 2`},
@@ -143,6 +144,8 @@ func TestNewRowIsNeverTakenForAnOldOne(t *testing.T) {
 	const twoRows = `SELECT emit('a', 1), emit('a', 2);`
 	const crash = `SELECT setval('outbox_id_seq', 33)` // it skips up to 32 values
 	const lastKeyAgain = `DELETE FROM outbox; SELECT setval('outbox_id_seq', 2); SELECT emit('b', 3)`
+	const newestAgain = `DELETE FROM outbox WHERE id = 3; SELECT setval('outbox_id_seq', max(id)) FROM outbox; SELECT emit('b', 3)`
+	const laterAndBehind = `ALTER TABLE outbox ALTER created_at SET DEFAULT now() - interval '7 h';`
 	const unknownHeight = `UPDATE weir.outbox_tables SET moved_keys = jsonb_set(moved_keys, '{highest}', '0');` // as beside an old snapshot
 	const draft = `INSERT INTO outbox (id, tenant, kind, payload, created_at, sent_at) OVERRIDING SYSTEM VALUE
 		VALUES (0, 'a', 'never pending', '{}', now() - interval '1 day', now());`
@@ -153,6 +156,10 @@ func TestNewRowIsNeverTakenForAnOldOne(t *testing.T) {
 		"marked, without a time":        {withoutTime, markedRows, rewind + threeRows, "1 2 3"},
 		"an unsent row stays":           {"", markedRows, later + rewind + draft + threeRows, "1 2 3"},
 		"only the last key":             {"", deletedRows, later + lastKeyAgain, "3"},
+		"older marked rows stay":        {"", markedRows, newestAgain, "3"},
+		"they stay, a clock behind":     {clockBehind, markedRows, laterAndBehind + newestAgain, "3"},
+		"a clock behind":                {clockBehind, deletedRows, laterAndBehind + rewind + threeRows, "1 2 3"},
+		"a clock behind, marked":        {clockBehind, markedRows, laterAndBehind + rewind + threeRows, "1 2 3"},
 		"an unknown height":             {withoutTime, deletedRows, unknownHeight + rewind + twoRows, "1 2"},
 		"two columns":                   {twoColumns, markedRows, later + rewind + threeRows, "1 2 3"},
 	} {
@@ -185,6 +192,7 @@ func TestMarkedNewRowDoesNotPassForAnOldOne(t *testing.T) {
 func TestSentRowThatMayBeNewIsHeldWithBothCures(t *testing.T) {
 	for name, c := range map[string]struct{ alter, settings, again, cure string }{
 		"all, without a time":     {withoutTime, markedRows, setBack, `UPDATE outbox SET sent_at = now() WHERE id <= 3`},
+		"with a new time":         {"", markedRows, setBack + `, created_at = now() WHERE id > 1`, `UPDATE outbox SET sent_at = now() WHERE id <= 3`},
 		"deleted, without a time": {withoutTime, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`, `DELETE FROM outbox WHERE id <= 3`},
 		"deleted, a clock ahead":  {clockAhead, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`, `DELETE FROM outbox WHERE id <= 3`},
 	} {
