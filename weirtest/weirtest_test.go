@@ -55,6 +55,15 @@ func TestEachTestStartsEmpty(t *testing.T) {
 	}
 }
 
+// Relays send such usage when its hour begins, but a test that moves the application's clock can't wait for that.
+func TestUsageDatedAheadCounts(t *testing.T) {
+	t.Parallel()
+	w := weirtest.New(t, pgtest.Migrated(t).URL(), configured(t, "usage: {meters: {tokens: {}}}"))
+	exec(t, w.URL, `INSERT INTO weir.usage (tenant_key, meter, value, at)
+	                VALUES ('cus_1', 'tokens', 5, now()), ('cus_1', 'tokens', 7, now() + interval '3 hours')`)
+	w.AssertBilled("cus_1", "tokens", 12)
+}
+
 func TestWrongAndHeldUsageFail(t *testing.T) {
 	t.Parallel()
 	f := &failing{TB: t}

@@ -58,9 +58,14 @@ func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done
 		if _, err := tx.Exec(ctx, keepPlanSQL); err != nil {
 			return err
 		}
-		found, err := emitDue(ctx, tx, a, modes, items, done)
+		took, err := emitDue(ctx, tx, a, modes, items, done)
 		if err != nil {
 			return err
+		}
+		if took.hasDigitsDue { // In the next pass they would take new rows along, and leave digits again.
+			if _, err := emitDue(ctx, tx, a, modes, items-took.windows, done); err != nil {
+				return err
+			}
 		}
 		if _, err := tx.Exec(ctx, choosePlansSQL); err != nil {
 			return err
@@ -68,7 +73,7 @@ func emit(ctx context.Context, tx pgx.Tx, a aside, modes string, items int, done
 		if err := readRemaining(); err != nil {
 			return err
 		}
-		done.More = done.More && found // others are locked
+		done.More = done.More && took.windows > 0 // others are locked
 	}
 	if next != nil {
 		done.Next = *next
@@ -90,23 +95,29 @@ SELECT now(),
                   WHERE source = 'usage' AND label <> ''), ''),
        EXISTS (SELECT FROM weir.cutovers WHERE copy IS NOT NULL)`
 
-// emitDue emits at most limit windows, and reports whether it has found one that is due and isn't locked.
-func emitDue(ctx context.Context, tx pgx.Tx, a aside, modes string, limit int, done *Cut) (found bool, err error) {
+// emission is what a call of emitDue has done.
+type emission struct {
+	windows      int  // that were due, and not locked
+	hasDigitsDue bool // one of them needs a second item now
+}
+
+// emitDue emits at most limit windows, and adds their items to done.
+func emitDue(ctx context.Context, tx pgx.Tx, a aside, modes string, limit int, done *Cut) (took emission, err error) {
 	var c conditions
 	if err := fetch.Rows(ctx, tx, "read the cursor", conditionsSQL).One(&c.now, &c.nameProblem, &c.copies); err != nil {
-		return false, err
+		return emission{}, err
 	}
 	due, err := lockDue(ctx, tx, a, modes, limit)
 	if err != nil {
-		return false, err
+		return emission{}, err
 	}
 	ready, err := postpone(ctx, tx, due, c.now)
 	if err != nil {
-		return false, err
+		return emission{}, err
 	}
 	for _, step := range beforeDeciding {
 		if err := step(ctx, tx, ready); err != nil {
-			return false, err
+			return emission{}, err
 		}
 	}
 
@@ -126,16 +137,20 @@ func emitDue(ctx context.Context, tx pgx.Tx, a aside, modes string, limit int, d
 		if o.held != "" {
 			done.Held++
 		}
+		if o.hasDigitsDue {
+			took.hasDigitsDue = true
+		}
 	}
-	done.Items = len(items)
+	done.Items += len(items)
+	took.windows = len(due)
 
 	if err := savePostponed(ctx, tx, later); err != nil {
-		return false, err
+		return emission{}, err
 	}
 	if err := enqueue(ctx, tx, items, c); err != nil {
-		return false, err
+		return emission{}, err
 	}
-	return len(due) > 0, save(ctx, tx, outcomes)
+	return took, save(ctx, tx, outcomes)
 }
 
 // beforeDeciding are the steps that only some windows need. For sums without dimensions, none runs a statement.

@@ -30,6 +30,9 @@ type outcome struct {
 
 	item    *windowItem // that the window makes, or nil
 	earlyAt time.Time   // only with an item: other outcomes leave the column as it is
+	firstAt time.Time   // zero leaves the column as it is
+
+	hasDigitsDue bool // the item has left digits that can't wait
 }
 
 func (o *outcome) itemID() pgtype.Int8 {
@@ -97,16 +100,17 @@ func (w *dueWindow) missedMove(now time.Time) bool {
 // send is the outcome of a window that makes an item.
 func (w *dueWindow) send(now time.Time) *outcome {
 	value := w.itemValue()
-	stamp := w.dating.stamp()
+	stamp := w.itemStamp(now)
 
 	o := w.rest(now)
 	o.item = &windowItem{window: w, value: value, stamp: stamp}
 	o.revision = w.revision + 1
 	o.emitted = w.emitted.Add(value)
-	o.billedAt = stamp
 	o.earlyAt = w.nextTurn
+	w.noteStamp(o, stamp, now)
 	if w.change.Decimal.Sub(value).Abs().GreaterThanOrEqual(leastValue) {
-		o.nextAt = now // another item takes the digits that are left
+		o.nextAt = w.digitsDue(now)
+		o.hasDigitsDue = !o.nextAt.After(now)
 	}
 	if w.isLevel() {
 		w.replaceLevel(o, value, now)
@@ -135,11 +139,13 @@ UPDATE weir.windows w
        destination = o.destination::jsonb, moved_at = o.moved_at,
        held = o.held, owed = o.owed::numeric,
        free = o.free::numeric, shadowed = o.shadowed::numeric, late_at = o.late_at,
-       latest_item = coalesce(o.item, w.latest_item), due_since = NULL,
+       latest_item = coalesce(o.item, w.latest_item), due_since = NULL, first_at = coalesce(o.first_at, w.first_at),
        early_at = CASE WHEN o.item IS NULL THEN w.early_at ELSE o.early_at END
   FROM unnest(` + placesParameter + `, $2::text[], $3::integer[], $4::timestamptz[], $5::timestamptz[], $6::text[], $7::timestamptz[],
-              $8::text[], $9::text[], $10::text[], $11::text[], $12::timestamptz[], $13::bigint[], $14::timestamptz[])
-    AS o (place, emitted, revision, billed_at, next_at, destination, moved_at, held, owed, free, shadowed, late_at, item, early_at)
+              $8::text[], $9::text[], $10::text[], $11::text[], $12::timestamptz[], $13::bigint[], $14::timestamptz[],
+              $15::timestamptz[])
+    AS o (place, emitted, revision, billed_at, next_at, destination, moved_at, held, owed, free, shadowed, late_at, item, early_at,
+          first_at)
  WHERE w.ctid = o.place`
 
 // save writes the outcomes into their windows.
@@ -158,7 +164,8 @@ func save(ctx context.Context, tx pgx.Tx, outcomes []*outcome) error {
 		column(outcomes, func(o *outcome) pgtype.Text { return numberOrNull(o.shadowed) }),
 		column(outcomes, func(o *outcome) pgtype.Timestamptz { return timeOrNull(o.lateAt) }),
 		column(outcomes, (*outcome).itemID),
-		column(outcomes, func(o *outcome) pgtype.Timestamptz { return timeOrNull(o.earlyAt) }))
+		column(outcomes, func(o *outcome) pgtype.Timestamptz { return timeOrNull(o.earlyAt) }),
+		column(outcomes, func(o *outcome) pgtype.Timestamptz { return timeOrNull(o.firstAt) }))
 	if err == nil && tag.RowsAffected() < int64(len(outcomes)) {
 		err = errSkipped
 	}

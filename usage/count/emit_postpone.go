@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file puts off the windows that are due, but can't be judged in this pass.
+// This file puts off the windows that are due, but can't be judged in this pass, or have no reason to send yet.
 
 // divisionWait is how long a tenant's meter waits at a time, while one of its windows is being divided: see divide.go.
 const divisionWait = 10 * time.Second
@@ -18,7 +19,7 @@ const divisionWait = 10 * time.Second
 type postponement struct {
 	place   string
 	nextAt  time.Time
-	earlyAt time.Time // only for a window that makes early items
+	earlyAt time.Time // only for a window that makes early items; zero: it makes none until it gets more usage
 	torn    bool
 }
 
@@ -63,6 +64,10 @@ func postpone(ctx context.Context, tx pgx.Tx, due dueWindows, now time.Time) (re
 			later = append(later, postponement{place: w.place, nextAt: then, earlyAt: then, torn: w.isTorn()})
 		case turns.waits(w):
 			later = append(later, postponement{place: w.place, nextAt: now, earlyAt: now})
+		case w.isAhead(now):
+			later = append(later, w.awaitBeginning())
+		case w.isEarly(now) && w.hasOnlyDigits():
+			later = append(later, postponement{place: w.place, nextAt: w.nextAt})
 		default:
 			ready = append(ready, w)
 		}
@@ -77,7 +82,7 @@ func savePostponed(ctx context.Context, tx pgx.Tx, later []postponement) error {
 	tag, err := tx.Exec(ctx, postponeSQL,
 		column(later, func(p postponement) string { return p.place }),
 		column(later, func(p postponement) time.Time { return p.nextAt }),
-		column(later, func(p postponement) time.Time { return p.earlyAt }),
+		column(later, func(p postponement) pgtype.Timestamptz { return timeOrNull(p.earlyAt) }),
 		column(later, func(p postponement) bool { return p.torn }))
 	if err == nil && tag.RowsAffected() < int64(len(later)) {
 		err = errSkipped

@@ -25,6 +25,22 @@ func (w *dueWindow) itemValue() decimal.Decimal {
 	return change.Truncate(int32(decimals))
 }
 
+// digitsDue returns by when another item has to take the digits that itemValue leaves. They are worth next to nothing,
+// so they wait for the window's next item, or for its end. A flush waits for all usage, and a peak may not end for a year.
+func (w *dueWindow) digitsDue(now time.Time) time.Time {
+	if w.isFlushed || !w.addsUp() {
+		return now
+	}
+	return laterOf(now, laterOf(w.nextAt, w.closesAt))
+}
+
+// hasOnlyDigits reports whether all that the window has to send lies beyond the 15 digits of what it has sent.
+func (w *dueWindow) hasOnlyDigits() bool {
+	left := w.itemValue().Abs()
+	isFraction := left.IsPositive() && left.Truncate(0).IsZero()
+	return isFraction && left.Shift(itemDigits-1).LessThan(w.emitted.Abs())
+}
+
 // dating is what the timestamp of an item depends on.
 type dating struct {
 	usedAt time.Time // when the latest of its usage happened

@@ -39,6 +39,9 @@ type dueWindow struct {
 	nextAt   time.Time
 	wasHeld  bool
 
+	isFlushed bool      // somebody waits for all of its tenant's usage
+	closesAt  time.Time // when its last item is due, at its end or its period's; only known if its total has decimals
+
 	nextTurn time.Time // from when on it may make another early item, if it makes one now
 	dueSince time.Time // since when its usage has counted as lag
 
@@ -81,6 +84,8 @@ func scanDueWindow(row pgx.CollectableRow) (*dueWindow, error) {
 		&w.from, optionalTime(&w.to), &w.firstAt, &w.lastAt,
 		optionalTime(&w.billedAt), optionalTime(&w.movedAt), &w.nextAt, &w.wasHeld,
 
+		&w.isFlushed, optionalTime(&w.closesAt),
+
 		optionalTime(&w.nextTurn), optionalTime(&w.dueSince),
 
 		&w.subjectRef, optionalText(&w.mappingVersion), optionalText(&w.lane),
@@ -109,6 +114,9 @@ func (w *dueWindow) isLevel() bool { return w.aggregate == "last" }
 
 // isWeighted reports whether it has level × time.
 func (w *dueWindow) isWeighted() bool { return w.aggregate == weighted }
+
+// addsUp reports whether a line bills all of its usage, whatever other windows have.
+func (w *dueWindow) addsUp() bool { return w.isSum() || w.isWeighted() }
 
 // isBilled reports whether somebody pays for its usage, and weir is who reports it.
 func (w *dueWindow) isBilled() bool { return !w.inShadow && !w.isFree }

@@ -13,7 +13,8 @@ import (
 )
 
 // Flush does what weir.flush_usage() does, through any pooler: it returns when all usage of the tenant that was committed
-// before the call is in the outbox, and how many of the tenant's windows are held instead.
+// before the call is in the outbox, and how many of the tenant's windows are held instead. A sum whose window hasn't
+// begun is left out.
 func Flush(ctx context.Context, db Queryer, tenant string, patience time.Duration) (held int, err error) {
 	var request int64
 	if err := db.QueryRow(ctx, `INSERT INTO weir.flushes (tenant_key) VALUES ($1) RETURNING id`, tenant).Scan(&request); err != nil {
@@ -69,7 +70,8 @@ SELECT coalesce(
                || ': start one in that mode, or end the transaction that has locked them'
           FROM weir.windows w
           JOIN weir.meters m USING (meter)
-         WHERE w.tenant_key = f.tenant_key AND w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)))
+         WHERE w.tenant_key = f.tenant_key AND w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)
+           AND NOT ` + aheadSQL + `))
   FROM weir.flushes f
  WHERE id = $1`
 
@@ -84,8 +86,8 @@ UPDATE weir.windows
    SET next_at = now()
  WHERE ctid = ANY (ARRAY(
        SELECT ctid
-         FROM weir.windows
-        WHERE next_at > now() AND NOT :aside
+         FROM weir.windows w
+        WHERE next_at > now() AND NOT :aside AND NOT ` + aheadSQL + `
           AND tenant_key IN (SELECT tenant_key FROM weir.flushes
                               WHERE done_at IS NULL AND edge IS NULL AND ($1 OR asked_at > now() - interval '1 minute'))
           FOR UPDATE SKIP LOCKED))`
@@ -128,8 +130,8 @@ func fulfil(ctx context.Context, tx pgx.Tx, a aside, left chan<- struct{}) error
 	return err
 }
 
-// flushedSQL fulfils the requests whose tenants' windows have all emitted, or are held. One that somebody has locked
-// keeps its tenant's request waiting, and no other. It also removes old requests.
+// flushedSQL fulfils the requests whose tenants' windows have all emitted, are held, or lie ahead. One that somebody
+// has locked keeps its tenant's request waiting, and no other. It also removes old requests.
 const flushedSQL = `
 WITH old AS (
     DELETE FROM weir.flushes
@@ -143,6 +145,7 @@ UPDATE weir.flushes f
  WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND NOT :aside FOR UPDATE SKIP LOCKED))
    AND tenant_key NOT IN (SELECT w.tenant_key FROM weir.windows w
                            WHERE w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL OR w.held IN ('tenant_unchecked', 'name_unchecked'))
+                             AND NOT ` + aheadSQL + `
                              AND w.tenant_key = ANY (ARRAY(SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL)))
    AND (asked_at < now() - interval '45 seconds' OR (` + pendingSQL + `) = 0)
    AND NOT EXISTS (SELECT FROM weir.accruals a WHERE a.tenant_key = f.tenant_key AND a.next_at IS NOT NULL AND a.stale_from < f.asked_at OFFSET 0)

@@ -77,6 +77,15 @@ func (b *Bill) lacks(format string, args ...any) {
 	b.Unbilled = append(b.Unbilled, fmt.Sprintf(format, args...))
 }
 
+// aheadSQL returns what the sums have yet to send. After a flush, those are the windows that haven't begun, as in a test
+// that moves the application's clock.
+const aheadSQL = `
+SELECT w.tenant_key, a.address, a.mapping_version, w.last_at, w.total - w.emitted - coalesce(w.written_off, 0)
+  FROM weir.windows w, weir.address(w) a
+ WHERE w.aggregate IN ('sum', 'count') AND w.next_at IS NOT NULL AND w.held IS NULL
+   AND a.address ->> 'lane' = $1
+   AND a.address ->> 'mode' = $2`
+
 func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) error {
 	c := db.Settings
 	records, err := lanes.Offline(c, lane, db.Logger)
@@ -84,17 +93,28 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 		return err
 	}
 	totals := map[Line]ledger.Total{}
+	add := func(u ledger.Usage, event ledger.Event) {
+		line := Line{Customer: u.Customer, Meter: u.Meter, Lane: lane}
+		total := totals[line]
+		total.Add(event)
+		totals[line] = total
+	}
+	part := ledger.Part{DB: db.Pool, Lane: lane, Records: records}
+	var unsent decimal.Decimal
+	err = part.EachWindow(ctx, ledger.Windows{SQL: aheadSQL, Columns: []any{&unsent}}, func(_ string, u ledger.Usage) {
+		add(u, ledger.Event{Value: unsent, At: u.At})
+	})
+	if err != nil {
+		return err
+	}
 	all := ledger.Query{Items: ledger.OfAll, Since: time.Unix(0, 0), Remembers: c.Promises(lane).Remembers}
-	_, err = ledger.Ledger{{DB: db.Pool, Lane: lane, Records: records}}.Read(ctx, all, func(e *ledger.Entry) {
+	_, err = ledger.Ledger{part}.Read(ctx, all, func(e *ledger.Entry) {
 		switch {
 		case e.Lacking != "", e.Abandoned, e.Cancel != nil:
 		case e.Kind == ledger.Unreadable, e.State == machine.Quarantined, e.State == machine.Rejected:
 			b.lacks("item %d of tenant %q can't be sent: see weir show %[1]d", e.ID, e.TenantKey)
 		default:
-			line := Line{Customer: e.Customer, Meter: e.Meter, Lane: lane}
-			total := totals[line]
-			total.Add(ledger.Event{Value: e.Value, At: e.At, Rank: e.Rank()})
-			totals[line] = total
+			add(e.Usage, ledger.Event{Value: e.Value, At: e.At, Rank: e.Rank()})
 		}
 	})
 	for line, total := range totals {

@@ -22,7 +22,8 @@ type waitingPlace struct {
 var waitingPlaces = []waitingPlace{
 	{Rows: `weir.deliveries WHERE state IN ('pending', 'leased')`, What: "items that aren't sent", Fix: "weir run --once sends them"},
 	{Rows: `weir.deliveries WHERE attention`, What: "items that wait for a person", Fix: "weir status shows them: send or abandon them"},
-	{Rows: `weir.windows WHERE next_at IS NOT NULL AND held IS NULL`, What: "windows with usage that is in no item", Fix: "flush them, as docs/operate/footprint.md shows"},
+	{Rows: `weir.windows WHERE next_at IS NOT NULL AND held IS NULL AND from_at <= now()`, What: "windows with usage that is in no item", Fix: "flush them, as docs/operate/footprint.md shows"},
+	{Rows: `weir.windows WHERE next_at IS NOT NULL AND held IS NULL AND from_at > now() AND total <> emitted`, What: "windows with usage that is dated in the future", Fix: "wait for its time, or take it back as in docs/billing/usage.md"},
 	{Rows: `weir.windows WHERE held IS NOT NULL`, What: "held windows", Fix: "weir usage status says why"},
 	{Rows: `weir.strays`, What: "groups of usage that are in no window", Fix: "weir usage status says why"},
 	{Rows: `weir.accruals WHERE next_at IS NOT NULL`, What: "series of levels that still accrue", Fix: "record the level 0 for them, and flush their tenants"},

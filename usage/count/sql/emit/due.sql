@@ -29,6 +29,12 @@ SELECT w.ctid::text AS place, w.source, w.tenant_key, w.meter, w.dimensions, w.a
        w.from_at, CASE WHEN isfinite(w.to_at) THEN w.to_at END AS to_at, coalesce(w.first_at, w.from_at) AS first_at, w.last_at,
        w.billed_at, w.moved_at, w.next_at, w.held IS NOT NULL AS was_held,
 
+       w.tenant_key IN (SELECT tenant_key FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL) AS is_flushed,
+       CASE WHEN scale(w.total) > 0 AND isfinite(w.to_at)
+            THEN least(period.send_by, w.to_at + (SELECT grace FROM weir.meters m
+                                                   WHERE m.meter = w.meter AND m.valid_from <= w.from_at
+                                                   ORDER BY m.valid_from DESC LIMIT 1)) END AS closes_at,
+
        CASE WHEN w.early_at IS NOT NULL THEN now() + (SELECT early_every FROM weir.meters m
                                                        WHERE m.meter = w.meter AND m.valid_from <= w.from_at
                                                        ORDER BY m.valid_from DESC LIMIT 1) END AS next_turn,

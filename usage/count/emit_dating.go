@@ -1,0 +1,58 @@
+package count
+
+import "time"
+
+// This file keeps one row from deciding when all usage of its window is billed. An item has the time of its latest usage,
+// with two exceptions for usage that adds up:
+//
+//  1. A sum isn't dated after now, and waits for its window to begin. Otherwise one row from a fast clock would take the
+//     others into the future, where they wait, or miss a cancellation.
+//  2. A flushed sum is dated before the current minute, if its window has usage from then on the same line. A flush
+//     announces a change, and the provider may end the line at the start of that change's minute.
+//
+// dating.stamp then keeps the time away from the line's edges. If an edge is learnt later, divide.go corrects both.
+
+// aheadSQL holds for a row w of weir.windows that is a sum, and waits for its beginning.
+const aheadSQL = `(w.aggregate IN ('sum', 'count') AND w.from_at > now() AND w.held IS NULL)`
+
+// isAhead is the same as aheadSQL. A window that is held has to be judged again, or it would stay held.
+func (w *dueWindow) isAhead(now time.Time) bool {
+	return w.isSum() && w.from.After(now) && !w.wasHeld
+}
+
+// awaitBeginning puts off a window that is ahead.
+func (w *dueWindow) awaitBeginning() postponement {
+	return postponement{place: w.place, nextAt: laterOf(w.nextAt, w.from), earlyAt: w.from}
+}
+
+// itemStamp returns the timestamp of the window's next item.
+func (w *dueWindow) itemStamp(now time.Time) time.Time {
+	d := w.dating
+	if w.isSum() {
+		d.usedAt = laterOf(d.usedAt, w.billedAt) // a correction goes where the items before it went
+		d.usedAt = earlierOf(d.usedAt, w.present(now))
+	}
+	minute := now.Truncate(time.Minute)
+	usedBefore := w.firstAt.Before(minute) && w.line.begins.Before(minute)
+	if w.isFlushed && w.addsUp() && usedBefore {
+		d.usedAt = earlierOf(d.usedAt, minute.Add(-time.Second))
+	}
+	return d.stamp()
+}
+
+// present returns now, or the time at which the window and its line begin, if that is later.
+func (w *dueWindow) present(now time.Time) time.Time {
+	return laterOf(now, laterOf(w.from, w.line.begins))
+}
+
+// noteStamp records the timestamp of a new item. A late edge finds the windows whose items may be on its wrong side by
+// first_at and billed_at, so those two keep enclosing all items.
+func (w *dueWindow) noteStamp(o *outcome, stamp, now time.Time) {
+	o.billedAt = stamp
+	if w.addsUp() && w.billedAt.Before(w.line.ends) {
+		o.billedAt = laterOf(stamp, w.billedAt)
+	}
+	if w.isSum() && w.firstAt.Truncate(time.Second).After(w.present(now)) {
+		o.firstAt = w.present(now)
+	}
+}

@@ -1,0 +1,188 @@
+package count
+
+import (
+	"testing"
+	"time"
+)
+
+// flush asks for all usage of the tenant a, and checks that one pass makes the items and answers.
+func (h *hurried) flush(want string) {
+	h.Helper()
+	h.exec(`INSERT INTO weir.flushes (tenant_key, asked_at) VALUES ('a', now())`)
+	if _, err := h.cutter.Cut(h.Context()); err != nil {
+		h.Fatal(err)
+	}
+	if open := text(h.T, h.db, `SELECT count(*)::text FROM weir.flushes WHERE held IS DISTINCT FROM 0`); open != "0" {
+		h.Fatal("the flush still waits, or has failed")
+	}
+	h.sends(want)
+}
+
+// dated checks the values and timestamps of all items so far, such as "5 at 00:29:59".
+func (h *hurried) dated(want string) {
+	h.Helper()
+	got := text(h.T, h.db, `
+		SELECT string_agg((payload ->> 'value') || ' at ' || substr(payload ->> 'timestamp', 12, 8), ', ' ORDER BY id)
+		  FROM weir.outbox`)
+	if got != want {
+		h.Errorf("want %s, got %s", want, got)
+	}
+}
+
+// edge ends a period of the tenant a at a time of the clock's first day, and divides the windows around it.
+func (h *hurried) edge(at string) {
+	h.Helper()
+	h.exec(`INSERT INTO weir.edges (tenant_key, at) VALUES ('a', ('2026-03-10 ' || $1 || 'Z')::timestamptz)`, at)
+	if err := Recount(h.Context(), h.db, 0); err != nil {
+		h.Fatal(err)
+	}
+	cutAll(h.T, h.cutter)
+}
+
+// A subscription that ends right after a flush may have its line cut at the start of that minute.
+func TestFlushedSumIsDatedBeforeThisMinute(t *testing.T) {
+	begin := func(t *testing.T, every time.Duration) *hurried {
+		h := newHurried(t, every)
+		h.after(30*time.Minute + 20*time.Second)
+		return h
+	}
+	t.Run("with usage from before", func(t *testing.T) {
+		h := begin(t, 0)
+		h.use("a", 4000, 20*time.Minute)
+		h.use("a", 10, time.Second)
+		h.flush("a 4010")
+		h.dated("4010 at 00:29:59")
+	})
+	t.Run("not without", func(t *testing.T) {
+		h := begin(t, 0)
+		h.use("a", 10, time.Second)
+		h.flush("a 10")
+		h.dated("10 at 00:30:19")
+	})
+	t.Run("not across an edge", func(t *testing.T) {
+		h := begin(t, 0)
+		h.edge("00:30:05")
+		h.use("a", 4000, 20*time.Minute)
+		h.use("a", 10, time.Second)
+		h.flush("a 4000, a 10")
+		h.dated("4000 at 00:10:20, 10 at 00:30:19")
+	})
+	t.Run("after an item of this minute, which a late edge still finds", func(t *testing.T) {
+		h := begin(t, 30*time.Second)
+		h.use("a", 10, time.Second)
+		h.sends("a 10")
+		h.use("a", 4000, 20*time.Minute)
+		h.flush("a 4000")
+		h.after(time.Minute)
+		h.edge("00:30:25")
+		h.dated("10 at 00:30:19, 4000 at 00:29:59, -10 at 00:30:19, 10 at 00:29:59")
+	})
+	t.Run("an edge from before the flush gets its usage later", func(t *testing.T) {
+		h := begin(t, 0)
+		h.use("a", 4000, 20*time.Minute)
+		h.use("a", 10, time.Second)
+		h.flush("a 4010")
+		h.edge("00:30:05")
+		h.dated("4010 at 00:29:59, -10 at 00:29:59, 10 at 00:30:19")
+	})
+}
+
+// Level × time adds up too, so a flush dates it like a sum.
+func TestFlushedLevelTimeIsDatedBeforeThisMinute(t *testing.T) {
+	newScales(t).play("level 08:00 3600", "08:00", "08:15:20", "flush", "08:15:20 = 920@08:14:59", "09:02 = 2680@08:59:59")
+}
+
+// One row that is dated ahead doesn't take its window's other usage into the future.
+func TestSumIsNotDatedAfterNow(t *testing.T) {
+	h := newHurried(t, time.Second)
+	h.after(10 * time.Minute)
+	h.use("a", 1, -10*time.Minute)
+	h.sends("a 1")
+	h.accept("a")
+	h.after(time.Second)
+	h.use("a", 300, 0)
+	h.sends("a 300")
+	h.dated("1 at 00:10:00, 300 at 00:10:01")
+}
+
+// If an edge comes between an item and the usage that it has billed ahead, that usage moves to its own line.
+func TestUsageBilledAheadFollowsALateEdge(t *testing.T) {
+	h := newHurried(t, time.Second)
+	h.after(10 * time.Minute)
+	h.use("a", 7, -10*time.Minute)
+	h.sends("a 7")
+	h.after(15 * time.Minute)
+	h.edge("00:15:00")
+	h.dated("7 at 00:10:00, -7 at 00:10:00, 7 at 00:20:00")
+}
+
+// A sum sends nothing before its window begins, and no flush waits for that.
+func TestSumWaitsForItsWindow(t *testing.T) {
+	for _, every := range []time.Duration{time.Second, time.Minute} {
+		h := newHurried(t, every)
+		h.after(55 * time.Minute)
+		h.use("a", 1, -10*time.Minute)
+		h.sends("")
+		h.after(2 * time.Minute)
+		h.sends("")
+		h.use("a", 300, 0)
+		h.flush("a 300")
+		h.after(3 * time.Minute)
+		h.sends("a 1")
+		h.dated("300 at 00:57:00, 1 at 01:00:00")
+	}
+}
+
+// useFloat records a value of the tenant a that has more digits than an item takes.
+func (h *hurried) useFloat(ago time.Duration) {
+	h.exec(`INSERT INTO weir.usage (tenant_key, meter, value, at)
+	        VALUES ('a', 'api', 1234.567890123456, now() - $1::interval)`, ago)
+}
+
+// The digits that an item can't take go with the window's next item, or at its end.
+func TestDigitsWaitForTheNextItem(t *testing.T) {
+	for _, every := range []time.Duration{10 * time.Second, 5 * time.Minute} {
+		h := newHurried(t, every)
+		for _, want := range []string{"a 1234.56789012345", "a 1234.56789012346"} {
+			h.useFloat(0)
+			cutAll(t, h.cutter)
+			h.after(every)
+			h.sends(want)
+			h.accept("a")
+			h.after(2 * every)
+			h.sends("")
+		}
+		h.after(62*time.Minute - 6*every)
+		h.sends("a 0.000000000002")
+	}
+}
+
+// Those digits neither end the gathering in an outage, nor hasten the next item.
+func TestDigitsKeepThePace(t *testing.T) {
+	h := newHurried(t, 10*time.Second)
+	h.useFloat(0)
+	h.sends("a 1234.56789012345")
+	h.after(time.Minute)
+	h.useFloat(0)
+	h.sends("")
+	h.accept("a")
+	h.sends("a 1234.56789012346")
+	h.accept("a")
+	h.after(9 * time.Second)
+	h.useFloat(0)
+	h.sends("")
+	h.flush("a 1234.56789012345, a 0.000000000008")
+}
+
+// Digits that can't wait go out in the same pass. In the next one they would take new rows along, and leave digits again.
+func TestDigitsOfAnEndedWindowStartNoChain(t *testing.T) {
+	h := newHurried(t, 0)
+	h.useFloat(3 * time.Hour)
+	h.sends("")
+	h.after(2 * time.Minute)
+	if _, err := h.cutter.Cut(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	h.useFloat(3 * time.Hour)
+	h.sends("a 1234.56789012345, a 0.000000000006")
+}
