@@ -12,12 +12,17 @@ import "time"
 //
 // dating.stamp then keeps the time away from the line's edges. If an edge is learnt later, divide.go corrects both.
 
+// longestAhead is how far ahead a window may begin, and still wait for that. A later time is a producer's mistake, such
+// as a wrong unit. Its item is made as usual, so that the lane quarantines it and a person sees it.
+const longestAhead = 24 * time.Hour
+
 // aheadSQL holds for a row w of weir.windows that is a sum, and waits for its beginning.
-const aheadSQL = `(w.aggregate IN ('sum', 'count') AND w.from_at > now() AND w.held IS NULL)`
+const aheadSQL = `(w.aggregate IN ('sum', 'count') AND w.held IS NULL
+                   AND w.from_at > now() AND w.from_at <= now() + interval '24 hours')`
 
 // isAhead is the same as aheadSQL. A window that is held has to be judged again, or it would stay held.
 func (w *dueWindow) isAhead(now time.Time) bool {
-	return w.isSum() && w.from.After(now) && !w.wasHeld
+	return w.isSum() && !w.wasHeld && w.from.After(now) && w.from.Sub(now) <= longestAhead
 }
 
 // awaitBeginning puts off a window that is ahead.
@@ -28,9 +33,9 @@ func (w *dueWindow) awaitBeginning() postponement {
 // itemStamp returns the timestamp of the window's next item.
 func (w *dueWindow) itemStamp(now time.Time) time.Time {
 	d := w.dating
-	if w.isSum() {
+	if w.isSum() && w.hasBegun(now) {
 		d.usedAt = laterOf(d.usedAt, w.billedAt) // a correction goes where the items before it went
-		d.usedAt = earlierOf(d.usedAt, w.present(now))
+		d.usedAt = earlierOf(d.usedAt, now)
 	}
 	minute := now.Truncate(time.Minute)
 	usedBefore := w.firstAt.Before(minute) && w.line.begins.Before(minute)
@@ -40,9 +45,9 @@ func (w *dueWindow) itemStamp(now time.Time) time.Time {
 	return d.stamp()
 }
 
-// present returns now, or the time at which the window and its line begin, if that is later.
-func (w *dueWindow) present(now time.Time) time.Time {
-	return laterOf(now, laterOf(w.from, w.line.begins))
+// hasBegun reports whether both the window and its line have.
+func (w *dueWindow) hasBegun(now time.Time) bool {
+	return !w.from.After(now) && !w.line.begins.After(now)
 }
 
 // noteStamp records the timestamp of a new item. A late edge finds the windows whose items may be on its wrong side by
@@ -52,7 +57,7 @@ func (w *dueWindow) noteStamp(o *outcome, stamp, now time.Time) {
 	if w.addsUp() && w.billedAt.Before(w.line.ends) {
 		o.billedAt = laterOf(stamp, w.billedAt)
 	}
-	if w.isSum() && w.firstAt.Truncate(time.Second).After(w.present(now)) {
-		o.firstAt = w.present(now)
+	if w.isSum() && w.hasBegun(now) && w.firstAt.Truncate(time.Second).After(now) {
+		o.firstAt = now
 	}
 }

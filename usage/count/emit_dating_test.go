@@ -133,6 +133,16 @@ func TestSumWaitsForItsWindow(t *testing.T) {
 	}
 }
 
+// A row whose time is far off would wait for years. It gets an item with that time instead, for its lane to refuse.
+func TestSumFarAheadKeepsItsTime(t *testing.T) {
+	h := newHurried(t, 0)
+	h.exec(`INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('a', 'api', 1, '2099-04-10Z')`)
+	h.flush("a 1")
+	if at := text(t, h.db, `SELECT payload ->> 'timestamp' FROM weir.outbox`); at != "2099-04-10T00:00:00Z" {
+		t.Errorf("the item is dated %s", at)
+	}
+}
+
 // useFloat records a value of the tenant a that has more digits than an item takes.
 func (h *hurried) useFloat(ago time.Duration) {
 	h.exec(`INSERT INTO weir.usage (tenant_key, meter, value, at)
