@@ -66,8 +66,8 @@ func postpone(ctx context.Context, tx pgx.Tx, due dueWindows, now time.Time) (re
 			later = append(later, postponement{place: w.place, nextAt: now, earlyAt: now})
 		case w.isAhead(now):
 			later = append(later, w.awaitBeginning())
-		case w.isEarly(now) && w.hasOnlyDigits():
-			later = append(later, postponement{place: w.place, nextAt: w.nextAt})
+		case w.hasOnlyDigits() && !w.wasHeld && w.digitsDue(now).After(now):
+			later = append(later, postponement{place: w.place, nextAt: w.digitsDue(now)})
 		default:
 			ready = append(ready, w)
 		}

@@ -26,9 +26,9 @@ func (w *dueWindow) itemValue() decimal.Decimal {
 }
 
 // digitsDue returns by when another item has to take the digits that itemValue leaves. They are worth next to nothing,
-// so they wait for the window's next item, or for its end. A flush waits for all usage, and a peak may not end for a year.
+// so those of a sum wait for the window's next item, or for its end. Only a flush waits for all usage.
 func (w *dueWindow) digitsDue(now time.Time) time.Time {
-	if w.isFlushed || !w.addsUp() {
+	if w.isFlushed || !w.isSum() {
 		return now
 	}
 	return laterOf(now, laterOf(w.nextAt, w.closesAt))
