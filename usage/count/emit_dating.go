@@ -10,7 +10,8 @@ import "time"
 //  2. A flushed sum is dated before the current minute, if its window has usage from then on the same line. A flush
 //     announces a change, and the provider may end the line at the start of that change's minute.
 //
-// dating.stamp then keeps the time away from the line's edges. If an edge is learnt later, divide.go corrects both.
+// dating.stamp then keeps the time away from the line's edges. window_split_ahead.go says what an edge that is learnt
+// later does to usage that was dated ahead.
 
 // longestAhead is how far ahead a window may begin, and still wait for that. A later time is a producer's mistake, such
 // as a wrong unit. Its item is made as usual, so that the lane quarantines it and a person sees it.

@@ -105,15 +105,42 @@ func TestSumIsNotDatedAfterNow(t *testing.T) {
 	h.dated("1 at 00:10:00, 300 at 00:10:01")
 }
 
-// If an edge comes between an item and the usage that it has billed ahead, that usage moves to its own line.
-func TestUsageBilledAheadFollowsALateEdge(t *testing.T) {
-	h := newHurried(t, time.Second)
-	h.after(10 * time.Minute)
-	h.use("a", 7, -10*time.Minute)
-	h.sends("a 7")
-	h.after(15 * time.Minute)
-	h.edge("00:15:00")
-	h.dated("7 at 00:10:00, -7 at 00:10:00, 7 at 00:20:00")
+// A line that is closed keeps what it has billed. So usage that was sent before an edge isn't billed after it again, although
+// its row is dated there. A correction isn't taken for such usage.
+func TestUsageBilledAheadStaysBeforeALateEdge(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, ahead, correction, after int
+		want                             string
+	}{
+		"alone":              {ahead: 7, want: "7 at 00:10:00"},
+		"with earlier usage": {before: 100, ahead: 7, want: "107 at 00:10:00"},
+		"with later usage":   {ahead: 7, after: 50, want: "7 at 00:10:00, 50 at 00:25:00"},
+		"with both":          {before: 100, ahead: 7, after: 50, want: "107 at 00:10:00, 50 at 00:25:00"},
+		"a correction":       {before: 100, correction: -30, after: 50, want: "100 at 00:10:00, -30 at 00:10:00, 50 at 00:25:00"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHurried(t, time.Second)
+			h.exec(`ALTER TABLE weir.outbox ALTER inserted_at SET DEFAULT clock.now()`)
+			use := func(value int, ago time.Duration) {
+				if value != 0 {
+					h.use("a", value, ago)
+				}
+			}
+			h.after(10 * time.Minute)
+			use(c.before, 0)
+			use(c.ahead, -10*time.Minute)
+			cutAll(t, h.cutter)
+			h.after(15 * time.Minute)
+			use(c.correction, 15*time.Minute)
+			use(c.after, 0)
+			cutAll(t, h.cutter)
+			h.edge("00:15:00")
+			h.dated(c.want)
+			if audits, err := ReadAudit(t.Context(), h.db); err != nil || audits[0].Drift() {
+				t.Errorf("audit: %+v, %v", audits, err)
+			}
+		})
+	}
 }
 
 // A sum sends nothing before its window begins, and no flush waits for that.
@@ -160,6 +187,8 @@ func TestDigitsWaitForTheNextItem(t *testing.T) {
 			h.sends(want)
 			h.accept("a")
 			h.after(2 * every)
+			h.sends("")
+			h.exec(`UPDATE weir.windows SET next_at = now()`) // as weir run --once does
 			h.sends("")
 		}
 		h.after(62*time.Minute - 6*every)

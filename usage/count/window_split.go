@@ -43,6 +43,8 @@ type piece struct {
 	First time.Time           `json:"first_at"` // zero: no usage is known
 	Last  time.Time           `json:"last_at"`
 	Keys  []seenKey           `json:"keys"` // not of the first piece
+
+	Corrections decimal.Decimal `json:"corrections"` // of Total, what its negative rows add up to
 }
 
 // seenKey is a unique key in a piece.
@@ -65,6 +67,7 @@ type sentItems struct {
 type datedItem struct {
 	At     time.Time       `json:"at"`
 	Value  decimal.Decimal `json:"value"`
+	MadeAt time.Time       `json:"made_at"`
 	OpenAt time.Time       `json:"open_at"` // At, or a later time of its period at which a line is still open
 	Missed bool            `json:"missed"`  // it was made after a new price had closed its line, and its period goes on
 }
@@ -90,6 +93,9 @@ func (w tornWindow) split(sent sentItems) (windowSplit, bool) {
 	if len(w.Found) > 1 {
 		if w.Trimmed && !w.addsUp() {
 			return s, false
+		}
+		if w.additive() && w.addsUp() {
+			w.Found = w.withUsageBilledAhead(sent)
 		}
 		s.Pieces = w.pieces()
 		if !w.total(&s, sent) {

@@ -25,7 +25,7 @@ WITH given AS MATERIALIZED (
          = (w.source, w.tenant_key, w.meter, f.since, w.dimensions)
 ), items AS MATERIALIZED (
     SELECT r, o.id, min(o.inserted_at) OVER (PARTITION BY o.payload ->> 'timestamp') AS made, -- also for its reversal
-           (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
+           (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value, o.inserted_at
       FROM locked w, weir.address(w.whole) a, generate_series(greatest(w.revision - 9999, 1), w.revision + 1) r,
            LATERAL (SELECT id, inserted_at, payload FROM weir.outbox
                      WHERE identity = weir.identity(w.tenant_key, 'window', a.ref || '/' || r, a.address ->> 'lane',
@@ -35,7 +35,7 @@ WITH given AS MATERIALIZED (
 SELECT json_build_object(
        'revision', w.revision,
        'billed_at', CASE WHEN w.revision > 0 THEN coalesce(w.billed_at, w.last_at) END,
-       'items', (SELECT json_agg(json_build_object('at', at, 'value', value, 'open_at', greatest(at,
+       'items', (SELECT json_agg(json_build_object('at', at, 'value', value, 'made_at', inserted_at, 'open_at', greatest(at,
                         (SELECT max(e.at) + interval '1 second' -- as in peaks.sql
                            FROM weir.period(w.tenant_key, w.meter, i.at) p, weir.edges e
                           WHERE w.periodic AND e.tenant_key = w.tenant_key AND e.learnt ? w.meter

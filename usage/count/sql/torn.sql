@@ -69,6 +69,7 @@ WITH RECURSIVE flagged AS MATERIALIZED (
 ), found AS MATERIALIZED (
     SELECT s.id, s.n, CASE s.aggregate WHEN 'unique' THEN u.key END AS key, count(*) AS rows, sum(u.value) AS value,
            sum(CASE WHEN s.aggregate <> 'count' THEN u.value WHEN u.value < 0 THEN -1 ELSE 1 END) AS total,
+           sum(CASE WHEN s.aggregate <> 'count' THEN u.value ELSE -1 END) FILTER (WHERE u.value < 0) AS corrections,
            max(u.value) FILTER (WHERE u.at <@ s.used) AS max,
            max(ARRAY[extract(epoch FROM u.at), u.recorded, u.value]) FILTER (WHERE u.at <@ s.used) AS last,
            min(u.at) FILTER (WHERE u.at <@ s.used) AS first_at,
@@ -94,13 +95,14 @@ WITH RECURSIVE flagged AS MATERIALIZED (
             SELECT id, s.n, k.key, k.at, true FROM seen k JOIN sides s USING (id) WHERE k.at <@ s.span) k
      GROUP BY 1, 2, 3
 ), pieces AS (
-    SELECT id, n, s.since, s.until, f.max, f.level, f.first_at, f.last_at, k.keys,
+    SELECT id, n, s.since, s.until, f.max, f.level, f.first_at, f.last_at, k.keys, coalesce(f.corrections, 0) AS corrections,
            coalesce(f.rows, 0) - coalesce(o.rows, 0) AS rows,
            coalesce(f.value, 0) - coalesce(o.value, 0) AS value,
            coalesce(f.total, 0) - coalesce(o.total, 0) AS total
       FROM sides s
       LEFT JOIN (SELECT id, n, sum(rows) AS rows, sum(value) AS value, sum(total) AS total, max(max) AS max,
-                        (max(last))[3] AS level, min(first_at) AS first_at, max(last_at) AS last_at
+                        (max(last))[3] AS level, min(first_at) AS first_at, max(last_at) AS last_at,
+                        sum(corrections) AS corrections
                    FROM found GROUP BY 1, 2) f USING (id, n)
       LEFT JOIN (SELECT id, n, sum(rows) AS rows, sum(value) AS value, sum(total) AS total
                    FROM neighbours o JOIN sides s USING (id)
