@@ -45,7 +45,7 @@ func TestManualListsTheColumns(t *testing.T) {
 	compare("outbox", true, listedColumns(page, "weir.outbox", 3))
 
 	inherited := slices.DeleteFunc(listedColumns(page, "weir.outbox", 2), func(column string) bool {
-		return column == "identity | bytea" || column == "due_at | timestamptz"
+		return column == "identity | bytea" || column == "due_at | timestamptz" || column == "row_created_at | timestamptz"
 	})
 	compare("items", false, append(inherited, listedColumns(page, "weir.items", 2)...))
 

@@ -60,7 +60,7 @@ func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
 		drops = `"pending": "true"`
 	)
 	cases := map[string]struct{ settings, before, after, want string }{
-		"set_back":       {marks, `UPDATE public.$t SET sent = NULL;` + emit + move, "", "6 items"},
+		"set_back":       {marks, `UPDATE public.$t SET sent = NULL;` + emit + move, "", "9 items, 3 quarantined"},
 		"held_deleted":   {drops, rewind + emit + move, "", "3 items, restarted"},
 		"held_marked":    {marks, rewind + `INSERT INTO public.$t (k) VALUES ('a'), ('b'), ('b');` + move, "", "5 items, restarted"},
 		"later":          {drops, "", rewind + emit, "3 items, restarted"},
@@ -91,7 +91,8 @@ func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
 	for table, c := range cases {
 		run(table, c.after)
 		run(table, move)
-		const state = `SELECT count(*) || ' items' || coalesce((SELECT CASE WHEN error LIKE '%key_version%' THEN ', restarted' ELSE error END
+		const state = `SELECT count(*) || ' items' || coalesce(', ' || nullif(count(quarantine_reason), 0) || ' quarantined', '')
+			|| coalesce((SELECT CASE WHEN error LIKE '%key_version%' THEN ', restarted' ELSE error END
 			FROM weir.held_rows WHERE subscription = '$t'), '') FROM weir.outbox WHERE exporter = '$t'`
 		if got := one[string](t, db, strings.ReplaceAll(state, "$t", table)); got != c.want {
 			t.Errorf("%s: got %q, want %q", table, got, c.want)

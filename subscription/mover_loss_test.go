@@ -45,20 +45,20 @@ func TestRowThatMeetsNoWhere(t *testing.T) {
 }
 
 func TestRestartedSequenceLosesNoRow(t *testing.T) {
-	for name, settings := range map[string]string{
-		"deleted": plainSettings,
-		"marked":  plainSettings + `, "pending": "kind <> 'sent'", "set": "kind = 'sent'"`,
+	for name, c := range map[string]struct{ settings, atOnce, held, later string }{
+		"deleted": {plainSettings, "", "2", "@2:1 @2:2 @2:3"},
+		"marked":  {plainSettings + `, "pending": "kind <> 'sent'", "set": "kind = 'sent'"`, "1#2? 2#2? 3", "0", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := outbox(t).plain()
-			w.configure(settings, "")
+			w.configure(c.settings, "")
 			w.exec(`SELECT emit('a', 1), emit('b', 2)`)
 			w.empty()
-			w.exec(`TRUNCATE outbox RESTART IDENTITY; SELECT emit('a', 1), emit('b', 3), emit('a', 4)`) // equal, different, new
-			w.empty()
-			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%restart%subscriptions.events.key_version: 2%'`, "2")
+			w.adds(`TRUNCATE outbox RESTART IDENTITY; SELECT emit('a', 1), emit('b', 3), emit('a', 4)`, c.atOnce) // equal, different, new
+			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%restart%subscriptions.events.key_version: 2%'`, c.held)
 			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%with key:%'`, "0")
-			w.configure(settings+`, "key_version": 2`, "")
+			w.configure(c.settings+secondVersion, "")
+			w.adds(`SELECT`, c.later)
 			w.sends("1 2 1 3 4")
 			w.holds(0, "")
 		})

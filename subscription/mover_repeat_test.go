@@ -6,8 +6,8 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// These tests defend three rules: a sent row that comes again sends nothing and stops nothing, new rows under old keys
-// are held, and so is a row that may be either.
+// These tests defend two rules: a sent row that comes again sends nothing and stops nothing, and no new row under an
+// old key is lost.
 
 const (
 	deletedRows = plainSettings
@@ -55,18 +55,16 @@ func TestSetBackRowAndRestartAreToldApart(t *testing.T) {
 func TestSentRowThatComesAgainStopsNothing(t *testing.T) {
 	pgtest.Long(t)
 	for name, c := range map[string]struct{ alter, settings, again string }{
-		"the oldest":                  {"", markedRows, setBack + ` WHERE id = 1`},
-		"the newest":                  {"", markedRows, setBack + ` WHERE id = 3`},
-		"a clock behind":              {clockBehind, markedRows, setBack + ` WHERE id > 1`},
-		"all":                         {"", markedRows, setBack},
-		"without a time":              {withoutTime, markedRows, setBack + ` WHERE id > 1`},
-		"a clock ahead":               {clockAhead, markedRows, setBack + ` WHERE id = 2`},
-		"two columns, without a time": {withoutTime + `;` + twoColumns, markedRows, setBack + ` WHERE id > 1`},
-		"after a clean-up":            {"", markedRows, `DELETE FROM outbox WHERE id < 3;` + setBack},
-		"text keys":                   {withTextKeys, markedRows, setBack},
-		"two columns":                 {twoColumns, markedRows, setBack},
-		"deleted":                     {"", deletedRows, saveAgain},
-		"deleted, text keys":          {withTextKeys, deletedRows, saveAgain},
+		"the oldest":         {"", markedRows, setBack + ` WHERE id = 1`},
+		"the newest":         {"", markedRows, setBack + ` WHERE id = 3`},
+		"a clock behind":     {clockBehind, markedRows, setBack + ` WHERE id > 1`},
+		"all":                {"", markedRows, setBack},
+		"a clock ahead":      {clockAhead, markedRows, setBack + ` WHERE id = 2`},
+		"after a clean-up":   {"", markedRows, `DELETE FROM outbox WHERE id < 3;` + setBack},
+		"text keys":          {withTextKeys, markedRows, setBack},
+		"two columns":        {twoColumns, markedRows, setBack},
+		"deleted":            {"", deletedRows, saveAgain},
+		"deleted, text keys": {withTextKeys, deletedRows, saveAgain},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := afterThreeRows(t, c.alter, c.settings)
@@ -76,15 +74,6 @@ func TestSentRowThatComesAgainStopsNothing(t *testing.T) {
 			w.has(`SELECT count(*) FROM outbox WHERE sent_at IS NULL`, "0")
 		})
 	}
-}
-
-// With key_version, the row would be billed a second time.
-func TestChangedRowGetsNoAdviceToRaiseKeyVersion(t *testing.T) {
-	w := afterThreeRows(t, "", markedRows)
-	w.exec(`UPDATE outbox SET sent_at = NULL, payload = '{"n": 0}'`)
-	w.sends("1 2 3")
-	w.holds(2, "mark it")
-	w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%key_version%'`, "0")
 }
 
 func TestSetBackRowWhoseItemIsGone(t *testing.T) {
@@ -144,7 +133,6 @@ func TestNewRowIsNeverTakenForAnOldOne(t *testing.T) {
 	const twoRows = `SELECT emit('a', 1), emit('a', 2);`
 	const crash = `SELECT setval('outbox_id_seq', 33)` // it skips up to 32 values
 	const lastKeyAgain = `DELETE FROM outbox; SELECT setval('outbox_id_seq', 2); SELECT emit('b', 3)`
-	const newestAgain = `DELETE FROM outbox WHERE id = 3; SELECT setval('outbox_id_seq', max(id)) FROM outbox; SELECT emit('b', 3)`
 	const laterAndBehind = `ALTER TABLE outbox ALTER created_at SET DEFAULT now() - interval '7 h';`
 	const unknownHeight = `UPDATE weir.outbox_tables SET moved_keys = jsonb_set(moved_keys, '{highest}', '0');` // as beside an old snapshot
 	const draft = `INSERT INTO outbox (id, tenant, kind, payload, created_at, sent_at) OVERRIDING SYSTEM VALUE
@@ -183,32 +171,21 @@ func TestMarkedNewRowDoesNotPassForAnOldOne(t *testing.T) {
 	w.configure(markedRows, "")
 	w.exec(`SELECT nextval('outbox_id_seq'); SELECT emit('a', 2)`)
 	w.empty()
-	w.exec(rewind + `SELECT emit('b', 1), emit('a', 2)`)
-	w.empty()
-	w.holds(1, "it needs a new key")
+	w.adds(rewind+`SELECT emit('b', 1), emit('a', 2)`, "1 2#2?")
 }
 
 // With key_version, such a row would be billed a second time.
 func TestSentRowThatMayBeNewIsHeldWithBothCures(t *testing.T) {
-	for name, c := range map[string]struct{ alter, settings, again, cure string }{
-		"all, without a time":     {withoutTime, markedRows, setBack, `UPDATE outbox SET sent_at = now() WHERE id <= 3`},
-		"with a new time":         {"", markedRows, setBack + `, created_at = now() WHERE id > 1`, `UPDATE outbox SET sent_at = now() WHERE id <= 3`},
-		"deleted, without a time": {withoutTime, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`, `DELETE FROM outbox WHERE id <= 3`},
-		"deleted, a clock ahead":  {clockAhead, deletedRows, saveAgain + ` ORDER BY id DESC LIMIT 1`, `DELETE FROM outbox WHERE id <= 3`},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := afterThreeRows(t, c.alter, c.settings)
-			w.exec(c.again + `; SELECT emit('b', 4), emit('c', 5)`)
-			w.empty()
-			w.has(`SELECT bool_and(error LIKE '%If this is that row%If it is a new event%' AND error NOT LIKE '%key_version%')
-			         FROM weir.held_rows`, "true")
+	w := afterThreeRows(t, withoutTime, deletedRows)
+	w.exec(saveAgain + ` ORDER BY id DESC LIMIT 1; SELECT emit('b', 4), emit('c', 5)`)
+	w.empty()
+	w.has(`SELECT bool_and(error LIKE '%If this is that row%If it is a new event%set key %created_at' AND error NOT LIKE '%key_version%')
+	         FROM weir.held_rows`, "true")
 
-			w.exec(c.cure)
-			w.retryHeld()
-			w.sends("1 2 3 5 4")
-			w.holds(0, "")
-		})
-	}
+	w.exec(`DELETE FROM outbox WHERE id <= 3`)
+	w.retryHeld()
+	w.sends("1 2 3 5 4")
+	w.holds(0, "")
 }
 
 func TestLowKeyIsNoRestart(t *testing.T) {

@@ -8,6 +8,7 @@ CREATE FUNCTION weir.usual_of_events(weir_size integer,
     weir_until timestamp with time zone,
     weir_since timestamp with time zone,
     weir_highest bigint DEFAULT NULL::bigint,
+    weir_sequence text DEFAULT NULL::text,
     OUT weir_rows integer,
     OUT weir_emptied boolean,
     OUT weir_ids bigint[],
@@ -54,16 +55,16 @@ BEGIN
 )::text AS order_key,
                         (NULL
 )::text AS traceparent, least(greatest(coalesce(greatest(CASE WHEN created_at <= clock_timestamp() THEN created_at::timestamptz END), CASE WHEN $3 > now() - interval '2 s' THEN now() END), $3), now()) AS due_at,
-                        't'::boolean AS may_repeat
+                        created_at::timestamptz AS row_created_at, 'f'::boolean AS may_repeat
                   WHERE (true
 )) weir_items
                                          WHERE ctid = weir_place AND tableoid = weir_table OFFSET 0) weir_row
         ), weir_marked (gone) AS (DELETE FROM public.outbox USING (SELECT weir_table, weir_place FROM weir_wanted) weir_row WHERE ctid = weir_place AND tableoid = weir_table RETURNING true
         ), added AS (
             INSERT INTO weir.outbox (exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
-                                     destination_account, payload, order_key, traceparent, due_at)
+                                     destination_account, payload, order_key, traceparent, due_at, row_created_at)
             SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
-                   destination_account, payload, order_key, traceparent, due_at
+                   destination_account, payload, order_key, traceparent, due_at, row_created_at
               FROM weir_wanted
                 ON CONFLICT DO NOTHING
             RETURNING id, exporter
@@ -78,7 +79,7 @@ BEGIN
         weir_emptied := weir_rows < weir_size AND clock_timestamp() < weir_until;
         IF weir_keys[1] <= weir_highest THEN
             IF weir_highest = ANY (weir_keys) OR NOT weir_emptied AND weir_highest > weir_keys[weir_rows]
-               OR weir_highest > weir.last_drawn(to_regclass('public.outbox_id_seq')) THEN
+               OR weir_highest > weir.last_drawn(to_regclass(weir_sequence)) THEN
                 weir_cause := 'sequence';
                 RAISE EXCEPTION 'take the move back';
             END IF;
@@ -201,6 +202,7 @@ CREATE FUNCTION weir.batch_of_events(weir_numbers integer[],
     weir_since timestamp with time zone[],
     weir_lines text[],
     weir_singly boolean,
+    weir_compare boolean DEFAULT false,
     OUT weir_moved integer[],
     OUT weir_locked integer[],
     OUT weir_cut_short boolean,
@@ -231,7 +233,7 @@ BEGIN
           INTO weir_numbers, weir_locked;
     END IF;
 
-
+    IF weir_compare THEN
         WITH weir_taken AS MATERIALIZED (
             SELECT weir_number, NULL::timestamptz AS created_at FROM unnest($1) weir_number WHERE weir_number = ($1)[1] OR clock_timestamp() < $5
         ), weir_wanted AS MATERIALIZED (
@@ -248,14 +250,57 @@ BEGIN
 )::text AS order_key,
                         (NULL
 )::text AS traceparent, least(greatest(coalesce(greatest(CASE WHEN created_at <= clock_timestamp() THEN created_at::timestamptz END), CASE WHEN ($6)[weir_number] > now() - interval '2 s' THEN now() END), ($6)[weir_number]), now()) AS due_at,
-                        't'::boolean AS may_repeat
+                        created_at::timestamptz AS row_created_at, 'f'::boolean AS may_repeat
+                  WHERE (true
+)) weir_items WHERE ctid = ($3)[weir_number] AND tableoid = ($2)[weir_number] AND xmin = ($4)[weir_number] OFFSET 0) weir_row
+        ), compared AS MATERIALIZED (
+            SELECT w.*, r.*
+              FROM weir_wanted w, weir.recognise_item(w, 'public.outbox:', CASE WHEN may_repeat THEN '{}' ELSE '{public.outbox:}'::text[] END, 'f') r
+        ), unsent AS MATERIALIZED (
+            SELECT *, NOT may_repeat AND weir_number IN (SELECT weir_number FROM compared WHERE verdict = 'doubtful') AS doubtful
+              FROM compared
+             WHERE verdict <> 'same'
+        ), added AS (
+            INSERT INTO weir.outbox (exporter, mode, mapping_version, tenant_key, subject_kind, destination_account, payload,
+                                     order_key, traceparent, due_at, row_created_at, subject_ref, quarantine_reason)
+            SELECT exporter, mode, mapping_version, tenant_key, subject_kind, destination_account, payload,
+                   order_key, traceparent, due_at, row_created_at,
+                   CASE WHEN doubtful THEN free_ref ELSE subject_ref END, CASE WHEN doubtful THEN 'maybe_sent_before' END
+              FROM unsent
+             WHERE 'f' OR NOT doubtful
+                ON CONFLICT DO NOTHING
+            RETURNING id, exporter, subject_ref
+        )
+        SELECT ARRAY(SELECT id FROM added) AS ids, ARRAY(SELECT exporter FROM added) AS lanes,
+               ARRAY(SELECT weir_number FROM weir_taken) AS taken, ARRAY(SELECT weir_number FROM weir_wanted) AS wanted,
+               ARRAY(SELECT exporter || ' ' || CASE WHEN doubtful THEN free_ref ELSE subject_ref END
+                       FROM unsent WHERE NOT may_repeat) AS must_be_new,
+               ARRAY(SELECT exporter || ' ' || subject_ref FROM added) AS new INTO weir_added;
+    ELSE
+        WITH weir_taken AS MATERIALIZED (
+            SELECT weir_number, NULL::timestamptz AS created_at FROM unnest($1) weir_number WHERE weir_number = ($1)[1] OR clock_timestamp() < $5
+        ), weir_wanted AS MATERIALIZED (
+            SELECT weir_number, weir_row.*
+              FROM weir_taken, LATERAL (SELECT weir_items.* FROM public.outbox, LATERAL (SELECT 'events'::text AS exporter, 'live'::text AS mode, '1'::text AS mapping_version,
+                        ('acme'
+)::text AS tenant_key, ('event'
+)::text AS subject_kind, ('public.outbox:' || (id
+)::text || ''
+)::text AS subject_ref,
+                        (''
+)::text AS destination_account, (payload
+)::jsonb AS payload, (tenant
+)::text AS order_key,
+                        (NULL
+)::text AS traceparent, least(greatest(coalesce(greatest(CASE WHEN created_at <= clock_timestamp() THEN created_at::timestamptz END), CASE WHEN ($6)[weir_number] > now() - interval '2 s' THEN now() END), ($6)[weir_number]), now()) AS due_at,
+                        created_at::timestamptz AS row_created_at, 'f'::boolean AS may_repeat
                   WHERE (true
 )) weir_items WHERE ctid = ($3)[weir_number] AND tableoid = ($2)[weir_number] AND xmin = ($4)[weir_number] OFFSET 0) weir_row
         ), added AS (
             INSERT INTO weir.outbox (exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
-                                     destination_account, payload, order_key, traceparent, due_at)
+                                     destination_account, payload, order_key, traceparent, due_at, row_created_at)
             SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
-                   destination_account, payload, order_key, traceparent, due_at
+                   destination_account, payload, order_key, traceparent, due_at, row_created_at
               FROM weir_wanted
                 ON CONFLICT DO NOTHING
             RETURNING id, exporter, subject_ref
@@ -264,6 +309,7 @@ BEGIN
                ARRAY(SELECT weir_number FROM weir_taken) AS taken, ARRAY(SELECT weir_number FROM weir_wanted) AS wanted,
                ARRAY(SELECT exporter || ' ' || subject_ref FROM weir_wanted WHERE NOT may_repeat) AS must_be_new,
                ARRAY(SELECT exporter || ' ' || subject_ref FROM added) AS new INTO weir_added;
+    END IF;
     weir_moved := weir_added.taken;
     IF weir_moved <> weir_numbers THEN
         IF weir_moved <> weir_numbers[:cardinality(weir_moved)] THEN
@@ -283,10 +329,8 @@ BEGIN
     END IF;
     weir_repeated := cardinality(weir_added.wanted) - cardinality(weir_ids);
     IF weir_repeated > 0 THEN
-        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new))
-           OR weir.repeat_may_be_new('events', ARRAY(SELECT weir_tables[n] FROM unnest(weir_moved) n),
-                                     ARRAY(SELECT weir_places[n] FROM unnest(weir_moved) n), weir_ids) THEN
-            RAISE EXCEPTION 'an equal item is there already' USING ERRCODE = 'WR003';
+        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new)) THEN
+            RAISE EXCEPTION 'an item is there already' USING ERRCODE = 'WR003';
         END IF;
     END IF;
 

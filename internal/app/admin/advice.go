@@ -79,10 +79,19 @@ func Advice(r *machine.Record, fate Fate) []string {
 		}
 		return warned(r, fate, fitWords(explain(r), fate), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))
 	case machine.Quarantined:
+		if r.Code() == maybeSentBefore {
+			return warned(r, fate, explain(r), command(ifSetBack, "abandon %d", r.ID), command(ifNewEvent, "requeue %d", r.ID))
+		}
 		return warned(r, fate, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
 	}
 	return nil
 }
+
+// The two answers to maybeSentBefore.
+const (
+	ifSetBack  = "for a row that was set back"
+	ifNewEvent = "for a new event"
+)
 
 const beforeFailover = "the destination may have its identifier from before a failover, with other content."
 

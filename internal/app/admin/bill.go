@@ -27,6 +27,9 @@ func doubtOf(r *machine.Record) *doubt {
 		d.why = arrived + " (a person has rejected the item without evidence)"
 	case r.State == machine.Accepted, r.State == machine.Confirmed, r.State == machine.Rejected:
 		return nil
+	case r.Code() == maybeSentBefore:
+		d.why = "its row may have been sent before, as another item"
+		d.guarded = false
 	case r.UnseenAttemptAt != nil:
 		d.why = arrived + " from another copy of this database"
 	case r.State != machine.Uncertain && r.FirstAttemptAt == nil && d.guarded:

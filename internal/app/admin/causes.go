@@ -41,6 +41,9 @@ func (c *causes) check(ctx context.Context, r *machine.Record) string {
 	case p != nil:
 		c.stays, c.whyStays = c.stays+1, cmp.Or(c.whyStays, p.Detail)
 	case blind != "":
+		if r.Code() == maybeSentBefore {
+			blind = "only you can tell whether a row is a new event"
+		}
 		c.unknown, c.whyBlind = c.unknown+1, cmp.Or(c.whyBlind, blind)
 	}
 	return ""

@@ -52,6 +52,10 @@ func (d *draft) twice() Answer {
 	provider := d.provider().Name
 	memory := d.provider().Memory()
 	switch s := &d.sends; {
+	case s.rows > 0:
+		a.Warn = true
+		a.Answer = fmt.Sprintf("Yes. %s may have arrived before. A row that comes again has a new identifier, so no destination recognises it.",
+			units.Plural(s.risky, "item"))
 	case s.risky > 0 && d.Messages:
 		a.Warn = true
 		a.Answer = fmt.Sprintf("Yes. %s may have arrived before, under the same identifier.", units.Plural(s.risky, "item"))

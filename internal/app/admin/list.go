@@ -199,6 +199,8 @@ func (g Group) Commands() []string {
 	selection := " --state " + string(g.State) + " --reason-code " + sanitize.Argument(g.Code)
 	replace := "weir replace" + selection + " " + changeFor(g.Code)
 	switch {
+	case g.Mend == mendRepeat:
+		return []string{command(ifSetBack, "abandon%s", selection), command(ifNewEvent, "requeue%s", selection)}
 	case g.Mend == mendPayload:
 		return []string{replace}
 	case g.Act == Requeue.Name && strings.Contains(g.Mend, "weir replace"):

@@ -41,7 +41,14 @@ const (
 	mendRoom     = "Make room: see to its consumers, or raise its limits"
 	mendOrderKey = "Enqueue it again with another order_key and a new subject_ref"
 	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
+	mendRepeat   = "If the row was set back to pending, abandon the item. If it is a new event, send it with weir requeue. " +
+		"To let weir recognise an unchanged row, set the subscription's key to the event's own id, or give the table a " +
+		"created_at with fractions of a second"
 )
+
+// maybeSentBefore is the reason of an item whose row of an outbox table has come under a known key. The item has an
+// identifier of its own, so no destination would recognise a repeat.
+const maybeSentBefore = "maybe_sent_before"
 
 // reasons is the one table of reasons, by code. mend is for quarantined items, and for lanes that their broker has paused.
 var reasons = map[string]struct {
@@ -52,6 +59,8 @@ var reasons = map[string]struct {
 	"restored":   {"It was restored, and may have been sent before", mendDoubt, elsewhere},
 	"removed":    {"An item with its identity was removed, and may have been sent or written off", mendDoubt, elsewhere},
 	"unstaged":   {"It had no delivery row, and may have been sent before", mendDoubt, elsewhere},
+
+	maybeSentBefore: {"Its row has the key of an earlier row of the outbox table, and may be that row", mendRepeat, elsewhere},
 
 	"mode_mismatch":      {"It is for the other mode than the lane's key", "Configure a key of its mode, or change its mode with weir replace", inSettings},
 	"account_mismatch":   {"It is for another account than the lane's", mendSettings, inSettings},
@@ -142,6 +151,8 @@ func ReasonFor(state machine.State, code string) Reason {
 		}
 	case code == machine.Held:
 		r.Act = Release.Name
+	case code == maybeSentBefore:
+		r.Act = Abandon.Name
 	case r.place != inItem:
 		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, "Fix the cause"), Requeue.Name
 	}
@@ -176,6 +187,8 @@ func Offered(r *machine.Record) []*Action {
 		return []*Action{Release, Abandon}
 	case act == Resend.Name:
 		return []*Action{Resend, Abandon}
+	case r.Code() == maybeSentBefore:
+		return []*Action{Abandon, Requeue}
 	case act == Requeue.Name && flaw(r) == nil:
 		return []*Action{Requeue, Abandon}
 	}

@@ -14,6 +14,7 @@ type sends struct {
 	tried  int                  // items with an earlier attempt, whose horizon stays
 	old    int                  // items that Stripe's sums must clear first
 	risky  int                  // items that may have arrived, and that the provider may not recognise
+	rows   int                  // those of them whose row may have been sent as another item
 	forget time.Time            // when the provider may forget the first of the uncertain items that aren't risky
 }
 
@@ -34,6 +35,9 @@ func (s *sends) add(r *machine.Record, u Usage, toStripe bool, memory time.Durat
 		s.tried++
 	case late || !d.guarded || memory == 0 || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
 		s.risky++
+		if r.Code() == maybeSentBefore {
+			s.rows++
+		}
 		return true
 	default:
 		s.forget = earlier(s.forget, forget)

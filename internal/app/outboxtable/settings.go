@@ -50,7 +50,7 @@ type Entry struct {
 	// sequence for a restart.
 	Key string `yaml:"key" form:"sql"`
 	// Raise this after keys were used again, as when the table's sequence was restarted. From 2 on it is part of the items'
-	// subject_ref, so every pending row is sent as a new event, even one that was sent before. 0 is the same as 1.
+	// subject_ref, so a pending row is sent as a new event, unless weir recognises it as one that was sent. 0 is the same as 1.
 	KeyVersion int `yaml:"key_version"`
 	// What becomes of a row that meets no item's where. With hold it stays pending. With skip it is marked or deleted, and
 	// never sent. Empty: it is skipped, and weir warns of that.

@@ -24,7 +24,8 @@ CREATE TABLE weir.outbox (
     identity            bytea NOT NULL GENERATED ALWAYS AS (sha256(decode(replace((((((((((((tenant_key || E'\u001f') ||
         subject_kind) || E'\u001f') || subject_ref) || E'\u001f') || exporter) || E'\u001f') || destination_account) ||
         E'\u001f') || mode) || E'\u001f') || mapping_version, '\', '\\'), 'escape'))) STORED,
-    due_at              timestamptz,                                         -- since when it had waited in an outbox table or a window; for gauges and weir.repeat_may_be_new
+    due_at              timestamptz,                                         -- since when it had waited in an outbox table or a window; for gauges
+    row_created_at      timestamptz,                                         -- of its row in an outbox table whose keys may recur; for weir.recognise_item
 
     CONSTRAINT outbox_pkey PRIMARY KEY (id, inserted_at)
 );

@@ -26,8 +26,8 @@ BEGIN
                        FROM weir.relays r, jsonb_each(r.lanes) l
                       GROUP BY l.key
                      HAVING bool_and(coalesce(l.value ->> 'type', '') IN ('kafka', 'nats', 'rabbitmq')));
-    INSERT INTO weir.removed_items (identity, exporter)
-    SELECT o.identity, o.exporter
+    INSERT INTO weir.removed_items (identity, exporter, row_created_at)
+    SELECT o.identity, o.exporter, o.row_created_at
       FROM removed o
      WHERE o.exporter <> ALL (brokers) AND NOT forgets
         OR o.exporter = ANY (ARRAY(SELECT DISTINCT exporter FROM weir.meters))

@@ -6,6 +6,7 @@
 --
 -- THE ORDER: lock, enqueue, mark. A mark that is rolled back erases the rows' cmin, so whatever else may fail comes first.
 -- With singly, it marks one row at a time, and fails with WR004 if it is well past its time before the last one.
+-- A row under a known key that may recur makes it fail with WR003 or WE001. With compare, it judges such rows instead.
 CREATE OR REPLACE FUNCTION weir.batch_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
  RETURNS record
  LANGUAGE plpgsql
@@ -22,7 +23,7 @@ DECLARE
     elsewhere  text; -- lists the other entries that take the rows $1 too, now or once they are due, each with the row's number
     remaining  text; -- lists those that can still get them
     deleted    text := format('pg_stat_get_xact_tuples_deleted(%L::regclass)', entry.relation);
-    doubt      text; -- a further reason why a row whose item is there already may not go
+    enqueueing text := weir.prepared_sql(statements.enqueueing, 6, 'weir_added');
     before     text;
     after      text;
 BEGIN
@@ -54,15 +55,15 @@ BEGIN
         deleted := format('(SELECT sum(pg_stat_get_xact_tuples_deleted(t)) FROM unnest(weir.with_descendants(%L)) t)', entry.relation);
     END IF;
 
-    IF weir.keys_may_recur(entry) THEN
-        doubt := format($part$
-           OR weir.repeat_may_be_new(%L, ARRAY(SELECT weir_tables[n] FROM unnest(weir_moved) n),
-                                     ARRAY(SELECT weir_places[n] FROM unnest(weir_moved) n), weir_ids)$part$, entry.name);
+    IF statements.comparing IS NOT NULL THEN
+        enqueueing := format(E'IF weir_compare THEN %s;\n    ELSE %s;\n    END IF',
+                             weir.prepared_sql(statements.comparing, 6, 'weir_added'), enqueueing);
     END IF;
 
     name := 'batch_of_' || entry.name;
     arguments := 'weir_numbers integer[], weir_tables oid[], weir_places tid[], weir_versions xid[], weir_until timestamptz,
-        weir_since timestamptz[], weir_lines text[], weir_singly boolean, OUT weir_moved integer[], OUT weir_locked integer[],
+        weir_since timestamptz[], weir_lines text[], weir_singly boolean, weir_compare boolean DEFAULT false,
+        OUT weir_moved integer[], OUT weir_locked integer[],
         OUT weir_cut_short boolean, OUT weir_ids bigint[], OUT weir_lanes text[], OUT weir_skipped bigint,
         OUT weir_repeated bigint, OUT weir_error text, OUT weir_state text, OUT weir_marking boolean';
     body := format($body$
@@ -105,8 +106,8 @@ BEGIN
     END IF;
     weir_repeated := cardinality(weir_added.wanted) - cardinality(weir_ids);
     IF weir_repeated > 0 THEN
-        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new))%8$s THEN
-            RAISE EXCEPTION 'an equal item is there already' USING ERRCODE = 'WR003';
+        IF EXISTS (SELECT unnest(weir_added.must_be_new) EXCEPT ALL SELECT unnest(weir_added.new)) THEN
+            RAISE EXCEPTION 'an item is there already' USING ERRCODE = 'WR003';
         END IF;
     END IF;
 
@@ -137,7 +138,7 @@ EXCEPTION WHEN OTHERS THEN
     weir_error := SQLERRM;
     weir_state := SQLSTATE;
 END
-$body$, weir.prepared_sql(statements.locking, 4, 'weir_moved'), weir.prepared_sql(statements.enqueueing, 6, 'weir_added'),
-        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after, deleted, doubt);
+$body$, weir.prepared_sql(statements.locking, 4, 'weir_moved'), enqueueing,
+        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after, deleted);
 END
 $function$;

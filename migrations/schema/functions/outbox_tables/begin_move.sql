@@ -39,6 +39,10 @@ BEGIN
         RETURN;
     END IF;
 
+    IF entry.key_sequence IS NOT NULL AND to_regclass(entry.key_sequence) IS NULL THEN -- weir.record_move stores its new name
+        entry.key_sequence := coalesce(weir.key_sequence(entry), entry.key_sequence);
+    END IF;
+
     ignored := set_config('TimeZone', entry.settings ->> 'time_zone', true);
     ignored := set_config('weir.message_lanes', message_lanes::text, true); -- for weir.vet
     SET CONSTRAINTS ALL IMMEDIATE; -- at the commit, a row's error would stop all others

@@ -33,13 +33,14 @@ BEGIN
             entry.moved_keys := weir.moved_keys(entry, ARRAY(SELECT id FROM weir.outbox ORDER BY id DESC LIMIT 100000));
         END IF;
         PERFORM pg_advisory_xact_lock(weir.move_lock(entry.name));
-        INSERT INTO weir.outbox_tables (name, settings, relation, key, time_column, timed, origin, key_sequence, moved_keys)
+        INSERT INTO weir.outbox_tables (name, settings, relation, key, time_column, timed, origin, key_sequence, moved_keys, earlier_prefixes)
         VALUES (entry.name, entry.settings, entry.relation, entry.key, entry.time_column, entry.timed, entry.origin,
-                entry.key_sequence, entry.moved_keys)
+                entry.key_sequence, entry.moved_keys, weir.earlier_prefixes(entry))
             ON CONFLICT ON CONSTRAINT outbox_tables_pkey DO UPDATE
            SET settings = excluded.settings, relation = excluded.relation, key = excluded.key,
                time_column = excluded.time_column, timed = excluded.timed, origin = excluded.origin,
-               key_sequence = excluded.key_sequence, moved_keys = excluded.moved_keys;
+               key_sequence = excluded.key_sequence, moved_keys = excluded.moved_keys,
+               earlier_prefixes = excluded.earlier_prefixes, configured_at = excluded.configured_at;
         -- The next move tries held rows with the new settings. Those of a restart may be its only remaining sign.
         DELETE FROM weir.held_rows h WHERE h.subscription = entry.name AND (entry.moved_keys = '{}' OR h.error <> weir.restart_error(entry));
         applied := applied || entry.name;

@@ -8,6 +8,7 @@ AS $function$
 DECLARE
     twin constant text := weir.twin_entry(entry);
     cure constant text := CASE WHEN entry.settings ? 'set' THEN 'mark' ELSE 'delete' END;
+    more text;
 BEGIN
     IF marking AND state IN ('42P01', '42883', '42704') THEN
         RETURN error || ': give the table''s trigger functions their own path, with ALTER FUNCTION … SET search_path = public, pg_temp';
@@ -17,8 +18,15 @@ BEGIN
                           'name, and set its lane. Otherwise let their settings pending exclude each other, and %s this row',
                           error, twin, cure);
         END IF;
+        IF weir.keys_may_recur(entry) AND weir.creation_column(entry) IS NULL THEN
+            more := '. To let weir recognise a repeat, set key to the event''s own id, or add a column created_at';
+        ELSIF weir.keys_may_recur(entry) THEN
+            more := format('. After a restart of the sequence, set subscriptions.%s.key_version: %s. weir recognises a repeat only by '
+                           'the setting key, or by an equal payload and a created_at with fractions of a second',
+                           entry.name, coalesce((entry.settings ->> 'key_version')::bigint, 1) + 1);
+        END IF;
         RETURN format('%s, so a row with this key was sent before. If this is that row, %s it. If it is a new event, it needs a new '
-                      'key: see docs/relay/own-outbox.md#each-row-needs-a-new-key', error, cure);
+                      'key: see docs/relay/own-outbox.md#each-row-needs-a-new-key%s', error, cure, more);
     END IF;
     RETURN error;
 END

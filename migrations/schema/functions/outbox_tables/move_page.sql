@@ -11,10 +11,11 @@ DECLARE
     -- Postgres keeps only 64 subtransactions of a session in memory. More slow down all other sessions.
     most_tries constant integer := 50;
     until      constant timestamptz := weir.move_deadline();
-    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7, $8)
+    move_batch constant text := 'SELECT * FROM weir.batch_of_' || entry.name || '($1, $2, $3, $4, $5, $6, $7, $8, $9)
                                  batch (moved, locked, cut_short, ids, lanes, skipped, repeated, error, state, marking)';
     size       integer := 200;
     tries      integer := 0;
+    compare    boolean := false; -- costs more, so only once a row has come under a known key
     cautious   boolean;
     singly     boolean;
     rehearsed  boolean;
@@ -65,7 +66,7 @@ BEGIN
         END IF;
         tries := tries + 1;
         began := clock_timestamp();
-        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines, singly;
+        EXECUTE move_batch INTO batch USING numbers, page.tables, page.places, page.versions, until, since, page.lines, singly, compare;
 
         IF batch.error IS NULL THEN
             ids := ids || batch.ids;
@@ -95,8 +96,12 @@ BEGIN
             CONTINUE;
         END IF;
 
+        IF batch.state IN ('WE001', 'WR003') AND batch.marking IS NOT TRUE AND NOT compare THEN
+            compare := true;
+            CONTINUE;
+        END IF;
         IF rehearsed IS NULL THEN -- raises what isn't the fault of a row
-            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines, false;
+            EXECUTE move_batch USING '{}'::integer[], page.tables, page.places, page.versions, until, since, page.lines, false, compare;
             rehearsed := true;
         END IF;
         IF batch.marking THEN

@@ -36,9 +36,9 @@ BEGIN
     ELSIF move.holding THEN
         cause := 'held';
     ELSE
-        EXECUTE 'SELECT * FROM weir.usual_of_' || entry.name || '($1, $2, $3, $4)'
+        EXECUTE 'SELECT * FROM weir.usual_of_' || entry.name || '($1, $2, $3, $4, $5)'
            INTO reached, emptied, ids, lanes, wasted_pages, cause, error_code
-          USING page_size, weir.move_deadline(), move.since, (entry.moved_keys -> 'highest')::bigint;
+          USING page_size, weir.move_deadline(), move.since, (entry.moved_keys -> 'highest')::bigint, entry.key_sequence;
     END IF;
     IF cause IS NOT NULL THEN
         outcome := 'declined';

@@ -2,8 +2,7 @@
 --
 --   highest     the highest key among the moved rows that the sequence had given
 --   at          when that row was moved
---   payload     a hash of the payload of one of its items
---   file        the sequence's file at that time, which RESTART replaces
+--   created_at  that row's creation time, if it has one
 --   undrawn_at  when a row was last moved whose key the sequence hadn't given
 --
 -- A move passes only its last row's items, and not every move does. So highest may be a little behind, which hides only
@@ -15,22 +14,19 @@ CREATE OR REPLACE FUNCTION weir.moved_keys(entry weir.outbox_tables, ids bigint[
 AS $function$
 DECLARE
     prefix   constant text := weir.reference_prefix(entry);
-    sequence constant regclass := to_regclass(entry.key_sequence);
-    drawn    constant bigint := weir.last_drawn(sequence);
+    drawn    constant bigint := weir.last_drawn(to_regclass(entry.key_sequence));
     item     record;
 BEGIN
-    SELECT key, o.inserted_at, o.payload
+    SELECT key, o.inserted_at, o.row_created_at
       INTO item
       FROM weir.outbox o, LATERAL (SELECT substring(substr(o.subject_ref, length(prefix) + 1) FROM '^[0-9]+')::numeric) k (key)
-     WHERE o.id = ANY (ids) AND starts_with(o.subject_ref, prefix)
+     WHERE o.id = ANY (ids) AND starts_with(o.subject_ref, prefix) AND o.quarantine_reason IS NULL
      ORDER BY key > drawn, key DESC
      LIMIT 1;
     IF item.key > drawn THEN
         RETURN entry.moved_keys || jsonb_build_object('undrawn_at', item.inserted_at);
     ELSIF item.key <= drawn AND item.key > coalesce((entry.moved_keys -> 'highest')::bigint, -1) THEN
-        RETURN entry.moved_keys || jsonb_build_object('highest', item.key, 'at', item.inserted_at,
-                                                      'payload', jsonb_hash_extended(item.payload, 0),
-                                                      'file', pg_relation_filenode(sequence)::bigint);
+        RETURN entry.moved_keys || jsonb_build_object('highest', item.key, 'at', item.inserted_at, 'created_at', item.row_created_at);
     END IF;
     RETURN entry.moved_keys;
 END

@@ -20,6 +20,7 @@ BEGIN
            skipped = t.skipped + skipped,
            moved_at = now(),
            emptied_at = CASE WHEN emptied THEN now() ELSE t.emptied_at END,
+           key_sequence = entry.key_sequence,
            moved_keys = entry.moved_keys,
            undone = undone
      WHERE t.ctid = place

@@ -5,8 +5,8 @@
 --              has partitions or another entry, or its marks may be slow.
 --   locked     another transaction has locked a row or a table
 --   row        a row has changed meanwhile, has met no item's where, or is still pending after its mark
---   repeated   an item was there already
---   sequence   the rows may follow a restart of the sequence. weir_highest is the highest moved key.
+--   repeated   an item was there already, or an earlier key_version may have sent it
+--   sequence   the rows may follow a restart of weir_sequence. weir_highest is the highest moved key.
 --   error      any other error. It returns only the SQLSTATE, since a message may quote a row.
 CREATE OR REPLACE FUNCTION weir.usual_function_sql(entry weir.outbox_tables, OUT name text, OUT arguments text, OUT body text)
  RETURNS record
@@ -26,13 +26,15 @@ DECLARE
 BEGIN
     name := 'usual_of_' || entry.name;
     arguments := 'weir_size integer, weir_until timestamptz, weir_since timestamptz, weir_highest bigint DEFAULT NULL,
+        weir_sequence text DEFAULT NULL,
         OUT weir_rows integer, OUT weir_emptied boolean, OUT weir_ids bigint[], OUT weir_lanes text[], OUT weir_wasted bigint,
         OUT weir_cause text, OUT weir_error_code text';
     IF ARRAY[btrim(entry.settings ->> 'order_by')] <> ARRAY(SELECT quote_ident(k.name) COLLATE "default" FROM weir.primary_key_columns(id) k)
        OR weir.mark_calls_code(entry)
        OR (SELECT relkind = 'p' OR relhassubclass FROM pg_class WHERE oid = id)
        OR EXISTS (SELECT FROM weir.outbox_tables t WHERE t.name <> entry.name AND id = ANY (weir.with_descendants(to_regclass(t.relation)))) THEN
-        body := $$BEGIN weir_cause := 'unsuited'; END$$;
+        -- weir.create_move_functions renews a function only if its body differs, so new arguments must show there.
+        body := format($$BEGIN weir_cause := 'unsuited'; END /* %s */$$, arguments);
         RETURN;
     END IF;
     IF entry.settings ? 'set' THEN
@@ -53,18 +55,12 @@ BEGIN
               FROM weir_taken, LATERAL (SELECT weir_items.* FROM %s, LATERAL (%s) weir_items
                                          WHERE ctid = weir_place AND tableoid = weir_table OFFSET 0) weir_row
         ), weir_marked (gone) AS (%s
-        ), added AS (
-            INSERT INTO weir.outbox (exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
-                                     destination_account, payload, order_key, traceparent, due_at)
-            SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
-                   destination_account, payload, order_key, traceparent, due_at
-              FROM weir_wanted
-                ON CONFLICT DO NOTHING
+        ), added AS (%s
             RETURNING id, exporter
         )
         SELECT ARRAY(SELECT id FROM added), ARRAY(SELECT exporter FROM added), cardinality(ARRAY(SELECT 1 FROM weir_wanted)),
                ARRAY(SELECT weir_key::bigint FROM weir_taken), cardinality(ARRAY(SELECT 1 FROM weir_marked WHERE gone))$sql$,
-        key, pending, entry.relation, weir.items_sql(entry, '$3'), marking);
+        key, pending, entry.relation, weir.items_sql(entry, '$3'), marking, weir.insert_items_sql(entry));
     body := format($body$
 #variable_conflict use_column
 DECLARE
@@ -91,7 +87,7 @@ BEGIN
         weir_emptied := weir_rows < weir_size AND clock_timestamp() < weir_until;
         IF weir_keys[1] <= weir_highest THEN
             IF weir_highest = ANY (weir_keys) OR NOT weir_emptied AND weir_highest > weir_keys[weir_rows]
-               OR weir_highest > weir.last_drawn(to_regclass(%4$L)) THEN
+               OR weir_highest > weir.last_drawn(to_regclass(weir_sequence)) THEN
                 weir_cause := 'sequence';
                 RAISE EXCEPTION 'take the move back';
             END IF;
@@ -110,6 +106,6 @@ EXCEPTION WHEN OTHERS THEN
     END IF;
 END
 $body$, entry.relation, weir.prepared_sql(probing, 1, 'weir_triggers'),
-        weir.prepared_sql(moving, 3, 'weir_ids, weir_lanes, weir_due, weir_keys, weir_gone'), entry.key_sequence);
+        weir.prepared_sql(moving, 3, 'weir_ids, weir_lanes, weir_due, weir_keys, weir_gone'));
 END
 $function$;
