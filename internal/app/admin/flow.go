@@ -10,7 +10,6 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -30,6 +29,8 @@ type Flow struct {
 	Sent      *float64 `json:"sent_per_second"`
 	// BacklogErr is why the lanes' open items aren't known.
 	BacklogErr error `json:"-"`
+	// LagUnknown reports that not all of what waits could be read, so the lanes may be further behind than they say.
+	LagUnknown bool `json:"lag_unknown,omitempty"`
 
 	billing   provider.Provider // of the lanes that relays run, or else of the settings
 	types     laneTypes
@@ -156,13 +157,9 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 		}
 		f.add(l)
 	}
-	// A role needs no privilege on the outbox tables unless it moves their rows.
-	if err := db.readTableLags(ctx, f); f.BacklogErr == nil && !pgerr.Missing(err) {
-		f.BacklogErr = err
-	}
-	if err := db.readUsageLags(ctx, f); f.BacklogErr == nil && !pgerr.Missing(err) {
-		f.BacklogErr = err
-	}
+	f.LagUnknown = f.BacklogErr != nil
+	f.noteUnreadLag(db.readTableLags(ctx, f))
+	f.noteUnreadLag(db.readUsageLags(ctx, f))
 	return f, nil
 }
 

@@ -173,6 +173,9 @@ func (f *Flow) delayCause(l *Lane) string {
 	case l.Paused != nil:
 		return l.briefCause()
 	case l.InUsage != nil && oldest.Equal(l.InUsage.Since):
+		if l.InUsage.Locked {
+			return "a lock has held it up"
+		}
 		for _, r := range f.Relays {
 			if u := deref(r.Report).Usage; u != nil && u.SlowedBy != "" {
 				return "the old snapshot of " + u.SlowedBy + " slows counting"

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
@@ -49,6 +50,18 @@ func (db *Database) readUsageLags(ctx context.Context, f *Flow) error {
 		}
 	}
 	return err
+}
+
+// noteUnreadLag takes the result of reading a part of the lag. A missing privilege is no problem: a role needs none on the
+// outbox tables unless it moves their rows.
+func (f *Flow) noteUnreadLag(err error) {
+	if err == nil {
+		return
+	}
+	f.LagUnknown = true
+	if f.BacklogErr == nil && !pgerr.Missing(err) {
+		f.BacklogErr = err
+	}
 }
 
 // WaitingSince returns since when the lane's oldest event has waited, or nil: as an open item, in an outbox table, or as

@@ -48,6 +48,9 @@ type Status struct {
 	Relay     *RelayReport                       `json:"relay"` // nil if no relay responds on http.listen
 	Now       time.Time                          `json:"-"`     // by the database's clock
 
+	// OldestUnknown reports that not all of what waits could be read, so Oldest may lack lanes, or be too low.
+	OldestUnknown bool `json:"oldest_open_unknown,omitempty"`
+
 	// Provider names the billing provider of a lane.
 	Provider func(lane string) string `json:"-"`
 
@@ -118,6 +121,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 		s.Title = "weir can't read whether anything flows. " + Unread
 		s.Subtitle = "Nothing is verified."
 		s.Unverified = []Gap{}
+		s.OldestUnknown = true
 		s.Needs = []health.Problem{health.Unchecked("Relays and lanes", err)}
 		return nil
 	} else if err != nil {
@@ -126,6 +130,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Problems(), map[string]int64{}
 	s.Subtitle = o.Subtitle
 	s.Usage = o.Usage
+	s.OldestUnknown = o.LagUnknown
 	s.OnlyMessages = o.OnlyMessages()
 	s.Lag = o.Lag().Seconds()
 	s.allStandBy = o.Flow != nil && o.AllStandBy()

@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,11 +26,23 @@ type tableLag struct {
 	mu     sync.Mutex
 	tables []monitor.TableLag
 	readAt time.Time
+	unread unreadLag
+}
+
+func newTableLag(entries outboxtable.Settings, db machine.DB, subscribed *subscriptions) *tableLag {
+	t := &tableLag{db: db, subscribed: subscribed}
+	for _, entry := range entries {
+		for name, item := range entry.Items {
+			t.unread.lanes = append(t.unread.lanes, cmp.Or(item.Lane, name))
+		}
+	}
+	return t
 }
 
 // byLane is the relay's SourceLag. If the tables can't be read, the rows that waited before are taken to wait still.
 // The subscriptions' own check and weir status report such an error, and weir doctor a missing grant.
 func (t *tableLag) byLane(ctx context.Context) map[string]time.Duration {
+	began := time.Now()
 	tables, err := t.read(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -37,6 +51,8 @@ func (t *tableLag) byLane(ctx context.Context) map[string]time.Duration {
 		t.readAt = time.Now()
 	}
 	lags := map[string]time.Duration{}
+	t.unread.note(began, err)
+	t.unread.addTo(lags)
 	for _, table := range t.tables {
 		for _, lane := range table.Lanes {
 			lags[lane] = max(lags[lane], time.Duration(table.Seconds*float64(time.Second))+time.Since(t.readAt))

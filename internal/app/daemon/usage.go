@@ -7,7 +7,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,8 +39,11 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, la
 	counter.Moved = polled.moved
 	counter.Sparing = time.Hour
 	counter.Flushing = w.flushing
-	if slices.ContainsFunc(slices.Collect(maps.Values(c.Usage.Meters)), count.Meter.SendsEarly) {
-		lag.counter = counter
+	for _, m := range c.Usage.Meters {
+		if m.SendsEarly() {
+			lag.counter = counter
+			lag.unread.lanes = append(lag.unread.lanes, m.Lane)
+		}
 	}
 	w.followPayers(counter)
 	if len(c.Usage.Tables) > 0 {

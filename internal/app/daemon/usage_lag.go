@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -19,6 +20,7 @@ type usageLag struct {
 	mu     sync.Mutex
 	lanes  []monitor.UsageLag
 	readAt time.Time
+	unread unreadLag
 }
 
 // addTo raises the lanes' lags to those of their usage. If that can't be read, the usage that waited before is taken to
@@ -27,9 +29,13 @@ func (u *usageLag) addTo(ctx context.Context, lags map[string]time.Duration) {
 	if u.counter == nil {
 		return
 	}
-	lanes, err := monitor.ReadUsageLags(ctx, u.db, u.counter.Status().CountedAt)
+	began := time.Now()
+	countedAt := u.counter.Status().CountedAt
+	lanes, err := monitor.ReadUsageLags(ctx, u.db, countedAt)
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	u.unread.note(cmp.Or(countedAt, began), err)
+	u.unread.addTo(lags)
 	if err == nil {
 		u.lanes = lanes
 		u.readAt = time.Now()

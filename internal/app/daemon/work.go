@@ -43,7 +43,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		//lint:ignore SA1019 only this field tells a relay that the default number was chosen
 		policy.Attempts = policy.MaxAttempts
 	}
-	inTables := &tableLag{db: pool, subscribed: subscribed}
+	inTables := newTableLag(c.Subscriptions, pool, subscribed)
 	inWindows := &usageLag{db: pool}
 	sourceLag := func(ctx context.Context) map[string]time.Duration {
 		lags := inTables.byLane(ctx)

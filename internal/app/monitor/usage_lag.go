@@ -13,6 +13,8 @@ type UsageLag struct {
 	Lane    string    `json:"lane"`
 	Since   time.Time `json:"since"`
 	Seconds float64   `json:"seconds"` // by the database's clock
+	// Locked reports that a lock has held up some of the usage.
+	Locked bool `json:"locked,omitempty"`
 }
 
 // uncountedMost limits how many uncounted rows are read. If there are more, one of the others may be of any meter.
@@ -30,23 +32,35 @@ WITH early_meters AS MATERIALIZED (
       FROM weir.cursors c,
            LATERAL (SELECT meter, inserted_at FROM weir.usage WHERE xact >= pg_snapshot_xmax(c.snapshot) ORDER BY xact LIMIT $2) first_rows
      WHERE c.source = 'usage' AND EXISTS (SELECT FROM early_meters)
+), unsent AS (
+    SELECT meter, destination, due_since, latest_item, false AS locked
+      FROM weir.windows
+     WHERE early_at <= now() AND next_at IS NOT NULL AND held IS NULL
+     UNION ALL
+    SELECT meter, destination, due_since, latest_item, true
+      FROM weir.windows
+     WHERE held IS NOT NULL AND starts_with(held, 'item_locked')
 ), waiting AS (
-    SELECT m.exporter AS lane, greatest(u.inserted_at, now() - $1::interval) + m.early_every AS since
+    SELECT m.exporter AS lane, greatest(u.inserted_at, now() - $1::interval) + m.early_every AS since, false AS locked
       FROM (SELECT meter, min(inserted_at) AS inserted_at, max(n) AS n FROM uncounted GROUP BY meter) u
       JOIN early_meters m ON m.meter = u.meter OR u.n = $2
      UNION ALL
-    SELECT coalesce(w.destination ->> 'lane', (SELECT exporter FROM early_meters m WHERE m.meter = w.meter)), w.due_since
-      FROM weir.windows w
-     WHERE w.early_at <= now() AND w.next_at IS NOT NULL AND w.held IS NULL AND w.due_since < now()
+    SELECT coalesce(w.destination ->> 'lane', (SELECT exporter FROM early_meters m WHERE m.meter = w.meter)), w.due_since, w.locked
+      FROM unsent w
+     WHERE w.due_since < now()
        AND (SELECT attention FROM weir.deliveries d WHERE d.id = w.latest_item) IS NOT TRUE
+     UNION ALL
+    SELECT m.exporter, strays.since, true
+      FROM early_meters m, weir.cursors c,
+           LATERAL (SELECT min(lags_since) AS since FROM weir.strays s WHERE s.source = c.source AND s.meter = m.meter) strays
 )
-SELECT lane, min(since) AS since, extract(epoch FROM now() - min(since)) AS seconds
+SELECT lane, min(since) AS since, extract(epoch FROM now() - min(since)) AS seconds, bool_or(locked) AS locked
   FROM waiting
  WHERE since < now() AND lane IS NOT NULL
  GROUP BY lane`
 
-// ReadUsageLags returns the lanes for which raw usage is overdue: it gathers in a window, or no relay has counted it.
-// countedAt is when the caller last knew all usage to be counted, or zero.
+// ReadUsageLags returns the lanes for which raw usage is overdue: it gathers in a window, waits for a lock, or no relay
+// has counted it. countedAt is when the caller last knew all usage to be counted, or zero.
 func ReadUsageLags(ctx context.Context, db machine.DB, countedAt time.Time) ([]UsageLag, error) {
 	var countedAgo *time.Duration
 	if !countedAt.IsZero() {

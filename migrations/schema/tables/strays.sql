@@ -14,6 +14,7 @@ CREATE TABLE weir.strays (
     max        numeric NOT NULL,
     last       numeric NOT NULL,                                             -- the value at last_at
     last_at    timestamptz NOT NULL,
+    lags_since timestamptz,                                                  -- as weir.windows.due_since, if its window is locked; only for gauges
 
     CONSTRAINT strays_pkey PRIMARY KEY (source, meter, tenant_key, from_at, dimensions, key)
 );

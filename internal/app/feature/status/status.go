@@ -75,7 +75,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 		if oldest, ok := s.Oldest[exporter]; ok {
 			waits = units.Age(seconds(oldest))
 		}
-		t.Row(append(stateRow(exporter, states, counts), waits)...)
+		t.Row(append(stateRow(exporter, states, counts), lagCell(waits, s.OldestUnknown))...)
 	}
 	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
 	if s.Counted == "checkpoint" { // newer items may exist, and even wait for a person
@@ -109,6 +109,18 @@ func printStatus(w kit.Text, s *admin.Status) {
 	}
 	PrintRelay(w, s.Relay)
 	printNeeds(w, s.Needs, s.Now)
+}
+
+// lagCell returns what a table says about the longest wait that was found, which is "–" for none. With unknown, not all of
+// what waits could be read.
+func lagCell(found string, unknown bool) string {
+	switch {
+	case !unknown:
+		return found
+	case found == "–":
+		return "unknown"
+	}
+	return "at least " + found
 }
 
 func waiting(n int64) string {

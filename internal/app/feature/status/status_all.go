@@ -134,5 +134,5 @@ func statusRow(label string, s *admin.Status, shown []machine.State, totals map[
 			needs++
 		}
 	}
-	return append(stateRow(label, shown, items), oldest, len(s.Relays), needs), needs
+	return append(stateRow(label, shown, items), lagCell(oldest, s.OldestUnknown), len(s.Relays), needs), needs
 }

@@ -152,7 +152,7 @@ func printTop(w kit.Text, t *admin.Top) {
 			oldest = units.Age(t.Age(*since))
 		}
 		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), milliseconds(latency.P50), milliseconds(latency.P99),
-			ifKnown("%d", l.Waiting), oldest, cmp.Or(l.Standstill(), "no"))
+			ifKnown("%d", l.Waiting), lagCell(oldest, t.LagUnknown), cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
 	w.Unbilled(t.Usage, mostTenants)
