@@ -101,6 +101,8 @@ var rules = []rule{
 		exporter.Retry, exporter.Unreachable, machine.Counted, "", backoff, same},
 	{"Stripe's trouble", func(a *response) bool { return a.status >= 500 || a.refusal.kind == "api_error" },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "", backoff, fresh},
+	{"the key may not cancel: that takes a permission of its own", cancelForbidden,
+		exporter.Retry, exporter.NotCalled, machine.Unsent, "", slowDown, unchanged},
 	{"credentials refused", unauthorized,
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "", backoff, unchanged},
 	{"no such endpoint: the URL is wrong",
@@ -198,11 +200,21 @@ func cancels(text string) func(*response) bool {
 
 // unauthorized reports whether Stripe refuses the key or its account: then no item can be sent.
 func unauthorized(a *response) bool {
-	return a.status == http.StatusUnauthorized || a.status == http.StatusForbidden ||
-		slices.Contains([]string{
-			"account_invalid", "api_key_expired", "livemode_mismatch", "platform_account_required",
-			"platform_api_key_expired", "secret_key_required", "testmode_charges_only", "tls_version_unsupported",
-		}, a.code())
+	return a.status == http.StatusUnauthorized || a.status == http.StatusForbidden || accountRefused(a)
+}
+
+// cancelForbidden reports whether Stripe refuses a cancellation to a key that may still send events. That neither
+// pauses the lane, nor ends its pause.
+func cancelForbidden(a *response) bool {
+	return a.kind == cancelling && a.status == http.StatusForbidden && !accountRefused(a)
+}
+
+// accountRefused reports whether the code of a refusal says that it holds for every request with the key.
+func accountRefused(a *response) bool {
+	return slices.Contains([]string{
+		"account_invalid", "api_key_expired", "livemode_mismatch", "platform_account_required",
+		"platform_api_key_expired", "secret_key_required", "testmode_charges_only", "tls_version_unsupported",
+	}, a.code())
 }
 
 // perObject reports whether a 429 is about one object rather than the account's traffic.

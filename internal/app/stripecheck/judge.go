@@ -81,7 +81,7 @@ func unanswered(d delivery) (f finding, none bool) {
 	switch {
 	case d.Kind == 0:
 		return notReached(), true
-	case d.Kind == exporter.Retry && d.Health == exporter.Unauthorized:
+	case d.Kind == exporter.Retry && d.keyRefused():
 		permission := "write meter events"
 		if d.item.SubjectKind == payload.Adjustment {
 			permission = "write meter event adjustments"

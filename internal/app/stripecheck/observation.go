@@ -105,9 +105,14 @@ type delivery struct {
 
 func (d delivery) accepted() bool { return d.Kind == exporter.Accepted }
 
+// keyRefused reports whether Stripe refuses the key, for all items or only for such a one.
+func (d delivery) keyRefused() bool {
+	return d.Health == exporter.Unauthorized || d.Health == exporter.NotCalled && d.status == http.StatusForbidden
+}
+
 // failedInPassing reports whether the outcome is about the connection or Stripe's state, rather than the item or the key.
 func (d delivery) failedInPassing() bool {
-	if d.Kind != exporter.Retry || d.Health == exporter.Unauthorized {
+	if d.Kind != exporter.Retry || d.keyRefused() {
 		return false
 	}
 	return d.Health != exporter.Healthy || isPassing(d.status)
