@@ -75,7 +75,8 @@ type Checked interface {
 }
 
 // Probed is an Exporter that has a cheaper or more exact way than Check to find out whether a lane's pause can end. In
-// an outage the lane calls it before each item, up to a few times a second, and sends the item only if it succeeds.
+// an outage the lane calls it before each item, up to a few times a second, and sends the item only if it succeeds. A few
+// items a minute go without it, mostly the same ones, in case the provider refuses only the check.
 type Probed interface {
 	Exporter
 	// Probe returns nil if the provider answers, and accepts the credentials for sending. It bills nothing. Its

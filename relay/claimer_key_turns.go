@@ -60,6 +60,9 @@ func (c *claimer) claimProbe(ctx context.Context, store *machine.Store) (claimed
 	if err != nil {
 		return claimed{}, err
 	}
+	if got, err := c.claimCanary(ctx, store); err != nil || len(got.items) > 0 {
+		return got, err
+	}
 	wakes := c.due.Newest(1, c.sender.keys.spare)
 	if len(wakes) == 0 {
 		return claimed{more: more}, nil

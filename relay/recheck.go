@@ -93,12 +93,17 @@ func (s *sender) checkForOutage(ctx context.Context) (failed bool) {
 	return true
 }
 
-// probesWithCheck reports whether a check precedes the item of a probe. While the credentials are refused, none is needed:
-// the provider then reads no item, and only an item makes the exporter inspect its account again.
-func (s *sender) probesWithCheck() bool {
-	_, probed := s.exporter.(exporter.Probed)
-	reason, _ := s.flow.Paused(time.Now())
-	return probed && reason != schedule.Unauthorized
+// admitUnchecked decides whether the item of a probe is sent without a check, as a canary.
+//
+// While the credentials are refused, each one is: the provider then reads no item, and only an item makes the exporter
+// inspect its account again. That ends once an item may have arrived, since then the refusal was only the check's.
+func (s *sender) admitUnchecked(it *machine.Item, domain string) bool {
+	now := time.Now()
+	s.canaries.follow(s.flow.Succeeded(), now)
+	if reason, _ := s.flow.Paused(now); reason == schedule.Unauthorized && !s.canaries.anyOpen() {
+		return true
+	}
+	return s.canaries.admit(it, domain, now)
 }
 
 // failedCheck returns the outcome of an item that isn't sent because a check has failed.

@@ -17,7 +17,7 @@ import (
 // files beside it have the call itself, items with keys, runs, and what other relays have to do with an outcome.
 //
 // The claimer's goroutine calls send, which starts a goroutine for each call. So all of a sender is safe for concurrent
-// use: only its last three fields change after newSender.
+// use: only its last four fields change after newSender.
 type sender struct {
 	*laneShared
 	settler *settler
@@ -31,6 +31,7 @@ type sender struct {
 	keys       keyQueues   // claimed items that wait for others with their keys
 	stopping   atomic.Bool // runs don't go on
 	missedSlot moment      // when an item that was claimed ahead last went back
+	canaries   canaries    // of the latest outage
 }
 
 func newSender(shared *laneShared, e exporter.Exporter, old *olditems.Keeper, settler *settler) *sender {

@@ -152,11 +152,20 @@ func (s *sender) deliverKeyed(ctx context.Context, items []machine.Item, on leas
 
 // deliverChecked is deliver, but sends the item of a probe only after the provider has passed a check. Otherwise each
 // probe of a long outage would leave another item that may have arrived, and that becomes uncertain at its horizon.
+// Canaries are the exception.
 func (s *sender) deliverChecked(ctx context.Context, items []machine.Item, on lease) []exporter.Outcome {
-	if on.probe && s.probesWithCheck() {
-		if err := s.probeProvider(ctx); err != nil {
-			return slices.Repeat([]exporter.Outcome{s.failedCheck(err)}, len(items))
-		}
+	if _, hasCheck := s.exporter.(exporter.Probed); !hasCheck || !on.probe {
+		return s.deliver(ctx, items)
+	}
+	it := &items[0]
+	itsDomain := domain(s.keyOf(it), it)
+	if s.admitUnchecked(it, itsDomain) {
+		outcomes := s.deliver(ctx, items)
+		s.canaries.ended(it, itsDomain, outcomes[0])
+		return outcomes
+	}
+	if err := s.probeProvider(ctx); err != nil {
+		return slices.Repeat([]exporter.Outcome{s.failedCheck(err)}, len(items))
 	}
 	return s.deliver(ctx, items)
 }
