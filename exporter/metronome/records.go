@@ -103,6 +103,13 @@ func (r Records) Details(ctx context.Context, of reconcile.SummaryRequest) (d re
 	return d, denied(err)
 }
 
+// HasCustomer reports whether a customer has this id or ingest alias, even an archived one. It returns
+// reconcile.ErrDenied, wrapped, if the token may not read customers.
+func (r Records) HasCustomer(ctx context.Context, name string) (bool, error) {
+	customer, err := r.e.api.Customer(ctx, name)
+	return customer != nil, denied(err)
+}
+
 const sumsPath = "/v1/usage"
 
 // hours adds up a customer's sums on some metrics, by hour. Metronome takes only bounds at midnight UTC.

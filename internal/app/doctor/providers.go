@@ -25,7 +25,8 @@ type Providers struct {
 // provider is a lane's destination, and what it has said.
 type provider struct {
 	lane     string
-	exporter exporter.Exporter // nil if the lane's settings are wrong
+	exporter exporter.Exporter  // nil if the lane's settings are wrong
+	find     lanes.FindCustomer // nil unless the lane bills
 	findings []Finding
 	unread   *config.UnreadableSecretError // why it wasn't asked, or nil
 }
@@ -92,7 +93,11 @@ func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) p
 	if c.Confirms(lane) || c.Account(lane).Strict {
 		found = append(found, trySums(ctx, c, lane, log))
 	}
-	return provider{lane: lane, exporter: e, findings: found}
+	find, err := lanes.CustomerFinder(c, lane, e, log)
+	if err != nil {
+		found = append(found, finding("customers", Note, "", "those of lane %s weren't looked up: %v", lane, err))
+	}
+	return provider{lane: lane, exporter: e, find: find, findings: found}
 }
 
 // trySums checks whether the key of a lane may read its provider's sums. A key that may not is a warning, unless
@@ -122,7 +127,7 @@ func trySums(ctx context.Context, c *config.Config, lane string, log *slog.Logge
 	return f
 }
 
-// providers compares the providers with the database: their clocks, and where its lanes have sent so far.
+// providers compares the providers with the database: their clocks, where its lanes have sent so far, and for whom.
 func (d *Doctor) providers(ctx context.Context) {
 	if d.roles.person {
 		d.Providers.forPerson.Store(true)
@@ -144,6 +149,9 @@ func (d *Doctor) providers(ctx context.Context) {
 		if l.exporter != nil {
 			d.destination(ctx, l.lane, l.exporter)
 			d.timeouts(ctx, l.lane, l.exporter.Limits())
+		}
+		if scoped, ok := l.exporter.(exporter.Scoped); ok && l.find != nil {
+			d.customers(ctx, l.lane, scoped.Scope().Mode, l.find)
 		}
 	}
 }

@@ -1,0 +1,63 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+)
+
+// customers checks that the provider has some of a lane's recent customers: it accepts the usage of any id, such as one of
+// the application's own. The check fails only if usage is certainly lost.
+func (d *Doctor) customers(ctx context.Context, lane, mode string, find lanes.FindCustomer) {
+	const check = "customers"
+	if d.db == nil || !d.migrated {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	recent, err := monitor.ReadRecentCustomers(ctx, d.db, lane, mode, d.Config.Account(lane).ID)
+	if err != nil { // a role that only sends items needn't read windows
+		d.add(check, Note, "", "those of lane %s weren't looked up: %s", lane, pgerr.Text(err))
+		return
+	}
+	var missing []string
+	asked := 0
+	level := Warn
+	for _, c := range recent {
+		presence, err := find(ctx, c.ID)
+		if err != nil {
+			d.add(check, Note, "let the lane's key read customers, or try again",
+				"some of lane %s weren't looked up: %v", lane, err)
+			break
+		}
+		asked++
+		if presence != lanes.Present {
+			missing = append(missing, strconv.Quote(c.ID))
+		}
+		if presence == lanes.Dropped && c.HasItem {
+			level = Fail
+		}
+	}
+	slices.Sort(missing)
+	p := d.Config.Billing(lane)
+	sample := units.Plural(asked, "recent customer") + " without a known subscription"
+	fix := "for your own ids, set usage.customers_query, or name the provider's customer in each item: " +
+		"see docs/start/4-customers.md. Otherwise check that the key is of the right account. " +
+		"Items that were sent come into weir queue once weir sees that they were dropped"
+	if p.Aliases {
+		fix = "give the customer that ingest alias, or set usage.customers_query: see docs/start/4-customers.md"
+	}
+	switch {
+	case len(missing) > 0:
+		d.add(check, level, fix, "lane %s has usage for unknown customers: %s doesn't have %s (%d of %s)",
+			lane, p.Name, strings.Join(missing, ", "), len(missing), sample)
+	case asked > 0:
+		d.ok(check, "%s has all that were looked up for lane %s: %s", p.Name, lane, sample)
+	}
+}
