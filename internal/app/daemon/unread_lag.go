@@ -1,6 +1,10 @@
 package daemon
 
-import "time"
+import (
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+)
 
 // unreadLag stands in for a part of the lag that can't be read: something may have waited ever since. Leaving the gauge
 // out instead would hide the wait of the lane's items, and silence its alerts.
@@ -10,9 +14,11 @@ type unreadLag struct {
 }
 
 // note takes the result of a read. If that is the first to fail, the wait counts from the given time.
+//
+// A missing grant is no wait: it lasts while all may flow, and weir doctor reports it.
 func (u *unreadLag) note(from time.Time, err error) {
 	switch {
-	case err == nil:
+	case err == nil, pgerr.Missing(err):
 		u.since = time.Time{}
 	case u.since.IsZero():
 		u.since = from

@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"context"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -10,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/usage/count"
 )
 
-// A lag that can't be read grows, and is gone once it can.
+// A lag that can't be read grows, and is gone once it can. A missing grant pages nobody.
 func TestUnreadLagIsNotZero(t *testing.T) {
 	db := pgtest.Migrated(t)
 	pool := relaytest.Pool(t, db)
@@ -18,17 +20,26 @@ func TestUnreadLagIsNotZero(t *testing.T) {
 	inTables := newTableLag(entries, pool, newSubscriptions(entries, pool, slog.Default()))
 	inWindows := &usageLag{db: pool, counter: new(count.Counter), unread: unreadLag{lanes: []string{"stripe"}}}
 
-	db.Exec(t, `ALTER SCHEMA weir RENAME TO away`)
-	lags := inTables.byLane(t.Context())
-	inWindows.addTo(t.Context(), lags)
-	if lags["hooks"] <= 0 || lags["stripe"] <= 0 {
-		t.Errorf("while nothing can be read, the lags are %v", lags)
+	read := func(ctx context.Context) map[string]time.Duration {
+		lags := inTables.byLane(ctx)
+		inWindows.addTo(ctx, lags)
+		return lags
 	}
 
-	db.Exec(t, `ALTER SCHEMA away RENAME TO weir`)
-	lags = inTables.byLane(t.Context())
-	inWindows.addTo(t.Context(), lags)
-	if len(lags) > 0 {
+	tooLate, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if lags := read(tooLate); lags["hooks"] <= 0 || lags["stripe"] <= 0 {
+		t.Errorf("while nothing can be read, the lags are %v", lags)
+	}
+	if lags := read(t.Context()); len(lags) > 0 {
 		t.Errorf("while nothing waits, the lags are %v", lags)
+	}
+
+	inTables.db = pgtest.Open(t, db.URL(), map[string]string{"role": "pg_monitor"})
+	if _, err := inTables.read(t.Context()); err == nil {
+		t.Fatal("the role may read the lag")
+	}
+	if lags := read(t.Context()); len(lags) > 0 {
+		t.Errorf("without a grant, the lags are %v", lags)
 	}
 }
