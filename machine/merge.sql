@@ -1,7 +1,7 @@
 -- Merges the items of each window of the lane $4 that began over $3 seconds ago, and whose first item has an id in
 -- ($1, $2]. It returns how many items it has removed.
 WITH windows AS MATERIALIZED (
-    SELECT i.*
+    SELECT i.*, o.identity AS first_identity, $3 * interval '1 second' < interval '36 days' AS may_change
       FROM (SELECT *, regexp_match(subject_ref, '^([a-z0-9_]+?)/(.+?)/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/') AS named
               FROM (SELECT * FROM weir.outbox WHERE id > $1 AND id <= $2 OFFSET 0) page -- not by outbox_window_idx
              WHERE exporter = $4 AND subject_kind = 'window' AND subject_ref LIKE '%/1'
@@ -14,18 +14,26 @@ WITH windows AS MATERIALIZED (
               AND (aggregate = 'last' OR dimensions::jsonb = coalesce(payload -> 'dimensions', '{}'))
               AND aggregate NOT IN ('max', 'unique') AND revision > 1 AND from_at < now() - $3 * interval '1 second'
            OFFSET 0) w, LATERAL (
+           -- Whoever locks the first item has the window. Two relays that each locked a part would both give up.
+           SELECT w.whole FROM weir.deliveries WHERE id = o.id AND state = 'confirmed' FOR UPDATE SKIP LOCKED) locked, LATERAL (
            SELECT max(id) AS last, (array_agg(made ORDER BY id DESC))[1] AS made, array_agg(id) AS ids,
                   array_agg(extract(epoch FROM w.billed_at - at) ORDER BY id) AS seconds,
                   array_agg(value ORDER BY id) AS amounts,
+                  array_agg(CASE WHEN abs(attempt_delay) <= 32767 THEN attempt_delay::smallint END ORDER BY id) AS attempt_delays,
+                  array_agg(CASE WHEN abs(accept_delay) <= 32767 THEN accept_delay::smallint END ORDER BY id) AS accept_delays,
+                  min(id) FILTER (WHERE accepted_at > now() - least($3 * interval '1 second', '24 hours')) AS first_recent,
                   min(at) - interval '1 minute' AS since,
                   greatest(max(accepted_at), max(at)) + interval '5 minutes' AS until
-             FROM weir.window_items(whole) i, LATERAL (
-                  SELECT accepted_at FROM weir.deliveries
+             FROM weir.window_items(locked.whole) i, LATERAL (
+                  SELECT accepted_at, ceil(date_part('epoch', first_attempt_at - i.at)) AS attempt_delay,
+                         ceil(date_part('epoch', accepted_at - i.at)) AS accept_delay
+                    FROM weir.deliveries
                    WHERE id = i.id AND state = 'confirmed' AND accepted_at IS NOT NULL
                      FOR UPDATE SKIP LOCKED) d
            HAVING count(*) = w.revision AND min(id) = o.id AND min(value) >= 0
               AND (w.aggregate <> 'last' OR count(DISTINCT at) = count(*))) i
      WHERE seconds[revision] = 0 AND 0 <= ALL (seconds) AND 3600 >= ALL (seconds)
+       AND (first_recent < i.last) IS NOT TRUE -- an event can be cancelled for a day
        -- Near the bound of a line, it matters when each item was accepted.
        AND NOT EXISTS (SELECT FROM weir.edges WHERE tenant_key = o.tenant_key AND at BETWEEN i.since AND until OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.invoice_lines
@@ -43,8 +51,13 @@ WITH windows AS MATERIALIZED (
                        OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.cursors WHERE twin IS NOT NULL) -- only the items tell what both have sent
 ), kept AS (
-    INSERT INTO weir.merged_items (id, inserted_at, seconds, amounts)
-    SELECT last, made, trim_array(seconds, 1), trim_array(amounts, 1) FROM windows ORDER BY last
+    INSERT INTO weir.merged_items (id, inserted_at, seconds, amounts, first_identity, attempt_delays, accept_delays)
+    SELECT last, made, trim_array(seconds, 1), trim_array(amounts, 1),
+           CASE WHEN may_change THEN first_identity END,
+           CASE WHEN may_change THEN trim_array(attempt_delays, 1) END,
+           CASE WHEN may_change THEN trim_array(accept_delays, 1) END
+      FROM windows
+     ORDER BY last
 ), gone AS (
     DELETE FROM weir.deliveries WHERE id = ANY (ARRAY(SELECT unnest(array_remove(ids, last)) FROM windows)) RETURNING id
 ), intents AS (

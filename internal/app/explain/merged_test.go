@@ -114,6 +114,37 @@ func TestMergingChangesNoFigure(t *testing.T) {
 	same(t, w.text(left), "ft")
 }
 
+// A bound that is learnt after the merge has the same usage on each side, also before the window is divided.
+func TestBoundWithinMergedItems(t *testing.T) {
+	t.Parallel()
+	var bills []string
+	for _, age := range []time.Duration{2 * day, 400 * day} {
+		w := newWorld(t)
+		w.busy(2, "tokens")
+		same(t, w.merge(age) > 0, fmt.Sprint(age == 2*day))
+		w.exec(`INSERT INTO weir.edges (tenant_key, at) SELECT tenant_key, $1 FROM weir.customers`, begins.Add(day+30*time.Minute))
+		text, err := json.Marshal(w.read(Query{Name: "cus_1", At: begins.Add(time.Hour)}).Bills)
+		w.must(err)
+		bills = append(bills, string(text))
+	}
+	same(t, bills[0], bills[1])
+}
+
+// An item stays while the provider lets it be cancelled, however old its window is.
+func TestItemsOfTheLastDayStayWhole(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.exec(`DELETE FROM weir.edges`)
+	w.busy(1, "tokens")
+	store := machine.NewStore(w.pool, machine.DefaultPolicy())
+	for _, tt := range []struct{ age, merged string }{{"23 hours", "0"}, {"25 hours", "4"}} {
+		w.force(`UPDATE weir.deliveries SET accepted_at = now() - interval '` + tt.age + `', confirmed_at = now()`)
+		merged, err := store.Merge(t.Context(), "stripe", 2*day, 0, 1000)
+		w.must(err)
+		same(t, merged, tt.merged)
+	}
+}
+
 // The items of a time-weighted window share one time, and may have fractions. A clone may not have merged them.
 func TestMergedLevels(t *testing.T) {
 	t.Parallel()
@@ -163,6 +194,8 @@ func TestWindowsThatStayWhole(t *testing.T) {
 		"a line's model": line + `now(), '{"Model": 1}'`,
 		"recovered": `INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 			VALUES ('ada', 'recover', 1, 'uncertain', 'pending', 'lost')`,
+		"after a failover": `UPDATE weir.windows w SET revision = revision + 1000000
+			WHERE 1 IN (SELECT id FROM weir.window_items(w))`,
 		"cancelled": `INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
 			SELECT 'acme', 'adjustment', 'c', 'test', '1', jsonb_build_object('cancel', 'weir_' || encode(identity, 'hex'))` + first,
 	} {

@@ -70,6 +70,8 @@ type Entry struct {
 	merged  []struct {      // see weir.merged_items
 		Seconds int64
 		Value   decimal.Decimal
+		Attempt *int64 // its delay; nil if that isn't kept
+		Accept  *int64 // likewise
 	}
 }
 
@@ -80,8 +82,21 @@ func (e *Entry) eachMerged(do func(*Entry)) {
 		earlier.Run = nil
 		earlier.At = e.At.Add(-time.Duration(m.Seconds) * time.Second)
 		earlier.Value = m.Value
+		if m.Attempt != nil {
+			earlier.Attempted = delayed(earlier.At, *m.Attempt)
+			earlier.InsertedAt = Earlier(e.InsertedAt, earlier.Attempted)
+		}
+		if m.Accept != nil {
+			earlier.Accepted = delayed(earlier.At, *m.Accept)
+		}
 		do(&earlier)
 	}
+}
+
+// delayed adds a delay that was rounded up. The result is within the same second as the exact time, so both are on the
+// same side of a provider's times, which are whole seconds.
+func delayed(at time.Time, seconds int64) time.Time {
+	return at.Add(time.Duration(seconds)*time.Second - time.Microsecond)
 }
 
 // Arrived reports whether the provider has accepted the item, and hasn't taken that back.

@@ -38,7 +38,8 @@ SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleare
 
 // MergedSQL follows FROM, and has the items m that retention has merged into the item o. It merges only
 // confirmed ones.
-const MergedSQL = `weir.merged_items k, unnest(k.seconds, k.amounts) m (seconds, value)
+const MergedSQL = `weir.merged_items k,
+               unnest(k.seconds, k.amounts, k.attempt_delays, k.accept_delays) m (seconds, value, attempt, accept)
          WHERE o.subject_kind = 'window' AND (k.id, k.inserted_at) = (o.id, o.inserted_at)`
 
 func (s Selection) sql() string { return fmt.Sprintf(entriesSQL, s.since, s.resent) + s.from }

@@ -31,6 +31,18 @@ WITH given AS MATERIALIZED (
                      WHERE identity = weir.identity(w.tenant_key, 'window', a.ref || '/' || r, a.address ->> 'lane',
                                                     a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
                      LIMIT 1) o
+     UNION ALL -- those that retention has merged
+    SELECT m.r, o.id, o.inserted_at, stamp.at, m.value,
+           least(o.inserted_at, stamp.at + (m.delay - 1) * interval '1 second') -- the second of its first attempt
+      FROM locked w, weir.address(w.whole) a,
+           LATERAL (SELECT * FROM weir.merged_items
+                     WHERE first_identity = weir.identity(w.tenant_key, 'window', a.ref || '/1', a.address ->> 'lane',
+                                                          a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
+                    OFFSET 0) k,
+           LATERAL (SELECT * FROM weir.outbox WHERE (id, inserted_at) = (k.id, k.inserted_at) LIMIT 1) o,
+           unnest(k.seconds, k.amounts, k.attempt_delays) WITH ORDINALITY m (seconds, value, delay, r),
+           LATERAL (SELECT (o.payload ->> 'timestamp')::timestamptz - m.seconds * interval '1 second') stamp (at)
+     WHERE m.r >= w.revision - 9999
 )
 SELECT json_build_object(
        'revision', w.revision,

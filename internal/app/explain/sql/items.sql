@@ -40,7 +40,7 @@ WITH read AS (
            o.payload -> 'dimensions' AS dimensions,
            CASE WHEN (SELECT true FROM weir.operations p WHERE p.item_id = o.id AND p.action = 'replace' AND p.to_state = 'pending' LIMIT 1) THEN 'replacement'
                 WHEN o.subject_kind IN ('window', 'window_copy', 'carry') THEN o.subject_kind ELSE 'own' END AS kind,
-           d.state, d.first_attempt_at,
+           d.state, coalesce(m.attempted, d.first_attempt_at) AS first_attempt_at,
            CASE WHEN d.abandoned_at IS NOT NULL THEN 'abandoned'
                 WHEN d.state IN ('accepted', 'confirmed')
                 THEN CASE WHEN cardinality($3::text[]) > 0 AND 'weir_' || encode(o.identity, 'hex') IN (SELECT unnest($3)) THEN 'cancelled' ELSE '' END
@@ -50,11 +50,11 @@ WITH read AS (
                 WHEN d.quarantine_reason IN ('period_buffered', 'feature_buffered') THEN 'before_weir'
                 ELSE 'quarantined' END AS fate
       FROM read o, LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d, LATERAL (
-           SELECT o.at - s * interval '1 second', a
-             FROM weir.merged_items, unnest(seconds, amounts) m (s, a)
+           SELECT o.at - s * interval '1 second', a, o.at + (delay::int - s) * interval '1 second' - interval '1 microsecond'
+             FROM weir.merged_items, unnest(seconds, amounts, attempt_delays) m (s, a, delay)
             WHERE o.subject_kind = 'window' AND (id, inserted_at) = (o.id, o.inserted_at)
             UNION ALL
-           SELECT coalesce(o.at, o.inserted_at), NULL) m (at, value)
+           SELECT coalesce(o.at, o.inserted_at), NULL, NULL) m (at, value, attempted)
      WHERE coalesce(o.at, o.inserted_at) >= ($2::timestamptz[])[1] AND coalesce(o.at, o.inserted_at) < $2[cardinality($2)] + interval '1 hour'
        AND m.at >= $2[1] AND m.at < $2[cardinality($2)]
 )

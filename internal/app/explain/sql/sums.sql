@@ -3,20 +3,14 @@
 --
 -- If weir learnt of a bound late, a window may have sent earlier items in the period before. Their usage is moved there.
 , earlier AS MATERIALIZED (
-    SELECT DISTINCT o.id, w.source, w.tenant_key, w.meter, w.aggregate, w.dimensions, w.destination, w.from_at, w.billed_at, o.at, o.value
+    SELECT DISTINCT o.ordinality, w.source, w.tenant_key, w.meter, w.aggregate, w.dimensions, w.destination, w.from_at, w.billed_at, o.at, o.value
       FROM meters m, unnest($2::timestamptz[]) bound, LATERAL (
            SELECT w.*, w AS whole
              FROM weir.windows w
             WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter)
               AND w.from_at > bound - interval '1 hour' AND w.from_at < bound AND w.billed_at >= bound
               AND w.aggregate NOT IN ('last', 'max', 'unique') AND w.brought IS NULL AND w.revision BETWEEN 2 AND 999999
-           OFFSET 0) w, weir.address(w.whole) a, LATERAL (
-           SELECT o.id, (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value
-             FROM weir.outbox o
-            WHERE o.identity = ANY (ARRAY(
-                  SELECT weir.identity(w.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane', a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
-                    FROM generate_series(1, w.revision - 1) n))
-           OFFSET 0) o
+           OFFSET 0) w, weir.window_items(w.whole) WITH ORDINALITY o
      WHERE o.at < bound
 ), windows AS NOT MATERIALIZED (
     SELECT w.*

@@ -21,12 +21,22 @@ BEGIN
                   FROM weir.windows w, LATERAL (
                        SELECT max(item) AS possible,
                               max(item) FILTER (WHERE stamp < date_trunc('minute', upper(during))
-                                                  AND accepted_at < upper(during)) AS certain
+                                                  AND coalesce(merged.accepted <= upper(during), accepted_at < upper(during))) AS certain
                          FROM (SELECT) one
-                         LEFT JOIN (weir.window_items(w) JOIN weir.deliveries USING (id)) ON true,
+                         LEFT JOIN (weir.window_items(w) sent JOIN weir.deliveries USING (id)) ON true
+                         LEFT JOIN LATERAL ( -- Merged levels differ in their timestamps. These times are rounded up.
+                              SELECT sent.at + m.attempt_delay * interval '1 second' AS attempted,
+                                     sent.at + m.accept_delay * interval '1 second' AS accepted
+                                FROM weir.merged_items k,
+                                     unnest(k.seconds, k.attempt_delays, k.accept_delays) m (seconds, attempt_delay, accept_delay)
+                               WHERE (k.id, k.inserted_at) = (sent.id, sent.made)
+                                 AND sent.at + m.seconds * interval '1 second'
+                                   = (SELECT (o.payload ->> 'timestamp')::timestamptz FROM weir.outbox o WHERE o.id = sent.id)
+                              OFFSET 0) merged ON true,
                               coalesce(at, billed_at) stamp,
                               LATERAL (SELECT ARRAY[extract(epoch FROM stamp), coalesce(value, emitted)]) v (item)
-                        WHERE stamp <@ during AND (coalesce(first_attempt_at, made) < closed) IS NOT FALSE) i
+                        WHERE stamp <@ during
+                          AND (coalesce(merged.attempted - interval '0.999999 s', first_attempt_at, made) < closed) IS NOT FALSE) i
                  WHERE hashtext(meter || destination::text) = hashtext(meter_name || target::text) AND destination = target
                    AND aggregate || '' = 'last' AND revision > 0 AND from_at < upper(during)
                    AND billed_at < upper(during) + interval '1 hour' -- one that a late edge has torn has items on both sides
