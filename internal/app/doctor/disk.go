@@ -63,8 +63,12 @@ func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
 	var all []forecast
 	for _, in := range inflows {
 		if in.Items >= fewItems && d.Config.Lanes[in.Lane] != nil {
-			all = append(all, forecastLane(d.Config, in, earlyPerDay(early, in.Lane), purposes[in.Lane], removes(in.Lane)))
-			d.noteEvents(in, earlyPerDay(early, in.Lane))
+			own := forecastEarly(d.Config, early, in.Lane)
+			all = append(all, forecastLane(d.Config, in, own, purposes[in.Lane], removes(in.Lane)))
+			d.noteEvents(in, own.perDay)
+			if removes(in.Lane) {
+				d.noteSaving(in.Lane, own)
+			}
 		}
 	}
 	usage, err := d.forecastUsage(ctx)
@@ -88,22 +92,21 @@ func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
 
 func roughBytes(n float64) string { return units.Bytes(int64(n)) }
 
-// forecastLane returns the forecast of a lane. early is how many of a day's items are early ones, and removes says
-// whether any of its items are ever removed.
-func forecastLane(c *config.Config, in monitor.Inflow, early float64, use purpose.Lane, removes bool) forecast {
+// forecastLane returns the forecast of a lane. removes says whether any of its items are ever removed.
+func forecastLane(c *config.Config, in monitor.Inflow, early earlyItems, use purpose.Lane, removes bool) forecast {
 	lane := c.Lanes[in.Lane]
 	at := "lanes." + in.Lane
-	others := max(0, in.Over(24*time.Hour)-early) // a day
+	others := max(0, in.Over(24*time.Hour)-early.perDay) // a day
 	size := itemBytes + in.PayloadBytes
 	f := forecast{text: fmt.Sprintf("lane %s got about %s items in the last %s. At that rate ",
 		in.Lane, units.Thousands(fmt.Sprint(in.Items)), units.Age(in.Within))}
 	fewerItems := "record raw usage, which weir adds up, instead of an item for each event"
-	if early > others {
+	if early.perDay > others {
 		fewerItems = "give your busiest meters a longer every"
 	}
 
 	if !removes {
-		f.growth = others*size + early*earlyItemBytes
+		f.growth = others*size + early.perDay*earlyItemBytes
 		f.text += "it grows by " + roughBytes(f.growth) + " a day and never levels off, since nothing removes its items"
 		switch {
 		case f.growth < busyGrowth:
@@ -116,18 +119,14 @@ func forecastLane(c *config.Config, in monitor.Inflow, early float64, use purpos
 	}
 
 	othersLevel := others * lane.Keep.Hours() / 24 * size
-	f.level = othersLevel + earlyLevel(c, in.Lane, early)
+	f.level = othersLevel + early.level
 	f.text += "its items level off at about " + roughBytes(f.level) + " after " + units.Age(lane.Keep)
-	byKeep := f.level         // what a shorter keep would lower
-	removed := others + early // items a day that leave an identity
-	if merges(c, in.Lane) {
-		byKeep = othersLevel
-		removed = others
-	}
+	byKeep := f.level - early.mergedLevel                   // what a shorter keep would lower
+	removed := others + (early.perDay - early.mergedPerDay) // items a day that leave an identity
 	if byKeep >= surprisingSize && c.Origin(at+".keep").Kind == "" {
 		f.cure = "set " + at + ".keep"
-		if early > others && !merges(c, in.Lane) && c.Confirms(in.Lane) {
-			f.cure = "set usage.merge_after to 36d"
+		if early.perDay > others && !merges(c, in.Lane) && early.saving > 0 {
+			f.cure = mergeSooner
 		}
 		if !use.OnlyMessages() {
 			f.cure += ", or " + fewerItems

@@ -28,15 +28,16 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
   FROM generate_series(%d, %d) tenant, generate_series(1, 10) n, LATERAL (SELECT now() - n * interval '1 hour') h (at)`,
 			first, last))
 	}
+	meter := "every: 1s"
+	lane := ""
+	env := []string{"WEIR_STRIPE_KEY=sk_test_weir", "WEIR_STRIPE_URL=http://127.0.0.1:9"}
 	finds := func(usage string, want map[Level][]string) {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "weir.yaml")
-		if err := os.WriteFile(file, []byte("usage: {meters: {tokens: {every: 1s}}, "+usage+"}"), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte(lane+"usage: {meters: {tokens: {"+meter+"}}, "+usage+"}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		settings, err := config.Load(config.Sources{
-			Types: lanes.Types(), File: file, Env: []string{"WEIR_STRIPE_KEY=sk_test_weir", "WEIR_STRIPE_URL=http://127.0.0.1:9"},
-		})
+		settings, err := config.Load(config.Sources{Types: lanes.Types(), File: file, Env: env})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,9 +68,27 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 		OK:   {"its items level off at about"},
 		Note: {"million events a month", "Stripe's fee includes 100 million", "#send-usage-within-a-second"},
 	})
+	finds("merge_after: 36d", map[Level][]string{
+		OK:   {"With every: 30s, Stripe's sums and alerts would be nearly as fresh"},
+		Note: {"GiB less if its items were merged after two days: set usage.merge_after to 2d"},
+	})
+	finds("merge_after: 2d", map[Level][]string{OK: {"its items level off at about 24"}, Note: nil})
 	finds("", map[Level][]string{
 		OK:   nil,
 		Note: nil,
-		Warn: {"set usage.merge_after to 36d, or give your busiest meters a longer every"},
+		Warn: {"set usage.merge_after to 2d, or give your busiest meters a longer every"},
+	})
+
+	meter = "every: 1s, feature: chat"
+	lane = "lanes: {stripe: {stripe: {mapping: {version: v1, features: {chat: {meter: tokens}}}}}}\n"
+	finds("merge_after: 2d", map[Level][]string{OK: {"TiB. They aren't merged"}, Note: nil, Warn: {"set lanes.stripe.keep"}})
+
+	db.Exec(t, `DELETE FROM weir.windows WHERE tenant_key <> '1'`)
+	meter = "every: 1s"
+	lane = "lanes: {stripe: {type: metronome, metronome: {token: secret, mode: test, url: 'http://127.0.0.1:9'}}}\n"
+	env = nil
+	finds("merge_after: 2d", map[Level][]string{
+		OK:   nil,
+		Note: {"2.6 million events a month. Metronome charges for each event: ask Metronome what they cost"},
 	})
 }

@@ -58,7 +58,8 @@ func ReadInflows(ctx context.Context, db fetch.DB, rules []machine.Retention) ([
 
 // EarlyInflow is the items that a meter with an every of under a minute has recently made for a lane.
 type EarlyInflow struct {
-	Meter string
+	Meter  string
+	Series float64 // how many had items in an average hour
 	Inflow
 }
 
@@ -66,7 +67,8 @@ type EarlyInflow struct {
 // before a meter made early items.
 const earlyInflowSQL = `
 SELECT meter, destination ->> 'lane', sum(revision % 1000000), -- a failover adds a million
-       greatest(now() - min(coalesce(first_at, from_at)), '1 minute')
+       greatest(now() - min(coalesce(first_at, from_at)), '1 minute'),
+       count(*) / greatest(1, ceil(date_part('epoch', now() - date_trunc('hour', min(from_at), 'UTC')) / 3600))
   FROM weir.windows
  WHERE date_bin('1 hour', from_at, '2000-01-01 00:00:00+00')
        = ANY (ARRAY(SELECT date_bin('1 hour', now(), '2000-01-01Z') - n * interval '1 hour' FROM generate_series(0, 23) n))
@@ -77,7 +79,9 @@ SELECT meter, destination ->> 'lane', sum(revision % 1000000), -- a failover add
 // ReadEarlyInflows returns the inflows of some meters that make early items, by meter and lane.
 func ReadEarlyInflows(ctx context.Context, db fetch.DB, meters []string) ([]EarlyInflow, error) {
 	rows := fetch.Rows(ctx, db, "estimate the rate of early items", earlyInflowSQL, meters)
-	return fetch.Fields(rows, func(in *EarlyInflow) []any { return []any{&in.Meter, &in.Lane, &in.Items, &in.Within} })
+	return fetch.Fields(rows, func(in *EarlyInflow) []any {
+		return []any{&in.Meter, &in.Lane, &in.Items, &in.Within, &in.Series}
+	})
 }
 
 const usageSizeSQL = `

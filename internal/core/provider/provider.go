@@ -27,6 +27,10 @@ type Provider struct {
 	ReadRights   string // what to do about credentials that may not read its sums
 
 	IncludedEvents float64 // how many events a month its fee includes, by public reports; 0 if no number is known
+	ChargesEvents  bool    // each event has a fee
+
+	// UsefulEvery is the every of a meter below which its sums and alerts get hardly any fresher; 0 if there is none.
+	UsefulEvery time.Duration
 }
 
 const day = 24 * time.Hour
@@ -46,6 +50,7 @@ var (
 		ReadRights:   "let the key read billing meters and meter events",
 
 		IncludedEvents: 100e6,
+		UsefulEvery:    30 * time.Second,
 	}
 	Metronome = Provider{
 		Type:         "metronome",
@@ -55,6 +60,8 @@ var (
 		InvoiceGrace: day,
 		Aliases:      true,
 		ReadRights:   "let the token read billable metrics, customers and usage",
+
+		ChargesEvents: true,
 	}
 	// Default is the provider of a lane that names no type.
 	Default = Stripe
