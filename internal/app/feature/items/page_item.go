@@ -31,7 +31,7 @@ func (c *site) namedItem(r *http.Request) (int64, error) {
 	name := r.PathValue("id")
 	id, err := c.FindItem(r.Context(), name)
 	if id == 0 && err == nil {
-		err = web.NotFound("There is no item %s: it was never enqueued here, or retention has removed it.", name)
+		err = web.NotFound("There is no item %s: it was never enqueued here, or retention has removed or merged it.", name)
 	}
 	return id, err
 }
