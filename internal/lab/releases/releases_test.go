@@ -46,6 +46,9 @@ func TestReleases(t *testing.T) {
 			if i >= slices.Index(commits, fourth) {
 				t.Run("init", func(t *testing.T) { keepsWhatInitSetUp(t, old, now) })
 			}
+			if i > slices.Index(commits, eighth) {
+				t.Run("merging", func(t *testing.T) { worksBesideMerging(t, old, now) })
+			}
 			check("output", func(t *testing.T) []string {
 				filled, fresh := newSite(t, old, commit), newSite(t, now, commit)
 				filled.work(nil)
