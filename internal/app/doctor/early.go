@@ -15,8 +15,8 @@ import (
 
 const (
 	earlyItemBytes    = 900  // with its payload, and the room that its updates take
-	mergedItemBytes   = 12   // its times and value in weir.merged_items
-	mergedWindowBytes = 1700 // the item that stays, and the rest of that row
+	mergedItemBytes   = 7    // its times and value in weir.merged_items
+	mergedWindowBytes = 2300 // the item that stays, and the rest of that row
 
 	// notableSaving, in bytes, is worth a note.
 	notableSaving = 10 << 30

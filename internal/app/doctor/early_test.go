@@ -72,7 +72,7 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 		OK:   {"With every: 30s, Stripe's sums and alerts would be nearly as fresh"},
 		Note: {"GiB less if its items were merged after two days: set usage.merge_after to 2d"},
 	})
-	finds("merge_after: 2d", map[Level][]string{OK: {"its items level off at about 24"}, Note: nil})
+	finds("merge_after: 2d", map[Level][]string{OK: {"its items level off at about 17."}, Note: nil})
 	finds("", map[Level][]string{
 		OK:   nil,
 		Note: nil,
