@@ -75,19 +75,32 @@ const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END
 const leftSQL = `greatest(0, ` + limitSQL + ` * (100 - $4::integer) / 100.0 - ` + spentSQL + `)`
 
 // paceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the allowance
-// are spent. While invoices confirm the items, and no setting asks for more ($8), they take an eighth of the
+// are spent. While invoices confirm the items, and no setting asks for more ($6), they take an eighth of the
 // allotment. All readers together then use less than half of even the least one.
 const paceSQL = `least($5::float8,
        greatest(0, ` + limitSQL + ` - ` + spentSQL + ` / 0.6) / 720,
-       CASE WHEN $8 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
+       CASE WHEN $6 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
+
+// paceArgs returns the six arguments of paceSQL and leftSQL, and more.
+func (a Allowance) paceArgs(more ...any) []any {
+	samples := a.Total == 0 && a.PerHour == LeastPerHour
+	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, float64(a.PerHour), samples}, more...)
+}
+
+// Pace returns how many requests an hour the rounds get now, or PerHour before the first round. It changes nothing.
+func (a Allowance) Pace(ctx context.Context) (perHour float64, err error) {
+	const sql = `
+SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconcilers r WHERE exporter = $1), $7::float8)`
+	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.paceArgs(float64(a.PerHour))...)
+}
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with
-// a full one. The first round gets at least $6.
+// a full one. The first round gets at least $8.
 const roundSQL = `
 UPDATE weir.reconcilers r
    SET owner = $7,
        passes = passes + 1,
-       reads = greatest(CASE WHEN passes = 0 THEN $6::float8 ELSE 0 END,
+       reads = greatest(CASE WHEN passes = 0 THEN $8::float8 ELSE 0 END,
                         least($5::float8, reads + ` + paceSQL + `
                                                   * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
@@ -96,10 +109,8 @@ RETURNING passes, floor(least(reads, ` + leftSQL + `, 1000000))::integer`
 
 // Round records that owner has the turn for a round. It returns the round's number, and how many requests it may make.
 func (a Allowance) Round(ctx context.Context, owner string, every time.Duration) (number int64, budget int, err error) {
-	pace := float64(a.PerHour)
-	samples := a.Total == 0 && a.PerHour == LeastPerHour
-	err = fetch.Rows(ctx, a.DB, "start a round", roundSQL, a.Lane, a.Floor(), a.Total == 0, afterRounds,
-		pace, max(1, pace*every.Hours()), owner, samples).One(&number, &budget)
+	first := max(1, float64(a.PerHour)*every.Hours())
+	err = fetch.Rows(ctx, a.DB, "start a round", roundSQL, a.paceArgs(owner, first)...).One(&number, &budget)
 	return number, budget, err
 }
 
