@@ -2,6 +2,7 @@ package relay
 
 import (
 	"log/slog"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -18,6 +19,8 @@ const setbackEvery = time.Minute
 type notices struct {
 	log    *slog.Logger
 	labels codeLabels
+
+	lostUntil func() time.Time // see homewatch.Watch.LostUntil; nil in some tests
 
 	mu        sync.Mutex
 	setbacks  map[setback]*setbacks
@@ -191,6 +194,9 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		if o := &outcomes[i]; !items[i].FirstAttempt || o.Kind != exporter.Accepted || o.Code != exporter.Duplicate {
 			continue
 		}
+		if n.repeatsLostHistory(&items[i]) {
+			continue
+		}
 		n.elsewhere++
 		n.elsewhereItem = items[i].ID
 		n.elsewhereKind = items[i].SubjectKind
@@ -200,6 +206,20 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", "copy.identities")
 		}
 	}
+}
+
+// windowStart finds the beginning of a window in the subject_ref of its items.
+var windowStart = regexp.MustCompile(`/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/`)
+
+// repeatsLostHistory reports whether the item's window had begun when commits were lost. It then gives the identifiers of
+// its lost items to new usage, which the provider's sums correct. A copy that is alive also repeats later windows.
+func (n *notices) repeatsLostHistory(it *machine.Item) bool {
+	start := windowStart.FindStringSubmatch(it.SubjectRef)
+	if n.lostUntil == nil || start == nil || it.SubjectKind != windowKind && it.SubjectKind != "window_copy" {
+		return false
+	}
+	began, err := time.Parse(time.RFC3339, start[1])
+	return err == nil && !began.After(n.lostUntil())
 }
 
 // windowKind is the subject_kind of the items that weir makes from raw usage.

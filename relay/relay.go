@@ -79,7 +79,9 @@ func New(c Config) (*Relay, error) {
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, dueLanes: r.due}
 	shared.attemptsSet = attemptsSet
 	for _, lc := range c.Lanes {
-		l, err := newLane(lc, shared, r.store, newObservers(lc, m, c.Hooks, c.Logger))
+		observers := newObservers(lc, m, c.Hooks, c.Logger)
+		observers.notices.lostUntil = r.home.LostUntil
+		l, err := newLane(lc, shared, r.store, observers)
 		if err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)
 		}

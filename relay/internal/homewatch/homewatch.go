@@ -49,6 +49,8 @@ type Watch struct {
 	status   Status
 	changed  chan struct{} // closed at the next change of store
 	attended time.Time     // the time that this relay last wrote to weir.home
+
+	lostUntil atomic.Int64 // in Unix seconds: see LostUntil
 }
 
 // New returns a watch that hasn't checked yet. It binds copies of base to the histories that it finds.
@@ -185,9 +187,15 @@ func (h *Watch) check(ctx context.Context) error {
 			return err
 		}
 	}
+	if at.Lost != "{}" {
+		h.lostUntil.Store(found.Record.Since.Unix())
+	}
 	h.Update(h.base.At(at), status)
 	return nil
 }
+
+// LostUntil returns until when a history whose commits are lost may have sent items. If there was none, that is 1970.
+func (h *Watch) LostUntil() time.Time { return time.Unix(h.lostUntil.Load(), 0) }
 
 // Now checks until it is known whether the relay may send, and returns the store.
 func (h *Watch) Now(ctx context.Context) (*machine.Store, error) {
