@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,9 @@ func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) err
 		needsPerson := in.lacksSums(d.Lane, relays)
 		if !needsPerson {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
+			forecast, failure := in.correctionForecast(ctx, d.Lane)
+			err = errors.Join(err, failure)
+			fix = cmp.Or(forecast, fix)
 		}
 		found := in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
 		found.Broken = needsPerson

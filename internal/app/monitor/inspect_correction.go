@@ -1,0 +1,72 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
+)
+
+// uncorrectedSQL describes the hours of a lane's first $2 items in doubt. It leaves out those that still differ although
+// they have had the same sums for $3 seconds: relays can't correct them.
+const uncorrectedSQL = `
+WITH hours AS MATERIALIZED (
+    SELECT DISTINCT o.payload ->> 'customer' AS customer, o.payload ->> 'meter' AS meter,
+           date_trunc('hour', (o.payload ->> 'timestamp')::timestamptz, 'UTC') AS hour
+      FROM (SELECT d.id FROM weir.deliveries d WHERE d.exporter = $1 AND ` + machine.InDoubtSQL + ` ORDER BY d.id LIMIT $2) d
+     CROSS JOIN LATERAL (SELECT * FROM weir.outbox WHERE id = d.id LIMIT 1) o
+     WHERE o.subject_kind = '` + ledger.Window + `'
+       AND o.payload ->> 'timestamp' LIKE '____-__-__T__:__:__Z'
+)
+SELECT count(DISTINCT (customer, meter)), coalesce(min(hour), now()), coalesce(max(hour), now()) + interval '1 hour', now()
+  FROM hours
+ WHERE (customer, hour) NOT IN (
+       SELECT customer, hour
+         FROM weir.drifts
+        WHERE exporter = $1 AND resolved_at IS NULL AND checked_at >= found_at + $3 * interval '1 second')`
+
+// requestsToCorrect is about how many requests of the rounds pass for each customer and meter in doubt: its two
+// comparisons, and as many for error reports and the other hours of the lost time.
+const requestsToCorrect = 4
+
+// correctionForecast says when relays will have corrected a lane's windows in doubt, and how to do it sooner. It returns ""
+// if they have none to correct.
+func (in *Inspection) correctionForecast(ctx context.Context, lane string) (string, error) {
+	settings := in.Settings.Reconcile.Config
+	var series int
+	var from, to, now time.Time
+	rows := fetch.Rows(ctx, in.DB, "read the hours in doubt", uncorrectedSQL, lane, machine.DoubtsMost, settings.Interval.Seconds())
+	if err := rows.One(&series, &from, &to, &now); err != nil || series == 0 {
+		return "", err
+	}
+	perHour, err := allowance.Allowance{DB: in.DB, Lane: lane, PerHour: settings.RequestsPerHour, Total: settings.Allowance}.Pace(ctx)
+	if err != nil {
+		return "", err
+	}
+	requests := series * requestsToCorrect
+	if l := in.Settings.Lanes[lane]; l != nil && provider.Of(l.Type).Aliases { // a comparison also reads the customer
+		requests *= 2
+	}
+	comparable := to.Add(settings.Grace + time.Minute) // the hour's last item follows its end
+	command := fmt.Sprintf("run `weir reconcile --apply --lane %s --from %s --to %s --max-requests %d` twice, %s apart",
+		sanitize.Argument(lane), inUTC(from), inUTC(to), max(100, requests), units.Duration(settings.Interval))
+	if comparable.After(now) {
+		command += ", from " + inUTC(comparable) + " on"
+	}
+	const month = 30 * 24
+	hours := float64(requests) / perHour
+	if hours > month {
+		return "The read allowance doesn't let relays correct these bills within a month, so " + command + ".", nil
+	}
+	// A round begins within one interval, and the hour is due again in the second round after it.
+	done := ledger.Later(comparable, now).Add(3*settings.Interval + time.Duration(hours*float64(time.Hour)))
+	return fmt.Sprintf("Relays compare the provider's sums, and correct the bills by about %s. To do it sooner, %s.",
+		inUTC(done.Truncate(time.Minute).Add(time.Minute)), command), nil
+}
