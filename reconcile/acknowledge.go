@@ -72,15 +72,15 @@ func (r *Reconciler) Acknowledge(ctx context.Context, f *Comparison, by machine.
 		return 0, err
 	}
 	err = pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		id, err = r.own().explained(ctx, tx, f, by, nil)
+		id, err = r.own().explained(ctx, tx, f, f.Found.Sub(f.Expected), by, nil)
 		return err
 	})
 	return id, machine.Wrap("acknowledge", err)
 }
 
-// explained adds the provider's surplus, which may be negative, to this database's part of the bucket.
-func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machine.Operator, item *int64) (id int64, err error) {
-	difference := f.Found.Sub(f.Expected)
+// explained adds a surplus of the provider, which may be negative, to this database's part of the bucket.
+func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, difference decimal.Decimal, by machine.Operator,
+	item *int64) (id int64, err error) {
 	known := f.bucket.parts[r.Label]
 	var events int64
 	value := decimal.Zero
@@ -104,7 +104,7 @@ func (r *site) explained(ctx context.Context, tx pgx.Tx, f *Comparison, by machi
 		return 0, err
 	}
 	err = tx.QueryRow(ctx, acknowledgeSQL, r.args(f.Key, by.Actor, by.Reason,
-		f.Expected, f.Found, events, value, lastAt, lastValue, wasAt, wasValue, item)...).Scan(&id)
+		f.Expected, f.Expected.Add(difference), events, value, lastAt, lastValue, wasAt, wasValue, item)...).Scan(&id)
 	return id, err
 }
 
@@ -143,6 +143,9 @@ func Undo(ctx context.Context, db DB, id int64, by machine.Operator) error {
 	if err := by.Validate(); err != nil {
 		return fmt.Errorf("undo: %w", err)
 	}
+	if _, err := Acknowledged(ctx, db, id); err != nil {
+		return fmt.Errorf("undo: %w", err)
+	}
 	return machine.Wrap("undo", fenced(ctx, db, notInForce(id), undoSQL, id, by.Actor, by.Reason))
 }
 
@@ -158,15 +161,20 @@ type Acknowledgement struct {
 	Reason   string `json:"reason"`
 }
 
-// Acknowledged returns an acknowledgement that is in force.
+// Acknowledged returns an acknowledgement that is in force, and can be undone.
 func Acknowledged(ctx context.Context, db DB, id int64) (k Acknowledgement, err error) {
+	var repaired bool
 	err = db.QueryRow(ctx, `
-SELECT exporter, mode, meter, customer, hour, actor, reason
+SELECT exporter, mode, meter, customer, hour, actor, reason, `+ledger.CorrectedItemSQL+` IS NOT NULL
   FROM weir.acknowledgements
  WHERE id = $1
-   AND undone_at IS NULL`, id).Scan(&k.Exporter, &k.Mode, &k.Meter, &k.Customer, &k.Hour, &k.Actor, &k.Reason)
+   AND undone_at IS NULL`, id).Scan(&k.Exporter, &k.Mode, &k.Meter, &k.Customer, &k.Hour, &k.Actor, &k.Reason, &repaired)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return k, notInForce(id)
+	}
+	if repaired { // without its record, the amount would look unbilled
+		return k, fmt.Errorf("acknowledgement %d can't be undone, since weir has sent the hour's difference: "+
+			"to change the bill, record usage with the opposite amount", id)
 	}
 	k.Hour = k.Hour.UTC()
 	return k, machine.Wrap("read acknowledgement", err)

@@ -2,11 +2,9 @@ package reconcile
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,78 +15,174 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// correct has the difference of a bucket billed if items from a lost history explain it. It returns whether the bucket
-// agrees now.
+// correct repairs an hour that differs because of lost commits, at most once for each loss: a correction that the provider
+// drops is not sent again and again. It returns whether the hour's items are confirmed now.
 //
 // The provider's sums follow the events, and what is still on its way must not be billed again. So two comparisons must
-// find the same, and no other items of the hour may make up the difference.
-func (r *Reconciler) correct(ctx context.Context, f *Comparison) (agrees bool, err error) {
-	if r.config.Correct == nil || f.Formula == Count || len(f.Doubts) > 0 || f.bucket.shared || f.unsearched {
+// find the same.
+func (r *Reconciler) correct(ctx context.Context, f *Comparison) (confirmed bool, err error) {
+	if !r.mayCorrect(f) {
 		return false, nil
 	}
-	if f.Formula == Last && len(f.bucket.sites) > 1 {
-		return false, nil
-	}
-	lost, others, err := r.fromLost(ctx, f.bucket)
-	if err != nil || len(lost) == 0 {
+	history, err := r.historyOf(ctx, f)
+	if err != nil || !history.allowsCorrection() {
 		return false, err
 	}
-	in := f.bucket.sites.get(lost[0].Database)
-	if alike, err := billedAlike(ctx, in, lost); err != nil || !alike {
+	windows, err := r.fromLost(ctx, f, history.loss)
+	if err != nil || len(windows) == 0 {
 		return false, err
 	}
-	if f.Formula == Sum && !decide(others, Sum, nil, f.Expected, f.Found) {
-		return false, nil
+	if f.Formula == Last {
+		err = r.resendLevel(ctx, f, windows)
+	} else {
+		err = r.correctSum(ctx, f, windows)
 	}
-	if f.Formula == Last && f.Found.IsZero() && len(others) == f.Items { // nothing shows that the provider has any of them
-		return false, nil
-	}
-	var stable bool
-	err = f.bucket.sites.each(func(d *site) error {
-		if stable {
-			return nil
-		}
-		return d.DB.QueryRow(ctx, stableSQL, r.args(f.Key, f.Expected, f.Found)...).Scan(&stable)
-	})
-	if err != nil || !stable {
-		return false, machine.Wrap("read drift", err)
-	}
-	surplus := f.Found.Sub(f.Expected)
-	ids := idsIn(in, lost)
-	corrected := false
-	err = pgx.BeginFunc(ctx, in.DB, func(tx pgx.Tx) error {
-		if corrected, err = r.config.Correct(ctx, tx, ids, surplus); err != nil || !corrected || f.Formula == Last {
-			return err // the next value replaces the last one
-		}
-		const reason = "the provider had item %d from a history of the database that is lost, and the difference is billed"
-		_, err := in.explained(ctx, tx, f, machine.Operator{Actor: "weir", Reason: fmt.Sprintf(reason, ids[0])}, &ids[0])
-		return err
-	})
-	if errors.Is(err, errChanged) {
+	if errors.Is(err, errChanged) || errors.Is(err, errNoWindow) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("correct the usage of %s on meter %s: %w", f.Customer, f.Meter, in.Wrap(err))
+		return false, fmt.Errorf("correct the usage of %s on meter %s: %w", f.Customer, f.Meter, err)
 	}
-	if !corrected {
+	difference := f.Expected.Sub(f.Found)
+	r.config.Logger.Warn("reconcile: the provider had other values from before a failover; the difference is billed now",
+		"customer", f.Customer, "meter", f.Meter, "hour", f.Hour, "difference", difference.String(), "items", f.Items)
+	if f.Formula == Last {
 		return false, nil
 	}
-	r.config.Logger.Warn("reconcile: the provider had other values from before a failover; the difference is billed now",
-		"customer", f.Customer, "meter", f.Meter, "hour", f.Hour, "difference", surplus.Neg().String(), "items", len(lost))
-	part := f.bucket.parts[in.Label]
-	part.Sum = part.Sum.Add(surplus)
-	f.bucket.parts[in.Label] = part
-	// The difference is billed. The other databases only move on to identifiers that their lost histories can't have used.
-	err = f.bucket.sites.each(func(d *site) error {
-		if d == in || idsIn(d, lost) == nil {
-			return nil
-		}
-		return pgx.BeginFunc(ctx, d.DB, func(tx pgx.Tx) error {
-			_, err := r.config.Correct(ctx, tx, idsIn(d, lost), decimal.Zero)
-			return err
-		})
+	r.metrics.confirmed.Add(float64(f.Items))
+	f.Status = Agrees
+	f.Why = fmt.Sprintf("corrected by %s after a failover", difference)
+	f.Candidates = nil
+	return true, nil
+}
+
+// wasCorrected reports whether correct has made the hour agree.
+func (f *Comparison) wasCorrected() bool { return f.Status == Agrees && f.Why != "" }
+
+// mayCorrect reports whether the comparison shows a plain difference of values.
+func (r *Reconciler) mayCorrect(f *Comparison) bool {
+	if r.config.Correct == nil || f.Formula == Count || f.Formula == Last && len(f.bucket.sites) > 1 {
+		return false
+	}
+	return len(f.Doubts) == 0 && !f.unsearched && !f.bucket.shared && !f.bucket.hasTwins()
+}
+
+func (h hourHistory) allowsCorrection() bool {
+	return h.stable && !h.lossIsRecent && !h.acknowledged && !h.repaired.After(h.loss.Ended)
+}
+
+// fromLost returns the windows of the hour for which a lost history may have sent something else.
+func (r *Reconciler) fromLost(ctx context.Context, f *Comparison, latest loss) ([]*window, error) {
+	windows, err := f.bucket.windows(ctx, ledger.InDoubt.Among)
+	if err != nil {
+		return nil, err
+	}
+	windows = slices.DeleteFunc(windows, func(w *window) bool {
+		return r.config.Local != "" && !madeByWindow(w.first()) && !w.wasRepeated()
 	})
-	return f.Formula == Sum, err
+	if f.Found.IsZero() && !slices.ContainsFunc(windows, (*window).wasRepeated) {
+		return nil, nil // nothing shows that the provider counts such events at all
+	}
+	if len(windows) == 0 && f.Formula == Sum && f.Side() == "provider" {
+		return r.interrupted(ctx, f, latest)
+	}
+	return windows, nil
+}
+
+// wasRepeated reports whether the provider has said that it had one of the items already.
+func (w *window) wasRepeated() bool {
+	return slices.ContainsFunc(w.items, func(e *ledger.Entry) bool { return e.Duplicate })
+}
+
+// lossShowsSQL reports whether a lane has items in doubt, or relays have corrected one of its hours since $2.
+const lossShowsSQL = hasDoubtsSQL + `
+    OR EXISTS (SELECT FROM weir.acknowledgements WHERE exporter = $1 AND at > $2 AND actor = 'weir' AND item_id IS NOT NULL)`
+
+// interrupted returns the windows of an hour in which commits were lost. A window whose last usage was lost sends nothing
+// more, so it has no item in doubt. Other hours must then show the loss, since a planned switchover loses nothing.
+func (r *Reconciler) interrupted(ctx context.Context, f *Comparison, l loss) (found []*window, err error) {
+	if f.Hour.After(l.Ended) || f.Hour.Add(time.Hour).Before(l.Began) {
+		return nil, nil
+	}
+	all, err := f.bucket.windows(ctx, ledger.Accepted)
+	if err != nil {
+		return nil, err
+	}
+	err = f.bucket.sites.each(func(d *site) error {
+		shows, err := fetch.Value[bool](ctx, d.DB, "look for signs of lost commits", lossShowsSQL, r.config.Exporter, l.Ended)
+		for _, w := range senders(all) {
+			// A window that has sent something since shows by itself whether its identifiers were taken.
+			if shows && w.first().Database == d.Label && w.items[len(w.items)-1].InsertedAt.Before(l.Ended) {
+				found = append(found, w)
+			}
+		}
+		return err
+	})
+	return found, err
+}
+
+// resendLevel has the latest of the windows send its level again, which replaces the provider's.
+func (r *Reconciler) resendLevel(ctx context.Context, f *Comparison, windows []*window) error {
+	var ids []int64
+	for _, w := range windows {
+		ids = append(ids, w.first().ID)
+	}
+	return f.bucket.sites.inTransactions(ctx, func(_ *site, tx pgx.Tx) error {
+		corrected, err := r.config.Correct(ctx, tx, ids, f.Found.Sub(f.Expected))
+		if err == nil && !corrected {
+			return errNoWindow
+		}
+		return err
+	})
+}
+
+// correctSum gives each window the difference that the provider's search has shown, or else all of it to the first one.
+func (r *Reconciler) correctSum(ctx context.Context, f *Comparison, windows []*window) error {
+	if !r.divideBySearch(f, windows) {
+		if alike, err := r.billedAlike(ctx, f, windows); err != nil {
+			return err
+		} else if !alike {
+			return errNoWindow
+		}
+		if other, err := r.hasOtherCause(ctx, f, windows); err != nil {
+			return err
+		} else if other {
+			return errNoWindow
+		}
+		windows[0].surplus = f.Found.Sub(f.Expected)
+	}
+	return r.repair(ctx, f, windows, func(item int64) machine.Operator {
+		const reason = "the provider had item %d from a history of the database that is lost, and the difference is billed"
+		return machine.Operator{Actor: "weir", Reason: fmt.Sprintf(reason, item)}
+	})
+}
+
+// hasOtherCause reports whether the difference may come from something else than the windows' lost items: the provider's
+// search has found nothing amiss, or it may have dropped a few items of another series or of the application.
+func (r *Reconciler) hasOtherCause(ctx context.Context, f *Comparison, lost []*window) (bool, error) {
+	mayDiffer := func(w *window) bool { return !r.arrivedIntact(w, f.Side() == "provider") }
+	if !slices.ContainsFunc(lost, mayDiffer) {
+		return true, nil
+	}
+	all, err := f.bucket.windows(ctx, ledger.Accepted)
+	if err != nil {
+		return false, err
+	}
+	series := map[string]bool{}
+	for _, w := range lost {
+		series[dimensionsOf(&w.first().Item)] = true
+	}
+	var others []UncertainItem // as what the sum would lack without them
+	for _, w := range all {
+		if w.wasRepeated() || madeByWindow(w.first()) && series[dimensionsOf(&w.first().Item)] {
+			continue
+		}
+		for _, e := range w.items {
+			others = append(others, UncertainItem{ID: e.ID, Value: e.Value.Neg()})
+		}
+	}
+	// Among many items, some combination makes nearly any amount, so that would prove nothing.
+	return len(others) <= maxDoubts && !decide(others, Sum, nil, f.Expected, f.Found), nil
 }
 
 // Surpluses returns, by item, how much more the provider keeps from a lost history than the item says, for usage from since
@@ -122,85 +216,4 @@ func Refunds(ctx context.Context, db machine.DB, within time.Duration, limit int
 		return nil
 	})
 	return largest, total, err
-}
-
-// idsIn returns the ids of the entries of one database.
-func idsIn(d *site, entries []*ledger.Entry) (ids []int64) {
-	for _, e := range entries {
-		if e.Database == d.Label {
-			ids = append(ids, e.ID)
-		}
-	}
-	return ids
-}
-
-// billedAlike reports whether it makes no difference which database bills the difference: the items are of one database, or
-// differ in nothing but value and time, within one billing period.
-func billedAlike(ctx context.Context, first *site, lost []*ledger.Entry) (bool, error) {
-	if len(idsIn(first, lost)) == len(lost) {
-		return true, nil
-	}
-	var tenants, kinds []string
-	var times []time.Time
-	for _, l := range lost {
-		var fields map[string]any
-		if err := json.Unmarshal(l.Payload, &fields); err != nil {
-			return false, fmt.Errorf("read item %d: %w", l.ID, err)
-		}
-		delete(fields, "value")
-		delete(fields, "timestamp")
-		kinds = append(kinds, fmt.Sprintln(l.TenantKey, l.SubjectKind, l.Account, fields))
-		tenants, times = append(tenants, l.TenantKey), append(times, l.At)
-	}
-	if first.PeriodEnds == nil || len(slices.Compact(kinds)) > 1 {
-		return false, nil
-	}
-	ends, err := first.PeriodEnds(ctx, tenants, times)
-	return len(slices.CompactFunc(ends, time.Time.Equal)) == 1, machine.Wrap("read billing periods", first.Wrap(err))
-}
-
-// stableSQL reports whether the previous comparison of a bucket found the same sums, and is long enough ago.
-const stableSQL = `
-SELECT EXISTS (
-       SELECT FROM weir.drifts
-        WHERE ` + keySQL + `
-          AND resolved_at IS NULL
-          AND next_check_at <= clock_timestamp()
-          AND expected = $6::numeric
-          AND found = $7::numeric)`
-
-// fromLost returns the items in doubt whose difference can be billed, and the items that the provider may have dropped, as
-// what the sum would lack without them. An item in doubt is among those too, unless the provider has said that it had it:
-// otherwise weir would send a dropped item again and again. It returns none if an item has a twin: then a person decides.
-func (r *Reconciler) fromLost(ctx context.Context, b *bucket) (lost []*ledger.Entry, others []UncertainItem, err error) {
-	for _, p := range b.portions() {
-		known := map[int64]bool{}
-		err := p.in.part().Each(ctx, ledger.InDoubt.Among(p.ids), func(e *ledger.Entry) {
-			known[e.ID] = e.Duplicate
-			if e.Duplicate || r.config.Local == "" || e.SubjectKind == r.config.Local {
-				lost = append(lost, e)
-			}
-		})
-		if err != nil {
-			return nil, nil, p.in.Wrap(err)
-		}
-		for _, s := range p.shares {
-			if s.repeats {
-				return nil, nil, nil
-			}
-			if !s.back && !known[s.ID] {
-				others = append(others, UncertainItem{ID: s.ID, Value: s.Value.Neg()})
-			}
-		}
-	}
-	// The first one gets the correction, in any order of the databases. The provider surely had a duplicate.
-	slices.SortStableFunc(lost, func(a, b *ledger.Entry) int {
-		if a.Database != b.Database || a.Duplicate == b.Duplicate {
-			return strings.Compare(a.Database, b.Database)
-		} else if a.Duplicate {
-			return -1
-		}
-		return 1
-	})
-	return lost, others, nil
 }

@@ -66,9 +66,9 @@
 //   - Evidence trusts the provider's word: it has counted what it accepted, unless it has reported otherwise since.
 //   - Only Settle moves an item out of uncertain, and it does exactly what a person was shown. Nothing here sends an
 //     item.
-//   - A difference is billed without a person only if the hour has items in doubt (machine.InDoubtSQL), two comparisons
-//     have found the same, and no item that the provider may have dropped explains it (Config.Correct). The hour must
-//     have one series and billing period, at most 12 other unconfirmed items, and a meter other than max or unique.
+//   - A difference is billed without a person only after lost commits, once for each hour and loss, and when two
+//     comparisons have found the same (correct.go). Its price must be clear, and its meter other than max or unique.
+//   - A repair confirms the hour's items in its own transaction, so its amount is never billed again (repair.go).
 //   - An item is named by its claim or its identity, never by its id alone: after lost commits that may be another
 //     item's.
 //

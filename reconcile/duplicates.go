@@ -12,7 +12,7 @@ import (
 func (r *pass) duplicated(ctx context.Context) (buckets map[Key]*bucket, requests []request, err error) {
 	s := scope{to: r.over()}
 	candidates, since := map[Key]*bucket{}, s.to
-	err = r.eachUsed(ctx, ledger.InDoubt, func(e *ledger.Entry) {
+	err = r.eachUsed(ctx, ledger.SomeInDoubt, func(e *ledger.Entry) {
 		if k := keyOf(e); s.contains(k) {
 			at(candidates, k).waitsSince(e.Accepted)
 			since = ledger.Earlier(since, k.Hour)
@@ -45,12 +45,12 @@ func (r *pass) hurryDuplicates(ctx context.Context, s scope, candidates map[Key]
 	if r.config.Correct == nil || len(candidates) == 0 {
 		return nil
 	}
-	return r.eachUsed(ctx, ledger.InDoubt.Latest(mostHurried), func(e *ledger.Entry) {
+	return r.eachUsed(ctx, ledger.SomeInDoubt.Latest(mostHurried), func(e *ledger.Entry) {
 		if k := keyOf(e); s.contains(k) && (candidates[k] != nil || e.Accepted.Before(r.get(e.Database).limit)) {
 			at(candidates, k).oldest = time.Unix(0, 0)
 		}
 	})
 }
 
-// mostHurried is how many items hurryDuplicates reads, the latest first.
+// mostHurried is how many windows and other items hurryDuplicates reads, the latest first.
 const mostHurried = 10_000

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -18,8 +20,7 @@ import (
 // how many requests that took.
 func (r *pass) weighLosses(ctx context.Context, findings []Comparison) (made int, err error) {
 	var losses []loss
-	var items []machine.Item
-	var of []*Comparison // of each item
+	inDoubt := map[*Comparison][]*ledger.Entry{}
 	err = r.each(func(d *site) error {
 		if len(findings) == 0 {
 			return nil
@@ -41,8 +42,7 @@ func (r *pass) weighLosses(ctx context.Context, findings []Comparison) (made int
 			}
 		}
 		return d.part().Each(ctx, ledger.InDoubt.AmongMany(slices.Collect(maps.Keys(in))), func(e *ledger.Entry) {
-			items = append(items, e.Item)
-			of = append(of, in[e.ID])
+			inDoubt[in[e.ID]] = append(inDoubt[in[e.ID]], e)
 		})
 	})
 	if err != nil {
@@ -55,30 +55,82 @@ func (r *pass) weighLosses(ctx context.Context, findings []Comparison) (made int
 			f.Why = "it may have been sent before a failover lost those commits: see docs/operate/failover.md"
 		}
 	}
-	for _, f := range of {
-		if f.Status == Differs {
-			f.Why = "items are in doubt after a failover: the provider may keep another value, hour or customer under their identifiers. " +
-				"See docs/operate/failover.md before you send anything again"
+	var queue []search
+	for i := range findings {
+		f := &findings[i]
+		for _, w := range byWindow(inDoubt[f]) {
+			queue = append(queue, searchesOf(f, w, losses)...)
 		}
 	}
-	found, made, failure := r.findAll(ctx, items, r.sites[0].now)
-	otherValue := map[*Comparison]string{} // the dimensions of an item whose event has another value
-	for i, f := range of {
-		switch event, known := found[items[i].Identity]; {
-		case !known && failure != nil && f.Status == Agrees:
-			f.Status, f.Why = InFlight, "items are in doubt after a failover, and the search for their events failed: "+failure.Error()
-		case !known:
-			f.unsearched = f.unsearched || failure != nil
-		case event.Verdict == CannotTell:
-			dimensions := dimensionsOf(&items[i])
-			if earlier, two := otherValue[f]; event.Elsewhere || two && earlier != dimensions {
-				f.Status, f.Why = Unclear, "from before a failover, the provider keeps "+event.Kept+" under the identifier "+items[i].Identifier()+
-					": correct that there, then run weir recover --as confirmed"
-			}
-			otherValue[f] = dimensions
+	left, made, failure := r.findAll(ctx, queue, r.sites[0].now)
+	for _, s := range left {
+		s.hour.unsearched = true
+	}
+	for f, items := range inDoubt {
+		if f.unsearched && f.Status == Agrees {
+			f.Status = InFlight
+			f.Why = "items are in doubt after a failover, and the search for their events failed: " + failure.Error()
+		} else {
+			r.weighKept(f, items)
 		}
 	}
 	return made, nil
+}
+
+// weighKept judges an hour by the events that the provider keeps under the identifiers of its items in doubt.
+func (r *Reconciler) weighKept(f *Comparison, items []*ledger.Entry) {
+	windows := byWindow(items)
+	allWindows := len(senders(windows)) == len(windows)
+	divided := allWindows && r.divideBySearch(f, windows)
+	if divided && slices.ContainsFunc(windows, func(w *window) bool { return !w.surplus.IsZero() }) {
+		f.Status = Differs // even if the windows' differences cancel out
+	}
+	if f.Status == Differs {
+		f.Why = "items are in doubt after a failover: the provider may keep another value, hour or customer under their identifiers. " +
+			"See docs/operate/failover.md before you send anything again"
+	}
+	otherValues := map[string]bool{} // the dimensions of the items whose events have other values
+	for _, e := range items {
+		event := r.recall(e)
+		if event.Verdict != CannotTell {
+			continue
+		}
+		otherValues[dimensionsOf(&e.Item)] = true
+		if event.Elsewhere || len(otherValues) > 1 && !divided && !f.unsearched {
+			f.Status = Unclear
+			f.Why = "from before a failover, the provider keeps " + event.Kept + " under the identifier " + e.Identifier() +
+				": correct that there, then run weir recover --as confirmed"
+		}
+	}
+}
+
+// divideBySearch sets the surplus of each window by the events that were found, if those make up the hour's difference.
+// It reports whether they do.
+func (r *Reconciler) divideBySearch(f *Comparison, windows []*window) bool {
+	surpluses := make([]decimal.Decimal, len(windows))
+	for i, w := range windows {
+		for _, e := range w.items {
+			if kept := r.recall(e).Value; kept.Valid {
+				surpluses[i] = surpluses[i].Add(kept.Decimal.Sub(e.Value))
+			}
+		}
+	}
+	if f.Formula != Sum || !roughly(decimal.Sum(f.Expected, surpluses...), f.Found) {
+		return false
+	}
+	for i, w := range windows {
+		w.surplus = surpluses[i]
+	}
+	return true
+}
+
+// arrivedIntact reports whether the search shows that a window hasn't caused a difference. A lost history may have sent
+// the same first item and then further ones, so a single item doesn't rule out a surplus.
+func (r *Reconciler) arrivedIntact(w *window, surplus bool) bool {
+	if surplus && len(w.items) == 1 || r.recall(w.first()).Verdict != Counted {
+		return false
+	}
+	return !slices.ContainsFunc(w.items, func(e *ledger.Entry) bool { return r.recall(e).Verdict == CannotTell })
 }
 
 func dimensionsOf(it *machine.Item) string {
@@ -87,42 +139,93 @@ func dimensionsOf(it *machine.Item) string {
 	return string(p.Dimensions)
 }
 
-// findAll returns the events that the provider has under the items' identifiers. Events never change, and searches are
-// scarce, so it remembers them. Without a search, or the right to use it, it finds none.
-func (r *Reconciler) findAll(ctx context.Context, items []machine.Item, now time.Time) (found map[[32]byte]Found, made int, err error) {
+// search is the items that a window has made after one loss of commits, as far as they are still to be looked up. The lost
+// history has used the window's identifiers in order, so only the first few can be taken.
+type search struct {
+	hour  *Comparison
+	items []*ledger.Entry
+}
+
+// searchStep is how many items of a window are looked up together. If the last of them is intact, so are all later ones.
+const searchStep = 5
+
+func (s search) step() []*ledger.Entry { return s.items[:min(searchStep, len(s.items))] }
+
+func searchesOf(f *Comparison, w *window, losses []loss) (all []search) {
+	for i, e := range w.items {
+		endedBetween := func(l loss) bool { return l.Ended.After(w.items[i-1].InsertedAt) && !l.Ended.After(e.InsertedAt) }
+		if i == 0 || slices.ContainsFunc(losses, endedBetween) {
+			all = append(all, search{hour: f})
+		}
+		latest := &all[len(all)-1]
+		latest.items = append(latest.items, e)
+	}
+	return all
+}
+
+// findAll looks up the events that the provider has under the items' identifiers, for recall. If the provider fails, it
+// returns the searches that are left. Without a search, or the right to use it, it finds none.
+func (r *Reconciler) findAll(ctx context.Context, queue []search, now time.Time) (left []search, made int, err error) {
 	finder, ok := r.config.Records.(Finder)
-	if !ok || len(items) == 0 {
+	if !ok {
 		return nil, 0, nil
 	}
-	found = map[[32]byte]Found{}
-	var unknown []machine.Item
-	for i := range items {
-		if f, ok := r.events.Load(items[i].Identifier() + string(items[i].Payload)); ok {
-			found[items[i].Identity] = f.(Found)
-		} else {
-			unknown = append(unknown, items[i])
-		}
+	if r.remembered.Load() >= int64(r.config.MaxItems) {
+		r.events.Clear()
+		r.remembered.Store(0)
 	}
-	for some := range slices.Chunk(unknown, FindMost) {
-		made++
-		r.metrics.requests.Inc()
-		results, err := finder.Find(ctx, some, now)
-		if errors.Is(err, ErrDenied) {
-			break
+	for len(queue) > 0 {
+		unknown, taken := r.nextRequest(queue)
+		if len(unknown) > 0 {
+			made++
+			r.metrics.requests.Inc()
+			results, err := finder.Find(ctx, unknown, now)
+			if errors.Is(err, ErrDenied) {
+				break
+			}
+			if err != nil {
+				return queue, made, err
+			}
+			r.remember(unknown, results)
 		}
-		if err != nil {
-			return found, made, err
+		var unfinished []search
+		for _, s := range queue[:taken] {
+			if len(s.items) > searchStep && r.recall(s.items[searchStep-1]).Verdict == CannotTell {
+				unfinished = append(unfinished, search{hour: s.hour, items: s.items[searchStep:]})
+			}
 		}
-		for i, f := range results {
-			if found[some[i].Identity] = f; f.Verdict == Counted || f.Verdict == CannotTell {
-				if r.remembered.Add(1)%int64(r.config.MaxItems) == 0 {
-					r.events.Clear()
-				}
-				r.events.Store(some[i].Identifier()+string(some[i].Payload), f)
+		queue = slices.Replace(queue, 0, taken, unfinished...)
+	}
+	return nil, made, nil
+}
+
+// nextRequest returns the unknown items in the next steps of as many searches as fit into a request.
+func (r *Reconciler) nextRequest(queue []search) (unknown []machine.Item, taken int) {
+	for ; taken < len(queue) && len(unknown)+len(queue[taken].step()) <= FindMost; taken++ {
+		for _, e := range queue[taken].step() {
+			if r.recall(e).Verdict == "" {
+				unknown = append(unknown, e.Item)
 			}
 		}
 	}
-	return found, made, nil
+	return unknown, taken
+}
+
+// remember keeps the events that were found: they never change, and searches are scarce.
+func (r *Reconciler) remember(items []machine.Item, results []Found) {
+	for i, event := range results {
+		if event.Verdict == Counted || event.Verdict == CannotTell {
+			r.remembered.Add(1)
+			r.events.Store(items[i].Identifier()+string(items[i].Payload), event)
+		}
+	}
+}
+
+// recall returns what findAll has found under an item's identifier. That has no verdict if it has found nothing.
+func (r *Reconciler) recall(e *ledger.Entry) Found {
+	stored, _ := r.events.Load(e.Identifier() + string(e.Payload))
+	event, _ := stored.(Found)
+	return event
 }
 
 const hasDoubtsSQL = `
@@ -135,6 +238,7 @@ func (r *site) hasDoubts(ctx context.Context) (bool, error) {
 // loss is a time in which a lost history may have sent items.
 type loss struct {
 	From, To time.Time // full hours; a window is sent after its end, so they begin earlier
+	Began    time.Time
 	Ended    time.Time
 	Compared bool
 	After    []string // the meter and the customer that were compared last
@@ -143,7 +247,8 @@ type loss struct {
 // lossesSQL leaves out the time of which providers no longer take usage.
 const lossesSQL = `
 SELECT date_bin('1 hour', greatest(lower(g) - interval '2 hours', now() - interval '35 days'), '2000-01-01Z'),
-       date_bin('1 hour', upper(g), '2000-01-01Z') + interval '1 hour', upper(g), (upper(g) <= r.lost_until) IS TRUE, r.lost_after
+       date_bin('1 hour', upper(g), '2000-01-01Z') + interval '1 hour',
+       lower(g), upper(g), (upper(g) <= r.lost_until) IS TRUE, r.lost_after
   FROM weir.home h
  CROSS JOIN unnest(h.gaps) g
   LEFT JOIN weir.reconcilers r ON r.exporter = $1

@@ -47,6 +47,8 @@ type Found struct {
 	// value and its time within the hour.
 	Kept      string
 	Elsewhere bool
+	// Value is the value of such an event, if the search shows it.
+	Value decimal.NullDecimal
 }
 
 // read completes a response with the provider's sums. A read counts as at least one request.

@@ -21,6 +21,9 @@ const unlistHiddenSQL = `DELETE FROM weir.awaiting WHERE ` + keySQL + ` AND item
 
 // confirm confirms the items of a bucket that agrees, and resolves its drift.
 func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int, err error) {
+	if f.wasCorrected() { // that has confirmed them
+		return f.Items, nil
+	}
 	var refused machine.RowErrors
 	proven := f.bucket.withoutHidden()
 	confirmed, err = proven.sites.confirmAll(ctx, []*bucket{proven})
@@ -39,7 +42,7 @@ func (r *Reconciler) confirm(ctx context.Context, f *Comparison) (confirmed int,
 	}))
 }
 
-// A bucket that differs is compared again after a delay that doubles, up to a day.
+// A bucket that differs is compared again after a delay that doubles, up to a day. found_at is since when it has had these sums.
 const recordDriftSQL = `
 INSERT INTO weir.drifts AS d (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
 VALUES ($1, $2, $3, $4, $5, $6, $7::numeric, $8::numeric, $9, $10, $11, clock_timestamp() + $12 * interval '1 second')
@@ -52,7 +55,8 @@ VALUES ($1, $2, $3, $4, $5, $6, $7::numeric, $8::numeric, $9, $10, $11, clock_ti
        candidates = excluded.candidates,
        checks = CASE WHEN d.resolved_at IS NULL THEN d.checks + 1 ELSE 1 END,
        next_check_at = clock_timestamp() + least($12 * 2 ^ CASE WHEN d.resolved_at IS NULL THEN least(d.checks, 20) ELSE 0 END, greatest(86400, $12)) * interval '1 second',
-       found_at = CASE WHEN d.resolved_at IS NULL THEN d.found_at ELSE clock_timestamp() END,
+       found_at = CASE WHEN d.resolved_at IS NULL AND (d.expected, d.found) = (excluded.expected, excluded.found)
+                       THEN d.found_at ELSE clock_timestamp() END,
        checked_at = clock_timestamp(),
        acknowledged_by = CASE WHEN d.resolved_at IS NULL THEN d.acknowledged_by END,
        acknowledge_reason = CASE WHEN d.resolved_at IS NULL THEN d.acknowledge_reason END,

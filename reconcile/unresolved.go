@@ -10,6 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,6 +33,8 @@ type Drift struct {
 	AcknowledgedBy    *string `json:"acknowledged_by,omitempty"`
 	AcknowledgeReason *string `json:"acknowledge_reason,omitempty"`
 	Acknowledgement   *int64  `json:"acknowledgement,omitempty"`
+	// Repaired reports that weir has sent that difference, which can't be undone.
+	Repaired bool `json:"repaired,omitempty"`
 }
 
 // Listing selects what Drifts and ReportedFailures return.
@@ -45,12 +48,15 @@ type Listing struct {
 func Drifts(ctx context.Context, db DB, l Listing) ([]Drift, error) {
 	drifts, err := fetch.Structs[Drift](ctx, db, "list drifts", `
 SELECT exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, checks, found_at, checked_at,
-       resolved_at, acknowledged_by, acknowledge_reason,
-       (SELECT max(a.id)
-          FROM weir.acknowledgements a
-         WHERE (a.exporter, a.mode, a.meter, a.customer, a.hour) = (d.exporter, d.mode, d.meter, d.customer, d.hour)
-           AND a.undone_at IS NULL)
+       resolved_at, acknowledged_by, acknowledge_reason, latest.id, latest.item IS NOT NULL
   FROM weir.drifts d
+  LEFT JOIN LATERAL (
+       SELECT a.id, `+ledger.CorrectedItemSQL+` AS item
+         FROM weir.acknowledgements a
+        WHERE (a.exporter, a.mode, a.meter, a.customer, a.hour) = (d.exporter, d.mode, d.meter, d.customer, d.hour)
+          AND a.undone_at IS NULL
+        ORDER BY a.id DESC
+        LIMIT 1) latest ON true
  WHERE ($2 OR resolved_at IS NULL)
    AND ($1 = '' OR exporter = $1)
  ORDER BY hour, exporter, meter, customer
@@ -84,6 +90,7 @@ type drift struct {
 	Key
 	in      *site
 	checked time.Time // when it was last compared
+	short   bool      // the provider had less
 	rests   bool      // it isn't due yet
 }
 
@@ -91,7 +98,7 @@ type drift struct {
 func (d drift) overdue() bool { return d.in.now.Sub(d.checked) > sampleAfter }
 
 const driftedSQL = `
-SELECT mode, meter, customer, hour, checked_at, next_check_at > clock_timestamp()
+SELECT mode, meter, customer, hour, checked_at, side = 'weir', next_check_at > clock_timestamp()
   FROM weir.drifts
  WHERE resolved_at IS NULL
    AND exporter = $1`
@@ -100,7 +107,7 @@ SELECT mode, meter, customer, hour, checked_at, next_check_at > clock_timestamp(
 func (all sites) drifted(ctx context.Context, s scope, do func(drift)) error {
 	return all.each(func(in *site) error {
 		d := drift{in: in}
-		columns := []any{&d.Mode, &d.Meter, &d.Customer, &d.Hour, &d.checked, &d.rests}
+		columns := []any{&d.Mode, &d.Meter, &d.Customer, &d.Hour, &d.checked, &d.short, &d.rests}
 		return fetch.Rows(ctx, in.DB, "read drifts", driftedSQL, in.config.Exporter).Each(columns, func() error {
 			if d.Hour = d.Hour.UTC(); s.contains(d.Key) {
 				do(d)

@@ -85,7 +85,8 @@ func (found result) compare(ev event) reconcile.Found {
 			kept += " with " + payload.Clip([]byte(dimensions[1:]))
 		}
 		return reconcile.Found{Verdict: reconcile.CannotTell, Kept: kept, Elsewhere: !there,
-			Why: "Metronome has its identifier with other content, and keeps that: " + kept + ". Recover it as accepted, then see weir reconcile for what is left to correct"}
+			Value: decimal.NullDecimal{Decimal: value.Decimal, Valid: found.Properties != nil},
+			Why:   "Metronome has its identifier with other content, and keeps that: " + kept + ". Recover it as accepted, then see weir reconcile for what is left to correct"}
 	case found.Properties == nil:
 		return reconcile.Found{}
 	}

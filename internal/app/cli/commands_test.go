@@ -68,6 +68,7 @@ var uses = map[string]use{
 	"weir reconcile":                          {given: unsent, found: true, says: "weir has 7 more"},
 	"weir reconcile --acknowledge":            {given: surplus, says: "Stripe has 8", then: "acknowledged"},
 	"weir reconcile --apply":                  {given: unsent, found: true, says: "weir has 7 more"},
+	"weir reconcile --bill-shortfalls":        {given: drifted, found: true, says: "Nothing to bill"},
 	"weir reconcile --missing IDS":            {given: unsent, says: "7", then: "rejected as missing"},
 	"weir reconcile --undo":                   {given: acknowledged, says: "Would take that back", then: "took back acknowledgement"},
 	"weir reconcile list":                     {given: drifted, says: "cus_1"},

@@ -78,8 +78,9 @@ const refusalAdvice = "Where the provider gives no sum, check that the key is of
 	"If Stripe has never had the customer, relays or --apply put all its items into weir queue, provided that the key may " +
 	"read customers. Otherwise use --missing only for items that the provider has dropped: weir list --customer has their ids."
 
-const shortfallAdvice = "Where weir has more, wait a day, since the provider may count late. Use --missing only for " +
-	"items that the provider says it has dropped: any other is billed twice if you enqueue it again."
+const shortfallAdvice = "Where weir has more, wait a day if the invoice can, since the provider may count late. Then bill " +
+	"raw usage with --bill-shortfalls. Use --missing only for items that the provider says it has dropped: any other is " +
+	"billed twice if you enqueue it again."
 
 // candidateAdvice says what to do about an item that could explain a drift. surplus says that the provider has more.
 func candidateAdvice(state machine.State, surplus bool) string {

@@ -39,6 +39,10 @@ With several databases, the provider's sums are always compared with the total o
 
 weir reconcile list shows the recorded differences without asking the provider.
 
+If the provider has dropped events of raw usage, --bill-shortfalls sends the amount that it
+lacks, for all recorded hours whose sums have stayed the same for reconcile.interval. It
+shows a preview first.
+
 Once you know why an hour differs, select only that hour and add one of these:
   --acknowledge   the provider has more than weir sent, and you accept that it is billed
   --missing IDS   the provider dropped these accepted items: mark them rejected. To bill
@@ -48,6 +52,7 @@ Each one first shows a preview. --yes --token does what the preview showed, or n
 the hour has changed since.`,
 		Example: `  weir reconcile --customer cus_42 --meter tokens --from 2026-11-01T00:00:00Z
   weir reconcile --apply
+  weir reconcile --bill-shortfalls
   weir reconcile --customer cus_42 --meter tokens --from 2026-11-01T10:00:00Z --to 2026-11-01T11:00:00Z \
       --missing 4711`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -67,6 +72,7 @@ the hour has changed since.`,
 	c.BoolVar(&r.apply, "apply", false, "confirm items whose sums agree, and record differences; without --apply, only show them")
 	c.BoolVar(&r.known, "acknowledge", false, "accept the provider's surplus in the selected hour as explained")
 	c.Int64SliceVar(&r.missing, "missing", nil, "reject the items with these `ids`, which the provider lacks in the selected hour")
+	c.BoolVar(&r.bill, "bill-shortfalls", false, "send the raw usage that the provider lacks, in all selected hours")
 	c.Int64Var(&r.undo, "undo", 0, "take back the acknowledgement with this `number`")
 	c.BoolVar(&r.all, "all", false, "also show the hours that agree")
 	c.Commands = []*kit.Command{driftsCommand()}
@@ -80,6 +86,7 @@ type reconciliation struct {
 	all     bool
 	known   bool    // --acknowledge
 	missing []int64 // --missing
+	bill    bool    // --bill-shortfalls
 	undo    int64
 }
 
@@ -90,6 +97,10 @@ func (r *reconciliation) check(a *kit.App) error {
 	a.Action.Unseen = a.Action.Unseen && r.decides()
 	a.Action.TakeToken(a.Args)
 	switch acts := r.decides() || r.undo != 0 || action.IsToken(a.Action.Given); {
+	case r.bill && (r.apply || r.decides() || r.undo != 0):
+		return action.Inputf("--bill-shortfalls can't be combined with --apply, --acknowledge, --missing or --undo: run it alone")
+	case r.bill:
+		return a.Action.Check()
 	case r.known && len(r.missing) > 0, r.undo != 0 && r.decides():
 		return action.Inputf("use only one of --acknowledge, --missing and --undo: --acknowledge if the provider has more, --missing if it has less")
 	case acts && r.apply:
@@ -110,6 +121,8 @@ func (r *reconciliation) run(ctx context.Context, a *kit.App) error {
 		}
 	}
 	switch {
+	case r.bill:
+		return r.billShortfalls(ctx, a)
 	case r.undo != 0:
 		return undo(ctx, a, r.undo)
 	case a.Action.Given != "":
@@ -135,7 +148,7 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 			count[f.Status]++
 			if f.Status == reconcile.Agrees {
 				items += f.Items
-				if !r.all {
+				if !r.all && f.Why == "" { // an hour that was corrected says so
 					continue
 				}
 			}

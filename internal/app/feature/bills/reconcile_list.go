@@ -54,6 +54,8 @@ func printDrifts(a *kit.App, w kit.Text, drifts []reconcile.Drift) {
 	for _, d := range drifts {
 		state := "open"
 		switch {
+		case d.Repaired && d.AcknowledgedBy != nil:
+			state = fmt.Sprintf("repaired by %s: %s", *d.AcknowledgedBy, *d.AcknowledgeReason)
 		case d.Acknowledgement != nil && d.AcknowledgedBy != nil:
 			state = fmt.Sprintf("acknowledged by %s: %s (--undo %d)", *d.AcknowledgedBy, *d.AcknowledgeReason, *d.Acknowledgement)
 		case d.ResolvedAt != nil:

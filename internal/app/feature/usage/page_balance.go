@@ -51,7 +51,7 @@ func (c *site) balance(m monitor.Meter) balance {
 			gapReason{b.Open.Neg(), "in open windows", ""},
 			gapReason{b.Held.Neg(), "held", "#held"},
 			gapReason{b.Unbilled.Neg(), "free, in shadow mode, too small to bill, or billed with another window", ""},
-			gapReason{b.Corrected, "corrected after a failover", ""}),
+			gapReason{b.Corrected, "corrected after a failover or a shortfall", ""}),
 		CD: newGap(b.C, b.D,
 			gapReason{b.Sending.Neg(), "on their way", ""},
 			gapReason{b.Uncompared.Neg(), "accepted and not compared yet", ""},
