@@ -23,6 +23,7 @@
 //
 // A failover loses only what weir repairs without a person: producers' own items, which they enqueue again; rows of open
 // windows; and windows of sums and counts with one series, whose rows producers write again. No tenant moves meanwhile.
+// Every fifth seed sends sums and counts each second, and loses three seconds of an hour with hundreds of items.
 //
 // # Failure
 //

@@ -1,6 +1,7 @@
 package shards
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -24,11 +25,15 @@ type Result struct {
 	Lost     int           // commits of producers
 	Repeated int           // moves that weir has told a person to repeat
 	Recovery time.Duration // from the promotion until nothing was stuck
+
+	Busiest                   int   // items of a customer on a meter in one hour
+	Overcharged, Undercharged int64 // cents
 }
 
 func (r Result) String() string {
-	return fmt.Sprintf("%d lines with usage, %d moves (%d runs killed, %d more that weir asked for), %d commits lost, at rest %.1f s after the failover",
-		r.Lines, r.Moves, r.Killed, r.Repeated, r.Lost, r.Recovery.Seconds())
+	return fmt.Sprintf("%d lines with usage, %d moves (%d runs killed, %d more that weir asked for), %d commits lost, at rest %.1f s after the failover, "+
+		"up to %d items an hour",
+		r.Lines, r.Moves, r.Killed, r.Repeated, r.Lost, r.Recovery.Seconds(), r.Busiest)
 }
 
 // lines returns how many lines the invoices have.
@@ -60,6 +65,8 @@ func (w *world) judgeBills(ctx context.Context) error {
 				case l == nil:
 					return fmt.Errorf("the sandbox has finalized no line for %s of %s until %s", meter, t.key, stamp(end))
 				case l.Cents != owed*cents:
+					w.result.Overcharged += max(0, l.Cents-owed*cents)
+					w.result.Undercharged += max(0, owed*cents-l.Cents)
 					wrong = append(wrong, fmt.Errorf("%s: %s of %s until %s: the ledger has %d, the invoice %v", wrongBill, meter, t.key, stamp(end), owed, float64(l.Cents)/cents))
 				case owed != 0:
 					w.result.Lines++
@@ -68,10 +75,21 @@ func (w *world) judgeBills(ctx context.Context) error {
 		}
 	}
 	if len(wrong) > 0 {
+		wrong = append(wrong, fmt.Errorf("%d cents too much, and %d too little", w.result.Overcharged, w.result.Undercharged))
 		var lines compared
 		invoices, _ := w.comparisons()
 		_, err := w.ask(ctx, stage.RelayRole, &lines, invoices...)
 		wrong = append(wrong, err, fmt.Errorf("weir invoices says %v", lines))
 	}
 	return errors.Join(wrong...)
+}
+
+// judgeLogs checks that no relay has taken a lost history for another database, which would page.
+func (w *world) judgeLogs(context.Context) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if bytes.Contains(w.journal.Bytes(), []byte("the other database counts the same tenant")) {
+		return fmt.Errorf("%s: a relay says that another database has sent a window's item", wrongReport)
+	}
+	return nil
 }

@@ -86,6 +86,7 @@ const (
 	nothing     loss = "nothing"
 	openWindows loss = "items, and rows of open windows"
 	sentWindows loss = "items, rows, and windows that were sent"
+	earlyItems  loss = "rows of open windows, and the items that those send every second"
 )
 
 // dice draws from a seed.
@@ -121,6 +122,11 @@ func draw(seed uint64, databases, servers int) *plan {
 		p.failover.act = 1 + d.IntN(acts-1)
 	}
 	p.failover.lag = span/4 + d.below(span/4)
+	if seed%5 == 0 {
+		p.failover.loses = earlyItems
+		p.failover.after += 3 * time.Second
+		p.failover.lag = 3 * time.Second
+	}
 	for _, meter := range aggregates {
 		// weir leaves an hour with several series to a person, if a failover has lost its windows.
 		p.regions[meter] = d.oneIn(2) && (p.failover.loses != sentWindows || !addsUp(meter))
@@ -139,6 +145,11 @@ func draw(seed uint64, databases, servers int) *plan {
 	}
 	for i := range databases + 2 {
 		p.tenants = append(p.tenants, p.drawTenant(d, i))
+	}
+	if p.failover.loses == earlyItems {
+		for i := range busyTenants {
+			p.tenants = append(p.tenants, p.drawBusyTenant(d, i))
+		}
 	}
 	p.announces = seed%4 == 3
 	return p

@@ -28,7 +28,7 @@ func TestPlans(t *testing.T) {
 			t.Errorf("no tenant moves in seed %d", seed)
 		}
 	}
-	if want := 3 + 3 + 3 + 2 + 4; len(got) != want {
+	if want := 4 + 3 + 3 + 2 + 4; len(got) != want {
 		t.Errorf("want %d kinds, got %v", want, got)
 	}
 }

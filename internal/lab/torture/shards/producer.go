@@ -88,7 +88,9 @@ func (w *world) recoverWrites(ctx context.Context) error {
 				return fmt.Errorf("the standby lacks %s, which it should have had", r.id)
 			}
 			w.tally(&w.result.Lost)
-			r.lost = !w.failover.rewrite && !r.late && r.meter != own
+			// The lost item may have been its window's only one.
+			maybeSent := r.late || w.failover.loses == earlyItems && addsUp(r.meter) && !t.busy
+			r.lost = !w.failover.rewrite && !maybeSent && r.meter != own
 			if w.note("%s is lost; written again: %t", r.id, !r.lost); r.lost {
 				continue
 			}

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
@@ -34,7 +35,14 @@ func (w *world) config(role string) string {
 	customers := map[bool]string{false: "tenant", true: "table"}[w.mapped]
 	for _, meter := range aggregates {
 		dimensions := map[bool]string{true: "region"}[w.regions[meter]]
-		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: %s, every: %v, dimensions: [%s]}\n", meter, customers, w.every, dimensions)
+		every := w.every
+		if w.failover.loses == earlyItems && addsUp(meter) {
+			every = time.Second
+		}
+		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: %s, every: %v, dimensions: [%s]}\n", meter, customers, every, dimensions)
+	}
+	if w.failover.loses == earlyItems { // passes keep up with the clock's jumps
+		text.WriteString("  interval: 100ms\n")
 	}
 	text.WriteString("databases:\n")
 	for i, d := range w.databases {

@@ -36,17 +36,17 @@ func (w *world) play(ctx context.Context) error {
 	for act := range acts {
 		steps = append(steps, func(ctx context.Context) error { return w.act(ctx, act) })
 	}
-	for _, step := range append(steps, w.endPeriods, w.judgeBills, w.judgeReports, w.judgeBlindReports) {
+	for _, step := range append(steps, w.countBusiestHour, w.endPeriods, w.judgeBills, w.judgeLogs, w.judgeReports, w.judgeBlindReports) {
 		if err := step(ctx); err != nil {
-			return err
+			return errors.Join(w.uncorrected, err)
 		}
 	}
-	return nil
+	return w.uncorrected
 }
 
 // begin starts everything.
 func (w *world) begin(ctx context.Context) error {
-	if err := errors.Join(w.startStripe(), w.arena.clock.Jump(w.begins(0).Add(-time.Minute)), w.startServers(ctx)); err != nil {
+	if err := errors.Join(w.startStripe(), w.arena.clock.Jump(w.begins(0).Add(-5*time.Minute)), w.startServers(ctx)); err != nil {
 		return err
 	}
 	for _, t := range w.tenants {
@@ -83,7 +83,12 @@ func (w *world) act(ctx context.Context, act int) error {
 			return err
 		}
 	}
-	if err := w.jump(ctx, w.begins(act)); err != nil {
+	if w.lossy(act) && w.failover.loses == earlyItems {
+		if err := w.rush(ctx); err != nil {
+			return err
+		}
+	}
+	if err := w.jump(ctx, w.notPast(w.begins(act))); err != nil {
 		return err
 	}
 	if w.lossy(act) { // what is due because of the jump isn't lost
@@ -106,7 +111,9 @@ func (w *world) act(ctx context.Context, act int) error {
 	}
 	for _, t := range w.tenants {
 		for _, r := range t.writes {
-			at(r.moment, func() error { return w.produce(within, t, r) })
+			if !r.inRush() {
+				at(r.moment, func() error { return w.produce(within, t, r) })
+			}
 		}
 		for _, m := range t.moves {
 			at(m.moment, func() error { return w.move(within, t, m, &w.result.Moves) })
@@ -138,10 +145,9 @@ func (w *world) endPeriods(ctx context.Context) error {
 	if err := pass(w.renewal.Add(4*time.Hour), "the last act"); err != nil {
 		return err
 	}
-	if w.failover.loses == sentWindows { // weir corrects them as it compares their hours, and the first invoice is still a draft
-		if err := w.confirmed(ctx, w.renewal.Add(draftFor-time.Hour)); err != nil {
-			return err
-		}
+	// weir corrects lost items as it compares their hours, and the first invoice is still a draft.
+	if w.failover.loses == sentWindows || w.failover.loses == earlyItems {
+		w.uncorrected = w.confirmed(ctx, w.renewal.Add(draftFor-time.Hour))         // the invoices show what that costs
 		if err := w.rest(ctx, acts, after("the hours were compared")); err != nil { // a correction waits for the next cut
 			return err
 		}

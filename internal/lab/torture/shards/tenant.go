@@ -13,6 +13,7 @@ type tenant struct {
 	renews        time.Time
 	home          int  // its first database
 	roams         bool // its sums and counts are written to any database
+	busy          bool // see busy.go
 	moves         []move
 	writes        []*write // in order: the ledger
 }

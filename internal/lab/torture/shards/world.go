@@ -38,6 +38,8 @@ type world struct {
 	writing  sync.RWMutex
 	promoted time.Time // by the machine's clock
 
+	uncorrected error // why the items of the failover's hours weren't confirmed before their invoices
+
 	mu      sync.Mutex
 	journal bytes.Buffer // what happened, with weir's output
 	result  Result
