@@ -28,6 +28,7 @@ func TestReadsDontDependOnStatistics(t *testing.T) {
 		probe("uncertain", 0, Uncertain),
 		probe("in doubt", 0, InDoubt),
 		probe("latest in doubt", 0, InDoubt.Latest(5)),
+		probe("windows in doubt", 0, SomeInDoubt.Latest(5)),
 		probe("some in doubt", 0, InDoubt.Among(accepted)),
 		probe("many in doubt", 0, InDoubt.AmongMany(accepted)),
 		probe("awaiting", 0, Awaiting(time.Now().Add(time.Hour))),
