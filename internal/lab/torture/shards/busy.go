@@ -10,70 +10,68 @@ import (
 // In some seeds, sums and counts are sent every second. Busy tenants then fill the failover's hour with hundreds of items,
 // and go on writing while commits are lost.
 
+// Busy tenants write in steps, and each step is sent before the next, so a slow machine loses as many items as a fast one.
+// Step 0 is the first of the failover's act.
 const (
 	busyTenants = 3
-	rushItems   = 200                     // of each busy series, before the failover's act
-	rushPause   = 1400 * time.Millisecond // between them, by the clock
-	busySpan    = 8 * time.Second         // how long busy tenants write in that act
-	busyPause   = 250 * time.Millisecond  // between their writes
+	stepsBefore = 200
+	stepsLost   = 3
+	stepsAfter  = 5
+	stepPause   = 1400 * time.Millisecond // by the clock
 )
 
-// drawBusyTenant draws a tenant that stays on the server that fails. The last one's usage ends while commits are lost.
+// drawBusyTenant draws a tenant that stays on the server that fails. The last one's usage ends with the lost commits.
 func (p *plan) drawBusyTenant(d dice, i int) *tenant {
 	t := &tenant{key: fmt.Sprint("cus_busy", i), renews: p.renewal, home: p.failover.server, busy: true}
 	t.customer = t.key
-	regions := []string{"eu", "us"}[:1+i%2]
-	use := func(after time.Duration) {
-		for _, region := range regions {
+	meter := []string{sum, count}[i%2]
+	end := stepsLost + stepsAfter
+	if i == busyTenants-1 {
+		end = stepsLost
+	}
+	for step := -stepsBefore; step < end; step++ {
+		when := moment{p.failover.act, time.Duration(step) * stepPause}
+		for range 1 + d.IntN(2) {
 			t.writes = append(t.writes, &write{
-				moment: moment{p.failover.act, after}, id: fmt.Sprint(t.key, "/", len(t.writes)), database: t.home,
-				meter: []string{sum, count}[i%2], at: p.begins(p.failover.act).Add(after), value: 1 + d.Int64N(60), region: region,
+				moment: when, id: fmt.Sprint(t.key, "/", len(t.writes)), database: t.home, meter: meter,
+				at: p.begins(when.act).Add(when.after), value: 1 + d.Int64N(60), region: pick(d, "eu", "us"),
 			})
 		}
 	}
-	for after := -rushItems * rushPause; after < 0; after += rushPause {
-		use(after)
-	}
-	until := busySpan
-	if i == busyTenants-1 {
-		until = p.failover.after - time.Second
-	}
-	for after := time.Duration(0); after < until; after += busyPause {
-		use(after)
-	}
 	return t
 }
-
-// inRush reports whether a write comes before its act begins.
-func (r *write) inRush() bool { return r.after < 0 }
 
 const unsentSQL = behindSQL + `
  UNION ALL
 SELECT format('%s has unsent usage', tenant_key) FROM weir.windows WHERE tenant_key LIKE 'cus_busy%' AND total <> emitted`
 
-// rush commits the writes before the failover's act. The clock jumps to the next ones as soon as they are sent.
-func (w *world) rush(ctx context.Context) error {
-	database := w.failover.server
-	for after := -rushItems * rushPause; after < 0; after += rushPause {
-		if err := w.arena.clock.Jump(w.notPast(w.begins(w.failover.act).Add(after))); err != nil {
-			return err
-		}
-		for _, t := range w.tenants {
-			for _, r := range t.writes {
-				if r.after != after {
-					continue
-				}
-				if err := w.produce(ctx, t, r); err != nil {
-					return err
-				}
-			}
-		}
-		err := insist(ctx, 30*time.Millisecond, func() error { return w.lacks(ctx, database, unsentSQL, w.arena.clock.Now()) })
-		if err != nil {
-			return fmt.Errorf("%s before the failover: %w", stuck, err)
+// busySteps commits the busy tenants' writes from one step up to another, if the seed has such tenants.
+func (w *world) busySteps(ctx context.Context, from, to int) error {
+	for step := from; step < to && w.failover.loses == earlyItems; step++ {
+		if err := w.busyStep(ctx, time.Duration(step)*stepPause); err != nil {
+			return fmt.Errorf("step %d of the busy tenants: %w", step, err)
 		}
 	}
 	return nil
+}
+
+func (w *world) busyStep(ctx context.Context, after time.Duration) error {
+	if at := w.begins(w.failover.act).Add(after); at.After(w.arena.clock.Now()) {
+		if err := w.arena.clock.Jump(at); err != nil {
+			return err
+		}
+	}
+	for _, t := range w.tenants {
+		for _, r := range t.writes {
+			if !t.busy || r.after != after {
+				continue
+			}
+			if err := w.produce(ctx, t, r); err != nil {
+				return err
+			}
+		}
+	}
+	return insist(ctx, glance/2, func() error { return w.lacks(ctx, w.failover.server, unsentSQL, w.arena.clock.Now()) })
 }
 
 // notPast returns a time, or the clock's if a slow machine has let that pass it.

@@ -66,6 +66,9 @@ func (w *world) failOver(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := w.busySteps(ctx, 0, stepsLost); err != nil {
+		return err
+	}
 	w.note("server %d crashes, and its standby lacks %s", f.server, f.loses)
 	if err := errors.Join(w.servers[f.server].Load().Crash(), w.standby.Promote(ctx)); err != nil {
 		return err

@@ -124,8 +124,6 @@ func draw(seed uint64, databases, servers int) *plan {
 	p.failover.lag = span/4 + d.below(span/4)
 	if seed%5 == 0 {
 		p.failover.loses = earlyItems
-		p.failover.after += 3 * time.Second
-		p.failover.lag = 3 * time.Second
 	}
 	for _, meter := range aggregates {
 		// weir leaves an hour with several series to a person, if a failover has lost its windows.

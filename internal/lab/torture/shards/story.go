@@ -83,8 +83,8 @@ func (w *world) act(ctx context.Context, act int) error {
 			return err
 		}
 	}
-	if w.lossy(act) && w.failover.loses == earlyItems {
-		if err := w.rush(ctx); err != nil {
+	if w.lossy(act) {
+		if err := w.busySteps(ctx, -stepsBefore, 0); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,7 @@ func (w *world) act(ctx context.Context, act int) error {
 	}
 	for _, t := range w.tenants {
 		for _, r := range t.writes {
-			if !r.inRush() {
+			if !t.busy {
 				at(r.moment, func() error { return w.produce(within, t, r) })
 			}
 		}
@@ -131,7 +131,10 @@ func (w *world) act(ctx context.Context, act int) error {
 	if err := running.Wait(); err != nil || act != f.act {
 		return err
 	}
-	return w.recovered(ctx)
+	if err := w.recovered(ctx); err != nil {
+		return err
+	}
+	return w.busySteps(ctx, stepsLost, stepsLost+stepsAfter)
 }
 
 // endPeriods lets the hours after the acts pass, and then the second period, until its invoices are final.
