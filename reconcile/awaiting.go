@@ -19,8 +19,47 @@ import (
 //
 // Invariant: every item that was accepted up to weir.reconcilers.seen_until is listed, or has left accepted.
 
-// listedAtOnce is how many items are listed in one portion. Each may have a bucket of its own, which takes a kilobyte.
+// listedAtOnce is how many items are read in one portion.
 const listedAtOnce = 10_000
+
+// unlisted has the items that are about to be listed. It gathers several portions: with thousands of busy customers, a
+// portion has only one or two items of each bucket.
+type unlisted struct {
+	buckets    map[Key]*newEntry
+	unreadable []int64 // the items that the lane would not send with its current configuration
+	items      int
+}
+
+// newEntry is a row for weir.awaiting.
+type newEntry struct {
+	Key
+	oldest time.Time
+	items  []int64
+}
+
+func (u *unlisted) add(e *ledger.Entry) {
+	u.items++
+	if e.Kind == ledger.Unreadable {
+		u.unreadable = append(u.unreadable, e.ID)
+		return
+	}
+	if u.buckets == nil {
+		u.buckets = map[Key]*newEntry{}
+	}
+	k := keyOf(e)
+	entry := u.buckets[k]
+	if entry == nil {
+		entry = &newEntry{Key: k, oldest: e.Accepted}
+		u.buckets[k] = entry
+	}
+	entry.oldest = ledger.Earlier(entry.oldest, e.Accepted)
+	entry.items = append(entry.items, e.ID)
+}
+
+// full reports whether it is time to write the entries. An item takes only its id here, and a bucket 400 bytes.
+func (u *unlisted) full(c *Config) bool {
+	return u.items >= 5*c.MaxItems || len(u.buckets) >= listedAtOnce
+}
 
 // The end of the next portion of time. Several items may have been accepted in its last microsecond: all belong to it.
 const portionEndSQL = `
@@ -63,15 +102,17 @@ func (r *site) enterAccepted(ctx context.Context) error {
 		return nil
 	}
 	for ; seen.Before(r.limit); seen = end {
-		if err := r.DB.QueryRow(ctx, portionEndSQL, seen, r.limit, min(listedAtOnce, r.config.MaxItems)).Scan(&end); err != nil {
-			return machine.Wrap("list accepted items", err)
+		var found unlisted
+		for end = seen; end.Before(r.limit) && !found.full(&r.config); {
+			after := end
+			if err := r.DB.QueryRow(ctx, portionEndSQL, after, r.limit, min(listedAtOnce, r.config.MaxItems)).Scan(&end); err != nil {
+				return machine.Wrap("list accepted items", err)
+			}
+			if err := r.changes(ctx, ledger.Awaiting(after.Add(time.Microsecond)).Until(end), found.add); err != nil {
+				return err
+			}
 		}
-		buckets := map[Key]*bucket{}
-		unreadable, err := r.group(ctx, scope{}, buckets, ledger.Awaiting(seen.Add(time.Microsecond)).Until(end))
-		if err != nil {
-			return err
-		}
-		if err := r.writeEntries(ctx, buckets, unreadable, end, moveSeenSQL, r.config.Exporter, seen, end); err != nil {
+		if err := r.writeEntries(ctx, found, end, moveSeenSQL, r.config.Exporter, seen, end); err != nil {
 			return err
 		}
 	}
@@ -121,24 +162,27 @@ func (r *site) startOver(ctx context.Context, seen time.Time) error {
 }
 
 // writeEntries writes entries, if the fence changes its row. The unreadable items were accepted until a time.
-func (r *site) writeEntries(ctx context.Context, buckets map[Key]*bucket, unreadable []int64, until time.Time,
-	fence string, args ...any) error {
-	var rows [][]any
-	for k, b := range buckets {
-		for _, p := range b.portions() {
-			rows = append(rows, []any{r.config.Exporter, k.Mode, k.Meter, k.Customer, k.Hour, b.oldest, p.ids})
+func (r *site) writeEntries(ctx context.Context, found unlisted, until time.Time, fence string, args ...any) error {
+	var rows []newEntry
+	for k, b := range found.buckets {
+		for part := range slices.Chunk(b.items, portionSize) {
+			rows = append(rows, newEntry{Key: k, oldest: b.oldest, items: part})
 		}
 	}
-	for part := range slices.Chunk(unreadable, portionSize) {
-		rows = append(rows, []any{r.config.Exporter, r.config.Records.Mode(), "", "", time.Unix(0, 0).UTC(), until, part})
+	for part := range slices.Chunk(found.unreadable, portionSize) {
+		rows = append(rows, newEntry{Key: series{mode: r.config.Records.Mode()}.at(0), oldest: until, items: part})
 	}
-	slices.SortFunc(rows, func(a, b []any) int { return a[5].(time.Time).Compare(b[5].(time.Time)) }) // rounds take them by id
+	slices.SortFunc(rows, func(a, b newEntry) int { return a.oldest.Compare(b.oldest) }) // rounds take them by id
+	values := pgx.CopyFromSlice(len(rows), func(i int) ([]any, error) {
+		e := rows[i]
+		return []any{r.config.Exporter, e.Mode, e.Meter, e.Customer, e.Hour, e.oldest, e.items}, nil
+	})
 	return machine.Wrap("list accepted items", pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error {
 		if err := fenced(ctx, tx, errListing, fence, args...); err != nil || len(rows) == 0 {
 			return err
 		}
 		_, err := tx.CopyFrom(ctx, pgx.Identifier{"weir", "awaiting"},
-			[]string{"exporter", "mode", "meter", "customer", "hour", "oldest", "items"}, pgx.CopyFromRows(rows))
+			[]string{"exporter", "mode", "meter", "customer", "hour", "oldest", "items"}, values)
 		return err
 	}))
 }
@@ -154,12 +198,12 @@ func (r *site) relist(ctx context.Context, entry int64) error {
 	} else if err != nil {
 		return machine.Wrap("read waiting items", err)
 	}
-	buckets := map[Key]*bucket{}
-	unreadable, err := r.group(ctx, scope{}, buckets, ledger.Accepted(items))
-	if err != nil || meter == "" && len(unreadable) == len(items) {
+	var found unlisted
+	err = r.changes(ctx, ledger.Accepted(items), found.add)
+	if err != nil || meter == "" && len(found.unreadable) == len(items) {
 		return err
 	}
-	if err := r.writeEntries(ctx, buckets, unreadable, oldest, unlistSQL, entry); !errors.Is(err, errListing) {
+	if err := r.writeEntries(ctx, found, oldest, unlistSQL, entry); !errors.Is(err, errListing) {
 		return err
 	}
 	return nil // another round has done it, or an invoice has confirmed the items
