@@ -23,6 +23,7 @@ type Lane struct {
 
 	roundAt time.Time
 	pace    pace
+	db      machine.DB // Store's, for Merge
 }
 
 // SettledWithin is how long after they were enqueued nearly all items are settled.
@@ -51,7 +52,7 @@ func (l *Lane) Pause() time.Duration { return l.pace.pause(min(l.Interval, l.Rul
 
 // Merge is machine.Store.Merge for all of a lane's windows that are due.
 func Merge(ctx context.Context, db machine.DB, lane string, age time.Duration) (removed int64, err error) {
-	l := Lane{Store: machine.NewStore(db, machine.DefaultPolicy()), Rule: machine.Retention{Lane: lane, Keep: age}}
+	l := Lane{Store: machine.NewStore(db, machine.DefaultPolicy()), Rule: machine.Retention{Lane: lane, Keep: age}, db: db}
 	return l.sweep(ctx, "merge/", true)
 }
 
@@ -64,7 +65,11 @@ func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int6
 	if was.Rule != l.Rule {
 		was = place{Rule: l.Rule}
 	}
-	w := sweep{place: was, store: l.Store, merge: merge, hurry: l.pace.fallsBehind}
+	w := sweep{place: was, store: l.Store, db: l.db, merge: merge, hurry: l.pace.fallsBehind}
+	var lateErr error
+	if merge && l.Rule.Keep < invoicedWithin {
+		lateErr = w.mergeConfirmedLate(ctx)
+	}
 	sawAll := false
 	if time.Since(l.roundAt) >= l.Interval {
 		sawAll, err = w.round(ctx)
@@ -84,7 +89,7 @@ func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int6
 	if w.place != was {
 		err = errors.Join(err, l.Store.Remember(ctx, kind, w.place))
 	}
-	return w.removed, w.refused.Or(err)
+	return w.removed, w.refused.Or(errors.Join(lateErr, err))
 }
 
 // round does the next part of the round, and reports whether that was all of it.
