@@ -16,7 +16,7 @@ func (r *Reconciler) Lender() Lender { return r.allowance().Lender() }
 
 func (r *Reconciler) allowance() allowance.Allowance {
 	c := &r.config
-	return allowance.Allowance{DB: r.keeper(), Lane: c.Exporter, PerHour: c.RequestsPerHour, Total: c.Allowance}
+	return allowance.Allowance{DB: r.keeper(), Lane: c.Exporter, PerHour: c.RequestsPerHour, Total: c.Allowance, Daily: c.Daily}
 }
 
 // spend deducts the requests of a round from the allowance, and from the rounds' pace.

@@ -8,95 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
-
-// Examine compares buckets with the provider's sums now, for weir reconcile, and writes nothing. With a meter, a
-// customer and From it covers every hour from From to To, even those in which only others have reported usage.
-//
-// If the provider fails on the way, Examine returns the results so far beside the error.
-func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error) {
-	ctx, cancel := r.bound(ctx)
-	defer cancel()
-	all, err := r.reach(ctx)
-	if err != nil {
-		return nil, err
-	}
-	own := all.get(r.config.Label)
-	s := scope{meter: q.Meter, customer: q.Customer, from: q.From, to: q.To}
-	if end := all.over(); s.to.IsZero() || s.to.After(end) {
-		s.to = end
-	}
-	buckets, err := all.collect(ctx, s, ledger.Awaiting(time.Time{}))
-	if err != nil {
-		return nil, err
-	}
-	report := &Examination{Early: map[int64]time.Time{}}
-	uncertain := map[Key]bool{}
-	asked := all.sites
-	if q.Items != nil {
-		asked = sites{own}
-	}
-	err = asked.eachUsed(ctx, ledger.Uncertain, func(e *ledger.Entry) {
-		if e.State != machine.Uncertain || q.Items != nil && !q.Items[e.ID] {
-			return
-		}
-		k := keyOf(e)
-		if over := k.Hour.Add(time.Hour + r.config.Grace); e.Database == own.Label && over.After(own.now) {
-			report.Early[e.ID] = over
-		}
-		if s.contains(k) {
-			uncertain[k] = true
-			at(buckets, k)
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := all.drifted(ctx, s, func(d drift) { at(buckets, d.Key) }); err != nil {
-		return nil, err
-	}
-	whole := q.Meter != "" && q.Customer != "" && !q.From.IsZero()
-	if whole {
-		of := series{mode: r.config.Records.Mode(), meter: q.Meter, customer: q.Customer}
-		for hour := hourOf(q.From); hour < s.to.Unix(); hour += MaxHours * 3600 { // plan covers the hours between these
-			at(buckets, of.at(hour))
-			at(buckets, of.at(min(hour+(MaxHours-1)*3600, s.to.Unix()-3600)))
-		}
-	}
-	skip := map[Key]bool{}
-	if q.Uncertain {
-		for k := range buckets {
-			skip[k] = !uncertain[k]
-		}
-	}
-	requests := plan(buckets, skip)
-	responses, made, asking := r.ask(ctx, requests, cmp.Or(q.Reads, q.MaxRequests))
-	report.Requests, report.Skipped = made, len(requests)-len(responses)
-	if asking != nil && made > 0 {
-		report.Skipped-- // it has failed
-	}
-	if report.Comparisons, err = all.examine(ctx, buckets, responses, whole); err != nil {
-		return nil, err
-	}
-	report.Requests += all.further
-	if q.Uncertain {
-		report.Comparisons = slices.DeleteFunc(report.Comparisons, func(f Comparison) bool { return len(f.Doubts) == 0 })
-		return report.withDeprecated(), asking
-	}
-	if asking == nil {
-		if _, report.Incomparable, err = r.comparable(ctx, requests); err != nil {
-			return nil, err
-		}
-	}
-	searches, err := all.weighLosses(ctx, report.Comparisons)
-	if err != nil {
-		return nil, err
-	}
-	report.Requests += searches
-	return report.withDeprecated(), asking
-}
 
 // comparable returns the requests whose meters can be compared, each with its meter. It counts the others by meter.
 func (r *Reconciler) comparable(ctx context.Context, requests []request) ([]response, map[string]int, error) {
@@ -125,6 +40,7 @@ type request struct {
 	series
 	from, to int64 // Unix seconds
 	oldest   time.Time
+	items    int // that wait in its hours; only divide counts them
 }
 
 // keysIn returns those keys of a map that a request covers, in order.
@@ -160,10 +76,12 @@ func plan(buckets map[Key]*bucket, skip map[Key]bool) []request {
 			current.oldest = ledger.Earlier(current.oldest, b.oldest)
 		}
 	}
-	slices.SortFunc(out, func(a, b request) int {
-		return cmp.Or(a.oldest.Compare(b.oldest), cmp.Compare(a.meter, b.meter), cmp.Compare(a.customer, b.customer), cmp.Compare(a.from, b.from))
-	})
+	slices.SortFunc(out, oldestFirst)
 	return out
+}
+
+func oldestFirst(a, b request) int {
+	return cmp.Or(a.oldest.Compare(b.oldest), cmp.Compare(a.meter, b.meter), cmp.Compare(a.customer, b.customer), cmp.Compare(a.from, b.from))
 }
 
 type response struct {
@@ -181,7 +99,7 @@ func (r *Reconciler) ask(ctx context.Context, requests []request, budget int) (r
 		if made >= budget {
 			break
 		}
-		a := r.read(ctx, q)
+		a := r.readPatiently(ctx, q)
 		if made += a.Requests; a.err != nil && !errors.Is(a.err, ErrUnknown) {
 			// Keep the responses so far: they were paid for.
 			return responses, made, fmt.Errorf("read the usage of %s on meter %s: %w", q.customer, q.series.meter, a.err)
@@ -189,6 +107,27 @@ func (r *Reconciler) ask(ctx context.Context, requests []request, budget int) (r
 		responses = append(responses, a)
 	}
 	return responses, made, err
+}
+
+// rateLimiter is an error of Records that knows whether the provider wants fewer requests a second.
+type rateLimiter interface {
+	error
+	RateLimited() bool
+}
+
+// readPatiently is read. A daily round makes many requests in a row, so it waits up to a minute for a rate limit.
+func (r *Reconciler) readPatiently(ctx context.Context, q response) response {
+	a := r.read(ctx, q)
+	for pause := time.Second; r.config.Daily && pause < time.Minute; pause *= 2 {
+		refusal, knows := errors.AsType[rateLimiter](a.err)
+		if !knows || !refusal.RateLimited() || wait.For(ctx, pause) != nil {
+			break
+		}
+		made := a.Requests
+		a = r.read(ctx, q)
+		a.Requests += made
+	}
+	return a
 }
 
 // examine compares the buckets that the responses cover with the total of all databases. With foreign, it includes hours in
@@ -261,10 +200,12 @@ func (r *pass) examine(ctx context.Context, buckets map[Key]*bucket, responses [
 		}
 		findings = append(findings, f)
 	}
-	slices.SortFunc(findings, func(a, b Comparison) int {
-		return cmp.Or(a.Hour.Compare(b.Hour), cmp.Compare(a.Meter, b.Meter), cmp.Compare(a.Customer, b.Customer))
-	})
+	slices.SortFunc(findings, byHour)
 	return findings, nil
+}
+
+func byHour(a, b Comparison) int {
+	return cmp.Or(a.Hour.Compare(b.Hour), cmp.Compare(a.Meter, b.Meter), cmp.Compare(a.Customer, b.Customer))
 }
 
 // addConfirmed adds what each database has confirmed of a request's hours to their buckets, if they are in a scope.
@@ -295,6 +236,8 @@ type Query struct {
 	Items map[int64]bool
 	// MaxRequests limits the requests to the provider.
 	MaxRequests int
+	// ReportOnly tells Review that no decision follows, so it needn't keep the items of the hours that differ.
+	ReportOnly bool `json:"-"`
 
 	// Deprecated: set MaxRequests. Unless it is 0, Reads overrides it.
 	Reads int
@@ -324,15 +267,20 @@ func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed 
 	if confirmed, err = r.record(ctx, report.Comparisons); err != nil {
 		return confirmed, err
 	}
+	return confirmed, r.finishApplying(ctx, report)
+}
+
+// finishApplying rejects the items of unknown customers, and settles the error reports whose hours are compared.
+func (r *Reconciler) finishApplying(ctx context.Context, report *Examination) error {
 	all, err := r.reach(ctx)
 	if err != nil {
-		return confirmed, err
+		return err
 	}
 	free := func() error { return nil } // commands don't count towards the allowance
 	if report.Dropped, err = all.rejectUnknown(ctx, report.refusedCustomers(), free); err != nil {
-		return confirmed, err
+		return err
 	}
-	return confirmed, all.each(func(d *site) error { return d.resolveReported(ctx) })
+	return all.each(func(d *site) error { return d.resolveReported(ctx) })
 }
 
 // record confirms the buckets that agree, and records the drifts of those that differ. It returns how many items it

@@ -33,6 +33,7 @@ type pass struct {
 	sites
 	number  int64 // of a round
 	budget  int   // the requests that a round has left
+	usual   int   // the requests that a daily round makes even if no series is due
 	further int   // requests that examine has made, and that aren't counted yet
 }
 

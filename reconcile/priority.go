@@ -60,6 +60,9 @@ const (
 	sampleAmong = 50_000
 )
 
+// hurried reports whether a request was put ahead of those that have waited longest, by a time in 1970.
+func (q request) hurried() bool { return q.oldest.UTC().Year() <= 1970 }
+
 // hurry makes the first candidates of the hours of lines that differ, and the next ones of a sample.
 func (r *pass) hurry(ctx context.Context, removed time.Time, candidates map[Key]*bucket, items map[Key]int64) error {
 	if len(candidates) <= r.budget {
@@ -102,6 +105,9 @@ func (r *pass) hurry(ctx context.Context, removed time.Time, candidates map[Key]
 
 // drawSample returns recent usage of one database, if the candidates show that not all hours get compared in time.
 func (r *pass) drawSample(ctx context.Context, candidates map[Key]*bucket) ([]stretch, error) {
+	if r.config.Daily { // it asks about recent usage anyway
+		return nil, nil
+	}
 	d := r.sites[rand.IntN(len(r.sites))]
 	for _, b := range candidates {
 		if d.now.Sub(b.oldest) > sampleAfter {

@@ -125,6 +125,7 @@ type Config struct {
 	Interval time.Duration `yaml:"interval"`
 	// Maximum number of requests an hour for hourly sums. One request covers 100 hours of a
 	// customer on a meter; Metronome needs two or three for that. They count towards read_allowance, and slow down as that runs low.
+	// If you leave it out and usage.merge_after is under 36 days, weir makes as many as it needs to ask about each customer and meter once a day.
 	RequestsPerHour int `yaml:"requests_per_hour"`
 	// Maximum number of requests to the provider in any 30 days, for each lane. Billing periods come first, then
 	// invoices, then sums. With 0, weir estimates it. At Stripe it takes 200 for each paid invoice of the last month,
@@ -145,6 +146,9 @@ type Config struct {
 	Correct Correct
 	// OnlyInDoubt has rounds compare only the hours of a failover, and those with items that it has left in doubt.
 	OnlyInDoubt bool
+	// Daily has rounds ask about each series with waiting items once a day, even if that takes more than RequestsPerHour.
+	// If the allowance doesn't suffice, the series with the most items come first.
+	Daily bool
 	// Metrics defaults to none.
 	Metrics *Metrics
 	// Logger defaults to slog.Default().

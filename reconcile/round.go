@@ -189,6 +189,10 @@ func (r *pass) half() int { return (r.budget + int((r.number+r.number/17)%2)) / 
 // ORDER: weir's accepted items are collected, then the provider is asked, then weir's own rows are read again. An item
 // that may have reached the provider in between has left a trace by then, and its bucket is postponed.
 func (r *Reconciler) round(ctx context.Context) error {
+	usual, err := r.usualRequests(ctx)
+	if err != nil {
+		return err
+	}
 	number, budget, err := r.allowance().Round(ctx, r.config.Owner, r.config.Interval)
 	if err != nil {
 		return err
@@ -199,7 +203,13 @@ func (r *Reconciler) round(ctx context.Context) error {
 	}
 	p.number = number
 	p.budget = budget
-	lost, err := p.compareLost(ctx, p.half())
+	p.usual = usual
+	// A daily round may have thousands of requests, and the items of so many series wouldn't fit into memory.
+	forLost := p.half()
+	if r.config.Daily {
+		forLost = min(forLost, r.config.RequestsPerHour)
+	}
+	lost, err := p.compareLost(ctx, forLost)
 	p.budget = max(budget-lost, 0)
 	return errors.Join(err, p.compareItems(ctx), p.settleDeleted(ctx), p.settleUnknown(ctx))
 }
@@ -236,6 +246,23 @@ func (r *pass) compareWaiting(ctx context.Context) error {
 	if err := r.each(func(d *site) error { return d.enterAccepted(ctx) }); err != nil {
 		return err
 	}
+	compare := r.compareOldest
+	if r.config.Daily {
+		compare = r.compareDaily
+	}
+	compared := compare(ctx)
+	tidied := r.each(func(d *site) error { return d.removeOld(ctx, r.number) })
+	if compared != nil && !errors.As(compared, new(machine.RowErrors)) {
+		return errors.Join(compared, tidied)
+	}
+	return errors.Join(compared, tidied, r.sites[1:].each(func(d *site) error {
+		_, err := d.DB.Exec(ctx, noteRoundSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(max(r.budget, 0)))
+		return machine.Wrap("record the round", err)
+	}))
+}
+
+// compareOldest compares one portion of the buckets, those that have waited longest.
+func (r *pass) compareOldest(ctx context.Context) error {
 	var buckets map[Key]*bucket
 	var requests []request
 	entries := map[*site][]int64{}
@@ -262,32 +289,31 @@ func (r *pass) compareWaiting(ctx context.Context) error {
 		requests = slices.DeleteFunc(chosen, func(q request) bool { return keysIn(buckets, q) == nil })
 	}
 	compared := r.compare(ctx, buckets, requests)
-	tidied := r.each(func(d *site) error { return errors.Join(d.removeFinished(ctx, entries[d]), d.removeOld(ctx, r.number)) })
-	if compared != nil && !errors.As(compared, new(machine.RowErrors)) {
-		return errors.Join(compared, tidied)
-	}
-	return errors.Join(compared, tidied, r.sites[1:].each(func(d *site) error {
-		_, err := d.DB.Exec(ctx, noteRoundSQL, r.config.Exporter, r.config.Owner, r.config.Interval.Seconds(), float64(max(r.budget, 0)))
-		return machine.Wrap("record the round", err)
-	}))
+	return errors.Join(compared, r.each(func(d *site) error { return d.removeFinished(ctx, entries[d]) }))
 }
 
 // compare asks the provider, and confirms or records what it finds.
 func (r *pass) compare(ctx context.Context, buckets map[Key]*bucket, requests []request) error {
-	most := min(len(requests), r.budget) // spent ahead: another relay's round begins if this one outlasts the interval
-	if err := r.spend(ctx, most); err != nil {
-		return err
+	_, err := r.compareWithin(ctx, buckets, requests, min(len(requests), r.budget))
+	return err
+}
+
+// compareWithin is compare until so many requests are made. A sum may take several. It returns how many it has made.
+func (r *pass) compareWithin(ctx context.Context, buckets map[Key]*bucket, requests []request, most int) (int, error) {
+	ahead := min(len(requests), most) // spent ahead: another relay's round begins if this one outlasts the interval
+	if err := r.spend(ctx, ahead); err != nil {
+		return 0, err
 	}
 	responses, made, asking := r.ask(ctx, requests, most)
-	if err := r.spend(ctx, made-most); err != nil {
-		return errors.Join(asking, err)
+	if err := r.spend(ctx, made-ahead); err != nil {
+		return made, errors.Join(asking, err)
 	}
 	findings, err := r.examine(ctx, buckets, responses, false)
 	if err != nil {
-		return errors.Join(asking, err)
+		return made, errors.Join(asking, err)
 	}
-	_, err = r.conclude(ctx, findings, made)
-	return errors.Join(asking, err)
+	searches, err := r.conclude(ctx, findings, made)
+	return made + searches, errors.Join(asking, err)
 }
 
 // cleanupInterval is how many rounds lie between two removals of old buckets.

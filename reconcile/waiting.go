@@ -59,39 +59,46 @@ func (r *site) waiting(ctx context.Context, s scope, removed time.Time, budget i
 	})
 }
 
-// choose returns the requests that the budget allows, and the buckets that they were chosen from.
-func (r *pass) choose(ctx context.Context) (requests []request, candidates map[Key]*bucket, err error) {
+// rank returns requests in the order of their urgency, the buckets that they were planned for, and the items of those.
+func (r *pass) rank(ctx context.Context) (askable []response, candidates map[Key]*bucket, items map[Key]int64, err error) {
 	if len(r.warnedMeters()) > 0 { // they may have been created since
 		if _, err := r.meters(ctx); err != nil {
-			return nil, nil, err
+			return nil, nil, nil, err
 		}
 	}
 	past, err := r.ledger().Removal(ctx, r.config.Keep)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	s, items := scope{to: r.over()}, map[Key]int64{}
+	s := scope{to: r.over()}
+	items = map[Key]int64{}
 	candidates = map[Key]*bucket{}
 	if err := r.each(func(d *site) error { return d.waiting(ctx, s, past.Items, r.budget, candidates, items) }); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	if err := r.hurry(ctx, past.Items, candidates, items); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	skip, err := r.addDueDrifts(ctx, s, candidates)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	if err := r.hurryDuplicates(ctx, s, candidates); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	if err := r.skipInFlight(ctx, candidates, skip); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	for k, b := range candidates { // as the oldest, forgotten buckets would always come first
 		skip[k] = skip[k] || past.Covers(k.Hour, b.drifted)
 	}
-	askable, _, err := r.comparable(ctx, plan(candidates, skip))
+	askable, _, err = r.comparable(ctx, plan(candidates, skip))
+	return askable, candidates, items, err
+}
+
+// choose returns the requests that the budget allows, and the buckets that they were chosen from.
+func (r *pass) choose(ctx context.Context) (requests []request, candidates map[Key]*bucket, err error) {
+	askable, candidates, items, err := r.rank(ctx)
 	var held int64
 	for _, q := range askable { // as many as the budget and MaxItems allow, but at least one
 		for _, k := range keysIn(items, q.request) {
@@ -146,14 +153,17 @@ func (r *site) load(ctx context.Context, requests []request, buckets map[Key]*bu
 		if _, err := r.group(ctx, s, buckets, ledger.Accepted(all)); err != nil {
 			return nil, false, err
 		}
-		found := map[int64]bool{}
+		found := all[:0]
 		for _, k := range keysIn(buckets, q) {
-			for _, id := range buckets[k].ids(r.Label) {
-				found[id] = true
-			}
+			found = append(found, buckets[k].ids(r.Label)...)
+		}
+		slices.Sort(found)
+		isFound := func(id int64) bool {
+			_, is := slices.BinarySearch(found, id)
+			return is
 		}
 		for _, entry := range listed {
-			if slices.ContainsFunc(entry.Items, func(id int64) bool { return found[id] }) {
+			if slices.ContainsFunc(entry.Items, isFound) {
 				entries = append(entries, entry.ID)
 			} else if stale, err = true, r.relist(ctx, entry.ID); err != nil {
 				return nil, false, err

@@ -22,9 +22,7 @@ func (db *Database) Compare(ctx context.Context, lane string, q reconcile.Query,
 			return nil, err
 		}
 		l := LaneExamination{Lane: name}
-		if l.Examination, err = reconciler.Examine(ctx, q); err == nil && apply {
-			l.Confirmed, err = reconciler.Apply(ctx, l.Examination)
-		}
+		l.Examination, l.Confirmed, err = reconciler.Review(ctx, q, apply)
 		if err != nil {
 			return nil, fmt.Errorf("lane %s: %w", name, err)
 		}

@@ -36,6 +36,9 @@ type Allowance struct {
 	Lane    string
 	PerHour int // the fastest pace of the rounds
 	Total   int // 0: two fifths of the provider's allotment, and at least Floor
+
+	// Daily says that the rounds ask about each series once a day. Only the allowance limits their pace then.
+	Daily bool
 }
 
 // Floor returns how many requests any 30 days may have, whatever the provider's allotment.
@@ -74,17 +77,30 @@ const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END
 // leftSQL is what is left above a reserve of $4 percent.
 const leftSQL = `greatest(0, ` + limitSQL + ` * (100 - $4::integer) / 100.0 - ` + spentSQL + `)`
 
-// paceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the allowance
-// are spent. While invoices confirm the items, and no setting asks for more ($6), they take an eighth of the
-// allotment. All readers together then use less than half of even the least one.
+// paceSQL is how many requests an hour the rounds get: at most $5 unless that is NULL, and ever fewer until three
+// fifths of the allowance are spent. While invoices confirm the items, and no setting asks for more ($6), they take an
+// eighth of the allotment. All readers together then use less than half of even the least one.
 const paceSQL = `least($5::float8,
        greatest(0, ` + limitSQL + ` - ` + spentSQL + ` / 0.6) / 720,
        CASE WHEN $6 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
 
 // paceArgs returns the six arguments of paceSQL and leftSQL, and more.
 func (a Allowance) paceArgs(more ...any) []any {
-	samples := a.Total == 0 && a.PerHour == LeastPerHour
-	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, float64(a.PerHour), samples}, more...)
+	var fastest *float64
+	if !a.Daily {
+		fastest = new(float64(a.PerHour))
+	}
+	samples := !a.Daily && a.Total == 0 && a.PerHour == LeastPerHour
+	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, fastest, samples}, more...)
+}
+
+// RoundsShare is the most of an allowance that rounds get month after month. At paceSQL it solves s = 1 - s / 0.6.
+const RoundsShare = 0.375
+
+// Limit returns how many requests any 30 days may have.
+func (a Allowance) Limit(ctx context.Context) (int, error) {
+	const sql = `SELECT coalesce((SELECT ` + limitSQL + ` FROM weir.reconcilers r WHERE exporter = $1), $2)`
+	return fetch.Value[int](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0)
 }
 
 // Pace returns how many requests an hour the rounds get now, or PerHour before the first round. It changes nothing.
@@ -95,14 +111,14 @@ SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconc
 }
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with
-// a full one. The first round gets at least $8.
+// a full one. Daily rounds may save up a day's worth, to catch up after an outage. The first round gets at least $8.
 const roundSQL = `
 UPDATE weir.reconcilers r
    SET owner = $7,
        passes = passes + 1,
        reads = greatest(CASE WHEN passes = 0 THEN $8::float8 ELSE 0 END,
-                        least($5::float8, reads + ` + paceSQL + `
-                                                  * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
+                        least(coalesce($5::float8, greatest(1, 24 * ` + paceSQL + `)),
+                              reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
  WHERE exporter = $1
 RETURNING passes, floor(least(reads, ` + leftSQL + `, 1000000))::integer`

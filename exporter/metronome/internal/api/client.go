@@ -51,6 +51,9 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("Metronome refuses %s with status %d: %s", e.Path, e.Status, e.Message)
 }
 
+// RateLimited reports whether the request came too soon after others.
+func (e *RefusedError) RateLimited() bool { return e.Status == http.StatusTooManyRequests }
+
 // Status returns the status with which Metronome has refused a request, or 0 for any other error.
 func Status(err error) int {
 	if refused, ok := errors.AsType[*RefusedError](err); ok {

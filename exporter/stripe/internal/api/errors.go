@@ -25,6 +25,9 @@ func (err *RefusedError) Error() string {
 	return fmt.Sprintf("stripe: HTTP %d: %s%s", err.Status, err.Detail, hint)
 }
 
+// RateLimited reports whether the request came too soon after others.
+func (err *RefusedError) RateLimited() bool { return err.Status == http.StatusTooManyRequests }
+
 // Credentials reports whether Stripe refused the key.
 func (err *RefusedError) Credentials() bool {
 	return err.Status == http.StatusUnauthorized || err.Status == http.StatusForbidden
