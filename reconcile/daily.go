@@ -21,7 +21,7 @@ import (
 //  1. to the hours that are hurried in any round, such as those with items in doubt;
 //  2. to the series that are due, those with the most items first;
 //  3. to the drifts that are due;
-//  4. up to RequestsPerHour, to the hours that have waited longest. So a few series are compared many times a day.
+//  4. up to the usual pace, to the hours that have waited longest. So a few series are compared many times a day.
 
 // dailyRound is the comparisons of one such round.
 type dailyRound struct {
@@ -32,15 +32,32 @@ type dailyRound struct {
 	refused    machine.RowErrors
 }
 
-// usualRequests returns what RequestsPerHour gives a daily round. Call it before the allowance records the round.
+// usualRequests returns what a round would get without Config.Daily. Call it before the allowance records the round.
 func (r *Reconciler) usualRequests(ctx context.Context) (int, error) {
 	if !r.config.Daily {
 		return 0, nil
 	}
-	since, err := fetch.Value[time.Duration](ctx, r.keeper(), "start a round",
-		`SELECT now() - reads_at FROM weir.reconcilers WHERE exporter = $1`, r.config.Exporter)
-	hours := min(max(since, r.config.Interval), time.Hour).Hours()
-	return max(1, int(math.Round(hours*float64(r.config.RequestsPerHour)))), err
+	usual := r.allowance()
+	usual.Daily = false
+	perHour, err := usual.Pace(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var since time.Duration
+	var rounds float64
+	err = fetch.Rows(ctx, r.keeper(), "start a round",
+		`SELECT now() - reads_at, passes::float8 FROM weir.reconcilers WHERE exporter = $1`, r.config.Exporter).One(&since, &rounds)
+	each := min(perHour*max(since.Truncate(time.Second), r.config.Interval).Hours(), float64(r.config.RequestsPerHour))
+	return int(math.Ceil((rounds+1)*each) - math.Ceil(rounds*each)), err // with 0.5 each, every second round has one
+}
+
+// atUsualPace returns the round as it would be without Config.Daily.
+func (r *pass) atUsualPace() *pass {
+	usual := *r
+	if r.config.Daily {
+		usual.budget = min(r.budget, r.usual)
+	}
+	return &usual
 }
 
 func (r *pass) compareDaily(ctx context.Context) error {
@@ -77,8 +94,8 @@ func (r *dailyRound) run(ctx context.Context) error {
 
 // usualChoice returns the requests that a round at the usual pace would choose from.
 func (r *dailyRound) usualChoice(ctx context.Context) (hurried, drifts, oldest []request, err error) {
-	usual := *r.pass
-	usual.budget = min(r.budget, r.usual)
+	usual := r.atUsualPace()
+	usual.budget = max(1, usual.budget)
 	ranked, candidates, _, err := usual.rank(ctx)
 	r.candidates = candidates
 	for _, q := range ranked {

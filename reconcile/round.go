@@ -228,8 +228,9 @@ func (r *pass) compareItems(ctx context.Context) error {
 		return r.compareWaiting(ctx)
 	}
 	// Half of the budget is for the sums.
-	made, polling := r.config.Poll(ctx, r.half())
+	made, polling := r.config.Poll(ctx, r.atUsualPace().half())
 	r.budget -= made
+	r.usual -= made
 	return errors.Join(polling, r.spend(ctx, made), r.compareWaiting(ctx))
 }
 

@@ -51,6 +51,9 @@ const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests)
 // spentSQL is how many requests those days had.
 const spentSQL = `(SELECT coalesce(sum(s.requests::bigint), 0)::bigint FROM ` + recentSQL + `)`
 
+// dailyMark ends the keys under which the requests of daily rounds are kept. Every release reads such a key as its date.
+const dailyMark = " 00:00"
+
 const spendSQL = `
 UPDATE weir.reconcilers r
    SET reads = greatest(0, r.reads - $3::integer),
@@ -58,7 +61,7 @@ UPDATE weir.reconcilers r
                   FROM (SELECT day, sum(requests) AS requests
                           FROM (SELECT s.day, s.requests::bigint FROM ` + recentSQL + `
                                  UNION ALL
-                                SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD'), $2::bigint) days
+                                SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD') || $4::text, $2::bigint) days
                          GROUP BY day) summed)
  WHERE r.exporter = $1`
 
@@ -67,7 +70,11 @@ func (a Allowance) Spend(ctx context.Context, requests, paced int) error {
 	if requests == 0 {
 		return nil
 	}
-	_, err := a.DB.Exec(context.WithoutCancel(ctx), spendSQL, a.Lane, requests, paced)
+	mark := ""
+	if a.Daily && paced == requests {
+		mark = dailyMark
+	}
+	_, err := a.DB.Exec(context.WithoutCancel(ctx), spendSQL, a.Lane, requests, paced, mark)
 	return machine.Wrap("deduct requests", err)
 }
 
@@ -77,25 +84,27 @@ const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END
 // leftSQL is what is left above a reserve of $4 percent.
 const leftSQL = `greatest(0, ` + limitSQL + ` * (100 - $4::integer) / 100.0 - ` + spentSQL + `)`
 
-// paceSQL is how many requests an hour the rounds get: at most $5 unless that is NULL, and ever fewer until three
-// fifths of the allowance are spent. While invoices confirm the items, and no setting asks for more ($6), they take an
-// eighth of the allotment. All readers together then use less than half of even the least one.
-const paceSQL = `least($5::float8,
+// usualPaceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the
+// allowance are spent. While invoices confirm the items, and no setting asks for more ($6), they take an eighth of the
+// allotment. All readers together then use less than half of even the least one.
+const usualPaceSQL = `least($5::float8,
        greatest(0, ` + limitSQL + ` - ` + spentSQL + ` / 0.6) / 720,
        CASE WHEN $6 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
 
-// paceArgs returns the six arguments of paceSQL and leftSQL, and more.
-func (a Allowance) paceArgs(more ...any) []any {
-	var fastest *float64
-	if !a.Daily {
-		fastest = new(float64(a.PerHour))
-	}
-	samples := !a.Daily && a.Total == 0 && a.PerHour == LeastPerHour
-	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, fastest, samples}, more...)
-}
+// othersSQL is what the other readers need in the 31 dates that count. In a first month, their median day tells that.
+const othersSQL = `(
+SELECT coalesce(greatest(sum(s.requests::bigint), 31 * percentile_disc(0.5) WITHIN GROUP (ORDER BY s.requests::bigint)), 0)
+  FROM ` + recentSQL + ` AND s.day NOT LIKE '%` + dailyMark + `')`
 
-// RoundsShare is the most of an allowance that rounds get month after month. At paceSQL it solves s = 1 - s / 0.6.
-const RoundsShare = 0.375
+// paceSQL is the usual pace, or more for daily rounds ($7): what the other readers leave of two thirds of the allowance.
+const paceSQL = `greatest(` + usualPaceSQL + `,
+       CASE WHEN $7 THEN (` + limitSQL + ` * 2 / 3.0 - ` + othersSQL + `) / (31 * 24) END)`
+
+// paceArgs returns the seven arguments of paceSQL and leftSQL, and more.
+func (a Allowance) paceArgs(more ...any) []any {
+	samples := a.Total == 0 && a.PerHour == LeastPerHour
+	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, float64(a.PerHour), samples, a.Daily}, more...)
+}
 
 // Limit returns how many requests any 30 days may have.
 func (a Allowance) Limit(ctx context.Context) (int, error) {
@@ -103,21 +112,25 @@ func (a Allowance) Limit(ctx context.Context) (int, error) {
 	return fetch.Value[int](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0)
 }
 
-// Pace returns how many requests an hour the rounds get now, or PerHour before the first round. It changes nothing.
+// Pace returns how many requests an hour the rounds get now, or will get at first. It changes nothing.
 func (a Allowance) Pace(ctx context.Context) (perHour float64, err error) {
 	const sql = `
-SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconcilers r WHERE exporter = $1), $7::float8)`
-	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.paceArgs(float64(a.PerHour))...)
+SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconcilers r WHERE exporter = $1), $8::float8)`
+	first := float64(a.PerHour)
+	if a.Daily {
+		first = float64(a.Floor()) * 2 / 3 / (31 * 24)
+	}
+	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.paceArgs(first)...)
 }
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with
-// a full one. Daily rounds may save up a day's worth, to catch up after an outage. The first round gets at least $8.
+// a full one. Daily rounds may save up a day's worth, to catch up after an outage. The first round gets at least $9.
 const roundSQL = `
 UPDATE weir.reconcilers r
-   SET owner = $7,
+   SET owner = $8,
        passes = passes + 1,
-       reads = greatest(CASE WHEN passes = 0 THEN $8::float8 ELSE 0 END,
-                        least(coalesce($5::float8, greatest(1, 24 * ` + paceSQL + `)),
+       reads = greatest(CASE WHEN passes = 0 THEN $9::float8 ELSE 0 END,
+                        least(greatest($5::float8, CASE WHEN $7 THEN 24 * ` + paceSQL + ` END),
                               reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
  WHERE exporter = $1
