@@ -44,4 +44,5 @@ func (d *Doctor) retention(ctx context.Context) {
 		}
 	}
 	d.disk(ctx, rules)
+	d.merging(ctx, rules)
 }
