@@ -8,10 +8,14 @@ const requestsAtOnce = 200
 // divide counts the items of a request, and makes several of one that has too many. A series with an item in each
 // second fits into one request. A customer with many such series needs more.
 func (r *Reconciler) divide(q request, itemsIn func(hour int64) int) (parts []request) {
+	most := 2 * r.config.MaxItems
+	if len(r.config.Databases) > 1 { // each item also holds what finds its twins
+		most = r.config.MaxItems
+	}
 	q.items = 0
 	for hour := q.from; hour < q.to; hour += 3600 {
 		n := itemsIn(hour)
-		if n > 0 && q.items > 0 && q.items+n > 2*r.config.MaxItems {
+		if n > 0 && q.items > 0 && q.items+n > most {
 			part := q
 			part.to = hour
 			parts = append(parts, part)
