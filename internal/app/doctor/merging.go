@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -38,22 +39,10 @@ func (d *Doctor) merging(ctx context.Context, rules []machine.Retention) {
 	d.failed("disk", d.thinnedIndexes(ctx))
 }
 
-// mergeableSQL returns how many items merging would remove of each series of the lane $1 in a day, the busiest first.
-// It reads the windows of the last 24 hours.
-const mergeableSQL = `
-SELECT sum(greatest(revision % 1000000 - 1, 0)) * 86400 -- a failover adds a million
-       / greatest(60, date_part('epoch', now() - min(min(coalesce(first_at, from_at))) OVER ()))
-  FROM weir.windows
- WHERE date_bin('1 hour', from_at, '2000-01-01 00:00:00+00')
-       = ANY (ARRAY(SELECT date_bin('1 hour', now(), '2000-01-01Z') - n * interval '1 hour' FROM generate_series(0, 23) n))
-   AND destination ->> 'lane' = $1 AND destination ? 'meter' AND aggregate NOT IN ('max', 'unique')
- GROUP BY destination ->> 'customer', destination ->> 'meter'
- ORDER BY 1 DESC`
-
 // confirmingPace says what it costs if sums can't confirm a lane's items before they are due to be merged.
 func (d *Doctor) confirmingPace(ctx context.Context, lane string) error {
 	c := d.Config
-	series, err := fetch.Values[float64](ctx, d.db, "estimate the items of each customer", mergeableSQL, lane)
+	series, err := ledger.Part{DB: d.db, Lane: lane}.MergeableADay(ctx)
 	if err != nil || len(series) == 0 {
 		return err
 	}

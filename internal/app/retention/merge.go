@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // This file finds the windows to merge. machine.Store.Merge decides which of them may be.
@@ -13,33 +14,20 @@ import (
 // busy window, and so may stand for millions.
 const mergedAtOnce = 5 * page
 
-// firstItem is the first item of a window.
-type firstItem struct {
-	ID    int64
-	Items int // of the window, at most
+func (w *sweep) sent() ledger.Part { return ledger.Part{DB: w.db, Lane: w.Rule.Lane} }
+
+// mergePage merges the windows that begin on a page.
+func (w *sweep) mergePage(ctx context.Context, after, upTo int64) (removed int64, err error) {
+	return w.mergeWindows(ctx, func(ctx context.Context) ([]ledger.FirstItem, error) {
+		return w.sent().FirstItems(ctx, after, upTo)
+	})
 }
 
-// firstItemsSQL returns the confirmed first items of the lane $3 with ids in ($1, $2], if their windows may have more.
-const firstItemsSQL = `
-SELECT o.id, w.items
-  FROM (SELECT id, tenant_key,
-               regexp_match(subject_ref, '^([a-z0-9_]+?)/(.+?)/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/') AS named
-          FROM (SELECT * FROM weir.outbox WHERE id > $1 AND id <= $2 OFFSET 0) page
-         WHERE exporter = $3 AND subject_kind = 'window' AND subject_ref LIKE '%/1'
-           AND (SELECT state = 'confirmed' FROM weir.deliveries WHERE id = page.id)
-        OFFSET 0) o, LATERAL (
-       SELECT max(revision) AS items
-         FROM weir.windows
-        WHERE (source, tenant_key, meter) = (named[1], o.tenant_key, named[2])
-          AND from_at >= named[3]::timestamptz AND from_at < named[3]::timestamptz + interval '1 second') w
- WHERE w.items > 1
- ORDER BY o.id`
-
-// mergeWindows merges the windows whose first items a statement returns, in the order of their ids.
-func (w *sweep) mergeWindows(ctx context.Context, sql string, args ...any) (removed int64, err error) {
+// mergeWindows merges the windows whose first items find returns.
+func (w *sweep) mergeWindows(ctx context.Context, find func(context.Context) ([]ledger.FirstItem, error)) (removed int64, err error) {
 	bounded, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
-	windows, err := fetch.Structs[firstItem](bounded, w.db, "find windows to merge", sql, args...)
+	windows, err := find(bounded)
 	if err != nil || len(windows) == 0 {
 		return 0, err
 	}
@@ -54,7 +42,7 @@ func (w *sweep) mergeWindows(ctx context.Context, sql string, args ...any) (remo
 }
 
 // together returns how many of the first windows one transaction takes.
-func together(windows []firstItem) int {
+func together(windows []ledger.FirstItem) int {
 	items := 0
 	for i, w := range windows {
 		items += w.Items
@@ -74,33 +62,6 @@ const (
 	commitsWithin = time.Minute
 )
 
-// lateHoursSQL returns the hours of the lane $1 in which items were confirmed from $2 to $3, if that was over $4 after
-// the hour began.
-const lateHoursSQL = `
-SELECT DISTINCT hour
-  FROM (SELECT * FROM weir.buckets WHERE updated_at BETWEEN $2 AND $3 OFFSET 0) b
- WHERE exporter = $1 AND updated_at - hour > $4::interval
- ORDER BY 1`
-
-// lateFirstItemsSQL returns the first items of the windows of the hour $4 whose customers have had such a confirmation.
-const lateFirstItemsSQL = `
-SELECT o.id, (whole).revision
-  FROM (SELECT w AS whole
-          FROM weir.windows w
-         WHERE date_bin('1 hour', from_at, '2000-01-01 00:00:00+00') = $4 AND revision > 1
-           AND (destination ->> 'customer' IN (
-               SELECT customer
-                 FROM (SELECT * FROM weir.buckets WHERE hour = $4 OFFSET 0) b
-                WHERE exporter = $1 AND updated_at BETWEEN $2 AND $3)) IS TRUE -- by a hash, which no join may use
-        OFFSET 0) w,
-       LATERAL (SELECT * FROM weir.address(whole) OFFSET 0) a,
-       LATERAL (SELECT id
-                  FROM weir.outbox
-                 WHERE identity = weir.identity((whole).tenant_key, 'window', ref || '/1', $1, address ->> 'account',
-                                                address ->> 'mode', a.mapping_version)
-                 LIMIT 1) o
- ORDER BY o.id`
-
 // mergeConfirmedLate merges the windows whose items were confirmed too late for their first look. It comes back to them
 // once, since an item that was also accepted late may still be cancelled.
 func (w *sweep) mergeConfirmedLate(ctx context.Context) error {
@@ -115,13 +76,14 @@ func (w *sweep) mergeConfirmedLate(ctx context.Context) error {
 	for _, delay := range []time.Duration{0, cancellableFor} {
 		from := time.Unix(w.Confirmed, 0).Add(-delay - commitsWithin)
 		to := now.Add(-delay)
-		hours, err := fetch.Values[time.Time](ctx, w.db, "find late confirmations",
-			lateHoursSQL, w.Rule.Lane, from, to, w.Rule.Keep-delay-commitsWithin)
+		hours, err := w.sent().HoursConfirmedLate(ctx, from, to, w.Rule.Keep-delay-commitsWithin)
 		if err != nil {
 			return err
 		}
 		for _, hour := range hours {
-			removed, err := w.mergeWindows(ctx, lateFirstItemsSQL, w.Rule.Lane, from, to, hour)
+			removed, err := w.mergeWindows(ctx, func(ctx context.Context) ([]ledger.FirstItem, error) {
+				return w.sent().FirstItemsConfirmed(ctx, from, to, hour)
+			})
 			w.removed += removed
 			if err != nil {
 				return err

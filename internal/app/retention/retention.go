@@ -107,7 +107,7 @@ func (w *sweep) walk(ctx context.Context, age time.Duration, id *int64, limit in
 // page adds the old items of one page to old, and removes those that are due.
 func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed int64, err error) {
 	if w.merge {
-		return w.mergeWindows(ctx, firstItemsSQL, after, upTo, w.Rule.Lane)
+		return w.mergePage(ctx, after, upTo)
 	}
 	wide := w.Rule
 	wide.Accepted = true
