@@ -46,7 +46,10 @@ func (in *Inspection) correctionForecast(ctx context.Context, lane string) (stri
 	if err := rows.One(&series, &from, &to, &now); err != nil || series == 0 {
 		return "", err
 	}
-	perHour, err := allowance.Allowance{DB: in.DB, Lane: lane, PerHour: settings.RequestsPerHour, Total: settings.Allowance}.Pace(ctx)
+	reads := allowance.Allowance{
+		DB: in.DB, Lane: lane, PerHour: settings.RequestsPerHour, Total: settings.Allowance, Daily: in.Settings.ConfirmsDaily(lane),
+	}
+	perHour, err := reads.Pace(ctx)
 	if err != nil {
 		return "", err
 	}
