@@ -130,6 +130,7 @@ func (r *reconciliation) run(ctx context.Context, a *kit.App) error {
 	case r.decides():
 		return r.decide(ctx, a)
 	}
+	r.ReportOnly = true
 	found, err := a.DB.Compare(ctx, r.lane, r.Query, r.apply)
 	if err != nil {
 		return err
