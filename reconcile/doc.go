@@ -48,6 +48,7 @@
 // hours that have waited longest. If those have waited for a day, half of the requests go to a sample of recent usage.
 // A bucket that differs is compared again after a delay that doubles, up to a day. Hours in which weir has no usage are
 // compared only if a person asks, after lost commits (lost.go), and around cutovers (reporters_watch.go).
+// With Config.Daily, each series is also asked about once a day (daily.go).
 //
 // Billing periods may use all of the read allowance, invoices four fifths, and old items seven tenths. Commands and
 // reads of the list of meters don't count towards it. Lanes with "remove: accepted" aren't compared by default.
