@@ -33,8 +33,8 @@ func TestInvoiceSeedsThatHaveFailed(t *testing.T) {
 		provider invoices.Provider
 		seeds    []uint64
 	}{
-		"stripe":       {provider: invoices.Stripe, seeds: []uint64{7006, 7008, 7027, 42005, 49107, 49117, 49131, 52104, 58103}},
-		"stripe again": {provider: invoices.Stripe, seeds: []uint64{18, 7013, 7020, 7028, 42002, 49120, 49137, 52109, 61113}},
+		"stripe":       {provider: invoices.Stripe, seeds: []uint64{7006, 7008, 7027, 42005, 49107, 49117, 49131, 52104, 58103, 2100007}},
+		"stripe again": {provider: invoices.Stripe, seeds: []uint64{18, 7013, 7020, 7028, 42002, 49120, 49137, 52109, 61113, 2100010}},
 		"metronome":    {provider: invoices.Metronome, seeds: []uint64{1, 7110, 49008, 58205, 58206, 61401}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -190,7 +190,16 @@ func (l *line) level(rows []*row) (q quantity) {
 
 // has reports whether a level of the period holds on the line. A tenant that moves takes its level along.
 func (l *line) has(r *row) bool {
-	return !r.at.Before(l.period.start) && (l.keepsTenant() || l.bills(r) && l.tenant.customer(l.start) == l.customer)
+	return !r.at.Before(l.levelsFrom()) && (l.keepsTenant() || l.bills(r) && l.tenant.customer(l.start) == l.customer)
+}
+
+// levelsFrom returns since when a level holds on the line. A period edge that the application inserts at a change of
+// price begins a new period, in which only a meter with repeat keeps its level.
+func (l *line) levelsFrom() time.Time {
+	if l.opens.inserted && !l.meter.repeat {
+		return l.begins
+	}
+	return l.period.start
 }
 
 // keepsTenant reports whether the tenant is the customer's at the line's end.

@@ -39,6 +39,8 @@ func (p *plan) timely(r *row, l *line) bool {
 			continue
 		case !tried.IsZero() && p.agesUnanswered(r, tried, u.at) && l.sharesHour(r):
 			return false
+		case counted.IsZero() && p.joinsUncertain(r, l, u.at):
+			return false
 		}
 		ending := l.end.Sub(u.at) <= 2*time.Minute
 		if ending && (!u.at.Before(known) || l.closes.flushed && u.at.Before(l.end)) || !counted.IsZero() && u.at.Sub(counted) > longestWait {
@@ -57,6 +59,33 @@ func (p *plan) agesUnanswered(r *row, from, until time.Time) bool {
 	return p.provider == Stripe && until.Add(spread).After(old) && slices.ContainsFunc(p.runs, func(u run) bool {
 		return (u.fault == unanswered || u.fault == killedAfter) && !u.at.Before(from) && u.at.Before(old)
 	})
+}
+
+// joinsUncertain reports whether a row is old at a time, and its hour may have an earlier item that is uncertain for good.
+// If that item is 2, and the old ones are 1 and -1, a sum of 2 at Stripe doesn't tell whether another copy of the database
+// has sent them. So they wait for a person: see "Old items" in docs/operate/bills.md.
+func (p *plan) joinsUncertain(r *row, l *line, at time.Time) bool {
+	hour := r.at.Truncate(time.Hour)
+	if p.provider != Stripe || at.Add(spread).Before(hour.Add(horizon+time.Hour)) {
+		return false
+	}
+	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(other *row) bool {
+		return other.at.Truncate(time.Hour).Equal(hour) && p.staysUnanswered(other.recorded, r.recorded)
+	})
+}
+
+// staysUnanswered reports whether a run between two times loses answers, and no healthy one follows within the horizon.
+func (p *plan) staysUnanswered(from, until time.Time) bool {
+	for i, u := range p.runs {
+		if u.fault != unanswered && u.fault != killedAfter || u.at.Before(from) || !u.at.Before(until) {
+			continue
+		}
+		retries := func(next run) bool { return next.fault == healthy && next.at.Sub(u.at) <= horizon }
+		if !slices.ContainsFunc(p.runs[i:], retries) {
+			return true
+		}
+	}
+	return false
 }
 
 // sharesHour reports whether another row adds to the provider's sum for a row's hour.
