@@ -43,6 +43,7 @@ func main() {
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
+	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes")
 	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
 	var story year.Story
 	flag.IntVar(&story.Days, "days", 365, "with -year, how long customers come and go; below 90, periods are weeks")
@@ -56,12 +57,15 @@ func main() {
 	atOnce := flag.Int("at-once", 0, "how many seeds run at the same time; 0: as suits their kind")
 	flag.Parse()
 	k := faults
-	if *simulate && *metronome {
-		k = simulation(invoices.Metronome, " -invoices -metronome")
-	} else if *simulate {
-		k = simulation(invoices.Stripe, " -invoices")
+	if *simulate {
+		o := invoices.Options{Plain: *plain}
+		if *metronome {
+			o.Provider = invoices.Metronome
+		}
+		k = simulation(o)
 	} else if *yearly {
 		story.Metronome = *metronome
+		story.Plain = *plain
 		story.Mistake = year.Mistake(*mistake)
 		k = business(story)
 	} else if *chaos {
@@ -114,9 +118,12 @@ var (
 
 // simulation returns the kind that checks invoices. A seed starts weir dozens of times, which the race detector would slow down.
 // It also waits for weir's pauses between reads.
-func simulation(p invoices.Provider, flags string) kind {
+func simulation(s invoices.Options) kind {
+	flags := fmt.Sprintf(" -invoices -metronome=%t -plain=%t", s.Provider == invoices.Metronome, s.Plain)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
-		a, err := invoices.Open(ctx, invoices.Options{Program: o.Program, Provider: p, Dir: o.Dir, Keep: o.Keep})
+		a, err := invoices.Open(ctx, invoices.Options{
+			Program: o.Program, Provider: s.Provider, Plain: s.Plain, Dir: o.Dir, Keep: o.Keep,
+		})
 		if err != nil {
 			return arena{}, err
 		}
@@ -139,8 +146,8 @@ func business(s year.Story) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s",
-		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -plain=%t",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, s.Plain)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

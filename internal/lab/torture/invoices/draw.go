@@ -1,6 +1,7 @@
 package invoices
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -9,7 +10,16 @@ import (
 )
 
 // draw returns the plan of a seed.
-func draw(seed uint64, provider Provider) *plan {
+func draw(seed uint64, o Options) *plan {
+	p := drawPlain(seed, cmp.Or(o.Provider, Stripe))
+	if !o.Plain {
+		p.drawBusyHour(dice{rand.New(rand.NewPCG(seed, 4))})
+	}
+	return p
+}
+
+// drawPlain returns the plan of a seed without its busy hour.
+func drawPlain(seed uint64, provider Provider) *plan {
 	d := dice{rand.New(rand.NewPCG(seed, 0))}
 	p := &plan{seed: seed, provider: provider, interval: pick(d, "day", "day", "week", "month", "month"), lag: pick(d, 0, 40*time.Second, time.Minute), stream: d.oneIn(6)}
 	p.edges, p.learnEvery = pick(d, noEdges, noEdges, noEdges, changeEdges, allEdges), pick(d, time.Minute, time.Minute, 15*time.Minute)

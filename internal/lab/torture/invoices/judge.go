@@ -19,7 +19,8 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 		return result, err
 	}
 	result.Totals = w.totals
-	wrong := w.judgeThresholds(&result)
+	wrong := slices.Concat(w.wrong, w.judgeThresholds(&result))
+	balances := map[[2]string]quantity{} // by customer and meter
 	var before outcome
 	lines := w.lines()
 	for n, l := range lines {
@@ -51,6 +52,9 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 		}
 		o.floats = (l.removed && l.repeated(l.rows()) || l.meter.repeat && l.movesWithin()) && !w.repeats(l) || before.floats && before.removed
 		result.Carried += min(int(o.carried), 1)
+		if l.meter.name != weighted { // what such a line has too much depends on how long a run takes
+			balances[[2]string{l.customer, l.meter.name}] += o.billed.quantity + o.carried - o.owed
+		}
 		problem := w.verdict(o, before)
 		if o.billed.replaces != "" {
 			if result.Regenerated++; w.billedTwice(o, said) != 0 {
@@ -72,6 +76,9 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 		}
 		before = o
 	}
+	for _, balance := range balances {
+		result.Overcharged += int(max(balance, 0))
+	}
 	for _, b := range finalized {
 		if b.quantity != 0 && !b.end.After(w.end().Add(spread)) {
 			wrong = append(wrong, fmt.Errorf("%s: the model has no line for %+v", wrongBill, *b))
@@ -90,6 +97,8 @@ func (p *plan) verdict(o, before outcome) string {
 			return wrongList
 		}
 		return ""
+	case o.closes.hasty && !p.flushHolds(o):
+		return wrongBill + " after a flush"
 	case o.floats && !slices.ContainsFunc(o.rows(), o.has):
 		return ""
 	case o.billed.quantity == 0 && p.staysBehind(o.line):
@@ -131,6 +140,12 @@ func (p *plan) verdict(o, before outcome) string {
 	return p.unreported(o)
 }
 
+// flushHolds reports whether a line that ends seconds after a flush has what it must, even if it is blurred.
+func (p *plan) flushHolds(o outcome) bool {
+	least, most := p.bounds(o.line)
+	return o.billed.quantity >= least && o.billed.quantity <= most+p.advance(o.line)
+}
+
 // unreported returns a problem unless weir reports exactly by how much some lines together differ from the model.
 func (p *plan) unreported(lines ...outcome) string {
 	var rest quantity
@@ -153,6 +168,9 @@ func (p *plan) unreported(lines ...outcome) string {
 
 func (r *Result) count(p *plan, o outcome) {
 	r.Lines++
+	if o.closes.hasty {
+		r.Hasty++
+	}
 	if least, most := p.bounds(o.line); o.blurred {
 		r.Blurred++
 	} else if o.owed != 0 && least == o.owed && most == o.owed {
@@ -194,11 +212,15 @@ type Result struct {
 	Explained   int // lines that weir explain was asked about
 	Crossings   int // steps of thresholds that had to have their item
 	Totals      int // results of weir.usage_so_far that were compared
+	Hasty       int // lines that end seconds after a flush
+	Overcharged int // cents that customers pay too much for a meter, before any refund
 }
 
 func (r Result) String() string {
-	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried, %d regenerated, %d shared with the old job, %d time-weighted, %d explained; %d crossings, %d totals so far",
-		r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried, r.Regenerated, r.Shared, r.Weighted, r.Explained, r.Crossings, r.Totals)
+	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried, %d regenerated, %d shared with the old job, %d time-weighted, %d explained; %d crossings, %d totals so far; "+
+		"%d lines after a flush, %d cents overcharged",
+		r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried, r.Regenerated, r.Shared, r.Weighted, r.Explained, r.Crossings, r.Totals,
+		r.Hasty, r.Overcharged)
 }
 
 // billedTwice returns what was carried from the invoice that a line's has replaced, and is neither taken back nor listed. Relays

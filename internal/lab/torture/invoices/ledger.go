@@ -23,6 +23,7 @@ type row struct {
 	at, recorded time.Time
 	region, key  string
 	value        quantity
+	digits       string // of a float, after the hundredths of value
 	carriedFor   string // the customer, if weir has carried it forward
 	lowers       *row   // the wrong maximum that an operator corrects to value, with weir usage correct
 	job          bool   // it is the old job's to report

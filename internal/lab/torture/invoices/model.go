@@ -33,6 +33,7 @@ type bound struct {
 	needs    time.Time // it can only be learnt if the event of this time was read too
 	inserted bool
 	flushed  bool // the application flushes in the last minutes
+	hasty    bool // or even in the last seconds
 }
 
 // planned returns a bound that the provider shows from a time on.
@@ -42,6 +43,9 @@ func (p *plan) planned(at, shown time.Time) bound {
 
 // sudden returns the bound of a change.
 func (p *plan) sudden(s *subscription, at time.Time) bound {
+	if s.hasty {
+		return bound{at: at, told: at, flushed: true, hasty: true}
+	}
 	if p.edges == noEdges {
 		return bound{at: at, told: at, flushed: s.flushes}
 	}

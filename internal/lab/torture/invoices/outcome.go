@@ -59,6 +59,7 @@ const (
 	wrongList   = "wrong list of late usage"
 
 	wrongExplanation = "wrong explanation"
+	wrongItem        = "wrong item"
 	wrongReporter    = "wrong reporter"
 	wrongSoFar       = "wrong usage so far"
 	wrongThreshold   = "wrong threshold"

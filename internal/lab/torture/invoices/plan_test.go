@@ -9,7 +9,7 @@ import (
 // A seed decides everything, so that a failure can be had again.
 func TestSeedDecides(t *testing.T) {
 	story := func(seed uint64) (parts []any) {
-		p := draw(seed, Stripe)
+		p := draw(seed, Options{})
 		for _, l := range p.lines() {
 			parts = append(parts, l.String(), l.rows())
 		}
@@ -25,7 +25,7 @@ func TestSeedDecides(t *testing.T) {
 func TestSeedsCover(t *testing.T) {
 	got := map[string]bool{}
 	for seed := uint64(1); seed <= 50; seed++ {
-		p := draw(seed, Stripe)
+		p := draw(seed, Options{})
 		for _, r := range p.runs {
 			got[string(r.fault)] = true
 		}

@@ -1,7 +1,6 @@
 package invoices
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,13 +13,13 @@ import (
 
 // Run plays a seed, and judges its invoices.
 func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
-	w := &world{plan: draw(seed, cmp.Or(a.options.Provider, Stripe)), arena: a, receiver: receiver{messages: map[string]crossing{}}, bills: map[string][]bill{}}
+	w := &world{plan: draw(seed, a.options), arena: a, receiver: receiver{messages: map[string]crossing{}}, bills: map[string][]bill{}}
 	result, err := w.play(ctx)
 	if err != nil || a.options.Keep {
 		path := filepath.Join(a.options.Dir, fmt.Sprintf("invoices-%s-%d.txt", w.provider, seed))
 		kept := errors.Join(os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
 		if err = errors.Join(err, kept); err != nil {
-			return result, fmt.Errorf("seed %d: %w\nsee %s", seed, err, path)
+			return result, fmt.Errorf("seed %d: %v\n%w\nsee %s", seed, result, err, path)
 		}
 	}
 	return result, nil

@@ -2,12 +2,12 @@ package invoices
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // story returns all that happens in a seed, in order.
@@ -15,6 +15,9 @@ func (w *world) story() (steps []step) {
 	for _, t := range w.tenants {
 		steps = append(steps, w.customerSteps(t)...)
 		steps = append(steps, w.flush(t, w.runs[len(w.runs)-1].at)) // so that weir's report has all usage
+		for _, at := range t.flushes {
+			steps = append(steps, w.flush(t, at))
+		}
 		for _, s := range t.subscriptions {
 			for _, customer := range t.customers() {
 				steps = append(steps, w.providerSteps(customer, s)...)
@@ -45,6 +48,9 @@ func (w *world) story() (steps []step) {
 			if err := w.once(ctx, r); err != nil {
 				return err
 			}
+			if err := w.checkItems(ctx, r); err != nil {
+				return err
+			}
 			return w.checkSoFar(ctx, r, true)
 		}})
 		before = r.at
@@ -61,7 +67,7 @@ func (w *world) record(ctx context.Context, after, until time.Time) error {
 			for _, r := range t.ledger[m] {
 				if r.lowers == nil && r.recorded.After(after) && !r.recorded.After(until) {
 					batch.Queue(`INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES ($1, $2, $3::text::numeric, $4, $5, nullif($6, ''))`,
-						t.key, m.name, r.value.String(), r.at, map[string]string{"region": r.region}, r.key)
+						t.key, m.name, r.value.String()+r.digits, r.at, map[string]string{"region": r.region}, r.key)
 				}
 			}
 		}
@@ -84,15 +90,12 @@ func (w *world) customerSteps(t *tenant) []step {
 	return []step{name(w.moments[0]), w.flush(t, t.moved.Add(-spread-6*time.Second)), name(t.moved)}
 }
 
-// flush asks the next run to send all of a tenant's usage. The call times out at once, and its request stays.
+// flush asks the next run to send all of a tenant's usage.
 func (w *world) flush(t *tenant, at time.Time) step {
 	return step{at, func(ctx context.Context) error {
 		w.note("flush %s", t.key)
-		err := w.exec(ctx, `CALL weir.flush_usage($1, '-1 second')`, t.key)
-		if failure := (*pgconn.PgError)(nil); errors.As(err, &failure) && failure.Code == "57014" {
-			return nil
-		}
-		return err
+		w.flushed = append(w.flushed, t.key)
+		return stage.Flush(ctx, w.db, t.key)
 	}}
 }
 

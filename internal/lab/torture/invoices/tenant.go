@@ -8,7 +8,8 @@ import (
 // tenant is a tenant of weir. If it moves to another customer, both have the same subscriptions all along.
 type tenant struct {
 	key           string
-	moved         time.Time // right after a flush and a healthy run; zero if it doesn't move
+	moved         time.Time   // right after a flush and a healthy run; zero if it doesn't move
+	flushes       []time.Time // besides those before a move or a change
 	subscriptions []*subscription
 	carried       map[string][]*row // by meter; see readCarries
 	ledger        map[*meter][]*row // in the order of recording
@@ -32,6 +33,7 @@ type subscription struct {
 	flexible  bool // the billing mode
 	intervals int  // in a period
 	flushes   bool // before a change for which no edge is inserted
+	hasty     bool // it inserts no edge for a change, and flushes only seconds before
 	periods   []period
 }
 

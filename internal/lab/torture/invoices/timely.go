@@ -43,12 +43,39 @@ func (p *plan) timely(r *row, l *line) bool {
 			return false
 		}
 		ending := l.end.Sub(u.at) <= 2*time.Minute
-		if ending && (!u.at.Before(known) || l.closes.flushed && u.at.Before(l.end)) || !counted.IsZero() && u.at.Sub(counted) > longestWait {
+		if ending && (!u.at.Before(known) || l.flushCatches(r, u.at)) || !counted.IsZero() && u.at.Sub(counted) > longestWait {
 			return true
 		}
 		counted, tried = earliest(counted, u.at), time.Time{}
 	}
 	return false
+}
+
+// flushCatches reports whether a flush that a run serves shortly before a line's end gets a row onto the line. It may miss
+// the line's last minute, and a row that is dated ahead.
+func (l *line) flushCatches(r *row, at time.Time) bool {
+	return l.closes.flushed && at.Before(l.end) && r.at.Before(l.end.Truncate(time.Minute)) && !r.at.After(at)
+}
+
+// sentAhead reports whether a run may send a row before the row's time. A sum is never dated after now, but it waits for
+// its window to begin.
+func (m *meter) sentAhead(r *row, at time.Time) bool {
+	window := m.before.window
+	if !m.changed.IsZero() && m.changed.Before(at) {
+		window = m.after.window
+	}
+	return !at.Before(r.recorded) && at.Before(r.at) && !at.Add(spread).Before(r.at.Truncate(window))
+}
+
+// advance returns the usage from after a line's end that runs may have sent before it.
+func (p *plan) advance(l *line) (q quantity) {
+	for _, r := range l.tenant.ledger[l.meter] {
+		sends := func(u run) bool { return u.at.Before(l.end) && l.meter.sentAhead(r, u.at) }
+		if !r.at.Before(l.end) && slices.ContainsFunc(p.runs, sends) {
+			q += l.adds(r)
+		}
+	}
+	return q
 }
 
 // agesUnanswered reports whether a row's item may lose Stripe's answer from one time on, and then grow old before another.
@@ -134,7 +161,8 @@ func (p *plan) blurred(l *line, b bound) bool {
 	}
 	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(r *row) bool {
 		return !r.at.Before(from.Add(-earlier)) && slices.ContainsFunc(p.runs, func(u run) bool {
-			return u.fault != absent && !u.at.Before(r.recorded) && !u.at.Before(from) && u.at.Before(known)
+			counts := !u.at.Before(r.recorded) && !u.at.Before(from) || l.meter.sentAhead(r, u.at)
+			return u.fault != absent && counts && u.at.Before(known)
 		})
 	})
 }

@@ -33,6 +33,8 @@ type world struct {
 	turn     int               // counts the calls of checkSoFar
 	totals   int               // that those have compared
 	bills    map[string][]bill // by invoice, from weir explain
+	flushed  []string          // tenants, since the last healthy run
+	wrong    []error           // found on the way
 }
 
 func (w *world) note(format string, args ...any) {

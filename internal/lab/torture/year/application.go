@@ -96,7 +96,7 @@ const (
 	requestSQL = `INSERT INTO public.requests (tenant, tokens, created_at, api_key) SELECT $1, $2, $3, id FROM api_keys`
 	usageSQL   = `
 INSERT INTO weir.usage (tenant_key, meter, value, at, key, dimensions)
-VALUES ($1, $2, $3, $4, nullif($5, ''), $6)`
+VALUES ($1, $2, $3::text::numeric, $4, nullif($5, ''), $6)`
 )
 
 // record inserts the usage that the application has had until a time.
@@ -109,17 +109,17 @@ func (w *world) record(ctx context.Context, until time.Time) error {
 				switch {
 				case m.aggregate == weighted:
 					if due(r.at) && r.starts {
-						batch.Queue(usageSQL, r.tenant, m.name, 1, r.at, r.key, "{}")
+						batch.Queue(usageSQL, r.tenant, m.name, "1", r.at, r.key, "{}")
 					}
 					if due(r.recorded) && r.stops {
-						batch.Queue(usageSQL, r.tenant, m.name, 0, r.recorded, r.key, "{}")
+						batch.Queue(usageSQL, r.tenant, m.name, "0", r.recorded, r.key, "{}")
 					}
 				case !due(r.recorded):
 				case m.name == attached:
 					batch.Queue(requestSQL, r.tenant, r.value, r.at)
 				default:
 					region := fmt.Sprintf(`{"region": "r%d"}`, r.region)
-					batch.Queue(usageSQL, r.tenant, m.name, r.value, r.at, r.key, region)
+					batch.Queue(usageSQL, r.tenant, m.name, fmt.Sprint(r.value, r.digits), r.at, r.key, region)
 				}
 			}
 		}

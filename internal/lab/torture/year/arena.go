@@ -144,6 +144,12 @@ func (w *world) steps(ctx context.Context) (all []step) {
 			if err := w.record(ctx, r.at); err != nil {
 				return err
 			}
+			for _, tenant := range w.flushes[r.at] {
+				w.note("flush %s", tenant)
+				if err := stage.Flush(ctx, w.db, tenant); err != nil {
+					return err
+				}
+			}
 			w.once(ctx, r)
 			if r.doctor {
 				return w.doctor(ctx, r)

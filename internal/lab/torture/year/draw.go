@@ -52,6 +52,8 @@ func draw(seed uint64, s Story) *plan {
 	}
 	if s.Mistake != "" {
 		p.plant()
+	} else if !s.Plain {
+		p.drawBusy(dice{rand.New(rand.NewPCG(seed, 2))})
 	}
 	slices.SortFunc(p.runs, func(a, b run) int { return a.at.Compare(b.at) })
 	return p

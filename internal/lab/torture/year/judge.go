@@ -12,7 +12,7 @@ import (
 
 const (
 	settlementsSQL = `
-SELECT customer, meter, period_start, period_end, written_off, coalesce(free, 0), reason IS NOT DISTINCT FROM $1
+SELECT customer, meter, period_start, period_end, written_off, round(coalesce(free, 0)), reason IS NOT DISTINCT FROM $1
   FROM weir.settlements`
 
 	itemsSQL = `
@@ -54,12 +54,12 @@ func (w *world) records(ctx context.Context) (map[*line]*record, error) {
 	}
 	for _, l := range unsettled {
 		r := of(l.difference)
-		r.open += l.Amount
+		r.open += l.units()
 		switch b, _ := w.locate(l.difference); {
 		case w.called[l.difference]:
-			r.reported -= min(l.Amount, 0)
+			r.reported -= min(l.units(), 0)
 		case l.Settling && b != nil && b.goesOn(w.end().Add(-2*day)):
-			r.waiting -= min(l.Amount, 0)
+			r.waiting -= min(l.units(), 0)
 		default:
 			w.suspect[b] = true
 			w.find("left"+l.Customer+l.Meter, "%+v is in no problem, and has no line to wait for", l)
@@ -74,9 +74,9 @@ func (w *world) records(ctx context.Context) (map[*line]*record, error) {
 		r := of(d)
 		r.free += free
 		if manual {
-			r.byPerson += d.Amount - free
+			r.byPerson += d.units() - free
 		} else {
-			r.waived += d.Amount - free
+			r.waived += d.units() - free
 		}
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -17,8 +18,11 @@ type difference struct {
 	Invoice, Customer, Meter string
 	Start                    time.Time `json:"period_start"`
 	End                      time.Time `json:"period_end"`
-	Amount                   int64     `json:",string"`
+	Amount                   float64   `json:",string"`
 }
+
+// units returns the amount without the digits of floats.
+func (d difference) units() int64 { return int64(math.Round(d.Amount)) }
 
 // listed is an unsettled difference.
 type listed struct {
@@ -156,7 +160,7 @@ func (w *world) settle(ctx context.Context, selection []string) error {
 		for i, c := range cycles {
 			w.insisted[c.final()] = w.insisted[c.final()] || bills && p.Amount > 0
 			if i == len(cycles)-1 {
-				w.refunded[c.final()] -= min(p.Amount, 0)
+				w.refunded[c.final()] -= min(p.units(), 0)
 			}
 		}
 	}
@@ -180,14 +184,14 @@ func (w *world) locate(d difference) (*bill, []cycle) {
 func (w *world) judgeCall(d difference) {
 	b, cycles := w.locate(d)
 	for _, c := range cycles {
-		if why := w.reason(b, c, d.Amount); why != "" {
+		if why := w.reason(b, c, d.units()); why != "" {
 			w.result.Calls[why]++
 			return
 		}
 	}
 	w.result.Calls["false alarm"]++
 	w.suspect[b] = true
-	w.find("call"+d.Customer+d.Meter, "false alarm at %s: %d %s of %s from %s to %s",
+	w.find("call"+d.Customer+d.Meter, "false alarm at %s: %v %s of %s from %s to %s",
 		stamp(w.server.Clock.Now()), d.Amount, d.Meter, d.Customer, stamp(d.Start), stamp(d.End))
 }
 

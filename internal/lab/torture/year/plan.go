@@ -21,6 +21,8 @@ type Story struct {
 	Accounts int
 	// Restless accounts all pay for levels, peaks and keys. They change prices and correct rows far more often.
 	Restless bool
+	// Plain leaves out flushes, floats, rows that are dated ahead, and busy windows.
+	Plain bool
 	// Mistake is planted, unless it is empty. The seed ends when it is found.
 	Mistake Mistake
 }
@@ -71,6 +73,9 @@ func (m meter) adds() bool {
 	return m.aggregate == sum || m.aggregate == count || m.aggregate == weighted
 }
 
+// addsRows reports whether the meter is a sum or a count.
+func (m meter) addsRows() bool { return m.aggregate == sum || m.aggregate == count }
+
 // plan is everything that a seed decides.
 type plan struct {
 	Story
@@ -84,6 +89,7 @@ type plan struct {
 	meters   []meter
 	waits    map[meter]time.Duration // the setting every, where the seller has chosen one
 	runs     []run
+	flushes  map[time.Time][]string // tenants, by the run that serves them
 	accounts []*account
 
 	planted, evident time.Time // of the mistake
@@ -200,7 +206,8 @@ func (e ending) cancels() bool { return e != renewal && e != restart && e != new
 type row struct {
 	tenant, key   string
 	at, recorded  time.Time
-	value         int64 // negative in the correction of a sum or count
+	value         int64  // negative in the correction of a sum or count
+	digits        string // the decimals of a float, with their point
 	region        int
 	starts, stops bool // the level changes at its start, and at its end
 }

@@ -31,6 +31,9 @@ func (p *plan) sent(r row, l *line) time.Time {
 
 // timely reports whether an invoiced line must have a row.
 func (p *plan) timely(r row, l *line, rows []row) bool {
+	if l.fate == invoiced && p.flushCatches(r, l) {
+		return true
+	}
 	sent := p.sent(r, l)
 	beyond := func(later row) bool {
 		return later.tenant == r.tenant && !later.at.Before(l.to) && later.at.Before(nextHour(r.at))
@@ -39,6 +42,16 @@ func (p *plan) timely(r row, l *line, rows []row) bool {
 		sent = p.nextRun(sent, l.to.Add(learnsAt))
 	}
 	return l.fate == invoiced && sent.Add(p.lag).Before(l.fixed)
+}
+
+// flushCatches reports whether a flush just before a line's end gets a row of a sum or a count onto it. It may miss the
+// line's last minute, and a row that is dated ahead.
+func (p *plan) flushCatches(r row, l *line) bool {
+	at := l.to.Add(-p.lag - flushTakes)
+	if !l.meter.addsRows() || !slices.Contains(p.flushes[at], r.tenant) || at.Sub(r.at) > oldest {
+		return false
+	}
+	return !latest(r.at, r.recorded, l.told).After(at) && r.at.Before(l.to.Truncate(time.Minute))
 }
 
 // reading is what the provider can have counted when it fixes a line, apart from carries. For a level, that includes
