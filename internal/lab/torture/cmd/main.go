@@ -5,6 +5,7 @@
 //	go run ./internal/lab/torture/cmd -invoices -seeds 300
 //	go run ./internal/lab/torture/cmd -invoices -metronome -seeds 300
 //	go run ./internal/lab/torture/cmd -year -days 60 -seeds 40
+//	go run ./internal/lab/torture/cmd -year -days 21 -merge compare -seeds 4
 //	go run ./internal/lab/torture/cmd -shards -databases 20 -servers 4 -seeds 5
 package main
 
@@ -28,6 +29,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture"
 	"github.com/weir-relay/weir/internal/lab/torture/invoices"
 	"github.com/weir-relay/weir/internal/lab/torture/shards"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/lab/torture/year"
 )
 
@@ -43,7 +45,8 @@ func main() {
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
-	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes")
+	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes, and merge nothing")
+	merge := flag.String("merge", "drawn", "with -invoices or -year, usage.merge_after: drawn, never, or compare to play both")
 	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
 	var story year.Story
 	flag.IntVar(&story.Days, "days", 365, "with -year, how long customers come and go; below 90, periods are weeks")
@@ -56,9 +59,14 @@ func main() {
 	servers := flag.Int("servers", 2, "with -shards, how many servers they lie on")
 	atOnce := flag.Int("at-once", 0, "how many seeds run at the same time; 0: as suits their kind")
 	flag.Parse()
+	merging := stage.Merging(*merge)
+	if !slices.Contains([]stage.Merging{stage.MergeAsDrawn, stage.MergeNever, stage.MergeAndCompare}, merging) {
+		fmt.Fprintf(os.Stderr, "torture: -merge is %q: use drawn, never or compare\n", merging)
+		os.Exit(2)
+	}
 	k := faults
 	if *simulate {
-		o := invoices.Options{Plain: *plain}
+		o := invoices.Options{Plain: *plain, Merging: merging}
 		if *metronome {
 			o.Provider = invoices.Metronome
 		}
@@ -66,6 +74,7 @@ func main() {
 	} else if *yearly {
 		story.Metronome = *metronome
 		story.Plain = *plain
+		story.Merging = merging
 		story.Mistake = year.Mistake(*mistake)
 		k = business(story)
 	} else if *chaos {
@@ -119,10 +128,10 @@ var (
 // simulation returns the kind that checks invoices. A seed starts weir dozens of times, which the race detector would slow down.
 // It also waits for weir's pauses between reads.
 func simulation(s invoices.Options) kind {
-	flags := fmt.Sprintf(" -invoices -metronome=%t -plain=%t", s.Provider == invoices.Metronome, s.Plain)
+	flags := fmt.Sprintf(" -invoices -metronome=%t -plain=%t -merge %s", s.Provider == invoices.Metronome, s.Plain, s.Merging)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := invoices.Open(ctx, invoices.Options{
-			Program: o.Program, Provider: s.Provider, Plain: s.Plain, Dir: o.Dir, Keep: o.Keep,
+			Program: o.Program, Provider: s.Provider, Plain: s.Plain, Merging: s.Merging, Dir: o.Dir, Keep: o.Keep,
 		})
 		if err != nil {
 			return arena{}, err
@@ -146,8 +155,8 @@ func business(s year.Story) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -plain=%t",
-		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, s.Plain)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -plain=%t -merge %s",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, s.Plain, s.Merging)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

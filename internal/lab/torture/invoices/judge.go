@@ -6,7 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
+
+const waitingSQL = `
+SELECT count(*) FROM weir.deliveries WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL`
 
 // judge compares the finalized lines with the model, and weir's reports with both.
 func (w *world) judge(ctx context.Context) (result Result, err error) {
@@ -18,6 +23,12 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	if err != nil {
 		return result, err
 	}
+	var waiting int
+	if err := w.db.QueryRow(ctx, waitingSQL).Scan(&waiting); err != nil {
+		return result, err
+	}
+	result.Outcome = stage.Outcome{Cents: map[string]int64{}, Calls: len(said.late) + waiting}
+	result.Merges = w.merges
 	result.Totals = w.totals
 	wrong := slices.Concat(w.wrong, w.judgeThresholds(&result))
 	balances := map[[2]string]quantity{} // by customer and meter
@@ -171,7 +182,11 @@ func (r *Result) count(p *plan, o outcome) {
 	if o.closes.hasty {
 		r.Hasty++
 	}
-	if least, most := p.bounds(o.line); o.blurred {
+	least, most := p.bounds(o.line)
+	if o.meter.name != weighted || least == most && !o.blurred { // else it bills up to the very moment of a run
+		r.Outcome.Cents[o.line.String()] = int64(o.billed.quantity)
+	}
+	if o.blurred {
 		r.Blurred++
 	} else if o.owed != 0 && least == o.owed && most == o.owed {
 		r.Strict++
@@ -214,13 +229,16 @@ type Result struct {
 	Totals      int // results of weir.usage_so_far that were compared
 	Hasty       int // lines that end seconds after a flush
 	Overcharged int // cents that customers pay too much for a meter, before any refund
+
+	Merges  stage.Merges
+	Outcome stage.Outcome
 }
 
 func (r Result) String() string {
 	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried, %d regenerated, %d shared with the old job, %d time-weighted, %d explained; %d crossings, %d totals so far; "+
-		"%d lines after a flush, %d cents overcharged",
+		"%d lines after a flush, %d cents overcharged, %d calls for a person; %v",
 		r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried, r.Regenerated, r.Shared, r.Weighted, r.Explained, r.Crossings, r.Totals,
-		r.Hasty, r.Overcharged)
+		r.Hasty, r.Overcharged, r.Outcome.Calls, r.Merges)
 }
 
 // billedTwice returns what was carried from the invoice that a line's has replaced, and is neither taken back nor listed. Relays

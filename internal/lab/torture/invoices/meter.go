@@ -98,18 +98,22 @@ func (m *meter) byRegion(at time.Time) bool {
 // config returns weir's configuration file for a run.
 func (p *plan) config(at time.Time, database, url, hooks string) string {
 	lane, allowance := p.laneSettings(url)
+	var pace string
+	if !at.Before(p.confirmsAt) && at.Before(p.confirmsAt.Add(spread)) {
+		pace = fmt.Sprint(", requests_per_hour: ", stage.DayInOneRound(p.learnEvery))
+	}
 	var text strings.Builder
 	fmt.Fprintf(&text, `database: {url: %q, pool_size: 3}
 replication: {enabled: false}
 http: {listen: "off"}
-reconcile: {interval: %v, grace: 2m, read_allowance: %d}
+reconcile: {interval: %v, grace: 2m, read_allowance: %d%s}
 lanes:
   %s: %s
-`, database, p.learnEvery, allowance, p.lane(), lane)
+`, database, p.learnEvery, allowance, pace, p.lane(), lane)
 	if p.limits != nil { // its horizon outlasts the time between two runs
 		fmt.Fprintf(&text, "  hooks: {type: webhook, horizon: 2400h, webhook: {url: %q, networks: [127.0.0.1/32], secret: %s}}\n", hooks, secret)
 	}
-	text.WriteString("usage:\n  meters:\n")
+	fmt.Fprintf(&text, "usage:\n  merge_after: %v\n  meters:\n", p.mergeAfter)
 	for _, m := range p.meters {
 		s, dimensions := m.before, ""
 		if !m.changed.IsZero() && !at.Before(m.changed) {

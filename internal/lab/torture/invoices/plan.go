@@ -27,6 +27,8 @@ type plan struct {
 	stream     bool            // the lane sends in batches
 	edges      edges
 	learnEvery time.Duration // reconcile.interval
+	mergeAfter time.Duration // usage.merge_after
+	confirmsAt time.Time     // the run that may ask for the sums of all series; zero if there is none
 	runs       []run
 	meters     []*meter
 	tenants    []*tenant

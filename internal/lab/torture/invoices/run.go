@@ -9,12 +9,17 @@ import (
 	"path/filepath"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // Run plays a seed, and judges its invoices.
 func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
-	w := &world{plan: draw(seed, a.options), arena: a, receiver: receiver{messages: map[string]crossing{}}, bills: map[string][]bill{}}
+	w := a.newWorld(seed)
 	result, err := w.play(ctx)
+	if err == nil && a.options.Merging == stage.MergeAndCompare {
+		err = w.compareUnmerged(ctx, result)
+	}
 	if err != nil || a.options.Keep {
 		path := filepath.Join(a.options.Dir, fmt.Sprintf("invoices-%s-%d.txt", w.provider, seed))
 		kept := errors.Join(os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
@@ -25,8 +30,28 @@ func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
 	return result, nil
 }
 
+func (a *Arena) newWorld(seed uint64) *world {
+	return &world{
+		plan: draw(seed, a.options), arena: a,
+		receiver: receiver{messages: map[string]crossing{}}, bills: map[string][]bill{},
+	}
+}
+
+// compareUnmerged plays the seed again without merging.
+func (w *world) compareUnmerged(ctx context.Context, merged Result) error {
+	twin := w.arena.newWorld(w.seed)
+	twin.mergeAfter = 0
+	unmerged, err := twin.play(ctx)
+	w.note("the same without merging\n%s", &twin.journal)
+	if err != nil {
+		return fmt.Errorf("without merging: %w", err)
+	}
+	return merged.Outcome.Compare(unmerged.Outcome)
+}
+
 func (w *world) play(ctx context.Context) (result Result, err error) {
 	a := w.arena
+	w.merges.After = w.mergeAfter
 	if err := a.Reset(ctx, w.moments[0]); err != nil {
 		return result, err
 	}

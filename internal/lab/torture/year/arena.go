@@ -48,15 +48,12 @@ func (a *Arena) Run(ctx context.Context, seed uint64, s Story) (Result, error) {
 	if s.Days < 1 || s.Mistake != "" && codes[s.Mistake] == "" || s.Mistake == Draft && s.Metronome {
 		return Result{}, fmt.Errorf("there is no story %+v", s)
 	}
-	w := &world{
-		plan: draw(seed, s), server: a.Server, program: a.options.Program, proposals: a.proposals,
-		limits: map[meter]int64{}, found: map[string]bool{}, suspect: map[*bill]bool{},
-		person: person{called: map[difference]bool{}, insisted: map[*line]bool{}, refunded: map[*line]int64{}},
-		result: Result{Calls: map[string]int{}},
-	}
-	w.bills = w.allBills()
+	w := a.newWorld(seed, s)
 	err := w.play(ctx)
 	err = errors.Join(append(w.findings, err)...)
+	if err == nil && s.Merging == stage.MergeAndCompare {
+		err = w.compareUnmerged(ctx, a.newWorld(seed, s))
+	}
 	path := filepath.Join(a.options.Dir, fmt.Sprintf("year-%s-%d%s.txt", w.lane(), seed, s.Mistake))
 	if err != nil || a.options.Keep {
 		err = errors.Join(err, os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
@@ -67,7 +64,38 @@ func (a *Arena) Run(ctx context.Context, seed uint64, s Story) (Result, error) {
 	return w.result, nil
 }
 
+func (a *Arena) newWorld(seed uint64, s Story) *world {
+	w := &world{
+		plan: draw(seed, s), server: a.Server, program: a.options.Program, proposals: a.proposals,
+		limits: map[meter]int64{}, found: map[string]bool{}, suspect: map[*bill]bool{},
+		person: person{called: map[difference]bool{}, insisted: map[*line]bool{}, refunded: map[*line]int64{}},
+		result: Result{Calls: map[string]int{}},
+	}
+	w.bills = w.allBills()
+	return w
+}
+
+// compareUnmerged plays another world of the same seed without merging.
+func (w *world) compareUnmerged(ctx context.Context, twin *world) error {
+	twin.mergeAfter = 0
+	err := twin.play(ctx)
+	w.note("the same without merging\n%s", &twin.journal)
+	if err := errors.Join(append(twin.findings, err)...); err != nil {
+		return fmt.Errorf("without merging: %w", err)
+	}
+	return w.result.Outcome.Compare(twin.result.Outcome)
+}
+
+// isOpen reports whether the line of a tenant's usage goes on.
+func (w *world) isOpen(tenant, meter string, at time.Time) bool {
+	open := func(l *line) bool { return l.has(at) && l.has(w.server.Clock.Now()) }
+	return slices.ContainsFunc(w.bills, func(b *bill) bool {
+		return b.meter.name == meter && slices.Contains(b.tenants, tenant) && slices.ContainsFunc(b.lines(), open)
+	})
+}
+
 func (w *world) play(ctx context.Context) (err error) {
+	w.result.Merges.After = w.mergeAfter
 	if err := w.server.Reset(ctx, w.start()); err != nil {
 		return err
 	}
@@ -151,6 +179,9 @@ func (w *world) steps(ctx context.Context) (all []step) {
 				}
 			}
 			w.once(ctx, r)
+			if err := w.result.Merges.Count(ctx, w.db, w.isOpen); err != nil {
+				return err
+			}
 			if r.doctor {
 				return w.doctor(ctx, r)
 			}

@@ -13,6 +13,7 @@ import (
 
 // draw returns the plan of a seed.
 func draw(seed uint64, s Story) *plan {
+	s.Plain = s.Plain || s.Mistake != ""
 	d := dice{rand.New(rand.NewPCG(seed, 0))}
 	p := &plan{Story: s, dice: d, lag: pick(d, 0, 40*time.Second, time.Minute), view: seed%3 != 0}
 	p.rules = invoicing.Rules{
@@ -54,6 +55,7 @@ func draw(seed uint64, s Story) *plan {
 		p.plant()
 	} else if !s.Plain {
 		p.drawBusy(dice{rand.New(rand.NewPCG(seed, 2))})
+		p.mergeAfter = s.Merging.After(seed)
 	}
 	slices.SortFunc(p.runs, func(a, b run) int { return a.at.Compare(b.at) })
 	return p

@@ -18,8 +18,7 @@ SELECT customer, meter, period_start, period_end, written_off, round(coalesce(fr
 	itemsSQL = `
 SELECT count(*),
        count(*) FILTER (WHERE state = 'confirmed'),
-       count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL),
-       (SELECT count(*) FROM weir.merged_items, unnest(amounts))
+       count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL)
   FROM weir.deliveries`
 )
 
@@ -106,8 +105,12 @@ func (w *world) judge(ctx context.Context) error {
 		return err
 	}
 	var waiting int
-	if err := w.db.QueryRow(ctx, itemsSQL).Scan(&w.result.Items, &w.result.Confirmed, &waiting, &w.result.Merged); err != nil {
+	if err := w.db.QueryRow(ctx, itemsSQL).Scan(&w.result.Items, &w.result.Confirmed, &waiting); err != nil {
 		return err
+	}
+	w.result.Outcome.Cents = map[string]int64{}
+	for _, f := range finalized {
+		w.result.Outcome.Cents[fmt.Sprintf("%s of %s until %s", f.meter, f.customer, stamp(f.end))] += f.cents
 	}
 	if waiting > 0 {
 		w.find("items", "%d items wait for a person", waiting)

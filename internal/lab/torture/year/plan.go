@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // Story is what a seed doesn't decide.
@@ -21,9 +22,11 @@ type Story struct {
 	Accounts int
 	// Restless accounts all pay for levels, peaks and keys. They change prices and correct rows far more often.
 	Restless bool
-	// Plain leaves out flushes, floats, rows that are dated ahead, and busy windows.
+	// Plain leaves out flushes, floats, rows that are dated ahead, busy windows and merging.
 	Plain bool
-	// Mistake is planted, unless it is empty. The seed ends when it is found.
+	// Merging defaults to stage.MergeAsDrawn.
+	Merging stage.Merging
+	// Mistake is planted, unless it is empty. The seed ends when it is found. Such a story is plain.
 	Mistake Mistake
 }
 
@@ -91,6 +94,8 @@ type plan struct {
 	runs     []run
 	flushes  map[time.Time][]string // tenants, by the run that serves them
 	accounts []*account
+
+	mergeAfter time.Duration // usage.merge_after
 
 	planted, evident time.Time // of the mistake
 }

@@ -11,15 +11,23 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // command runs weir, and returns its standard output and its CPU time.
 func (w *world) command(ctx context.Context, args ...string) ([]byte, time.Duration, error) {
+	return w.commandWith(ctx, nil, args...)
+}
+
+// commandWith is command with more variables in the environment.
+func (w *world) commandWith(ctx context.Context, env []string, args ...string) ([]byte, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, w.program, args...)
 	c.Dir = w.server.Folder
 	c.Env = []string{"HOME=" + c.Dir, "HTTPS_PROXY=http://127.0.0.1:1", "GOGC=off", "GOMAXPROCS=1"}
+	c.Env = append(c.Env, env...)
 	c.Stderr = &w.journal
 	kept := w.sessions[args[0]]
 	if kept != nil {
@@ -35,9 +43,13 @@ func (w *world) command(ctx context.Context, args ...string) ([]byte, time.Durat
 	return out, c.ProcessState.UserTime() + c.ProcessState.SystemTime(), err
 }
 
-// once runs weir run --once.
+// once runs weir run --once. Unless the story is plain, that of an evening asks for the sums of the whole day.
 func (w *world) once(ctx context.Context, r run) {
-	_, took, err := w.command(ctx, "run", "--once")
+	var env []string
+	if r.doctor && !w.Plain {
+		env = []string{fmt.Sprint("WEIR_RECONCILE_REQUESTS_PER_HOUR=", stage.DayInOneRound(15*time.Minute))}
+	}
+	_, took, err := w.commandWith(ctx, env, "run", "--once")
 	w.result.Runs++
 	w.result.RunCPU += took
 	if err != nil {

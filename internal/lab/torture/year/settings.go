@@ -56,7 +56,7 @@ func (w *world) propose(ctx context.Context) (files []string, _ error) {
 }
 
 // configure writes weir's settings: those of weir init, with the seed's answers. Reconciling and its allowance are at
-// their defaults.
+// their defaults, but see once.
 func (w *world) configure(ctx context.Context, url string) (err error) {
 	path := filepath.Join(w.server.Folder, "weir.yaml")
 	text := fmt.Appendf(nil, `database: {url: %q, pool_size: 3}
@@ -101,6 +101,7 @@ func (w *world) adapt(u usageSettings) (err error) {
 		delete(u.Others, "tables")
 	}
 	scalar := func(text string) yaml.Node { return yaml.Node{Kind: yaml.ScalarNode, Value: text} }
+	u.Others["merge_after"] = scalar(w.mergeAfter.String())
 	for _, m := range w.meters {
 		own := u.Meters[m.name]
 		if w.limits[m], err = strconv.ParseInt(own["write_off_up_to"].Value, 10, 64); err != nil {
