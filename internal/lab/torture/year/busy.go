@@ -52,6 +52,9 @@ func (a *account) changesSuddenlyAt(at time.Time) bool {
 // flush, and one from its last second or dated ahead.
 func (p *plan) drawFlush(d dice, a *account, changes time.Time) {
 	at := changes.Add(-p.lag - flushTakes)
+	if a.runsMachine(at, changes) { // a flush bills it to the microsecond, but the model counts whole units
+		return
+	}
 	if !slices.Contains(p.runs, run{at: at}) {
 		p.runs = append(p.runs, run{at: at})
 	}
@@ -62,6 +65,14 @@ func (p *plan) drawFlush(d dice, a *account, changes time.Time) {
 			a.addRow(d, m, pick(d, at, changes.Add(-time.Second)), at)
 		}
 	}
+}
+
+// runsMachine reports whether the account has a time-weighted level between two times.
+func (a *account) runsMachine(from, to time.Time) bool {
+	runs := func(r row) bool { return r.at.Before(to) && r.recorded.After(from) }
+	return slices.ContainsFunc(a.meters, func(m meter) bool {
+		return m.aggregate == weighted && slices.ContainsFunc(a.rows[m], runs)
+	})
 }
 
 // drawBusyWindow gives an hour before the k-th moment rows that different runs send, the last of them days later. Another
