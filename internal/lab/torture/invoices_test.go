@@ -17,11 +17,11 @@ func TestInvoiceSeeds(t *testing.T) {
 	program := build(t)
 	t.Run("stripe", func(t *testing.T) {
 		t.Parallel()
-		playSeeds(t, invoices.Options{Program: program, Provider: invoices.Stripe}, 7006, 7007, 7008)
+		playSeeds(t, invoices.Options{Program: program, Provider: invoices.Stripe, Plain: true}, 7006, 7007, 7008)
 	})
 	t.Run("metronome", func(t *testing.T) {
 		t.Parallel()
-		playSeeds(t, invoices.Options{Program: program, Provider: invoices.Metronome}, 58205, 58206)
+		playSeeds(t, invoices.Options{Program: program, Provider: invoices.Metronome, Plain: true}, 58205, 58206)
 	})
 }
 
@@ -39,7 +39,7 @@ func TestInvoiceSeedsThatHaveFailed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			playSeeds(t, invoices.Options{Program: program, Provider: tt.provider}, tt.seeds...)
+			playSeeds(t, invoices.Options{Program: program, Provider: tt.provider, Plain: true}, tt.seeds...)
 		})
 	}
 }
@@ -123,7 +123,7 @@ func TestInvoiceMutants(t *testing.T) {
 	const seeds = 30
 	for _, m := range invoiceMutants {
 		t.Run(m.name, func(t *testing.T) {
-			arena := simulate(t, invoices.Options{Program: m.build(t), Schema: m.schema()})
+			arena := simulate(t, invoices.Options{Program: m.build(t), Schema: m.schema(), Plain: true})
 			for seed := max(m.first, 1); seed <= seeds; seed++ {
 				_, err := arena.Run(t.Context(), seed)
 				for _, what := range m.notice {

@@ -16,7 +16,7 @@ func TestOrdinaryWeeks(t *testing.T) {
 	for _, provider := range []string{"stripe", "metronome"} {
 		t.Run(provider, func(t *testing.T) {
 			t.Parallel()
-			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7}
+			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7, Plain: true}
 			result, err := openYear(t, program).Run(t.Context(), 1, story)
 			if err != nil {
 				t.Error(err)
@@ -51,7 +51,7 @@ func TestWeeksWithAMistake(t *testing.T) {
 // Levels, peaks and keys are billed once, however often their prices change.
 func TestRestlessWeeks(t *testing.T) {
 	pgtest.Long(t)
-	story := year.Story{Days: 21, Every: 30, Accounts: 30, Restless: true}
+	story := year.Story{Days: 21, Every: 30, Accounts: 30, Restless: true, Plain: true}
 	result, err := openYear(t, build(t)).Run(t.Context(), 63104, story)
 	if err != nil {
 		t.Error(err)
