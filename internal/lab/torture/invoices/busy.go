@@ -61,6 +61,9 @@ func (p *plan) makeBusy(d dice, h busyHour, t *tenant) {
 		}
 		rows = slices.DeleteFunc(rows, func(r *row) bool { return !p.admits(t, r) })
 		if m.adds() && d.oneIn(2) {
+			if !p.rules.QuantityDecimal { // a carry could be 9.999999, which such an invoice shows as 9
+				rows[0].digits = ""
+			}
 			fix := *rows[0]
 			fix.value = -fix.value
 			fix.recorded = later()
@@ -95,6 +98,9 @@ func (p *plan) drawHasty(d dice, h busyHour, key string, ends ending) *tenant {
 			times = append(times, changes.Add(d.below(pick(d, time.Minute, time.Hour))))
 		}
 		rows := p.drawAhead(d, m, pick(d, h.first, h.second))
+		for _, r := range rows {
+			m.flushAhead(r, h.second)
+		}
 		for _, at := range times {
 			rows = append(rows, p.drawBusyRow(d, m, at, at))
 		}

@@ -154,7 +154,7 @@ func (p *plan) verdict(o, before outcome) string {
 // flushHolds reports whether a line that ends seconds after a flush has what it must, even if it is blurred.
 func (p *plan) flushHolds(o outcome) bool {
 	least, most := p.bounds(o.line)
-	return o.billed.quantity >= least && o.billed.quantity <= most+p.advance(o.line)
+	return o.billed.quantity >= least && o.billed.quantity <= most
 }
 
 // unreported returns a problem unless weir reports exactly by how much some lines together differ from the model.

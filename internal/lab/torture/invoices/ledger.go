@@ -21,6 +21,7 @@ func (q quantity) String() string {
 // row is what a producer records: a row of weir.usage, or the correction of a maximum.
 type row struct {
 	at, recorded time.Time
+	ahead        time.Duration // by which its producer dates it later than at: see meter.flushAhead
 	region, key  string
 	value        quantity
 	digits       string // of a float, after the hundredths of value

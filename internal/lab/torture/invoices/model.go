@@ -120,6 +120,19 @@ func (p *plan) fixed(period period, m *meter) time.Time {
 	return at.Add(p.rules.Grace)
 }
 
+// flushAhead gives a row that is dated ahead the time of a flush, if its window has begun by then. The flush sends it, and
+// a sum isn't dated after now. So it is owed on that time's line, and on no later one.
+func (m *meter) flushAhead(r *row, flushed time.Time) {
+	window := m.before.window
+	if !m.changed.IsZero() && m.changed.Before(flushed) {
+		window = m.after.window
+	}
+	if r.at.After(flushed) && !r.at.Truncate(window).After(flushed) {
+		r.ahead = r.at.Sub(flushed)
+		r.at = flushed
+	}
+}
+
 // rows returns the part of the ledger on which the line depends.
 func (l *line) rows() []*row {
 	return slices.DeleteFunc(slices.Concat(l.tenant.ledger[l.meter], l.tenant.carried[l.meter.name]), func(r *row) bool {

@@ -56,7 +56,8 @@ func (p *plan) spansOf(t *tenant, s *subscription, m *meter) (all []*span) {
 			add(period, p.planned(period.end, period.start))
 		}
 	}
-	if m.name == weighted && s.periods[len(s.periods)-1].ending.cancels() { // a level may outlast the subscription
+	// A level may outlast the subscription, and a hasty tenant's row may be dated after it.
+	if (m.name == weighted || s.hasty) && s.periods[len(s.periods)-1].ending.cancels() {
 		all = append(all, &span{tenant: t, meter: m, start: opens.at, end: opens.at.AddDate(1, 0, 0)})
 	}
 	return all

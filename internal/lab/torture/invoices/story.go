@@ -78,7 +78,7 @@ func (w *world) record(ctx context.Context, after, until time.Time) error {
 			for _, r := range t.ledger[m] {
 				if r.lowers == nil && r.recorded.After(after) && !r.recorded.After(until) {
 					batch.Queue(`INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES ($1, $2, $3::text::numeric, $4, $5, nullif($6, ''))`,
-						t.key, m.name, r.value.String()+r.digits, r.at, map[string]string{"region": r.region}, r.key)
+						t.key, m.name, r.value.String()+r.digits, r.at.Add(r.ahead), map[string]string{"region": r.region}, r.key)
 				}
 			}
 		}

@@ -57,27 +57,6 @@ func (l *line) flushCatches(r *row, at time.Time) bool {
 	return l.closes.flushed && at.Before(l.end) && r.at.Before(l.end.Truncate(time.Minute)) && !r.at.After(at)
 }
 
-// sentAhead reports whether a run may send a row before the row's time. A sum is never dated after now, but it waits for
-// its window to begin.
-func (m *meter) sentAhead(r *row, at time.Time) bool {
-	window := m.before.window
-	if !m.changed.IsZero() && m.changed.Before(at) {
-		window = m.after.window
-	}
-	return !at.Before(r.recorded) && at.Before(r.at) && !at.Add(spread).Before(r.at.Truncate(window))
-}
-
-// advance returns the usage from after a line's end that runs may have sent before it.
-func (p *plan) advance(l *line) (q quantity) {
-	for _, r := range l.tenant.ledger[l.meter] {
-		sends := func(u run) bool { return u.at.Before(l.end) && l.meter.sentAhead(r, u.at) }
-		if !r.at.Before(l.end) && slices.ContainsFunc(p.runs, sends) {
-			q += l.adds(r)
-		}
-	}
-	return q
-}
-
 // agesUnanswered reports whether a row's item may lose Stripe's answer from one time on, and then grow old before another.
 // After a time without a relay, its age counts from its usage: see "Old items" in docs/operate/failover.md. If the hour's sum
 // doesn't tell which of its old items have arrived, they wait for a person.
@@ -161,8 +140,7 @@ func (p *plan) blurred(l *line, b bound) bool {
 	}
 	return slices.ContainsFunc(l.tenant.ledger[l.meter], func(r *row) bool {
 		return !r.at.Before(from.Add(-earlier)) && slices.ContainsFunc(p.runs, func(u run) bool {
-			counts := !u.at.Before(r.recorded) && !u.at.Before(from) || l.meter.sentAhead(r, u.at)
-			return u.fault != absent && counts && u.at.Before(known)
+			return u.fault != absent && !u.at.Before(r.recorded) && !u.at.Before(from) && u.at.Before(known)
 		})
 	})
 }

@@ -107,14 +107,12 @@ func (a *account) addRow(d dice, m meter, at, recorded time.Time) row {
 }
 
 // drawDigits makes floats of a sum's values, with more digits than a provider takes. Their first five decimals are 0, so
-// that no rounding moves a unit or a cent. A row that takes another back has its digits.
+// that no rounding moves a unit or a cent. Corrections and their rows stay whole: otherwise a line could have 9.999999,
+// which an invoice shows as 9.
 func drawDigits(d dice, rows []row) {
 	for i, r := range rows {
-		takenBack := slices.IndexFunc(rows[:i], func(o row) bool { return o.at.Equal(r.at) && o.value == -r.value })
-		if r.value > 0 {
+		if !slices.ContainsFunc(rows, func(o row) bool { return o.at.Equal(r.at) && o.value < 0 }) {
 			rows[i].digits = fmt.Sprintf(".00000%08d", d.IntN(100_000_000))
-		} else if takenBack >= 0 {
-			rows[i].digits = rows[takenBack].digits
 		}
 	}
 }
