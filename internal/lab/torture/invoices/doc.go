@@ -36,6 +36,15 @@
 //   - Thresholds whose limits change. A webhook gets one item for each step that a healthy run finds reached, and none for
 //     a step that no run does. Periods in which weir had to count without knowing their bounds aren't judged.
 //
+// Unless Options.Plain is set, a seed also has a busy hour, with floats, rows that are dated ahead, and windows with several
+// items. Most seeds merge those after two days or more, and late rows and corrections follow. At Stripe, one tenant cancels
+// and one changes a price, seconds after Stripe can have counted their flush.
+//
+//   - Such a line lacks at most its last minute, and no flush outlasts a healthy run.
+//   - No sum is dated after it was made. The last digits of a float get no item of their own before a flush or their window's end.
+//   - With stage.MergeAndCompare, each line has the same cents as without merging, and no more waits for a person. Runs with a
+//     fault are then left out, and so are time-weighted lines without an exact value: neither is the same twice.
+//
 // weir's report isn't checked for an invoice item without a price, nor for a line that shows a longer period than its
 // price had: neither tells which usage it bills. Trials are free, and aren't judged. A line is blurred if weir had to
 // count usage before it could know the line's bounds. It may then be wrong by any amount, but weir must not call it equal.

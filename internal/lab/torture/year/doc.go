@@ -6,6 +6,9 @@
 // says who pays. The settings are those that weir init proposes; at Stripe, even seeds also choose usage.unbilled.
 // Most sums and counts get an every between a second and a minute.
 //
+// Unless the story is plain, some sums are floats, some rows are dated ahead within their line, and some accounts are
+// flushed just before a change. Most seeds merge items after two days or more, and late rows and corrections follow.
+//
 // The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //
 //	plan ─▶ Postgres ◀─▶ weir run --once ─▶ sandbox ─▶ finalized lines ─┐
@@ -28,6 +31,7 @@
 //   - weir doctor fails only for a refund, if what no line can take exceeds the limit, or if the seller has chosen to
 //     be asked. The stage's clock and autovacuum don't count.
 //   - No item waits for a person at the end.
+//   - With stage.MergeAndCompare, each line has the same cents as without merging, and a person is needed no more often.
 //   - With a Mistake, weir doctor passes until it is made, and names it within a day of the evidence.
 //
 // Metronome has no trials, pauses, payments or deletions here, and an upgrade replaces the contract. At Stripe, the
