@@ -98,10 +98,10 @@ func (w *window) wasRepeated() bool {
 const lossShowsSQL = hasDoubtsSQL + `
     OR EXISTS (SELECT FROM weir.acknowledgements WHERE exporter = $1 AND at > $2 AND actor = 'weir' AND item_id IS NOT NULL)`
 
-// interrupted returns the windows of an hour in which commits were lost. A window whose last usage was lost sends nothing
-// more, so it has no item in doubt. Other hours must then show the loss, since a planned switchover loses nothing.
+// interrupted returns the windows that were getting usage when commits were lost. A window whose last usage was lost sends
+// nothing more, so it has no item in doubt. Other hours must then show the loss, since a planned switchover loses nothing.
 func (r *Reconciler) interrupted(ctx context.Context, f *Comparison, l loss) (found []*window, err error) {
-	if f.Hour.After(l.Ended) || f.Hour.Add(time.Hour).Before(l.Began) {
+	if f.Hour.After(l.Ended) {
 		return nil, nil
 	}
 	all, err := f.bucket.windows(ctx, ledger.Accepted)
@@ -111,14 +111,21 @@ func (r *Reconciler) interrupted(ctx context.Context, f *Comparison, l loss) (fo
 	err = f.bucket.sites.each(func(d *site) error {
 		shows, err := fetch.Value[bool](ctx, d.DB, "look for signs of lost commits", lossShowsSQL, r.config.Exporter, l.Ended)
 		for _, w := range senders(all) {
-			// A window that has sent something since shows by itself whether its identifiers were taken.
-			if shows && w.first().Database == d.Label && w.items[len(w.items)-1].InsertedAt.Before(l.Ended) {
+			if shows && w.first().Database == d.Label && w.stoppedAt(l, f.Hour) {
 				found = append(found, w)
 			}
 		}
 		return err
 	})
 	return found, err
+}
+
+// stoppedAt reports whether a window of an hour was open at a loss, or was sending late usage in the minute before, and has
+// sent nothing since. One that has shows by itself whether its identifiers were taken.
+func (w *window) stoppedAt(l loss, hour time.Time) bool {
+	lastSent := w.items[len(w.items)-1].InsertedAt
+	activeUntil := ledger.Later(hour.Add(time.Hour), lastSent.Add(time.Minute))
+	return !activeUntil.Before(l.Began) && lastSent.Before(l.Ended)
 }
 
 // resendLevel has the latest of the windows send its level again, which replaces the provider's.

@@ -42,6 +42,23 @@ func TestBusyHourAfterLostCommits(t *testing.T) {
 	})
 }
 
+// A job records the usage of a past hour, and the failover loses the last that it has for one customer.
+func TestLateUsageAfterLostCommits(t *testing.T) {
+	atBothProviders(t, func(t *testing.T, b *busyHour) {
+		b.relay(func() { b.use(2, 10, "cus_1/a", "cus_2/a") })
+		b.lose(1, 20, "cus_1/a")
+		b.lose(2, 10, "cus_2/a")
+		b.db.Exec(t, `
+SET LOCAL session_replication_role = replica;
+UPDATE weir.outbox SET inserted_at = now() - interval '10 minutes';
+UPDATE weir.home SET gaps = tstzmultirange(tstzrange(now() - interval '10 minutes', now() - interval '9 minutes'))`)
+		b.relay(func() { b.use(2, 10, "cus_1/a") })
+		b.compareTwice()
+		b.send()
+		b.bills("cus_1:40 cus_2:20")
+	})
+}
+
 // Stripe's price ignores dimensions. Metronome's may not, and its search tells each series' difference.
 func TestBusyHourWithSeveralSeries(t *testing.T) {
 	atBothProviders(t, func(t *testing.T, b *busyHour) {
