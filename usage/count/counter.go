@@ -9,11 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/cadence"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -48,22 +47,16 @@ type Counter struct {
 	status Status
 	drift  []string // that has been logged, and is still there
 
-	compared     time.Time // when the meters were compared with those in force last; zero: they aren't configured yet
-	plans        string    // of all relays then
-	attached     map[string]*Cutter
-	seen         uint64        // Position before the latest cut that left nothing to do
-	seenQuiet    time.Time     // when that cut began; zero if the latest one left something to do
-	asked        time.Time     // when the latest tick began that was due
+	compared     time.Time       // when the meters were compared with those in force last; zero: they aren't configured yet
+	plans        string          // of all relays then
+	cutters      rounds          // use rounds()
+	planner      cadence.Planner // use plan()
+	prober       prober
 	commits      int64         // of the latest glance
-	again        time.Time     // look again then, though the log stands still
-	patience     time.Duration // between such looks
-	next         time.Time     // when a window is due
-	nextTick     time.Time     // zero: when the ticker says
 	surveyed     time.Time     // when a cut was last followed by a survey
 	extended     time.Time     // when it looked last whether partitions run out
 	short        bool          // they did, and none could be made
 	asking       bool          // they do, and a standby has yet to answer
-	pacer        pacer         // leaves out cuts while an old snapshot is open
 	cuts         chan struct{} // tells retention that a cut has succeeded
 	summed       chan struct{} // tells Run that a sum has ended
 	beside       crash.Group   // retention, and sums
@@ -120,52 +113,31 @@ func (c *Counter) change(f func(*Status)) {
 func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	c.summed = make(chan struct{}, 1)
-	c.large.rows = cmp.Or(c.large.rows, largeRows)
-	c.torn = make(chan struct{}, 1)
+	torn, stop := c.rounds().delegate()
 	c.beside.Go(func() { c.retain(ctx) })
-	c.beside.Go(func() { job.Run(ctx, c.log(), c.dividing()) })
+	c.beside.Go(func() { job.Run(ctx, c.log(), c.dividing(torn)) })
 
-	tick := time.NewTicker(cmp.Or(c.Interval, time.Second))
-	defer tick.Stop()
 	for {
 		if !c.compared.IsZero() {
 			_ = c.compare(ctx) // cuts go on with the settings in force; if the database is away, they say so
 		}
 		c.tick(ctx)
-		if !c.awaitTick(ctx, tick) {
+		if !c.awaitTick(ctx) {
 			c.beside.Wait() // not deferred: a panic would wait here for ever
-			c.large = large{}
-			c.torn = nil
+			stop()
 			return
 		}
 	}
 }
 
-// awaitTick waits until it is time to look for work. It returns false if ctx has ended.
-func (c *Counter) awaitTick(ctx context.Context, tick *time.Ticker) bool {
-	interval := cmp.Or(c.Interval, time.Second)
-	if c.takeNextTick(tick, interval) {
-		defer tick.Reset(interval)
-	}
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-c.summed:
-			return true
-		case <-tick.C:
-			return true
-		case <-c.Moved:
-			if time.Since(c.asked) >= interval {
-				tick.Reset(interval)
-				return true
-			}
-		}
-	}
+// rounds returns the cutters of all sources.
+func (c *Counter) rounds() *rounds {
+	c.cutters.own = &c.Cutter
+	return &c.cutters
 }
 
 // dividing is the job that cuts wake if they meet a torn window.
-func (c *Counter) dividing() job.Job {
+func (c *Counter) dividing(torn <-chan struct{}) job.Job {
 	return job.Job{
 		Name:  "divide",
 		Code:  job.OverdueCode,
@@ -177,140 +149,8 @@ func (c *Counter) dividing() job.Job {
 		Failure: "windows aren't divided at late edges; trying again",
 		First:   job.Never,
 		Every:   job.Never,
-		Wake:    c.torn,
+		Wake:    torn,
 		Least:   5 * cmp.Or(c.Interval, time.Second),
-	}
-}
-
-// tick cuts if there may be something to do, and it can't wait.
-func (c *Counter) tick(ctx context.Context) {
-	position := c.position()
-	due := c.due(position, time.Now())
-	if due {
-		c.asked = time.Now()
-	}
-	switch {
-	case !due || c.quiet(ctx, position):
-		c.change(func(s *Status) { s.CountedAt = time.Now() })
-		if c.pacer.holder != "" {
-			c.pacer.rests(ctx, c.DB, c.log()) // to notice when it ends
-		}
-	case !c.pacer.rests(ctx, c.DB, c.log()):
-		c.count(ctx, position)
-	}
-	c.change(func(s *Status) { s.SlowedBy = c.pacer.holder })
-	if c.asking {
-		c.extend(ctx)
-	}
-}
-
-func (c *Counter) position() uint64 {
-	if c.Position == nil {
-		return 0
-	}
-	return c.Position()
-}
-
-// due reports whether there may be something to do.
-func (c *Counter) due(position uint64, now time.Time) bool {
-	return position == 0 || position != c.seen ||
-		!c.next.IsZero() && !now.Before(c.next) ||
-		!c.again.IsZero() && !now.Before(c.again)
-}
-
-// quiet reports whether a glance shows that the next cut can be left out.
-func (c *Counter) quiet(ctx context.Context, position uint64) bool {
-	// If the log stands still, a window is due by the relay's clock, which may be ahead of the database's.
-	still := position != 0 && position == c.seen && c.again.IsZero()
-	sparing := c.Sparing
-	if still {
-		sparing = max(sparing, maxPatience)
-	}
-	db, ok := c.DB.(Queryer)
-	if !ok || time.Since(c.seenQuiet) >= sparing {
-		return false
-	}
-	began := time.Now()
-	seen := glance(ctx, db, c.seenQuiet)
-	if !seen.quiet {
-		return false
-	}
-	c.caughtUp(position, began, Cut{Next: began.Add(seen.dueIn), Running: seen.running})
-	if c.Prepare != nil && !still && c.Label == "" && seen.commits != c.commits {
-		c.Prepare(ctx)
-	}
-	c.commits = seen.commits
-	c.wakeRetention()
-	c.surveyIfDue(ctx)
-	return true
-}
-
-// caughtUp notes that nothing was left to do at a position of the log, and when to look again if that stands still.
-func (c *Counter) caughtUp(position uint64, began time.Time, done Cut) {
-	if position != c.seen {
-		c.patience = 0
-	}
-	c.seen = position
-	c.next = done.Next
-	c.again = time.Time{}
-	if done.Running {
-		interval := cmp.Or(c.Interval, time.Second)
-		c.patience = min(max(2*c.patience, interval), maxPatience)
-		c.again = began.Add(c.patience - min(interval, c.patience)/2) // before a tick, not just after it
-	}
-}
-
-// maxPatience limits the time between looks at a log that stands still.
-const maxPatience = time.Minute
-
-// count cuts until nothing is left.
-func (c *Counter) count(ctx context.Context, position uint64) {
-	if c.compared.IsZero() { // Prepare can take long, and missing meters would be a problem meanwhile
-		_ = c.compare(ctx) // the cut tries again, and reports the error
-	}
-	for {
-		c.awaitRest(ctx)
-		if c.Prepare != nil {
-			c.Prepare(ctx)
-		}
-		c.withholds = c.Prepared != nil && !c.Prepared()
-		began := time.Now()
-		c.seenQuiet = time.Time{}
-		done, err := c.cut(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		c.planNextTick(err)
-		c.pacer.owed = err != nil || done.Large
-		c.pacer.early = c.earlyMeters
-		if errors.Is(err, ErrBusy) && c.rivalled(began) {
-			c.add(done, time.Since(began))
-			c.startSum(ctx)
-			c.waited(ctx, err, time.Since(began))
-			return // whoever is at it may die: the next tick tries again
-		}
-		c.rival, c.timeouts = time.Time{}, 0
-		c.note(done, blame(ctx, c.DB, err, cutTables...), time.Since(began))
-		if done.Rows > 0 || err == nil && c.extended.IsZero() {
-			c.extend(ctx)
-		}
-		c.startSum(ctx)
-		if done.Rows > 0 || err == nil {
-			c.wakeRetention()
-		}
-		if done.More {
-			continue
-		}
-		c.surveyIfDue(ctx)
-		// The stream's position stands still while the server decodes a large transaction, so a cut that has found rows is
-		// followed by another one.
-		if err != nil || done.Large || done.Rows > 0 {
-			c.seen = 0
-			return // the next tick tries again
-		}
-		c.seenQuiet = began
-		c.caughtUp(position, began, done)
-		return
 	}
 }
 
@@ -323,19 +163,19 @@ func (c *Counter) wakeRetention() {
 
 // startSum adds up the large transactions that a cut has left out, unless that is under way.
 func (c *Counter) startSum(ctx context.Context) {
-	s := c.large.next()
-	if s == nil {
+	ids, addUp := c.rounds().nextSum()
+	if addUp == nil {
 		return
 	}
 	c.beside.Go(func() {
-		err := s.run(ctx, c.DB)
+		err := addUp(ctx, c.DB)
 		if errors.Is(err, errSumming) || ctx.Err() != nil {
 			return
 		}
 		if err != nil {
-			c.log().Info("large transactions are counted with all other usage, which waits meanwhile", "transactions", s.ids, "reason", err)
+			c.log().Info("large transactions are counted with all other usage, which waits meanwhile", "transactions", ids, "reason", err)
 		} else {
-			c.log().Info("large transactions were added up beside the other usage", "transactions", s.ids)
+			c.log().Info("large transactions were added up beside the other usage", "transactions", ids)
 		}
 		select {
 		case c.summed <- struct{}{}:
@@ -344,12 +184,15 @@ func (c *Counter) startSum(ctx context.Context) {
 	})
 }
 
+// longestRivalry is for how long somebody else may be at the usage before that is an error.
+const longestRivalry = time.Minute
+
 // rivalled reports whether somebody else has been at the usage for no longer than a cut may take.
 func (c *Counter) rivalled(now time.Time) bool {
 	if c.rival.IsZero() {
 		c.rival = now
 	}
-	return now.Sub(c.rival) < maxPatience
+	return now.Sub(c.rival) < longestRivalry
 }
 
 // lockTimeout is how long a cut waits for a lock, as beginSQL says.
@@ -419,15 +262,10 @@ func (c *Counter) surveyIfDue(ctx context.Context) {
 // survey reads the progress into the status, and logs drift that is new, whichever relay has found it.
 func (c *Counter) survey(ctx context.Context) {
 	var p Progress
-	var err error
-	if db, ok := c.DB.(Queryer); ok {
+	err := querying(ctx, c.DB, func(db Queryer) (err error) {
 		p, err = ReadProgress(ctx, db)
-	} else {
-		err = reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
-			p, err = ReadProgress(ctx, tx)
-			return err
-		})
-	}
+		return err
+	})
 	defer c.change(func(s *Status) { s.Known = err == nil })
 	if err != nil {
 		return // the next cut says so

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/usage/count/internal/cadence"
 )
 
 // asked counts the transactions of a DB.
@@ -94,7 +95,7 @@ func TestCounterWaitsForTransactions(t *testing.T) {
 	if err := tx.Commit(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	pgtest.Eventually(t, 2*maxPatience, func() bool { return c.Status().Rows == 1 })
+	pgtest.Eventually(t, 2*cadence.MaxPatience, func() bool { return c.Status().Rows == 1 })
 }
 
 // An error is told, and that it is over.

@@ -32,19 +32,18 @@ type Cutter struct {
 	// Flushing gets a value, if it has room, whenever a cut leaves a request for a flush waiting.
 	Flushing chan<- struct{}
 
-	unmapped  unmapped
-	aside     aside
-	large     large
-	torn      chan struct{} // wakes the job that divides windows; nil: none runs
-	withholds bool          // no window may emit yet
-	wrote     bool          // the latest cut has got as far as its windows
-	refused   int           // how many such cuts in a row the database has refused
-	part      int           // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
-	locks     time.Time     // until when windows may be locked
-	placed    bool          // a cut has tried to place strays since they were found locked
-	hurried   time.Time     // when it last tried to fulfil old requests for a flush
-	started   time.Time     // see position
-	span      uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
+	unmapped unmapped
+	aside    aside
+	large    large
+	torn     chan struct{} // wakes the job that divides windows; nil: none runs
+	wrote    bool          // the latest cut has got as far as its windows
+	refused  int           // how many such cuts in a row the database has refused
+	part     int           // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
+	locks    time.Time     // until when windows may be locked
+	placed   bool          // a cut has tried to place strays since they were found locked
+	hurried  time.Time     // when it last tried to fulfil old requests for a flush
+	started  time.Time     // see position
+	span     uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
 
 	round       round     // that the next cut belongs to; zero without a Counter
 	earlyMeters bool      // the latest cut has found meters that make early items

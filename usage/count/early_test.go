@@ -277,7 +277,7 @@ func TestPassesRest(t *testing.T) {
 		t.Errorf("want a rest of %v or more, got %v", took, rest)
 	}
 
-	second := &Counter{Cutter: Cutter{DB: relaytest.Pool(t, db), earlyMeters: true}}
+	second := &Counter{Cutter: Cutter{DB: relaytest.Pool(t, db)}}
 	second.awaitRest(t.Context())
 	if over := text(t, db.Pool(), `SELECT (rests_until <= now())::text FROM weir.cursors`); over != "true" {
 		t.Error("another relay hasn't waited for the end of the rest")
@@ -358,7 +358,7 @@ func TestRelayStepsAsideFromAnotherOnesTicks(t *testing.T) {
 	}
 	c := &Counter{Cutter: Cutter{DB: relaytest.Pool(t, db)}, Interval: time.Hour}
 	c.tick(t.Context())
-	if left := time.Until(c.nextTick); left <= 0 || left > c.Interval/2 {
+	if left := time.Until(c.plan().NextTick()); left <= 0 || left > c.Interval/2 {
 		t.Errorf("want the next tick well before the other relay's, got it in %v", left)
 	}
 }

@@ -131,7 +131,7 @@ func (p *pass) leaveOutLarge(ctx context.Context) (err error) {
 		p.from.Xmax = p.work.first + 1 // no rows are visible before it
 	}
 	p.from = p.from.Ending(p.large.waiting)
-	p.done.Large = len(p.large.waiting) > 0 || p.cutter.withholds
+	p.done.Large = len(p.large.waiting) > 0 || p.source == Own && p.cutter.round.withholds
 	return nil
 }
 

@@ -355,10 +355,10 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 func TestLevelsWakeTheRelay(t *testing.T) {
 	s := newScales(t)
 	s.play("level 08:00 1", "08:00", "09:02 = 1@08:59:59")
-	if next := cutAll(t, &Cutter{DB: s.db}).Next.UTC().Format(time.TimeOnly); next != "10:00:00" || !glance(t.Context(), s.db, time.Now()).quiet {
+	if next := cutAll(t, &Cutter{DB: s.db}).Next.UTC().Format(time.TimeOnly); next != "10:00:00" || !glance(t.Context(), s.db, time.Now()).Quiet {
 		t.Errorf("want quiet until 10:00, got %s", next)
 	}
-	if s.set(moment("10:00")); glance(t.Context(), s.db, time.Now()).quiet {
+	if s.set(moment("10:00")); glance(t.Context(), s.db, time.Now()).Quiet {
 		t.Error("it is still quiet at 10:00")
 	}
 }

@@ -273,7 +273,7 @@ func TestLockThatStopsCutsIsNamed(t *testing.T) {
 	hold(t, db, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('innocent', 'api')`)
 	hold(t, db, `SET LOCAL application_name = 'lunch'; SELECT FROM weir.cursors FOR UPDATE`)
 	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
-	c := &Counter{Cutter: *cutter(t, db.URL()), rival: time.Now().Add(-maxPatience)}
+	c := &Counter{Cutter: *cutter(t, db.URL()), rival: time.Now().Add(-longestRivalry)}
 	if c.count(t.Context(), 0); !strings.Contains(c.Status().Error, "application lunch") {
 		t.Errorf("got %+v", c.Status())
 	}

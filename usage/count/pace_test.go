@@ -160,7 +160,7 @@ func TestRestsUnderAnOldSnapshot(t *testing.T) {
 	}
 	end := p.snapshot()
 	for range 45 {
-		if seconds := untilCut(); seconds > restTicks+1 {
+		if seconds := untilCut(); seconds > 46 {
 			t.Fatalf("no cut for %d seconds", seconds)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/cadence"
 )
 
 // This file asks, in one prepared statement, whether a cut would find anything. That costs a tenth of a cut that finds
@@ -47,22 +48,14 @@ SELECT (SELECT u.xact FROM weir.usage u
                      (` + nextGaugeSQL + `)) OFFSET 0) due (at)
  WHERE c.source = 'usage'`
 
-// sight is the result of a glance.
-type sight struct {
-	quiet   bool          // a cut would surely find nothing
-	dueIn   time.Duration // until the next window is due, and at most a day
-	running bool          // as Cut.Running
-	commits int64         // changes whenever a transaction ends that has written
-}
-
 // glance looks for work that has come since a cut began that left none. After an error, the database isn't quiet, so a
 // cut follows and reports it.
-func glance(ctx context.Context, db Queryer, cutBegan time.Time) sight {
+func glance(ctx context.Context, db Queryer, cutBegan time.Time) cadence.Sight {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	var s sight
-	if err := db.QueryRow(ctx, glanceSQL, time.Since(cutBegan)).Scan(&s.quiet, &s.dueIn, &s.running, &s.commits); err != nil {
-		return sight{}
+	var s cadence.Sight
+	if err := db.QueryRow(ctx, glanceSQL, time.Since(cutBegan)).Scan(&s.Quiet, &s.DueIn, &s.Running, &s.Commits); err != nil {
+		return cadence.Sight{}
 	}
 	return s
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/usage/count/internal/cadence"
 )
 
 // The cheap look never hides rows, a due window or a request from the next cut.
@@ -16,14 +17,15 @@ func TestQuietSeesWork(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	c := &Counter{Cutter: *cutter(t, db.URL()), Sparing: time.Hour}
+	quiet := func() bool { return glance(t.Context(), c.DB.(Queryer), c.plan().QuietSince()).Quiet }
 	settle := func() {
 		t.Helper()
-		for c.seenQuiet = (time.Time{}); c.seenQuiet.IsZero(); c.beside.Wait() {
+		for settled := false; !settled; settled = !c.plan().QuietSince().IsZero() {
 			if c.count(t.Context(), 0); c.Status().Error != "" {
 				t.Fatal(c.Status().Error)
 			}
 		}
-		if !c.quiet(t.Context(), 0) {
+		if !quiet() {
 			t.Fatal("not quiet after a cut that found nothing")
 		}
 	}
@@ -44,12 +46,12 @@ func TestQuietSeesWork(t *testing.T) {
 		} else if err := long.Commit(t.Context()); err != nil { // the cursor has passed it while it ran
 			t.Fatal(err)
 		}
-		if c.quiet(t.Context(), 0) {
+		if quiet() {
 			t.Errorf("quiet after %q", sql)
 		}
 		settle()
 	}
-	if c.seenQuiet = time.Now().Add(-time.Hour); c.quiet(t.Context(), 0) {
+	if c.plan().Tick(time.Now().Add(time.Hour), 0) == cadence.Glance {
 		t.Error("quiet for longer than Sparing")
 	}
 }
@@ -65,8 +67,7 @@ func TestEarlyClockCausesNoCut(t *testing.T) {
 		db.Exec(t, `UPDATE weir.windows SET next_at = now() + interval '1 hour'`)
 		c.count(t.Context(), 1)
 		db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE $1`, due)
-		c.next = time.Now()
-		c.again = time.Time{} // other tests' transactions
+		c.plan().Glanced(time.Now(), 1, cadence.Sight{Quiet: true}) // a window is due now, and no other test's transaction runs
 		cut := false
 		c.Prepare = func(context.Context) { cut = true }
 		c.tick(t.Context())

@@ -24,6 +24,14 @@ func reading(ctx context.Context, db DB, do func(pgx.Tx) error) error {
 	return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{AccessMode: pgx.ReadOnly}, do)
 }
 
+// querying runs do without a transaction if db allows that, and otherwise in a read-only one.
+func querying(ctx context.Context, db DB, do func(Queryer) error) error {
+	if direct, ok := db.(Queryer); ok {
+		return do(direct)
+	}
+	return reading(ctx, db, func(tx pgx.Tx) error { return do(tx) })
+}
+
 // writing runs do in a transaction.
 func writing(ctx context.Context, db DB, do func(pgx.Tx) error) error {
 	return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{}, do)

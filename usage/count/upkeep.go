@@ -33,7 +33,7 @@ SELECT CASE WHEN count(*) < 12 THEN weir.extend_usage() IS NULL ELSE false END
 // extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock. So
 // would a sum.
 func (c *Counter) extend(ctx context.Context) {
-	if time.Since(c.extended) < extendEvery && !c.asking || c.large.busy() {
+	if time.Since(c.extended) < extendEvery && !c.asking || c.rounds().summing() {
 		return
 	}
 	c.asking = false

@@ -1,0 +1,224 @@
+package count
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/usage/count/internal/cadence"
+)
+
+// This file takes the steps that the planner asks for, and tells it their results. Package cadence has the rules.
+
+// plan returns the planner, with the counter's settings.
+func (c *Counter) plan() *cadence.Planner {
+	c.planner.Interval = cmp.Or(c.Interval, time.Second)
+	c.planner.Sparing = c.Sparing
+	return &c.planner
+}
+
+func (c *Counter) position() uint64 {
+	if c.Position == nil {
+		return 0
+	}
+	return c.Position()
+}
+
+// awaitTick waits until it is time to look for work. It returns false if ctx has ended.
+func (c *Counter) awaitTick(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-c.summed:
+			return true
+		case <-time.After(time.Until(c.plan().NextTick())):
+			return true
+		case <-c.Moved:
+			if c.plan().Polled(time.Now()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// tick cuts if there may be something to do, and it can't wait.
+func (c *Counter) tick(ctx context.Context) {
+	position := c.position()
+	step := c.plan().Tick(time.Now(), position)
+	if step == cadence.Glance {
+		step = c.glance(ctx, position)
+	}
+	if c.plan().Idle() {
+		c.change(func(s *Status) { s.CountedAt = time.Now() })
+	}
+	if step == cadence.Probe {
+		step = c.probe(ctx)
+	}
+	if step == cadence.CountArrivals {
+		step = c.countArrivals(ctx)
+	}
+	if step == cadence.Pass {
+		c.count(ctx, position)
+	}
+	c.change(func(s *Status) { s.SlowedBy = c.plan().SlowedBy() })
+	if c.asking {
+		c.extend(ctx)
+	}
+}
+
+// glance asks whether a cut would find anything. If not, it does the chores that come with a cut.
+func (c *Counter) glance(ctx context.Context, position uint64) cadence.Step {
+	began := time.Now()
+	var seen cadence.Sight
+	if db, ok := c.DB.(Queryer); ok {
+		seen = glance(ctx, db, c.plan().QuietSince())
+	}
+	if seen.Quiet {
+		committed := !c.plan().OnlyTimePassed(position) && seen.Commits != c.commits
+		if committed && c.Prepare != nil && c.Label == "" {
+			c.Prepare(ctx)
+		}
+		c.commits = seen.Commits
+		c.wakeRetention()
+		c.surveyIfDue(ctx)
+	}
+	return c.plan().Glanced(began, position, seen)
+}
+
+// probe looks for an old snapshot, and logs when one begins or ends.
+func (c *Counter) probe(ctx context.Context) cadence.Step {
+	found, err := c.prober.probe(ctx, c.DB, c.plan().Mark())
+	if err != nil {
+		return c.probeFailed(ctx, err)
+	}
+	was := c.plan().SlowedBy()
+	step := c.plan().Probed(found)
+	switch holder := c.plan().SlowedBy(); holder {
+	case was:
+	case "":
+		c.log().Info("usage is aggregated at its usual interval again")
+	default:
+		c.log().Info("usage is aggregated less often while an old snapshot is open", "held_by", holder,
+			"hint", "thresholds, and meters whose every is under a minute, are up to a minute late until that transaction ends")
+	}
+	return step
+}
+
+func (c *Counter) countArrivals(ctx context.Context) cadence.Step {
+	var arrived cadence.Arrivals
+	err := reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
+		arrived, err = c.prober.arrivals(ctx, tx)
+		return err
+	})
+	if err != nil {
+		return c.probeFailed(ctx, err)
+	}
+	return c.plan().Arrived(arrived)
+}
+
+func (c *Counter) probeFailed(ctx context.Context, err error) cadence.Step {
+	if ctx.Err() == nil {
+		c.log().Debug("the aggregation pass isn't put off", "error", err)
+	}
+	return c.plan().ProbeFailed()
+}
+
+// count cuts until nothing is left.
+func (c *Counter) count(ctx context.Context, position uint64) {
+	if c.compared.IsZero() { // Prepare can take long, and missing meters would be a problem meanwhile
+		_ = c.compare(ctx) // the cut tries again, and reports the error
+	}
+	for step := cadence.Pass; step == cadence.Pass; {
+		step = c.runPass(ctx, position)
+	}
+}
+
+// runPass cuts each source once.
+func (c *Counter) runPass(ctx context.Context, position uint64) cadence.Step {
+	if c.plan().SharesRests() {
+		c.awaitRest(ctx)
+	}
+	if c.Prepare != nil {
+		c.Prepare(ctx)
+	}
+	began := time.Now()
+	done, err := c.cut(ctx)
+	if ctx.Err() != nil {
+		return cadence.Wait
+	}
+	result := cadence.Result{
+		Position:    position,
+		Began:       began,
+		Ended:       time.Now(),
+		WroteAt:     c.rounds().wroteAt(),
+		Rows:        done.Rows,
+		DueAt:       done.Next,
+		Running:     done.Running,
+		EarlyMeters: c.rounds().earlyMeters(),
+		More:        done.More,
+		Unfinished:  err != nil || done.Large,
+		Busy:        errors.Is(err, ErrBusy),
+	}
+	result.GaveWay = result.Busy && c.rivalled(began)
+	if result.GaveWay {
+		c.add(done, time.Since(began))
+		c.startSum(ctx)
+		c.waited(ctx, err, time.Since(began))
+	} else {
+		c.afterPass(ctx, done, err, began)
+	}
+	return c.plan().Passed(result)
+}
+
+// cut cuts each source, and configures the meters before it does so for the first time.
+func (c *Counter) cut(ctx context.Context) (Cut, error) {
+	this := round{
+		began:     time.Now(),
+		countedAt: c.Status().CountedAt,
+		withholds: c.Prepared != nil && !c.Prepared(),
+	}
+	if c.compared.IsZero() {
+		if err := c.compare(ctx); err != nil {
+			return Cut{}, err
+		}
+	}
+	return c.rounds().cut(ctx, this)
+}
+
+// afterPass records how a pass went, and does the chores that follow it.
+func (c *Counter) afterPass(ctx context.Context, done Cut, err error, began time.Time) {
+	c.rival = time.Time{}
+	c.timeouts = 0
+	c.note(done, blame(ctx, c.DB, err, cutTables...), time.Since(began))
+	if done.Rows > 0 || err == nil && c.extended.IsZero() {
+		c.extend(ctx)
+	}
+	c.startSum(ctx)
+	if done.Rows > 0 || err == nil {
+		c.wakeRetention()
+	}
+	if !done.More {
+		c.surveyIfDue(ctx)
+	}
+}
+
+// restLeftSQL is how much of the latest pass's rest is left.
+const restLeftSQL = `SELECT coalesce(max(rests_until) - clock_timestamp(), '0') FROM weir.cursors`
+
+// awaitRest waits until the rest after the latest pass is over, whichever relay has made it.
+func (c *Counter) awaitRest(ctx context.Context) {
+	var left time.Duration
+	err := reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
+		left, err = fetch.Value[time.Duration](ctx, tx, "read the cursors", restLeftSQL)
+		return err
+	})
+	if err == nil && left > 0 { // after an error, the cut fails too and reports it
+		_ = wait.For(ctx, cadence.Rest(left)) // the cut notices that ctx has ended
+	}
+}
