@@ -40,7 +40,7 @@ SLOW      ?= 5s
 SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
 RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./reconcile ./relay/... ./replication \
-             ./subscription ./usage/count ./usage/ingest \
+             ./subscription ./usage/count/... ./usage/ingest \
              $(addprefix ./internal/app/,bulk config console daemon doctor explain monitor otlp payers web) \
              $(addprefix ./internal/base/,connect redact transmit walend) \
              $(addprefix ./internal/core/,fanout job ledger turn))
@@ -55,7 +55,7 @@ LONGEST   := ./internal/app/cli ./internal/lab/torture ./usage/count ./relay ./i
 ALONE     := ./internal/lab/torture
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
-CORE      ?= ./usage/count ./replication ./machine ./outbox ./home ./internal/app/doctor \
+CORE      ?= ./usage/count/... ./replication ./machine ./outbox ./home ./internal/app/doctor \
              $(if $(WEIR_TEST_FULL),./migrations ./checkpoint ./relay ./internal/base/connect)
 # Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
 TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)

@@ -11,10 +11,10 @@ import (
 )
 
 // This package and the queue, which the simulations run together, have no clock and start no goroutine. The time is an
-// argument, so that a test can try any moment.
+// argument, so that a test can try any moment. The same holds for the cadence of aggregation passes.
 func TestNoClockAndNoGoroutine(t *testing.T) {
 	var files []string
-	for _, folder := range []string{".", "../internal/due/queue"} {
+	for _, folder := range []string{".", "../internal/due/queue", "../../usage/count/internal/cadence"} {
 		found, err := filepath.Glob(folder + "/*.go")
 		if err != nil || len(found) == 0 {
 			t.Fatalf("no Go files in %s: %v", folder, err)

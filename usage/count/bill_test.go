@@ -11,22 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// billSQL is what a provider bills each customer's meter in each calendar month: the sum of the items, or for the meter
-// named last the value with the latest timestamp. If several have that timestamp, it lists them all.
-const billSQL = `
-SELECT coalesce(string_agg(concat_ws(' ', customer, meter, month, amount), ', ' ORDER BY customer COLLATE "C", meter, month), '')
-  FROM (SELECT customer, meter, month, CASE meter WHEN 'last' THEN string_agg(value::text, ' or ') FILTER (WHERE age = 1) ELSE sum(value)::text END AS amount
-          FROM (SELECT *, rank() OVER (PARTITION BY customer, meter, month ORDER BY at DESC) AS age
-                  FROM (SELECT payload ->> 'customer' AS customer, payload ->> 'meter' AS meter, (payload ->> 'value')::numeric AS value,
-                               payload ->> 'timestamp' AS at, substr(payload ->> 'timestamp', 6, 2) AS month
-                          FROM weir.items WHERE state <> 'quarantined') i) i
-         GROUP BY 1, 2, 3) lines`
-
-// everyAggregate names a meter after each aggregate.
-const everyAggregate = `
-INSERT INTO weir.meters (meter, aggregate, mode, grace, dimensions)
-SELECT a, a, 'test', '1 day', '{r}' FROM unnest('{sum,count,last,max,unique}'::text[]) a`
-
 // play runs steps: rows of the tenant t as insert takes them, "= BILL" after everything has emitted, or SQL.
 func play(t *testing.T, db *pgtest.DB, steps ...string) {
 	t.Helper()
@@ -43,14 +27,6 @@ func play(t *testing.T, db *pgtest.DB, steps ...string) {
 		default:
 			db.Exec(t, step)
 		}
-	}
-}
-
-// commit runs a change of counted usage in a transaction.
-func commit(t *testing.T, db *pgtest.DB, change func(pgx.Tx) error) {
-	t.Helper()
-	if err := pgx.BeginFunc(t.Context(), db.Pool(), change); err != nil {
-		t.Fatal(err)
 	}
 }
 

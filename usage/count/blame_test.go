@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Relays that start together wait for each other. Neither may tell a person to end the other's transaction.
@@ -20,7 +21,7 @@ func TestAnotherRelayIsNotBlamed(t *testing.T) {
 	var locked error = &pgconn.PgError{Code: "55P03"}
 	for application, want := range map[string]bool{"weir": false, "psql": true} {
 		release := hold(t, db, `SET LOCAL application_name = `+application+`; LOCK TABLE weir.windows IN ROW EXCLUSIVE MODE`)
-		if err := blame(t.Context(), db.Pool(), locked, cutTables...); (err != locked) != want {
+		if err := store.Blame(t.Context(), db.Pool(), locked, store.CutTables...); (err != locked) != want {
 			t.Errorf("%s: %v", application, err)
 		}
 		release()

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // compareEvery is how often a relay compares its meters with those in force, if no relay comes or goes.
@@ -45,7 +46,7 @@ func (c *Counter) compare(ctx context.Context) error {
 		changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:])
 		if machine.IsLocked(err) {
 			c.log().Warn("this relay's meters aren't stored, since somebody has locked weir.meters; usage is counted by those in force",
-				"retry_in", compareEvery, "error", blame(ctx, c.DB, err, "weir.meters"))
+				"retry_in", compareEvery, "error", store.Blame(ctx, c.DB, err, "weir.meters"))
 		} else if err != nil {
 			return err
 		}
@@ -66,7 +67,7 @@ func (c *Counter) differences(ctx context.Context, plans []Plan) (found []Differ
 	if db, ok := c.DB.(machine.DB); ok {
 		return Differences(ctx, db, plans)
 	}
-	err = reading(ctx, c.DB, func(tx pgx.Tx) error {
+	err = store.Reading(ctx, c.DB, func(tx pgx.Tx) error {
 		found, err = Differences(ctx, tx, plans)
 		return err
 	})

@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/emit"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file writes the settings of meters into weir.meters. Every cut takes them from there, whichever relay makes it.
@@ -49,20 +50,20 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 		}
 		to := lanes[m.Lane]
 		rows = append(rows, map[string]any{
-			"meter": name, "aggregate": m.Aggregate, "width": seconds(m.Window), "every": seconds(m.every()), "grace": seconds(m.Grace),
+			"meter": name, "aggregate": m.Aggregate, "width": store.Seconds(m.Window), "every": store.Seconds(m.every()), "grace": store.Seconds(m.Grace),
 			"dimensions": append([]string{}, slices.Sorted(slices.Values(m.Dimensions))...), "max_series": cmp.Or(m.MaxSeries, 1000),
 			"exporter": m.Lane, "account": to.Account, "mode": to.Mode, "mapping_version": to.MappingVersion,
 			"payload": payload, "needs_customer": m.Customers == "table",
 		})
-		if m.Aggregate == weighted {
-			rows[len(rows)-1]["unit"] = seconds(m.unit())
+		if m.Aggregate == store.Weighted {
+			rows[len(rows)-1]["unit"] = store.Seconds(m.unit())
 		}
 		if m.SendsEarly() {
-			rows[len(rows)-1]["every"] = seconds(earlyBelow)
-			rows[len(rows)-1]["early_every"] = seconds(m.Every)
+			rows[len(rows)-1]["every"] = store.Seconds(emit.EarlyBelow)
+			rows[len(rows)-1]["early_every"] = store.Seconds(m.Every)
 		}
 		if m.ExpireAfter > 0 {
-			rows[len(rows)-1]["expire_after"] = seconds(m.ExpireAfter)
+			rows[len(rows)-1]["expire_after"] = store.Seconds(m.ExpireAfter)
 		}
 		if m.Shadow {
 			rows[len(rows)-1]["shadow"] = true
@@ -77,9 +78,6 @@ const planSQL = `(
        meter text, aggregate text, width interval, every interval, grace interval, dimensions text[], max_series int, exporter text,
        account text, mode text, mapping_version text, payload jsonb, needs_customer bool, shadow bool, unit interval,
        expire_after interval, early_every interval)`
-
-// latestSQL are the settings that hold from now on, or from the next full hour.
-const latestSQL = `SELECT DISTINCT ON (meter) * FROM weir.meters ORDER BY meter, valid_from DESC`
 
 // settings returns the SQL of a row's settings, as people call them. Equal objects are equal settings.
 func settings(row string) string {
@@ -96,7 +94,7 @@ func settings(row string) string {
 // means for usage that is counted already can't be had, so another way of counting begins with the next full hour. All
 // else holds at once.
 var configureSQL = `
-WITH latest AS (` + latestSQL + `
+WITH latest AS (` + store.LatestSQL + `
 )
 INSERT INTO weir.meters AS m (meter, valid_from, aggregate, width, every, grace, dimensions, max_series, exporter, account, mode,
                               mapping_version, payload, needs_customer, unit, expire_after, early_every)
@@ -141,7 +139,7 @@ func Configure(ctx context.Context, db DB, meters json.RawMessage, others []Plan
 	if err != nil {
 		return 0, fmt.Errorf("configure meters: %w", err)
 	}
-	err = writing(ctx, db, func(tx pgx.Tx) error {
+	err = store.Writing(ctx, db, func(tx pgx.Tx) error {
 		// One relay at a time: of two that start together, the second one sees what the first has stored.
 		if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '2s'; LOCK TABLE weir.meters IN SHARE ROW EXCLUSIVE MODE`); err != nil {
 			return err
@@ -154,7 +152,7 @@ func Configure(ctx context.Context, db DB, meters json.RawMessage, others []Plan
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("configure meters: %w", busy(err))
+		return 0, fmt.Errorf("configure meters: %w", store.Busy(err))
 	}
 	return changed, nil
 }
@@ -200,7 +198,7 @@ SELECT p.relay, g.meter, string_agg(format('%s is %s, not %s', s.key, coalesce(f
   FROM jsonb_to_recordset($1::text::jsonb) AS p (relay text, meters jsonb)
  CROSS JOIN LATERAL jsonb_to_recordset(p.meters) AS g ` + planSQL + `
  CROSS JOIN LATERAL jsonb_each_text(` + settings("g") + `) s
-  LEFT JOIN (SELECT n.meter, ` + settings("n") + ` AS settings FROM (` + latestSQL + `) n) f ON f.meter = g.meter
+  LEFT JOIN (SELECT n.meter, ` + settings("n") + ` AS settings FROM (` + store.LatestSQL + `) n) f ON f.meter = g.meter
  WHERE s.value IS DISTINCT FROM f.settings ->> s.key
  GROUP BY p.relay, g.meter
  UNION ALL
@@ -223,5 +221,3 @@ func Differences(ctx context.Context, db machine.DB, plans []Plan) ([]Difference
 		return []any{&d.Relay, &d.Meter, &d.What, &d.mode, &d.shadow, &d.billed}
 	})
 }
-
-func seconds(d time.Duration) string { return fmt.Sprintf("%f seconds", d.Seconds()) }

@@ -7,6 +7,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Correct has windows emit the difference between what the provider has billed and what their items say. items are the
@@ -17,9 +18,6 @@ func Correct(ctx context.Context, tx pgx.Tx, items []int64, surplus decimal.Deci
 	tag, err := tx.Exec(ctx, correctSQL, items, surplus.String())
 	return tag.RowsAffected() > 0, machine.Wrap("correct windows", err)
 }
-
-// Kind is the subject_kind of the items of windows.
-const Kind = "window"
 
 // A failover can lose a cut whose items were sent. The cut that follows counts the same rows, and later ones, and gives
 // its items the same identifiers. The provider then keeps the values that it has. So the items are sent all the same,
@@ -44,7 +42,7 @@ WITH items AS MATERIALIZED (
       FROM items o
       JOIN weir.windows w ON w.source = o.named[1] AND w.tenant_key = o.tenant_key AND w.meter = o.named[2]
                          AND w.from_at >= o.named[3]::timestamptz AND w.from_at < o.named[3]::timestamptz + interval '1 second'
-                         AND ` + itemOfWindowSQL + `
+                         AND ` + store.ItemOfWindowSQL + `
      WHERE w.revision < o.revision + 1000000
        AND w.aggregate IN ('sum', 'count', 'last', 'time_weighted')
 ), clear AS MATERIALIZED (

@@ -13,6 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count/internal/cadence"
+	"github.com/weir-relay/weir/usage/count/internal/divide"
+	"github.com/weir-relay/weir/usage/count/internal/pass"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -43,13 +46,15 @@ type Counter struct {
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
+	largeRows int // 0: the usual number
+
 	mu     sync.Mutex
 	status Status
 	drift  []string // that has been logged, and is still there
 
 	compared     time.Time       // when the meters were compared with those in force last; zero: they aren't configured yet
 	plans        string          // of all relays then
-	cutters      rounds          // use rounds()
+	cutters      pass.Rounds     // use rounds()
 	planner      cadence.Planner // use plan()
 	prober       prober
 	commits      int64         // of the latest glance
@@ -113,7 +118,7 @@ func (c *Counter) change(f func(*Status)) {
 func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	c.summed = make(chan struct{}, 1)
-	torn, stop := c.rounds().delegate()
+	torn, stop := c.rounds().Delegate(cmp.Or(c.largeRows, pass.LargeRows))
 	c.beside.Go(func() { c.retain(ctx) })
 	c.beside.Go(func() { job.Run(ctx, c.log(), c.dividing(torn)) })
 
@@ -131,8 +136,8 @@ func (c *Counter) Run(ctx context.Context) {
 }
 
 // rounds returns the cutters of all sources.
-func (c *Counter) rounds() *rounds {
-	c.cutters.own = &c.Cutter
+func (c *Counter) rounds() *pass.Rounds {
+	c.cutters.Own = &c.Cutter
 	return &c.cutters
 }
 
@@ -143,7 +148,7 @@ func (c *Counter) dividing(torn <-chan struct{}) job.Job {
 		Code:  job.OverdueCode,
 		Bills: true,
 		Run: func(ctx context.Context) error {
-			_, err := divider{db: c.DB, label: c.Label}.run(ctx)
+			_, err := divide.Divider{DB: c.DB, Label: c.Label}.Run(ctx)
 			return err
 		},
 		Failure: "windows aren't divided at late edges; trying again",
@@ -163,13 +168,13 @@ func (c *Counter) wakeRetention() {
 
 // startSum adds up the large transactions that a cut has left out, unless that is under way.
 func (c *Counter) startSum(ctx context.Context) {
-	ids, addUp := c.rounds().nextSum()
+	ids, addUp := c.rounds().NextSum()
 	if addUp == nil {
 		return
 	}
 	c.beside.Go(func() {
 		err := addUp(ctx, c.DB)
-		if errors.Is(err, errSumming) || ctx.Err() != nil {
+		if errors.Is(err, pass.ErrSumming) || ctx.Err() != nil {
 			return
 		}
 		if err != nil {
@@ -206,7 +211,7 @@ func (c *Counter) waited(ctx context.Context, err error, took time.Duration) {
 		return
 	}
 	if c.timeouts++; c.timeouts == 2 {
-		c.log().Warn("usage waits for a lock", "error", blame(ctx, c.DB, err, cutTables...))
+		c.log().Warn("usage waits for a lock", "error", store.Blame(ctx, c.DB, err, store.CutTables...))
 	}
 }
 
@@ -262,7 +267,7 @@ func (c *Counter) surveyIfDue(ctx context.Context) {
 // survey reads the progress into the status, and logs drift that is new, whichever relay has found it.
 func (c *Counter) survey(ctx context.Context) {
 	var p Progress
-	err := querying(ctx, c.DB, func(db Queryer) (err error) {
+	err := store.Querying(ctx, c.DB, func(db Queryer) (err error) {
 		p, err = ReadProgress(ctx, db)
 		return err
 	})

@@ -2,6 +2,8 @@ package count
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,4 +126,101 @@ func TestHeldWindowsAreKnownOnlyIfRead(t *testing.T) {
 	if c.survey(t.Context()); c.Status().Known {
 		t.Error("known though the look has failed")
 	}
+}
+
+// A relay that can't store its meters counts by those in force, and says what differs.
+func TestLockedMeterHoldsOnlyItsChange(t *testing.T) {
+	pgtest.LongCore(t)
+	db := pgtest.Migrated(t)
+	db.Exec(t, api)
+	hold(t, db, `SELECT FROM weir.meters FOR UPDATE`)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	meters := Describe(map[string]Meter{"api": {Aggregate: "sum", Window: time.Hour, Every: time.Hour, MaxSeries: 9, Lane: "stripe"}},
+		map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
+	c := &Counter{Cutter: *cutter(t, db.URL()), Plans: func() []Plan { return []Plan{{"one", meters}} }}
+	c.count(t.Context(), 0)
+	if s := c.Status(); s.Items != 1 || len(s.Differences) != 1 {
+		t.Errorf("got %+v", s)
+	}
+}
+
+// The first copy of a large view of payers takes long. Meanwhile, weir doctor mustn't find the meters missing.
+func TestMetersAreStoredBeforePayersAreRead(t *testing.T) {
+	db := pgtest.Migrated(t)
+	meters := Describe(map[string]Meter{"api": {Aggregate: "sum", Window: time.Hour, Every: time.Hour, MaxSeries: 9, Lane: "stripe"}},
+		map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
+	c := &Counter{Cutter: *cutter(t, db.URL()), Plans: func() []Plan { return []Plan{{"one", meters}} }}
+	var stored string
+	c.Prepare = func(context.Context) { stored += text(t, db.Pool(), `SELECT count(*)::text FROM weir.meters`) }
+	c.count(t.Context(), 0)
+	if !strings.HasPrefix(stored, "1") {
+		t.Errorf("got %q meters", stored)
+	}
+}
+
+// No cut gets past a locked cursor. The error says whose lock that is.
+func TestLockThatStopsCutsIsNamed(t *testing.T) {
+	db := pgtest.Migrated(t)
+	hold(t, db, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('innocent', 'api')`)
+	hold(t, db, `SET LOCAL application_name = 'lunch'; SELECT FROM weir.cursors FOR UPDATE`)
+	insert(t, db, "t api 1 2026-03-10T12:10:00Z")
+	c := &Counter{Cutter: *cutter(t, db.URL()), rival: time.Now().Add(-longestRivalry)}
+	if c.count(t.Context(), 0); !strings.Contains(c.Status().Error, "application lunch") {
+		t.Errorf("got %+v", c.Status())
+	}
+}
+
+// A locked table is logged within seconds. The log names who has locked it, though others have older locks.
+func TestLockedTableIsLoggedSoon(t *testing.T) {
+	pgtest.LongCore(t)
+	db := pgtest.Migrated(t)
+	hold(t, db, `INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
+	hold(t, db, `LOCK weir.seen IN SHARE MODE`)
+	hold(t, db, `SET LOCAL application_name = 'lunch'; TRUNCATE weir.customers`)
+	var log strings.Builder
+	c := &Counter{Cutter: *cutter(t, db.URL()), Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	for _, want := range []int{0, 1, 1} {
+		if c.count(t.Context(), 0); strings.Count(log.String(), "application lunch") != want {
+			t.Fatalf("want it named %d times, got %q", want, log.String())
+		}
+	}
+}
+
+// gated has sums wait until open is closed.
+type gated struct {
+	DB
+	open chan struct{}
+}
+
+func (g gated) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
+	if options.AccessMode == pgx.ReadOnly && options.IsoLevel == pgx.RepeatableRead {
+		select {
+		case <-g.open:
+		case <-ctx.Done():
+		}
+	}
+	return g.DB.BeginTx(ctx, options)
+}
+
+// A relay goes on counting during a sum, also if the stream's position stands still, and doesn't claim to be up to date.
+func TestCounterCountsBesideASum(t *testing.T) {
+	own := pgtest.Migrated(t)
+	own.Exec(t, everyAggregate+`; UPDATE weir.meters SET grace = '0'`)
+	own.Exec(t, rowsOf("a", "sum", 10))
+	own.Exec(t, rowsOf("b", "sum", 1))
+	c := &Counter{Cutter: *cutter(t, own.URL()), largeRows: 3, Interval: 10 * time.Millisecond, Position: func() uint64 { return 7 }}
+	db := gated{c.DB, make(chan struct{})}
+	c.DB = db
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); c.Run(ctx) }()
+	defer func() { stop(); <-done }()
+	pgtest.Eventually(t, time.Minute, func() bool { return c.Status().Rows == 1 })
+	own.Exec(t, rowsOf("b", "sum", 2))
+	pgtest.Eventually(t, time.Minute, func() bool { return c.Status().Rows == 3 })
+	if s := c.Status(); !s.CountedAt.IsZero() || s.Items != 0 {
+		t.Errorf("got %+v", s)
+	}
+	close(db.open)
+	pgtest.Eventually(t, time.Minute, func() bool { s := c.Status(); return s.Rows == 13 && s.Items == 2 && !s.CountedAt.IsZero() })
 }

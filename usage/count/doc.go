@@ -12,8 +12,8 @@
 // snapshot shows it and the cursor's didn't. So a transaction may take as long as it likes: its rows are in the first
 // cut after its commit. A time or an id as cursor would skip them.
 //
-// A large transaction is added up beside the cuts, so that it doesn't delay the others: see large.go. The package needs
-// no slot. The WAL only tells when to look.
+// A large transaction is added up beside the cuts, so that it doesn't delay the others: see package pass. Counting
+// needs no slot. The WAL only tells when to look.
 //
 // # Invariants
 //
@@ -23,7 +23,7 @@
 //   - No window emits, and no flush is fulfilled, in a cut that leaves out a large transaction.
 //   - An item has the difference between its window's total and what earlier items had, and the window's next revision
 //     in its identity.
-//   - An early item only bills sooner: without it, the window's next item would bill the same usage. See early.go.
+//   - An early item only bills sooner: without it, the window's next item would bill the same usage.
 //   - The SQL function weir.period alone says where a billing period begins and ends, and by when its usage is sent.
 //   - All items of a window have one destination (weir.address). A maximum or a number of keys is billed once for each
 //     period, series and destination.
@@ -33,8 +33,7 @@
 // Several databases may bill to one account. A window's identity includes its database's name. Check holds the windows
 // of a name or a tenant that is in two of them; Rename and Move resolve that.
 //
-// A cut runs the files of the directory sql in this order: move, fold, leave, tear, reopen, and those in emit. Each
-// runs in psql. Those of time-weighted meters come in between: see levels.go.
+// README.md says what each of the internal packages does, and leads along the path of a row.
 //
 // # Failure
 //
@@ -61,46 +60,5 @@
 //
 // Stripe may cut an invoice line at the edge or at the start of the edge's minute. So no item gets a timestamp in
 // between: usage before an edge at 09:30:07 is stamped 09:29:59 at the latest, and usage after it 09:30:08 at the
-// earliest. This can't work between two edges in the same minute. divide.go handles an edge that is learnt late.
-//
-// # Cutovers
-//
-// The old job acts on weir.bills(), so edges never change its answer for a time that is over: a period that weir learns
-// of after it has begun stays with whoever was reporting then. The job must not ask about the future. A cutover may be
-// up to 30 days in the past. It needs all databases.
-//
-//   - For "last", the job's level holds until a level is recorded after the cutover.
-//   - A tenant without a subscription is weir's at once, if relays can tell. They must read subscriptions, and at
-//     Metronome or in any database but the first, weir.customers must name the meter's customers. Otherwise a first
-//     period that begins in the cutover's calendar month is the job's.
-//   - If both reporters of "max" or "unique" report in the hour in which the period changes, that hour differs.
-//   - If a tenant gets another customer, all of the job's usage counts as the new customer's. The bills are right, but
-//     both customers' earlier hours and lines seem to differ: write that off, and don't carry it.
-//
-// # Moving a tenant
-//
-// A move merges the tenant's windows of "max", "unique" and "last" into the new database, with their keys and levels
-// and what was billed for them, so that each period is billed once. If both databases had billed a maximum or keys, a
-// negative item takes the surplus back. The move also carries:
-//
-//   - time-weighted levels, and what was billed for them in the last 35 days;
-//   - edges, thresholds and the customer. It divides windows that the new database has counted across those edges. On a
-//     move back, they replace those that the tenant had left behind, but not those inserted there since;
-//   - the event ids of rows within usage.keep, for which it reads every database that the tenant has been in.
-//
-// Rows and items stay in the old database, so both audits stay true.
-//
-// A relay of the first database runs Check every 3 seconds, on at most 20 databases a second; every minute if all
-// meters are sums or counts. A new tenant's first usage of other aggregates waits for that, and so does its flush.
-// Windows that Check holds can't be written off.
-//
-// # Names of databases
-//
-// A database's name follows from its first transaction with usage. So clones of an unused template have different
-// names, and a failover that loses the first window arrives at the same name. The exception is a failover that also
-// loses that transaction, but keeps one that ran beside it. Usage that was already sent is then billed again, and
-// reconciliation reports it.
-//
-// Identifiers lack the name in a database that has counted usage under release 0.2.0, and if a relay of that release
-// counts its first usage or sends the item.
+// earliest. This can't work between two edges in the same minute. Package divide handles an edge learnt late.
 package count

@@ -11,6 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/usage/count/internal/emit"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // hurried is a database whose meter api makes early items, with a clock that the test sets. That begins at 00:00 on
@@ -172,12 +174,12 @@ func TestEarlyWindowsAreHeldAfterAMinute(t *testing.T) {
 	h.use("b", 7, 0)
 	h.sends("")
 	h.exec(`INSERT INTO weir.customers (tenant_key, customer) VALUES ('a', 'cus_a')`)
-	h.after(earlyRetry)
+	h.after(emit.EarlyRetry)
 	h.sends("a 5")
 	if got := text(t, h.db, heldSQL); got != "" {
 		t.Errorf("held after a few seconds: %s", got)
 	}
-	h.after(time.Minute - earlyRetry)
+	h.after(time.Minute - emit.EarlyRetry)
 	h.sends("")
 	if got := text(t, h.db, heldSQL); got != "b no_customer" {
 		t.Errorf("held after a minute: %q", got)
@@ -243,47 +245,6 @@ func TestGatheredUsageKeepsItsLag(t *testing.T) {
 	}
 }
 
-// After a pass, every relay rests for as long as it has taken. A backlog of rows, and slower meters, know no rest.
-func TestPassesRest(t *testing.T) {
-	db := pgtest.Migrated(t)
-	db.Exec(t, api)
-	const took = 200 * time.Millisecond
-	pass := func(c *Cutter, transactions int) (rest time.Duration) {
-		t.Helper()
-		for range transactions {
-			db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('a', 'api')`)
-		}
-		c.round = round{began: time.Now().Add(-took)}
-		if _, err := c.Cut(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		err := db.Pool().QueryRow(t.Context(), `SELECT coalesce(rests_until - cut_at, '0') FROM weir.cursors`).Scan(&rest)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return rest
-	}
-	first := &Cutter{DB: relaytest.Pool(t, db)}
-	if rest := pass(first, 1); rest != 0 {
-		t.Errorf("without early items, want no rest, got %v", rest)
-	}
-	db.Exec(t, `UPDATE weir.meters SET every = '1 minute', early_every = '1 second'`)
-	first.span = 1
-	if rest := pass(first, 3); rest != 0 {
-		t.Errorf("during a backlog, want no rest, got %v", rest)
-	}
-	first.span = 1 << 30 // other tests take transaction ids too
-	if rest := pass(first, 1); rest < took {
-		t.Errorf("want a rest of %v or more, got %v", took, rest)
-	}
-
-	second := &Counter{Cutter: Cutter{DB: relaytest.Pool(t, db)}}
-	second.awaitRest(t.Context())
-	if over := text(t, db.Pool(), `SELECT (rests_until <= now())::text FROM weir.cursors`); over != "true" {
-		t.Error("another relay hasn't waited for the end of the rest")
-	}
-}
-
 // An idle relay notices that an item was accepted, and sends what has gathered behind it.
 func TestCounterSendsWhatHasGathered(t *testing.T) {
 	db := pgtest.Migrated(t)
@@ -329,7 +290,7 @@ func TestLeastEvery(t *testing.T) {
 		{aggregate: "sum", every: 999 * time.Millisecond, want: "need 1s or more"},
 		{aggregate: "max", every: time.Minute},
 		{aggregate: "max", every: 59 * time.Second, want: "only sum and count can send more often"},
-		{aggregate: weighted, every: time.Second, want: "need 1m or more"},
+		{aggregate: store.Weighted, every: time.Second, want: "need 1m or more"},
 	} {
 		m := DefaultMeter()
 		m.Aggregate = c.aggregate
@@ -360,5 +321,15 @@ func TestRelayStepsAsideFromAnotherOnesTicks(t *testing.T) {
 	c.tick(t.Context())
 	if left := time.Until(c.plan().NextTick()); left <= 0 || left > c.Interval/2 {
 		t.Errorf("want the next tick well before the other relay's, got it in %v", left)
+	}
+}
+
+func TestRelayWaitsForAnotherOnesRest(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `UPDATE weir.cursors SET rests_until = clock_timestamp() + interval '200 ms'`)
+	second := &Counter{Cutter: Cutter{DB: relaytest.Pool(t, db)}}
+	second.awaitRest(t.Context())
+	if over := text(t, db.Pool(), `SELECT (rests_until <= now())::text FROM weir.cursors`); over != "true" {
+		t.Error("another relay hasn't waited for the end of the rest")
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
-const api = `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '0')`
-
 // Usage of a meter that nobody has configured is counted and kept, and billed once somebody has.
 func TestStrays(t *testing.T) {
 	db := pgtest.Migrated(t)

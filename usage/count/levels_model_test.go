@@ -16,6 +16,14 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+// row is a level as its producer knows it.
+type row struct {
+	key        string
+	dimensions map[string]string
+	value      decimal.Decimal
+	at         time.Time
+}
+
 // integrals returns what each region owes for each period up to end, as text. It shares nothing with the SQL. Unless
 // expireAfter is 0, a level counts for that long at most.
 func integrals(rows []row, edges []time.Time, end time.Time, unit, expireAfter time.Duration) map[string]string {

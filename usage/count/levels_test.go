@@ -12,6 +12,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/divide"
+	"github.com/weir-relay/weir/usage/count/internal/pass"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // clockSQL gives a database a clock that the test sets: clock.now() comes before pg_catalog.now() in the search path.
@@ -60,7 +63,7 @@ func newScales(t *testing.T, labels ...string) *scales {
 	}
 	for _, label := range labels {
 		s.dbs[label] = clocked(t)
-		s.all = append(s.all, Listed{label, s.dbs[label]})
+		s.all = append(s.all, Listed{Label: label, DB: s.dbs[label]})
 	}
 	s.db = s.dbs[labels[0]]
 	return s
@@ -107,7 +110,7 @@ func (s *scales) count() {
 			for _, source := range sources {
 				cutAll(s.T, &Cutter{DB: d.DB, Label: d.Label, Source: source})
 			}
-			divided, err := divider{db: d.DB, label: d.Label}.run(s.Context())
+			divided, err := divide.Divider{DB: d.DB, Label: d.Label}.Run(s.Context())
 			s.must(err)
 			if divided {
 				cutAll(s.T, &Cutter{DB: d.DB, Label: d.Label})
@@ -118,7 +121,7 @@ func (s *scales) count() {
 
 func (s *scales) move(from, to string) {
 	s.Helper()
-	h, err := Move{Tenant: "t", From: Listed{from, s.dbs[from]}, To: Listed{to, s.dbs[to]}, All: s.all}.Plan(s.Context())
+	h, err := Move{Tenant: "t", From: Listed{Label: from, DB: s.dbs[from]}, To: Listed{Label: to, DB: s.dbs[to]}, All: s.all}.Plan(s.Context())
 	s.must(err)
 	s.must(pgx.BeginFunc(s.Context(), s.dbs[from], func(tx pgx.Tx) error { return h.Leave(s.Context(), tx) }))
 	s.must(h.Carry(s.Context()))
@@ -339,11 +342,13 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 	s.play("08:00", `INSERT INTO weir.usage (tenant_key, meter, key, value, at)
 		SELECT 't', 'gb', n / 4, 4 * n, now() + n % 4 * interval '15 minutes' FROM generate_series(0, 4) n`)
 	c := &Cutter{DB: s.db}
-	c.large.rows = 3
+	cuts := pass.Rounds{Own: c}
+	cuts.Delegate(3)
 	if done, err := c.Cut(t.Context()); err != nil || !done.Large {
 		t.Fatalf("want it left out, got %+v, %v", done, err)
 	}
-	s.must(c.large.next().run(t.Context(), c.DB))
+	_, addUp := cuts.NextSum()
+	s.must(addUp(t.Context(), c.DB))
 	cutAll(t, c)
 	s.play("09:02 = 22@08:59:59")
 	if e, err := Explain(t.Context(), s.db, 1, 10); err != nil || e.Kept != 5 || e.Counted != 5 {
@@ -397,7 +402,7 @@ func TestOldRelayCountsNoLevels(t *testing.T) {
 func TestUnitChanges(t *testing.T) {
 	s := newScales(t)
 	m := DefaultMeter()
-	m.Aggregate = weighted
+	m.Aggregate = store.Weighted
 	for _, unit := range []time.Duration{time.Hour, time.Hour, 730 * time.Hour} {
 		m.Unit = unit
 		s.must(ValidateMeters(map[string]Meter{"api": m}))

@@ -8,6 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/usage/count/internal/emit"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Meter says how usage is counted and billed.
@@ -71,8 +73,6 @@ type Meter struct {
 	WriteOffUpTo string `yaml:"write_off_up_to"`
 }
 
-const weighted = "time_weighted"
-
 // DefaultMeter returns the settings of a meter that has none.
 func DefaultMeter() Meter {
 	return Meter{Aggregate: "sum", Unit: time.Hour, Window: time.Hour, Grace: 2 * time.Minute, Lane: "stripe", Customers: "tenant"}
@@ -80,6 +80,9 @@ func DefaultMeter() Meter {
 
 // SetDefaults sets the defaults of a meter in a file.
 func (m *Meter) SetDefaults() { *m = DefaultMeter() }
+
+// SendsEarly reports whether the meter's usage is sent as soon as it is counted, since Every is under a minute.
+func (m Meter) SendsEarly() bool { return m.Every > 0 && m.Every < emit.EarlyBelow }
 
 func (m Meter) unit() time.Duration { return cmp.Or(m.Unit, time.Hour) }
 
@@ -126,21 +129,21 @@ func (m Meter) validate() error {
 	if m.Aggregate == "sum" || m.Aggregate == "count" {
 		wrong.Check(m.Every == 0 || m.Every >= time.Second, "every", "%v: need 1s or more", m.Every)
 	} else {
-		wrong.Check(m.Every == 0 || m.Every >= earlyBelow, "every",
+		wrong.Check(m.Every == 0 || m.Every >= emit.EarlyBelow, "every",
 			"%v: need 1m or more for the aggregate %s; only sum and count can send more often", m.Every, m.Aggregate)
 	}
 	wrong.Check(m.Grace <= 30*24*time.Hour, "grace", "%v: need 30 days or less", m.Grace)
 	wrong.Check(m.Unit >= 0 && m.Unit%time.Second == 0, "unit", "%v: need whole seconds, such as 1h", m.Unit)
-	wrong.Check(m.unit() == time.Hour || m.Aggregate == weighted, "unit", "is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
+	wrong.Check(m.unit() == time.Hour || m.Aggregate == store.Weighted, "unit", "is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.ExpireAfter == 0 || m.ExpireAfter >= time.Minute, "expire_after", "%v: need 1m or more", m.ExpireAfter)
-	wrong.Check(m.ExpireAfter == 0 || m.Aggregate == weighted, "expire_after",
+	wrong.Check(m.ExpireAfter == 0 || m.Aggregate == store.Weighted, "expire_after",
 		"is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(!m.Repeat || m.Aggregate == "last" || m.Aggregate == "max", "repeat",
 		"only a level can be repeated: remove it, or use the aggregate last or max")
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
 	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)
-	adds := m.Aggregate == "sum" || m.Aggregate == "count" || m.Aggregate == weighted
+	adds := m.Aggregate == "sum" || m.Aggregate == "count" || m.Aggregate == store.Weighted
 	wrong.Check(!m.CarryForward || adds || m.WriteOffUpTo != "", "carry_forward",
 		"is only for the aggregates sum, count and time_weighted, not for %s: remove it, or set write_off_up_to",
 		m.Aggregate)
@@ -157,8 +160,3 @@ func (m Meter) validate() error {
 	}
 	return wrong.Err()
 }
-
-// settingsSQL is weir.meters with the end of each row's time.
-const settingsSQL = `
-    SELECT *, lead(valid_from, 1, 'infinity') OVER (PARTITION BY meter ORDER BY valid_from) AS valid_to
-      FROM weir.meters`

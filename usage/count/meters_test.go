@@ -4,36 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
-
-const itemListSQL = `
-SELECT coalesce(string_agg(concat_ws(' ', regexp_replace(subject_ref, '^usage/|/[0-9a-f]{64}|/@[0-9a-f]{16}', '', 'g'), payload ->> 'value', payload ->> 'dimensions', payload ->> 'timestamp'), E'\n' ORDER BY id), '')
-  FROM weir.outbox
- WHERE id > $1`
-
-// text reads one text.
-func text(t *testing.T, db *pgxpool.Pool, sql string, args ...any) (s string) {
-	t.Helper()
-	if err := db.QueryRow(t.Context(), sql, args...).Scan(&s); err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
-// insert writes lines such as "acme api 12.5 2026-03-10T12:10:00Z {} key".
-func insert(t *testing.T, db *pgtest.DB, lines string) {
-	t.Helper()
-	for line := range strings.Lines(lines) {
-		r := append(strings.Fields(line), "{}", "")
-		if len(r) > 2 {
-			db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES ($1, $2, $3::text::numeric, $4::text::timestamptz, $5::text::jsonb, nullif($6, ''))`,
-				r[0], r[1], r[2], r[3], r[4], r[5])
-		}
-	}
-}
 
 // emitted inserts rows, has every window emit that has changed, and returns the new items.
 func emitted(t *testing.T, db *pgtest.DB, c *Cutter, lines string) string {

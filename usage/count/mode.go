@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Moved is a meter that is billed in another mode from now on.
@@ -50,8 +51,8 @@ func ReadUncounted(ctx context.Context, db Queryer) (map[string]int64, error) {
 	for _, source := range sources {
 		var meter string
 		var n int64
-		rows := fetch.Rows(ctx, db, "uncounted rows of "+relation(source),
-			fmt.Sprintf(uncountedSQL, relation(source)), source)
+		rows := fetch.Rows(ctx, db, "uncounted rows of "+store.Relation(source),
+			fmt.Sprintf(uncountedSQL, store.Relation(source)), source)
 		err := rows.Each([]any{&meter, &n}, func() error {
 			uncounted[meter] += n
 			return nil

@@ -30,7 +30,7 @@ func newFleet(t *testing.T, labels ...string) *fleet {
 		db := pgtest.Migrated(t)
 		db.Exec(t, everyAggregate)
 		f.dbs[label] = db
-		f.all = append(f.all, Listed{label, pgtest.Open(t, db.URL(), machine.SessionParameters())})
+		f.all = append(f.all, Listed{Label: label, DB: pgtest.Open(t, db.URL(), machine.SessionParameters())})
 	}
 	return f
 }
@@ -338,7 +338,10 @@ func TestRolesMayMove(t *testing.T) {
 	f.play("a INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'); INSERT INTO weir.customers VALUES ('t', 'stripe', 't'); SELECT weir.record_usage('t', 'sum', 0, 'e')",
 		uses("a", 10, 80, "x"), march(80, 80, 80, 1), "move a b", uses("b", 11, 90, "y"), march(90, 90, 170, 2), "move b a",
 		"b REVOKE INSERT ON weir.usage_events FROM "+role, "refuse a b both weir_relay and weir_operator")
-	if err := (&Rename{Database: f.get("b")}).inherited(t.Context(), &Renamed{}); err == nil || !strings.Contains(err.Error(), "owns weir's schema") {
+	for _, db := range f.dbs {
+		db.Exec(t, `UPDATE weir.cursors SET database_name = 'same'`)
+	}
+	if _, err := (&Rename{Database: f.get("b"), All: f.all, CopiedAt: time.Now()}).Plan(t.Context()); err == nil || !strings.Contains(err.Error(), "owns weir's schema") {
 		t.Errorf("want a clone to need the owner, got %v", err)
 	}
 }

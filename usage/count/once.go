@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.
@@ -18,7 +19,7 @@ import (
 // It returns an error if usage is left uncounted, or if rows differ from what was counted. It does the rest all the same.
 func (c *Counter) Once(ctx context.Context) error {
 	err := c.countAll(ctx)
-	if ended := execAlone(ctx, c.DB, endedSQL); ended != nil {
+	if ended := store.ExecAlone(ctx, c.DB, endedSQL); ended != nil {
 		return cmp.Or(err, fmt.Errorf("find windows that have ended: %w", ended))
 	}
 	if err == nil {
@@ -37,7 +38,7 @@ func (c *Counter) Once(ctx context.Context) error {
 // endedSQL makes the windows due whose grace or every has passed, or whose period is about to end. A cut has their
 // usage wait for more; here it would wait until the next run.
 const endedSQL = `
-WITH settings AS MATERIALIZED (` + settingsSQL + `
+WITH settings AS MATERIALIZED (` + store.SettingsSQL + `
 ), ended AS MATERIALIZED (
     SELECT w.source, w.tenant_key, w.meter, w.from_at, w.dimensions
       FROM weir.windows w

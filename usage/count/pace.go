@@ -10,6 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/usage/count/internal/cadence"
+	"github.com/weir-relay/weir/usage/count/internal/pass"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file reads what the planner has to know about an old snapshot.
@@ -68,7 +70,7 @@ SET LOCAL max_parallel_workers_per_gather = 0`
 // probe looks for a snapshot that is older than the transaction mark.
 func (p *prober) probe(ctx context.Context, db DB, mark uint64) (found cadence.Probing, err error) {
 	var now probe
-	err = querying(ctx, db, func(db Queryer) error {
+	err = store.Querying(ctx, db, func(db Queryer) error {
 		return db.QueryRow(ctx, probeSQL, fmt.Sprint(mark)).
 			Scan(&now.snapshot, &now.at, &found.Cuts, &found.CutAt, &now.sources, &found.Holder)
 	})
@@ -95,12 +97,12 @@ func (p *prober) arrivals(ctx context.Context, tx pgx.Tx) (all cadence.Arrivals,
 		return cadence.Arrivals{SendBy: p.latest.at}, nil
 	}
 	for _, source := range p.latest.sources {
-		rows := newRows(source, p.previous.snapshot.Ending(p.latest.snapshot.Running), p.latest.snapshot, nil)
+		rows := pass.NewRows(source, p.previous.snapshot.Ending(p.latest.snapshot.Running), p.latest.snapshot, nil)
 		var arrived cadence.Arrivals
 		err := tx.QueryRow(ctx, fmt.Sprintf(arrivedSQL, rows), pgx.QueryExecModeSimpleProtocol).
 			Scan(&arrived.Rows, (*zeronull.Timestamptz)(&arrived.SendBy))
 		if err != nil {
-			return all, fmt.Errorf("look at the new rows of %s: %w", relation(source), err)
+			return all, fmt.Errorf("look at the new rows of %s: %w", store.Relation(source), err)
 		}
 		all.Add(arrived)
 	}

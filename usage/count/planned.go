@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 const plannedSQL = `
@@ -18,7 +19,7 @@ func Announce(ctx context.Context, db DB, meters map[string]Meter) error {
 	if len(meters) == 0 {
 		return nil
 	}
-	return machine.Wrap("note the meters", writing(ctx, db, func(tx pgx.Tx) error {
+	return machine.Wrap("note the meters", store.Writing(ctx, db, func(tx pgx.Tx) error {
 		var may bool
 		err := tx.QueryRow(ctx, `SELECT has_table_privilege(to_regclass('weir.planned_meters'), 'DELETE') IS TRUE`).
 			Scan(&may)

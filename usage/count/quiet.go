@@ -7,6 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count/internal/cadence"
+	"github.com/weir-relay/weir/usage/count/internal/emit"
+	"github.com/weir-relay/weir/usage/count/internal/pass"
 )
 
 // This file asks, in one prepared statement, whether a cut would find anything. That costs a tenth of a cut that finds
@@ -24,7 +26,7 @@ SELECT (SELECT u.xact FROM weir.usage u
                           LATERAL (SELECT FROM weir.strays t
                                     WHERE t.source = 'usage' AND t.meter = m.meter AND t.from_at >= m.valid_from LIMIT 1) t)
    AND coalesce(due.at > now(), true)
-   AND (` + statement("emit/early", variables{"modes": "NULL", "aside": "false"}) + ` LIMIT 1) IS NULL
+   AND (` + emit.AllEarlySQL + ` LIMIT 1) IS NULL
    AND NOT EXISTS (SELECT FROM weir.usage_partitions
                     WHERE newest IS NULL AND hi > pg_snapshot_xmin(c.snapshot) AND hi <= pg_snapshot_xmin(present))
    AND NOT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL)
@@ -44,8 +46,8 @@ SELECT (SELECT u.xact FROM weir.usage u
        pg_current_snapshot() present,
        (SELECT least((SELECT min(next_at) FROM weir.windows WHERE next_at IS NOT NULL),
                      (SELECT min(next_at) FROM weir.accruals WHERE next_at IS NOT NULL),
-                     (` + nextEarlySQL + `),
-                     (` + nextGaugeSQL + `)) OFFSET 0) due (at)
+                     (` + emit.NextEarlySQL + `),
+                     (` + pass.NextGaugeSQL + `)) OFFSET 0) due (at)
  WHERE c.source = 'usage'`
 
 // glance looks for work that has come since a cut began that left none. After an error, the database isn't quiet, so a

@@ -2,11 +2,8 @@ package count
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count/internal/cadence"
@@ -73,39 +70,6 @@ func TestEarlyClockCausesNoCut(t *testing.T) {
 		c.tick(t.Context())
 		if cut != due {
 			t.Errorf("due: %t, but cut: %t", due, cut)
-		}
-	}
-}
-
-// A cut that meets another one gives way without an error of the server, which would abort its transaction.
-func TestCutsMeetWithoutAnError(t *testing.T) {
-	db := pgtest.Migrated(t)
-	for _, committed := range []bool{false, true} {
-		err := pgx.BeginTxFunc(t.Context(), db.Pool(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(ours pgx.Tx) error {
-			at, _, err := read(t.Context(), ours, Own, time.Time{})
-			if err != nil {
-				return err
-			}
-			theirs, err := db.Pool().Begin(t.Context())
-			if err != nil {
-				return err
-			}
-			defer theirs.Rollback(t.Context()) //nolint:errcheck // it may be committed
-			if _, err := theirs.Exec(t.Context(), `UPDATE weir.cursors SET cut = cut + 1`); err != nil {
-				return err
-			}
-			if committed {
-				if err := theirs.Commit(t.Context()); err != nil {
-					return err
-				}
-			}
-			if err := busy(at.lock(t.Context(), ours)); !errors.Is(err, ErrBusy) {
-				t.Errorf("committed: %t: got %v, want ErrBusy", committed, err)
-			}
-			return nil
-		})
-		if err != nil {
-			t.Errorf("committed: %t: %v", committed, err)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Neither the check nor a new expire_after reads a series' history, and a new reading doesn't either.
@@ -16,7 +17,7 @@ func TestReadingsLeaveHistoryAlone(t *testing.T) {
 	const history = 10_000
 	db := pgtest.Migrated(t)
 	meter := DefaultMeter()
-	meter.Aggregate = weighted
+	meter.Aggregate = store.Weighted
 	configure := func(db DB) {
 		meters := Describe(map[string]Meter{"gb": meter}, map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
 		if changed, err := Configure(t.Context(), db, meters, nil); err != nil || changed != 1 {

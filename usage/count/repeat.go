@@ -4,9 +4,10 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
-var repeatSQL = statement("repeat", variables{"meter": "$1::text"})
+var repeatSQL = statement("repeat", store.Variables{"meter": "$1::text"})
 
 // RepeatLevels has each tenant's level of a meter sent again, unless it is 0, the period of a last value
 // already has one, or the tenant's subscription has ended. The next cut sends it.

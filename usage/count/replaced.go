@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 const replacedSQL = `
@@ -14,7 +15,7 @@ UPDATE weir.windows w
   FROM weir.outbox o
  WHERE o.id = ANY ($1::bigint[]) AND o.subject_kind = '` + Kind + `'
    AND w.tenant_key = o.tenant_key AND w.aggregate IN ('max', 'unique')
-   AND ` + itemOfWindowSQL
+   AND ` + store.ItemOfWindowSQL
 
 // Replaced has the periods of these items judged again, in the transaction that replaces them. A replacement may carry a
 // maximum to a customer who has been billed for it from zero since: the next cut takes the surplus back. Other items than

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/usage/count/internal/databases"
 )
 
 // cross runs steps: "LABEL: SQL", "move FROM TO", or the items of thresholds that each database gains while all count and are
@@ -101,13 +102,13 @@ func TestSpreadGoesThroughAllGauges(t *testing.T) {
 	at := time.Now().Format(time.RFC3339)
 	for _, d := range f.all {
 		f.dbs[d.Label].Exec(t, limited("", "sum", 100)+fmt.Sprintf(`;
-			INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT n, 'sum', 45, '%s' FROM generate_series(1, %d) n`, at, spreadPage/2+1))
+			INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT n, 'sum', 45, '%s' FROM generate_series(1, %d) n`, at, databases.SpreadPage/2+1))
 		cutAll(t, &Cutter{DB: d.DB, Label: d.Label})
 	}
 	if compared, err := (&Spread{All: f.all, Patience: time.Minute}).Once(t.Context()); !compared || err != nil {
 		t.Fatalf("got %v, %v", compared, err)
 	}
-	for label, want := range map[string]int{"a": spreadPage/2 + 1, "b": 0} {
+	for label, want := range map[string]int{"a": databases.SpreadPage/2 + 1, "b": 0} {
 		cutAll(t, &Cutter{DB: f.get(label).DB, Label: label})
 		if got := text(t, f.dbs[label].Pool(), `SELECT count(*)::text FROM weir.outbox WHERE subject_kind = 'threshold'`); got != fmt.Sprint(want) {
 			t.Errorf("%s: want %d items, got %s", label, want, got)

@@ -16,11 +16,13 @@ func TestStatementsRunInPsql(t *testing.T) {
 	insert(t, db, "t api 5 2026-03-10T12:10:00Z")
 	config := db.Pool().Config().ConnConfig
 	psql := exec.CommandContext(t.Context(), "psql", "--no-psqlrc", "--set", "ON_ERROR_STOP=1", "--single-transaction", "--no-align",
-		"-f", "sql/repeat.sql", "-f", "sql/leave.sql", "-f", "sql/tear.sql", "-f", "sql/torn.sql",
-		"-f", "sql/sent.sql", "-f", "sql/divide.sql", "-f", "sql/move.sql", "-f", "sql/fold.sql", "-f", "sql/reopen.sql",
-		"-f", "sql/emit/due.sql", "-f", "sql/emit/weighted.sql", "-f", "sql/emit/peaks.sql", "-f", "sql/emit/levels.sql",
-		"-f", "sql/emit/later_levels.sql",
-		"-f", "sql/rescue.sql", "-f", "sql/wake.sql", "-f", "sql/steps.sql", "-f", "sql/accrue.sql", "-f", "sql/thin.sql", "-f", "sql/weigh.sql")
+		"-f", "sql/repeat.sql", "-f", "sql/thin.sql",
+		"-c", `\cd internal/divide`, "-f", "sql/tear.sql", "-f", "sql/torn.sql", "-f", "sql/sent.sql", "-f", "sql/divide.sql",
+		"-c", `\cd ../pass`, "-f", "sql/leave.sql", "-f", "sql/move.sql", "-f", "sql/fold.sql", "-f", "sql/reopen.sql",
+		"-f", "sql/rescue.sql", "-f", "sql/wake.sql", "-f", "sql/steps.sql", "-f", "sql/accrue.sql",
+		"-c", `\cd ../emit`, "-f", "sql/due.sql", "-f", "sql/weighted.sql", "-f", "sql/peaks.sql", "-f", "sql/levels.sql",
+		"-f", "sql/later_levels.sql",
+		"-c", `\cd ../report`, "-f", "sql/weigh.sql")
 	psql.Env = append(psql.Environ(), "PGHOST="+config.Host, "PGPORT="+strconv.Itoa(int(config.Port)), "PGUSER="+config.User,
 		"PGPASSWORD="+config.Password, "PGDATABASE="+config.Database)
 	output, err := psql.CombinedOutput()

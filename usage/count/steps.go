@@ -11,6 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/usage/count/internal/cadence"
+	"github.com/weir-relay/weir/usage/count/internal/pass"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file takes the steps that the planner asks for, and tells it their results. Package cadence has the rules.
@@ -112,7 +114,7 @@ func (c *Counter) probe(ctx context.Context) cadence.Step {
 
 func (c *Counter) countArrivals(ctx context.Context) cadence.Step {
 	var arrived cadence.Arrivals
-	err := reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
+	err := store.Reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
 		arrived, err = c.prober.arrivals(ctx, tx)
 		return err
 	})
@@ -156,11 +158,11 @@ func (c *Counter) runPass(ctx context.Context, position uint64) cadence.Step {
 		Position:    position,
 		Began:       began,
 		Ended:       time.Now(),
-		WroteAt:     c.rounds().wroteAt(),
+		WroteAt:     c.rounds().WroteAt(),
 		Rows:        done.Rows,
 		DueAt:       done.Next,
 		Running:     done.Running,
-		EarlyMeters: c.rounds().earlyMeters(),
+		EarlyMeters: c.rounds().EarlyMeters(),
 		More:        done.More,
 		Unfinished:  err != nil || done.Large,
 		Busy:        errors.Is(err, ErrBusy),
@@ -178,24 +180,24 @@ func (c *Counter) runPass(ctx context.Context, position uint64) cadence.Step {
 
 // cut cuts each source, and configures the meters before it does so for the first time.
 func (c *Counter) cut(ctx context.Context) (Cut, error) {
-	this := round{
-		began:     time.Now(),
-		countedAt: c.Status().CountedAt,
-		withholds: c.Prepared != nil && !c.Prepared(),
+	this := pass.Round{
+		Began:     time.Now(),
+		CountedAt: c.Status().CountedAt,
+		Withholds: c.Prepared != nil && !c.Prepared(),
 	}
 	if c.compared.IsZero() {
 		if err := c.compare(ctx); err != nil {
 			return Cut{}, err
 		}
 	}
-	return c.rounds().cut(ctx, this)
+	return c.rounds().Cut(ctx, this)
 }
 
 // afterPass records how a pass went, and does the chores that follow it.
 func (c *Counter) afterPass(ctx context.Context, done Cut, err error, began time.Time) {
 	c.rival = time.Time{}
 	c.timeouts = 0
-	c.note(done, blame(ctx, c.DB, err, cutTables...), time.Since(began))
+	c.note(done, store.Blame(ctx, c.DB, err, store.CutTables...), time.Since(began))
 	if done.Rows > 0 || err == nil && c.extended.IsZero() {
 		c.extend(ctx)
 	}
@@ -214,7 +216,7 @@ const restLeftSQL = `SELECT coalesce(max(rests_until) - clock_timestamp(), '0') 
 // awaitRest waits until the rest after the latest pass is over, whichever relay has made it.
 func (c *Counter) awaitRest(ctx context.Context) {
 	var left time.Duration
-	err := reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
+	err := store.Reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
 		left, err = fetch.Value[time.Duration](ctx, tx, "read the cursors", restLeftSQL)
 		return err
 	})

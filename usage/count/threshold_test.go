@@ -128,7 +128,7 @@ func TestBadThresholdsStopNothing(t *testing.T) {
 	} {
 		db := pgtest.Migrated(t)
 		fire(t, db, everyAggregate, around, trigger, limited("", "sum", 100), used("sum", 80, 0), others, "= u1:80%/100 u2:80%/100 u3:80%/100")
-		if got, err := ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) != 1 || got[0] != (Unjudged{"sum", 1, "t", problem}) {
+		if got, err := ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) != 1 || got[0] != (Unjudged{Meter: "sum", Tenants: 1, Tenant: "t", Problem: problem}) {
 			t.Errorf("want the problem %q, got %+v, %v", problem, got, err)
 		}
 		if done, err := cutter(t, db.URL()).Cut(t.Context()); err != nil || done.More || done.Next.IsZero() || time.Until(done.Next) > time.Minute {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file makes partitions for later rows, and removes the rows and windows that have been kept long enough.
@@ -33,11 +34,11 @@ SELECT CASE WHEN count(*) < 12 THEN weir.extend_usage() IS NULL ELSE false END
 // extend makes partitions. It runs between cuts: one that reads the default partition would keep it from its lock. So
 // would a sum.
 func (c *Counter) extend(ctx context.Context) {
-	if time.Since(c.extended) < extendEvery && !c.asking || c.rounds().summing() {
+	if time.Since(c.extended) < extendEvery && !c.asking || c.rounds().Summing() {
 		return
 	}
 	c.asking = false
-	err := writing(ctx, c.DB, func(tx pgx.Tx) error {
+	err := store.Writing(ctx, c.DB, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, extendSQL).Scan(&c.asking)
 	})
 	if c.extendLock.first(err) {
@@ -80,8 +81,8 @@ func (c *Counter) retention(pause time.Duration) job.Job {
 func (c *Counter) trim(ctx context.Context, pause time.Duration) error {
 	steps := func(sql string, keep time.Duration) error {
 		return wait.Until(ctx, pause, func() (done bool, err error) {
-			err = writing(ctx, c.DB, func(tx pgx.Tx) error {
-				return tx.QueryRow(ctx, sql, seconds(keep)).Scan(&done)
+			err = store.Writing(ctx, c.DB, func(tx pgx.Tx) error {
+				return tx.QueryRow(ctx, sql, store.Seconds(keep)).Scan(&done)
 			})
 			return done, err
 		})
@@ -97,16 +98,16 @@ func (c *Counter) trim(ctx context.Context, pause time.Duration) error {
 	return err
 }
 
-var thinSQL = statement("thin", variables{"keep": "$1"})
+var thinSQL = statement("thin", store.Variables{"keep": "$1"})
 
 // thin removes the changes of level that are older than keep, in steps with a pause between them.
 func thin(ctx context.Context, db DB, keep, pause time.Duration) error {
 	return wait.Until(ctx, pause, func() (bool, error) {
 		var series int
 		err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
-			return tx.QueryRow(ctx, thinSQL, seconds(keep)).Scan(&series)
+			return tx.QueryRow(ctx, thinSQL, store.Seconds(keep)).Scan(&series)
 		})
-		if errors.Is(busy(err), ErrBusy) { // a cut has changed one of the series: the next round takes it
+		if errors.Is(store.Busy(err), ErrBusy) { // a cut has changed one of the series: the next round takes it
 			return true, nil
 		}
 		return series == 0, machine.Wrap("remove old levels", err)
@@ -121,4 +122,15 @@ func WaitsForStandby(ctx context.Context, db Queryer) (since time.Time, err erro
 		return time.Time{}, nil
 	}
 	return since, machine.Wrap("look for a standby's readers", err)
+}
+
+// lockStreak remembers whether a task's latest try met a lock. Upkeep waits for locks only a tenth of a second, so it
+// fails whenever another relay is making partitions, as when two start together. That needs nobody.
+type lockStreak struct{ locked bool }
+
+// first takes the result of a try, and reports whether it met a lock while the try before didn't.
+func (s *lockStreak) first(err error) bool {
+	before := s.locked
+	s.locked = machine.IsLocked(err)
+	return s.locked && !before
 }

@@ -73,7 +73,17 @@ var bans = []ban{
 		why:      "package due alone finds due items and holds their queue; schedule has deprecated names for it",
 	},
 	{
-		packages: "./internal/core/settle ./relay/schedule ./relay/internal/due/queue",
+		packages: "./usage/count/internal/... !./usage/count/internal/pass !./usage/count/internal/databases",
+		imports:  "./usage/count/... !./usage/count/internal/store",
+		why:      "each of these jobs can be read without the others",
+	},
+	{
+		packages: "./usage/count/internal/pass",
+		imports:  "./usage/count/internal/cutover ./usage/count/internal/report",
+		why:      "whoever follows a sum needn't read about cutovers or reports",
+	},
+	{
+		packages: "./internal/core/settle ./relay/schedule ./relay/internal/due/queue ./usage/count/internal/cadence",
 		imports:  "github.com/jackc/... database/sql net/http",
 		why:      "this package decides over plain values, so that its tests need no server",
 	},

@@ -1,0 +1,176 @@
+package emit
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/usage/count/internal/store"
+)
+
+// This file enqueues an item for each window that is due, with the usage that it has gained since its last item. SQL reads
+// the windows, Go decides about each, and SQL saves the result. emitDue lists the steps.
+
+// OursSQL excludes the windows that this relay's lanes can't send, since their keys are of the other mode. $1 has the
+// lanes' modes. Such windows stay due, for a relay that can. So do those of tenants that are set aside.
+const OursSQL = `NOT :aside AND meter NOT IN (SELECT m.meter FROM weir.meters m WHERE $1::text::jsonb ->> m.exporter <> m.mode)`
+
+const NextAccrualSQL = `SELECT min(next_at) FROM weir.accruals WHERE next_at IS NOT NULL AND NOT :aside`
+
+const NextSQL = `
+SELECT least(min(next_at), (` + NextAccrualSQL + `), (` + NextEarlySQL + `)) AS next_at
+  FROM weir.windows
+ WHERE next_at IS NOT NULL AND ` + OursSQL
+
+const remainingSQL = `
+SELECT next_at, coalesce(next_at <= now(), false), EXISTS (SELECT FROM weir.windows WHERE torn_at IS NOT NULL)
+  FROM (` + NextSQL + `) n`
+
+// Planning these statements takes far longer than running them for a few windows. By default, Postgres plans the first
+// five runs in a session one by one, and only then keeps a generic plan. With this setting, it keeps one from the start.
+const (
+	keepPlanSQL    = `SET LOCAL plan_cache_mode = force_generic_plan`
+	choosePlansSQL = `SET LOCAL plan_cache_mode = auto`
+)
+
+// Summary is what Windows has done.
+type Summary struct {
+	Items int
+	Held  int       // windows that are due and held
+	More  bool      // further windows are due
+	Torn  bool      // windows wait to be divided
+	Next  time.Time // when the next window is due by the database's clock; zero if none is
+}
+
+// Windows enqueues at most items items, and notes in done what it did and when the next window is due.
+func Windows(ctx context.Context, tx pgx.Tx, a store.Aside, modes string, items int, done *Summary) error {
+	if _, err := tx.Exec(ctx, store.EmitPlanSQL); err != nil {
+		return err
+	}
+	var next *time.Time
+	readRemaining := func() error {
+		return tx.QueryRow(ctx, a.In(remainingSQL), modes).Scan(&next, &done.More, &done.Torn)
+	}
+	if err := readRemaining(); err != nil {
+		return err
+	}
+	done.Items = 0
+	done.Held = 0
+	ready := done.More
+	if !ready {
+		if err := tx.QueryRow(ctx, `SELECT `+a.In(AnyEarlySQL), modes).Scan(&ready); err != nil {
+			return err
+		}
+	}
+	if ready { // most passes only add to windows that aren't due yet
+		if _, err := tx.Exec(ctx, keepPlanSQL); err != nil {
+			return err
+		}
+		took, err := emitDue(ctx, tx, a, modes, items, done)
+		if err != nil {
+			return err
+		}
+		if took.hasDigitsDue { // In the next pass they would take new rows along, and leave digits again.
+			if _, err := emitDue(ctx, tx, a, modes, items-took.windows, done); err != nil {
+				return err
+			}
+		}
+		if _, err := tx.Exec(ctx, choosePlansSQL); err != nil {
+			return err
+		}
+		if err := readRemaining(); err != nil {
+			return err
+		}
+		done.More = done.More && took.windows > 0 // others are locked
+	}
+	if next != nil {
+		done.Next = *next
+	}
+	return nil
+}
+
+// conditions are the facts that hold for all windows of a pass.
+type conditions struct {
+	now         time.Time // by the database's clock
+	nameProblem string    // why another database may have this one's name, as in weir.windows.held; "": none has
+	copies      bool      // a cutover asks for copies of items
+}
+
+const conditionsSQL = `
+SELECT now(),
+       coalesce((SELECT CASE WHEN twin IS NOT NULL THEN 'same_name' WHEN checked_as IS DISTINCT FROM label THEN 'name_unchecked' END
+                   FROM weir.cursors, current_setting('weir.label', true) label
+                  WHERE source = 'usage' AND label <> ''), ''),
+       EXISTS (SELECT FROM weir.cutovers WHERE copy IS NOT NULL)`
+
+// emission is what a call of emitDue has done.
+type emission struct {
+	windows      int  // that were due, and not locked
+	hasDigitsDue bool // one of them needs a second item now
+}
+
+// emitDue emits at most limit windows, and adds their items to done.
+func emitDue(ctx context.Context, tx pgx.Tx, a store.Aside, modes string, limit int, done *Summary) (took emission, err error) {
+	var c conditions
+	if err := fetch.Rows(ctx, tx, "read the cursor", conditionsSQL).One(&c.now, &c.nameProblem, &c.copies); err != nil {
+		return emission{}, err
+	}
+	due, err := lockDue(ctx, tx, a, modes, limit)
+	if err != nil {
+		return emission{}, err
+	}
+	ready, err := postpone(ctx, tx, due, c.now)
+	if err != nil {
+		return emission{}, err
+	}
+	for _, step := range beforeDeciding {
+		if err := step(ctx, tx, ready); err != nil {
+			return emission{}, err
+		}
+	}
+
+	var outcomes []*outcome
+	var items []*windowItem
+	var later []postponement
+	for _, w := range ready {
+		o := w.decide(c)
+		if w.isEarly(c.now) && (o.held != "" || !w.isBilled()) {
+			later = append(later, w.tryAgain(c.now))
+			continue
+		}
+		outcomes = append(outcomes, o)
+		if o.item != nil {
+			items = append(items, o.item)
+		}
+		if o.held != "" {
+			done.Held++
+		}
+		if o.hasDigitsDue {
+			took.hasDigitsDue = true
+		}
+	}
+	done.Items += len(items)
+	took.windows = len(due)
+
+	if err := savePostponed(ctx, tx, later); err != nil {
+		return emission{}, err
+	}
+	if err := enqueue(ctx, tx, items, c); err != nil {
+		return emission{}, err
+	}
+	return took, save(ctx, tx, outcomes)
+}
+
+// beforeDeciding are the steps that only some windows need. For sums without dimensions, none runs a statement.
+//
+// THE ORDER MATTERS: levels depend on the obstacles, and nothing may read windows after wakeLaterLevels has changed some.
+var beforeDeciding = []func(context.Context, pgx.Tx, dueWindows) error{
+	readObstacles,
+	readShadows,
+	readWeighted,
+	readPeaks,
+	readLevels,
+	wakeLaterLevels,
+}

@@ -1,0 +1,64 @@
+package emit
+
+import "time"
+
+// This file keeps one row from deciding when all usage of its window is billed. An item has the time of its latest usage,
+// with two exceptions for usage that adds up:
+//
+//  1. A sum isn't dated after now, and waits for its window to begin. Otherwise one row from a fast clock would take the
+//     others into the future, where they wait, or miss a cancellation.
+//  2. A flushed sum is dated before the current minute, if its window has usage from then on the same line. A flush
+//     announces a change, and the provider may end the line at the start of that change's minute.
+//
+// dating.stamp then keeps the time away from the line's edges. Package divide says what an edge that is learnt
+// later does to usage that was dated ahead.
+
+// longestAhead is how far ahead a window may begin, and still wait for that. A later time is a producer's mistake, such
+// as a wrong unit. Its item is made as usual, so that the lane quarantines it and a person sees it.
+const longestAhead = 24 * time.Hour
+
+// AheadSQL holds for a row w of weir.windows that is a sum, and waits for its beginning.
+const AheadSQL = `(w.aggregate IN ('sum', 'count') AND w.held IS NULL
+                   AND w.from_at > now() AND w.from_at <= now() + interval '24 hours')`
+
+// isAhead is the same as AheadSQL. A window that is held has to be judged again, or it would stay held.
+func (w *dueWindow) isAhead(now time.Time) bool {
+	return w.isSum() && !w.wasHeld && w.from.After(now) && w.from.Sub(now) <= longestAhead
+}
+
+// awaitBeginning puts off a window that is ahead.
+func (w *dueWindow) awaitBeginning() postponement {
+	return postponement{place: w.place, nextAt: laterOf(w.nextAt, w.from), earlyAt: w.from}
+}
+
+// itemStamp returns the timestamp of the window's next item.
+func (w *dueWindow) itemStamp(now time.Time) time.Time {
+	d := w.dating
+	if w.isSum() && w.hasBegun(now) {
+		d.usedAt = laterOf(d.usedAt, w.billedAt) // a correction goes where the items before it went
+		d.usedAt = earlierOf(d.usedAt, now)
+	}
+	minute := now.Truncate(time.Minute)
+	usedBefore := w.firstAt.Before(minute) && w.line.begins.Before(minute)
+	if w.isFlushed && w.addsUp() && usedBefore {
+		d.usedAt = earlierOf(d.usedAt, minute.Add(-time.Second))
+	}
+	return d.stamp()
+}
+
+// hasBegun reports whether both the window and its line have.
+func (w *dueWindow) hasBegun(now time.Time) bool {
+	return !w.from.After(now) && !w.line.begins.After(now)
+}
+
+// noteStamp records the timestamp of a new item. A late edge finds the windows whose items may be on its wrong side by
+// first_at and billed_at, so those two keep enclosing all items.
+func (w *dueWindow) noteStamp(o *outcome, stamp, now time.Time) {
+	o.billedAt = stamp
+	if w.addsUp() && w.billedAt.Before(w.line.ends) {
+		o.billedAt = laterOf(stamp, w.billedAt)
+	}
+	if w.isSum() && w.hasBegun(now) && w.firstAt.Truncate(time.Second).After(now) {
+		o.firstAt = now
+	}
+}

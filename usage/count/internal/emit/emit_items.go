@@ -1,0 +1,132 @@
+package emit
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/usage/count/internal/store"
+)
+
+// This file enqueues the items of windows.
+
+// windowItem is an item that a window makes.
+type windowItem struct {
+	window *dueWindow
+	value  decimal.Decimal
+	stamp  time.Time
+	id     int64 // once it is enqueued
+}
+
+// usage returns the part of the item's payload that doesn't come from its address.
+func (i *windowItem) usage() string {
+	fields := `"value": "` + i.value.String() + `", "timestamp": "` + i.stamp.UTC().Format(time.RFC3339) + `"`
+	if w := i.window; w.dimensions != "{}" && !w.isLevel() { // a level is the sum of all series
+		fields += `, "dimensions": ` + w.dimensions
+	}
+	return "{" + fields + "}"
+}
+
+// possibleSince returns since when another copy of the database may have made the same item.
+func (i *windowItem) possibleSince() time.Time {
+	w := i.window
+	if w.wasHeld { // the other copy may not have held it
+		return earlierOf(w.lastAt, w.nextAt)
+	}
+	if !w.dueSince.IsZero() { // nor may its usage have gathered there
+		return earlierOf(w.dueSince, w.nextAt)
+	}
+	return w.nextAt
+}
+
+// itemRowsSQL is the items whose columns itemColumns returns.
+const itemRowsSQL = `
+unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[]::jsonb[], $6::text[]::jsonb[], $7::timestamptz[],
+       $8::timestamptz[])
+    AS item (tenant_key, meter, subject_ref, mapping_version, address, usage, first_at, due_since)`
+
+func itemColumns(items []*windowItem) []any {
+	return []any{
+		column(items, func(i *windowItem) string { return i.window.tenant }),
+		column(items, func(i *windowItem) string { return i.window.meter }),
+		column(items, func(i *windowItem) string { return i.window.subjectRef }),
+		column(items, func(i *windowItem) string { return i.window.mappingVersion }),
+		column(items, func(i *windowItem) string { return i.window.address }),
+		column(items, (*windowItem).usage),
+		column(items, func(i *windowItem) time.Time { return i.window.firstAt }),
+		column(items, func(i *windowItem) pgtype.Timestamptz { return timeOrNull(i.window.dueSince) }),
+	}
+}
+
+const enqueueSQL = `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload, due_at)
+SELECT tenant_key, 'window', subject_ref, address ->> 'lane', address ->> 'account', address ->> 'mode', mapping_version,
+       usage || (address - '{lane,account,mode}'::text[]), due_since
+  FROM ` + itemRowsSQL + `
+RETURNING id`
+
+// enqueueCopiesSQL enqueues the items again for a second lane that doesn't invoice, if a cutover asks for that. Copies are
+// no windows' items, so no audit counts them.
+const enqueueCopiesSQL = `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload)
+SELECT item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.copy ->> 'account', item.address ->> 'mode',
+       c.copy ->> 'mapping_version',
+       item.usage
+       || jsonb_build_object('customer', coalesce((SELECT k.customer FROM weir.customers k
+                                                    WHERE k.tenant_key = item.tenant_key AND k.exporter = c.copy ->> 'lane'), item.tenant_key))
+       || CASE WHEN c.copy -> 'payload' ? 'feature' THEN '{}' ELSE jsonb_build_object('meter', item.meter) END
+       || (c.copy -> 'payload')
+  FROM (SELECT * FROM ` + itemRowsSQL + `
+         WHERE meter = ANY (ARRAY(SELECT meter FROM weir.cutovers WHERE copy IS NOT NULL))
+        OFFSET 0) item,
+       weir.cutover(item.tenant_key, item.meter, item.first_at) c
+ WHERE c.copy ->> 'lane' <> item.address ->> 'lane'
+   AND (SELECT true
+          FROM weir.outbox o
+         WHERE o.identity = weir.identity(item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.copy ->> 'account',
+                                          item.address ->> 'mode', c.copy ->> 'mapping_version')
+         LIMIT 1) IS NULL`
+
+// enqueue inserts the items in the order of their timestamps, and gives them their ids.
+func enqueue(ctx context.Context, tx pgx.Tx, items []*windowItem, c conditions) error {
+	slices.SortStableFunc(items, func(a, b *windowItem) int { return a.stamp.Compare(b.stamp) })
+	columns := itemColumns(items)
+	ids, err := fetch.Values[int64](ctx, tx, "enqueue", enqueueSQL, columns...)
+	if err != nil {
+		return err
+	}
+	if len(ids) < len(items) {
+		return store.ErrSkipped
+	}
+	for i, item := range items { // unnest keeps the order of its arrays, and an INSERT that of its rows
+		item.id = ids[i]
+	}
+	if c.copies {
+		if _, err := tx.Exec(ctx, enqueueCopiesSQL, columns...); err != nil {
+			return machine.Wrap("enqueue copies", err)
+		}
+	}
+	return backdate(ctx, tx, items, c.now)
+}
+
+// longOverdue is from when on it matters that an item could have been made earlier.
+const longOverdue = 15 * time.Minute
+
+// backdate records which of the items another copy of the database may have made, and sent, a while ago.
+func backdate(ctx context.Context, tx pgx.Tx, items []*windowItem, now time.Time) error {
+	var overdue []int64
+	var since []time.Time
+	for _, item := range items {
+		if now.Sub(item.possibleSince()) > longOverdue {
+			overdue = append(overdue, item.id)
+			since = append(since, item.possibleSince())
+		}
+	}
+	return machine.Backdate(ctx, tx, overdue, since)
+}

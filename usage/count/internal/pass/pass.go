@@ -1,0 +1,263 @@
+package pass
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/usage/count/internal/cadence"
+	"github.com/weir-relay/weir/usage/count/internal/store"
+)
+
+// pass is one cut, from the beginning of its transaction to the end. The README of package count describes its stops.
+type pass struct {
+	cutter *Cutter
+	tx     pgx.Tx
+	source string
+	began  time.Time
+	readAt time.Time // when it had read the cursor
+
+	cursor   position
+	snapshot cursor.Snapshot // of the transaction
+	work     work
+	// It counts the rows that to shows and from doesn't.
+	from cursor.Snapshot
+	to   cursor.Snapshot
+
+	expectsLocks bool     // see locked.go
+	large        division // see large.go
+	suspects     []string // the tenants that may have to be set aside: see aside.go
+	accruing     bool     // more series of levels are due than it has taken
+
+	done Cut
+}
+
+func (c *Cutter) newPass(tx pgx.Tx) *pass {
+	return &pass{cutter: c, tx: tx, source: cmp.Or(c.Source, store.Own), began: time.Now()}
+}
+
+// run makes the cut, and ends the transaction if that succeeds. With search, it finds the tenants that have to be set
+// aside among all that it may write for.
+func (p *pass) run(ctx context.Context, search bool) (Cut, error) {
+	if err := p.readCursor(ctx); err != nil {
+		return Cut{}, err
+	}
+	if err := p.recallAside(ctx, search); err != nil {
+		return Cut{}, err
+	}
+	if err := p.findWork(ctx); err != nil {
+		return Cut{}, err
+	}
+	if p.isIdle() {
+		return p.giveUp(ctx)
+	}
+	if err := p.claim(ctx); err != nil {
+		return Cut{}, err
+	}
+	if err := p.setAside(ctx, search); err != nil {
+		return Cut{}, err
+	}
+	if err := p.write(ctx, p.cutter.aside); err != nil {
+		return Cut{}, err
+	}
+	if err := p.cross(ctx); err != nil {
+		return Cut{}, err
+	}
+	if err := p.move(ctx); err != nil {
+		return Cut{}, err
+	}
+	return p.done, nil
+}
+
+// write changes the windows of all tenants but those in a, and enqueues their items. setAside may try it several times.
+//
+// THE ORDER MATTERS: rows for a new destination must find the old one's windows ended.
+func (p *pass) write(ctx context.Context, a store.Aside) error {
+	p.done.Rows = 0
+	if err := p.foldBeforeMoves(ctx, a); err != nil {
+		return err
+	}
+	if err := p.endMovedWindows(ctx, a); err != nil {
+		return err
+	}
+	if err := p.fold(ctx, a); err != nil {
+		return err
+	}
+	if p.source != store.Own { // the cut of weir.usage does the rest, for all sources
+		return nil
+	}
+	if err := p.accrue(ctx, a); err != nil {
+		return err
+	}
+	if err := p.takeRequests(ctx, a); err != nil {
+		return err
+	}
+	return p.emit(ctx, a)
+}
+
+// readCursor takes the transaction's snapshot, and reads what has been counted.
+func (p *pass) readCursor(ctx context.Context) (err error) {
+	c := p.cutter
+	if _, err := p.tx.Exec(ctx, store.LabelSQL(c.Label)+fmt.Sprintf(store.BeginSQL, store.Relation(p.source))); err != nil {
+		return err
+	}
+	p.cursor, p.snapshot, err = read(ctx, p.tx, p.source, c.started)
+	if err != nil {
+		return err
+	}
+	p.readAt = time.Now()
+	c.started = p.cursor.started
+	c.unmapped = c.unmapped.still(p.cursor.snapshot, p.began)
+	// A transaction that still runs shows no rows, and may have millions that the index would lead to.
+	p.from = p.cursor.snapshot.Ending(p.snapshot.Running)
+	return nil
+}
+
+// findWork finds out what there is to do. It writes nothing.
+func (p *pass) findWork(ctx context.Context) (err error) {
+	c := p.cutter
+	p.work, err = look(ctx, p.tx, c.aside, p.source, c.modes(), p.from.Ending(c.unmapped.ids), p.snapshot)
+	if err != nil {
+		return err
+	}
+	c.earlyMeters = p.work.earlyMeters
+	p.done.Running = p.work.others
+	if err := p.findLocks(ctx); err != nil {
+		return err
+	}
+	if p.straysAreLocked() || len(c.aside.Tenants) > 0 {
+		p.work.strays = false
+	}
+	return nil
+}
+
+// isIdle reports whether there is nothing to write, not even to the cursor.
+func (p *pass) isIdle() bool {
+	c := p.cutter
+	stillFailing := len(c.unmapped.ids)+len(c.aside.Tenants) > 0
+	failureMayHaveEnded := p.cursor.failure != "" && !stillFailing
+	return !p.work.any() && !p.cursor.moved && !p.cursor.owed && !failureMayHaveEnded
+}
+
+// giveUp ends an idle pass.
+func (p *pass) giveUp(ctx context.Context) (Cut, error) {
+	p.cutter.large.forget()
+	return Cut{Next: p.work.next, Running: p.work.others, Failure: p.cursor.failure}, p.tx.Rollback(ctx)
+}
+
+// claim keeps other cuts out, and decides which transactions this one counts.
+func (p *pass) claim(ctx context.Context) error {
+	c := p.cutter
+	if err := p.cursor.lock(ctx, p.tx); err != nil {
+		return err
+	}
+	p.to = p.snapshot
+	if p.work.first != 0 {
+		p.to = p.snapshot.Before(p.work.first + cmp.Or(c.span, firstSpan))
+	}
+	if err := p.leaveOutLarge(ctx); err != nil {
+		return err
+	}
+	c.wrote = true
+	return nil
+}
+
+// leavesRows reports whether there is a backlog: later transactions have committed than those that the pass counts.
+func (p *pass) leavesRows() bool { return p.to.Xmax < p.snapshot.Xmax }
+
+// fold adds the new rows to their windows, and the strays whose meter is known now.
+func (p *pass) fold(ctx context.Context, a store.Aside) error {
+	if err := rescue(ctx, p.tx, p.source, p.work); err != nil {
+		return err
+	}
+	return p.foldFrom(ctx, a, p.from.Ending(p.large.early), p.work.strays)
+}
+
+// foldFrom adds the rows that from doesn't show to their windows.
+func (p *pass) foldFrom(ctx context.Context, a store.Aside, from cursor.Snapshot, strays bool) error {
+	if p.source == store.Own && p.work.first == 0 && !p.work.late && !strays && p.large.summed == nil {
+		return nil // planning the statement would be most of the cut
+	}
+	var rows int64
+	err := p.cutter.unmapped.around(ctx, p.tx, p.source, from, p.to, func(except []uint64) (err error) {
+		rows, err = p.foldRows(ctx, a, from, except, strays)
+		return err
+	})
+	p.done.Rows += rows
+	p.cutter.noteLocks(err)
+	return err
+}
+
+// accrue gives time-weighted windows their totals.
+func (p *pass) accrue(ctx context.Context, a store.Aside) (err error) {
+	p.accruing, err = accrue(ctx, p.tx, a, p.work)
+	return err
+}
+
+// emit enqueues items for the windows that are due, and for those that somebody waits for.
+func (p *pass) emit(ctx context.Context, a store.Aside) error {
+	c := p.cutter
+	if p.done.Large { // its rows may belong in any window
+		return nil
+	}
+	if !p.work.flush || p.leavesRows() { // usage from before the request may be left
+		return c.emitFree(ctx, p.tx, a, &p.done)
+	}
+	if err := c.hurry(ctx, p.tx, a); err != nil {
+		return err
+	}
+	if err := c.emitFree(ctx, p.tx, a, &p.done); err != nil {
+		return err
+	}
+	return fulfil(ctx, p.tx, a, c.Flushing)
+}
+
+// cross enqueues an item for each step of a threshold that is reached.
+func (p *pass) cross(ctx context.Context) error {
+	if !p.work.limits {
+		return nil
+	}
+	crossed, err := cross(ctx, p.tx)
+	if err != nil {
+		return fmt.Errorf("thresholds: %w", err)
+	}
+	p.done.add(crossed)
+	return nil
+}
+
+// move makes the pass's snapshot the cursor, and commits.
+func (p *pass) move(ctx context.Context) error {
+	c := p.cutter
+	if p.expectsLocks && p.work.strays {
+		c.placed = true
+	}
+	p.done.Failure = cmp.Or(c.unmapped.failure(), c.aside.Failure())
+	counted := p.to.Keeping(c.unmapped.ids).Keeping(p.large.waiting)
+	if err := p.cursor.move(ctx, p.tx, counted, p.done.Rows, p.done.Failure, p.rest()); err != nil {
+		return err
+	}
+	if err := p.tx.Commit(ctx); err != nil {
+		return fmt.Errorf("commit: %w", err)
+	}
+	c.large.committed(p.large)
+	c.passedAt = p.readAt
+	if p.leavesRows() || p.accruing {
+		p.done.More = true
+	}
+	if p.work.first != 0 {
+		c.adapt(p.to.Xmax-p.work.first, time.Since(p.began), p.done.More)
+	}
+	return nil
+}
+
+// rest returns for how long no relay shall begin a pass after this one.
+func (p *pass) rest() time.Duration {
+	if !p.work.earlyMeters || p.leavesRows() || p.cutter.round.Began.IsZero() {
+		return 0
+	}
+	return cadence.Rest(time.Since(p.cutter.round.Began))
+}

@@ -1,0 +1,3 @@
+// Package store has what all parts of package count share: the sources of rows, transactions and their errors, and
+// the reading of statements from files.
+package store
