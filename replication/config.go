@@ -60,6 +60,9 @@ type Config struct {
 	// OnMessage, if set, is called with each pgoutput message that the stream has accepted, and with nil before the first
 	// of each session. It must return at once, and not keep the bytes.
 	OnMessage func(message []byte)
+	// OnAdvance, if set, is called after Status.Received has grown, as it does for each commit on the server. It must return
+	// at once.
+	OnAdvance func()
 	// AllStandBy, if set, returns since when all relays stand by, or the zero time. That time is the lag of a standby,
 	// which can't tell by itself that the leader's walsender hangs. It must return at once.
 	AllStandBy func() time.Time

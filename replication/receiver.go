@@ -70,8 +70,12 @@ func (r *receiver) run(ctx context.Context) error {
 			}
 			continue
 		}
+		before := r.received
 		if err := r.message(message); err != nil {
 			return err
+		}
+		if r.received > before && r.config.OnAdvance != nil {
+			r.config.OnAdvance()
 		}
 		now = time.Now()
 		r.heard = now

@@ -37,6 +37,9 @@ type Counter struct {
 	Position func() uint64
 	// Moved gets a value when Position has changed, if that is only polled. The counter then needn't wait for its own timer.
 	Moved <-chan struct{}
+	// Streamed gets a value when a replication stream has moved Position. If a meter's every is under a minute and Interval
+	// is a second or less, the counter then cuts at once, as far as a tenth of its time allows.
+	Streamed <-chan struct{}
 	// Sparing is for how long after a cut that found nothing a cheaper look may stand in for the next ones. 0: never.
 	Sparing time.Duration
 	// Keep is how long rows are kept after they are counted. 0: for ever.

@@ -31,15 +31,29 @@ func (c *Counter) position() uint64 {
 	return c.Position()
 }
 
-// awaitTick waits until it is time to look for work. It returns false if ctx has ended.
+// awaitTick waits until it is time to look for work. It makes the extra passes meanwhile, and returns false if ctx has
+// ended.
 func (c *Counter) awaitTick(ctx context.Context) bool {
 	for ctx.Err() == nil {
+		var streamed <-chan struct{}
+		if c.plan().Listens() {
+			streamed = c.Streamed
+		}
+		next, looks := c.plan().NextLook(time.Now())
+		if !looks {
+			next = c.plan().NextTick()
+		}
 		select {
 		case <-ctx.Done():
+		case <-streamed:
+			c.plan().Streamed()
 		case <-c.summed:
 			return true
-		case <-time.After(time.Until(c.plan().NextTick())):
-			return true
+		case <-time.After(time.Until(next)):
+			if !looks {
+				return true
+			}
+			c.look(ctx)
 		case <-c.Moved:
 			if c.plan().Polled(time.Now()) {
 				return true
@@ -47,6 +61,27 @@ func (c *Counter) awaitTick(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+// look makes an extra pass if there is usage.
+func (c *Counter) look(ctx context.Context) {
+	select {
+	case <-c.Streamed: // this look sees those commits too
+		c.plan().Streamed()
+	default:
+	}
+	position := c.position()
+	began := time.Now()
+	found, err := lookForUsage(ctx, c.DB, c.plan().QuietSince())
+	if err != nil && ctx.Err() == nil {
+		c.log().Debug("usage waits for the next interval", "error", err)
+	}
+	found.Position = position
+	found.Began = began
+	found.Ended = time.Now()
+	if c.plan().Looked(found) == cadence.Pass {
+		c.count(ctx, position)
+	}
 }
 
 // tick cuts if there may be something to do, and it can't wait.
@@ -77,8 +112,8 @@ func (c *Counter) tick(ctx context.Context) {
 // glance asks whether a cut would find anything. If not, it does the chores that come with a cut.
 func (c *Counter) glance(ctx context.Context, position uint64) cadence.Step {
 	began := time.Now()
-	var seen cadence.Sight
-	if db, ok := c.DB.(Queryer); ok {
+	seen, known := c.plan().KnownSight(began, position)
+	if db, ok := c.DB.(Queryer); ok && !known {
 		seen = glance(ctx, db, c.plan().QuietSince())
 	}
 	if seen.Quiet {
@@ -146,6 +181,7 @@ func (c *Counter) runPass(ctx context.Context, position uint64) cadence.Step {
 	if c.plan().SharesRests() {
 		c.awaitRest(ctx)
 	}
+	rested := time.Now()
 	if c.Prepare != nil {
 		c.Prepare(ctx)
 	}
@@ -159,6 +195,8 @@ func (c *Counter) runPass(ctx context.Context, position uint64) cadence.Step {
 		Began:       began,
 		Ended:       time.Now(),
 		WroteAt:     c.rounds().WroteAt(),
+		Preparing:   began.Sub(rested),
+		Items:       done.Items,
 		Rows:        done.Rows,
 		DueAt:       done.Next,
 		Running:     done.Running,
@@ -216,8 +254,8 @@ const restLeftSQL = `SELECT coalesce(max(rests_until) - clock_timestamp(), '0') 
 // awaitRest waits until the rest after the latest pass is over, whichever relay has made it.
 func (c *Counter) awaitRest(ctx context.Context) {
 	var left time.Duration
-	err := store.Reading(ctx, c.DB, func(tx pgx.Tx) (err error) {
-		left, err = fetch.Value[time.Duration](ctx, tx, "read the cursors", restLeftSQL)
+	err := store.Querying(ctx, c.DB, func(db Queryer) (err error) {
+		left, err = fetch.Value[time.Duration](ctx, db, "read the cursors", restLeftSQL)
 		return err
 	})
 	if err == nil && left > 0 { // after an error, the cut fails too and reports it

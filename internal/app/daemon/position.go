@@ -48,3 +48,13 @@ func (p *polledPosition) get() uint64 {
 	}
 	return p.position
 }
+
+// streamMoves has a value if the stream's position has moved since the last one was taken.
+type streamMoves chan struct{}
+
+func (m streamMoves) note() {
+	select {
+	case m <- struct{}{}:
+	default:
+	}
+}

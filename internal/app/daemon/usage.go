@@ -21,7 +21,7 @@ import (
 )
 
 // countUsage adds what counts the rows of weir.usage. Without meters, it only watches for usage that no relay counts.
-func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, lag *usageLag) {
+func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, streamed streamMoves, lag *usageLag) {
 	c := w.Settings
 	plans := func() []count.Plan { return monitor.Plans(w.relay.Relays()) }
 	if len(c.Usage.Meters) == 0 {
@@ -37,6 +37,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, la
 	}
 	counter.Position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
 	counter.Moved = polled.moved
+	counter.Streamed = streamed
 	counter.Sparing = time.Hour
 	counter.Flushing = w.flushing
 	for _, m := range c.Usage.Meters {

@@ -26,11 +26,13 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return nil, err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)
+	streamed := make(streamMoves, 1)
 	var stream *replication.Config // nil if switched off
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
 		subscribed.listen(&config)
 		config.AllStandBy = s.standstill.since
+		config.OnAdvance = streamed.note
 		stream = &config
 	}
 	polled := newPolledPosition(c.Relay.PollInterval, c.Usage.Interval)
@@ -87,7 +89,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w.metrics.Add(jobMetrics(runner))
 	recorder := w.record(reconcilers)
 	w.keepCalendar()
-	w.countUsage(recorder, polled, inWindows)
+	w.countUsage(recorder, polled, streamed, inWindows)
 	w.follow(subscribed, polled)
 	w.metrics.Add(metric.Scraped(inTables.scrape))
 	old := w.remover()

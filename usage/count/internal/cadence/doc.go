@@ -5,7 +5,8 @@
 //
 // # Rules
 //
-// An early meter is one whose setting every is under a minute.
+// An early meter is one whose setting every is under a minute. With one, and an interval of a second or less, the
+// stream wakes the relay between its ticks: the last rows are for that.
 //
 //	when                                               then
 //	-------------------------------------------------  -------------------------------------------------------------
@@ -15,10 +16,19 @@
 //	  but transactions were running                    ask again after 1, 2, 4 … intervals, and at least each minute
 //	at a tick, the latest pass had found nothing       a glance, and a pass only if that finds work
 //	at any other tick                                  a pass, and before every fifth a probe for an old snapshot
-//	a snapshot has outlasted 12 passes                 it is old: ticks leave out their pass, for up to 45 s
+//	a snapshot has outlasted the passes of 12 ticks    it is old: ticks leave out their pass, for up to 45 s
 //	  but a flush waits, or a period ends              a pass
 //	a pass has left a backlog                          another pass at once
 //	a pass has counted rows, or has failed             a pass at the next tick, wherever the WAL stands
 //	with an early meter, a pass has written            all relays rest as long as it took; a tick an interval later
 //	with an early meter, a pass has met another        a tick a quarter of an interval later
+//	-------------------------------------------------  -------------------------------------------------------------
+//	the stream moves, or a window's turn comes         a look, which saves the next tick its glance
+//	  but passes have taken over a tenth of the time   that look waits, until the tick at most
+//	  but vain looks have taken over 1.5 % of it       the same
+//	  but a snapshot is old, or passes fail            no look
+//	a look finds new rows, or a window that may send   an extra pass, which doesn't move the next tick
+//	  but the pass would delay that tick               none
+//	  but an extra pass has sent nothing               none, until there are new rows
+//	a look finds only running transactions             one more after 10 ms; with a synchronous standby, each tick asks
 package cadence

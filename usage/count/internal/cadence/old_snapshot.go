@@ -88,6 +88,9 @@ func (p *Planner) probeIfDue() Step {
 
 // Probed takes the result of a probe.
 func (p *Planner) Probed(now Probing) Step {
+	if p.wakeable() {
+		p.pacer.overlookExtraPasses(now)
+	}
 	if resting := p.pacer.note(now); resting {
 		return CountArrivals
 	}
@@ -121,6 +124,14 @@ func (p *Planner) passUnlessIdle() Step {
 
 // versions returns how many cuts the oldest snapshot has outlasted.
 func (p *pacer) versions() int64 { return p.latest.Cuts - p.markCuts }
+
+// overlookExtraPasses counts one cut for each tick since the previous probe at most, whichever relay has made more. So a
+// snapshot becomes old no sooner than without extra passes, and those end when it does.
+func (p *pacer) overlookExtraPasses(now Probing) {
+	if p.holder == "" {
+		p.markCuts += max(0, now.Cuts-p.latest.Cuts-probeEvery)
+	}
+}
 
 // note takes a probe, and reports whether a rest is under way.
 func (p *pacer) note(now Probing) (resting bool) {

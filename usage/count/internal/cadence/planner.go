@@ -6,7 +6,7 @@ import "time"
 type Step int
 
 const (
-	Wait          Step = iota // until NextTick, and call Tick
+	Wait          Step = iota // until NextTick or NextLook
 	Glance                    // ask in one statement whether a pass would find anything, and call Glanced
 	Probe                     // look for an old snapshot, and call Probed or ProbeFailed
 	CountArrivals             // read what has come between the two latest probes, and call Arrived or ProbeFailed
@@ -41,6 +41,7 @@ type Planner struct {
 
 	latest Result
 	pacer  pacer
+	waker  waker
 }
 
 // Sight is the result of a glance. After an error it is zero, so that a pass follows and reports the error.
@@ -58,7 +59,10 @@ type Result struct {
 	Ended    time.Time
 	WroteAt  time.Time // a moment after it began the transaction that it has committed; zero: it has written nothing
 
+	Preparing time.Duration // how long it took before Began to read who pays
+
 	Rows        int64
+	Items       int
 	DueAt       time.Time // when the next window is due; zero: none is
 	Running     bool      // as in Sight
 	EarlyMeters bool
@@ -84,6 +88,8 @@ func (p *Planner) Polled(now time.Time) bool {
 // Tick begins a tick. It may also be called before NextTick.
 func (p *Planner) Tick(now time.Time, position uint64) Step {
 	p.advance(now)
+	p.waker.extra = false
+	p.waker.leftToTick = false
 	p.idle = p.standsStill(position) && !reached(p.dueAt, now) && !reached(p.againAt, now)
 	if p.idle {
 		return p.probeIfDue()
@@ -128,6 +134,7 @@ func (p *Planner) QuietSince() time.Time { return p.quietSince }
 // Glanced takes the result of a glance, when it began, and the position before it.
 func (p *Planner) Glanced(began time.Time, position uint64, s Sight) Step {
 	p.idle = s.Quiet
+	p.waker.reusable = false
 	if s.Quiet {
 		p.catchUp(began, position, began.Add(s.DueIn), s.Running)
 	}
@@ -136,7 +143,8 @@ func (p *Planner) Glanced(began time.Time, position uint64, s Sight) Step {
 
 // catchUp notes that nothing was left to do at a position, and when to ask again if the WAL stands still.
 func (p *Planner) catchUp(began time.Time, position uint64, dueAt time.Time, running bool) {
-	if position != p.caughtUp {
+	// A commit may wait for its standby for any time, and then becomes visible without new WAL.
+	if position != p.caughtUp || p.waker.latest.Synchronous {
 		p.patience = 0
 	}
 	p.caughtUp = position
@@ -153,12 +161,15 @@ func (p *Planner) Passed(r Result) Step {
 	p.latest = r
 	p.quietSince = time.Time{}
 	p.planTick(r)
+	p.waker.passed(r)
 	switch {
 	case r.GaveWay: // whoever is at it may die: the next tick tries again
 	case r.More:
 		return Pass
 	case r.Unfinished || r.Rows > 0:
 		// The stream's position stands still while the server decodes a large transaction, so it can't be trusted yet.
+		p.caughtUp = 0
+	case p.waker.extra: // only a tick that isn't idle looks for an old snapshot
 		p.caughtUp = 0
 	default:
 		p.quietSince = r.Began
@@ -174,7 +185,7 @@ func (p *Planner) Passed(r Result) Step {
 // would otherwise meet at every tick, and the other relay may be too old to make early items.
 func (p *Planner) planTick(r Result) {
 	switch {
-	case !r.EarlyMeters:
+	case !r.EarlyMeters, p.waker.extra:
 	case r.Busy:
 		p.moveTick(r.Ended.Add(p.Interval / 4))
 	case !r.WroteAt.IsZero():

@@ -16,13 +16,17 @@ type story struct {
 	tally
 
 	// What a test may set.
-	earlyMeters bool
-	passTakes   time.Duration
-	usageEvery  time.Duration // between the commits of a steady load; 0: there is none
-	otherEvery  time.Duration // the same for commits without usage
-	running     bool          // a transaction is
-	flush       bool          // somebody waits for one
-	locked      bool          // the cursor is
+	earlyMeters  bool
+	passTakes    time.Duration
+	usageEvery   time.Duration // between the commits of a steady load; 0: there is none
+	otherEvery   time.Duration // the same for commits without usage
+	running      bool          // a transaction is
+	flush        bool          // somebody waits for one
+	locked       bool          // the cursor is
+	failing      bool          // passes leave the rows
+	synchronous  bool          // commits wait for a standby
+	turnAt       time.Time     // from when on a window may send what it has gathered; zero: none has gathered any
+	windowLocked bool          // that window is
 
 	position  uint64
 	uncounted []time.Time // when each row became visible
@@ -33,9 +37,11 @@ type story struct {
 
 // tally is what has happened during a part of a story.
 type tally struct {
-	steps map[Step]int
-	wrote int             // passes that did
-	waits []time.Duration // of each row, until a pass began to count it
+	steps   map[Step]int
+	looks   int
+	passing time.Duration   // the time of all passes
+	wrote   int             // passes that did
+	waits   []time.Duration // of each row, until a pass began to count it
 }
 
 func (t tally) longestWait() time.Duration { return slices.Max(t.waits) }
@@ -43,6 +49,8 @@ func (t tally) longestWait() time.Duration { return slices.Max(t.waits) }
 type relay struct {
 	Planner
 	busyUntil time.Time
+	streams   bool
+	heard     uint64 // the latest position that its stream has told it
 }
 
 // newStory returns one with a relay that has been idle for a while, half-way between two ticks.
@@ -86,8 +94,15 @@ func (s *story) run(d time.Duration) tally {
 }
 
 func (s *story) begin(r *relay) Step {
+	if r.streams && r.Listens() && r.heard != s.position {
+		r.heard = s.position
+		r.Streamed()
+	}
+	lookAt, looks := r.NextLook(s.now)
 	switch {
 	case s.now.Before(r.busyUntil):
+	case looks && !s.now.Before(lookAt):
+		return r.Looked(s.look(r))
 	case !s.now.Before(r.NextTick()):
 		return r.Tick(s.now, s.position)
 	}
@@ -97,6 +112,10 @@ func (s *story) begin(r *relay) Step {
 func (s *story) take(r *relay, step Step) Step {
 	switch step {
 	case Glance:
+		if sight, known := r.KnownSight(s.now, s.position); known {
+			s.steps[Glance]-- // it takes no statement
+			return r.Glanced(s.now, s.position, sight)
+		}
 		return r.Glanced(s.now, s.position, s.sight())
 	case Probe:
 		found := Probing{At: s.now, NextID: s.position, Cuts: s.cuts, CutAt: s.cutAt}
@@ -114,13 +133,35 @@ func (s *story) take(r *relay, step Step) Step {
 }
 
 func (s *story) sight() Sight {
-	return Sight{Quiet: len(s.uncounted) == 0 && !s.flush, DueIn: 24 * time.Hour, Running: s.running}
+	return Sight{Quiet: len(s.uncounted) == 0 && !s.flush && !reached(s.turnAt, s.now), DueIn: 24 * time.Hour, Running: s.running}
+}
+
+const lookTakes = ms / 2
+
+func (s *story) look(r *relay) Look {
+	s.looks++
+	r.heard = s.position
+	l := Look{
+		Sight: s.sight(), Position: s.position, Began: s.now, Ended: s.now.Add(lookTakes),
+		NewRows: len(s.uncounted) > 0, TurnHasCome: reached(s.turnAt, s.now), TurnIn: max(s.turnAt.Sub(s.now), 0),
+		Synchronous: s.synchronous,
+	}
+	for _, other := range s.relays {
+		if other.streams {
+			l.DatabaseStreams++
+			l.ServerStreams++
+		}
+	}
+	return l
 }
 
 func (s *story) pass(r *relay) Result {
 	done := Result{Position: s.position, Began: s.now, Ended: s.now.Add(2 * ms), Running: s.running, EarlyMeters: s.earlyMeters}
 	switch {
 	case s.sight().Quiet:
+	case s.failing:
+		done.Unfinished = true
+		s.position++
 	case s.locked:
 		done.Unfinished = true
 		done.Busy = true
@@ -129,9 +170,14 @@ func (s *story) pass(r *relay) Result {
 		done.Ended = s.now.Add(s.passTakes)
 		done.WroteAt = s.now.Add(ms)
 		done.Rows = int64(len(s.uncounted))
+		if reached(s.turnAt, s.now) && !s.windowLocked {
+			done.Items++
+			s.turnAt = time.Time{}
+		}
 		s.commitPass()
 	}
 	r.busyUntil = done.Ended
+	s.passing += done.Ended.Sub(done.Began)
 	return done
 }
 

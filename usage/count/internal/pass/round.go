@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
@@ -99,8 +97,8 @@ func (r *Rounds) Cut(ctx context.Context, this Round) (Cut, error) {
 func (r *Rounds) sources(ctx context.Context) (all []*Cutter, err error) {
 	c := r.Own
 	var names []string
-	err = store.Reading(ctx, c.DB, func(tx pgx.Tx) error {
-		names, err = store.ReadSources(ctx, tx)
+	err = store.Querying(ctx, c.DB, func(db store.Queryer) error {
+		names, err = store.ReadSources(ctx, db)
 		return err
 	})
 	if err != nil {
