@@ -138,7 +138,6 @@ usage:
   meters:
     %s: {grace: 200ms}
     %[9]s: {every: 1s}
-  interval: %[10]v
 reconcile:
   grace: 1s
 http:
@@ -156,7 +155,7 @@ lanes:
   %[8]s:
     type: webhook
     webhook: {url: "http://%[7]s/%[8]s", networks: [127.0.0.1/32], timeout: 2s}
-`, d.URL(), usageMeter, d.listen, d.webhooks, secretKey, webhookSecret, d.address, limitLane, promptMeter, CountInterval)
+`, d.URL(), usageMeter, d.listen, d.webhooks, secretKey, webhookSecret, d.address, limitLane, promptMeter)
 }
 
 // serveStripe starts the sandbox, and the application's webhook beside it. The sandbox loses one response in a hundred, and

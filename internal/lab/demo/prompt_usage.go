@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -15,8 +16,8 @@ const (
 	promptMeter = "seconds_of_video"
 	// promptEvents is how many events are timed.
 	promptEvents = 10
-	// CountInterval is the demo's usage.interval.
-	CountInterval = 200 * time.Millisecond
+	// promptPause comes before each, so that it is a single event and no part of a load.
+	promptPause = 300 * time.Millisecond
 )
 
 // timeUsage records one event after the other, and measures the time from before each commit until the sandbox has billed
@@ -26,6 +27,9 @@ func (d *Demo) timeUsage(ctx context.Context) (Latency, error) {
 	d.step("single events, for a meter with every: 1s")
 	var waits []time.Duration
 	for i := range promptEvents {
+		if err := wait.For(ctx, promptPause); err != nil {
+			return Latency{}, err
+		}
 		event := usage.Event{TenantKey: fmt.Sprint("cus_DemoPrompt", i), Meter: promptMeter, Value: "1"}
 		billedBefore := d.stripe.Totals().Billed
 		var committing time.Time

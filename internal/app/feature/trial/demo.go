@@ -77,7 +77,7 @@ func printReport(w kit.Text, r *demo.Report) {
 	printUsage(w, r.Usage)
 	w.Say("\nWith every: 1s, Stripe had each of %d single events within %.0f ms of its commit (p50: %.0f ms).",
 		r.UsageToSend.Items, math.Ceil(r.UsageToSend.Max), r.UsageToSend.P50)
-	w.Say("The demo counts usage every %v. By default, weir does so once a second.", demo.CountInterval)
+	w.Say("The WAL wakes the relay for usage, so it doesn't wait for the default usage.interval of a second.")
 	ms := func(v float64) string { return fmt.Sprintf("%.2f ms", v) }
 	w.Say("\nA few thousand records, with a relay that was killed halfway:")
 	t := w.Table()
