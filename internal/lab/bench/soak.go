@@ -76,7 +76,7 @@ func (m *soaking) settings() relay {
 
 func (m *soaking) startRelays(ctx context.Context) error {
 	settings := m.settings()
-	if settings.subscriptions != "" {
+	if settings.subscriptions != "" || m.load.Followed {
 		if _, err := m.writeSettings(settings, "off"); err != nil {
 			return err
 		}
@@ -215,6 +215,7 @@ type SoakOptions struct {
 	Provider  string        // stripe or metronome
 	Every     time.Duration // the meter's setting
 	Customers int           // who share the events evenly
+	Followed  bool          // whether producers insert into a followed table
 	Kill      bool          // whether to kill a relay, and start another one
 	Outage    time.Duration // for how long the provider is down; 0 is never
 }
@@ -236,6 +237,8 @@ func (o SoakOptions) check() error {
 		return errors.New("--stream needs a way to Stripe: --way items, or --way usage with --provider stripe")
 	case o.Way != "usage" && (o.Provider != "stripe" || o.hasFaults()):
 		return errors.New("--provider, --kill and --outage need --way usage")
+	case o.Way != "usage" && o.Followed:
+		return errors.New("--followed needs --way usage")
 	case o.Every < time.Second || o.Every > longestEvery:
 		return fmt.Errorf("--every must be from 1s to %v", longestEvery)
 	case o.Outage < 0 || o.Outage > o.Duration/3:

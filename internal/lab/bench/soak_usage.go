@@ -47,7 +47,23 @@ type usageCommit struct {
 
 func customerName(number int) string { return "cus_" + strconv.Itoa(number) }
 
-func (r *rig) openUsage(o SoakOptions) (soakWay, error) {
+// The followed table has the columns of weir.usage that the producers fill.
+const (
+	requestsTable    = "public.weir_bench_requests"
+	requestsTableSQL = `
+CREATE TABLE ` + requestsTable + ` (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, tenant_key text NOT NULL, meter text NOT NULL, value bigint NOT NULL,
+    created_at timestamptz NOT NULL DEFAULT now()
+)`
+	requestsSettings = "tables: {weir_bench_requests: {tenant: tenant_key, at: created_at, meters: {requests: {value: value}}}}"
+)
+
+func (r *rig) openUsage(ctx context.Context, o SoakOptions) (soakWay, error) {
+	if o.Followed {
+		if _, err := r.pool.Exec(ctx, requestsTableSQL); err != nil {
+			return nil, fmt.Errorf("create the followed table: %w", err)
+		}
+	}
 	provider, err := serveUsageProvider(o)
 	if err != nil {
 		return nil, err
@@ -58,17 +74,25 @@ func (r *rig) openUsage(o SoakOptions) (soakWay, error) {
 func (w *soakUsage) close() { w.provider.close() }
 
 func (w *soakUsage) settings() relay {
+	usage := fmt.Sprintf("meters: {requests: {lane: %s, every: %v}}", weirLane, w.options.Every)
+	if w.options.Followed {
+		usage += ", " + requestsSettings
+	}
 	return relay{
 		lane:       w.provider.lane(),
-		usage:      fmt.Sprintf("{meters: {requests: {lane: %s, every: %v}}}", weirLane, w.options.Every),
+		usage:      "{" + usage + "}",
 		reconciles: true,
 	}
 }
 
 func (w *soakUsage) commit(ctx context.Context, from, to int64, _ time.Time) error {
+	table := "weir.usage"
+	if w.options.Followed {
+		table = requestsTable
+	}
 	transaction, err := fetch.Value[string](ctx, w.rig.pool, "insert usage", `
 WITH inserted AS (
-    INSERT INTO weir.usage (tenant_key, meter, value)
+    INSERT INTO `+table+` (tenant_key, meter, value)
     SELECT 'cus_' || i % $3::bigint, 'requests', 1 FROM generate_series($1::bigint, $2::bigint - 1) i
 )
 SELECT pg_current_xact_id()::text`, from, to, w.options.Customers)

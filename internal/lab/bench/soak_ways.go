@@ -44,7 +44,7 @@ func (r *rig) openWay(ctx context.Context, o SoakOptions) (soakWay, error) {
 		return r.openMessages(ctx, o)
 	}
 	if o.Way == "usage" {
-		return r.openUsage(o)
+		return r.openUsage(ctx, o)
 	}
 	stripe, err := serve(o.Latency)
 	if err != nil {

@@ -225,7 +225,7 @@ checkpoints, a second relay, reconciling, the removal of messages after ten minu
 snapshot during the middle third of the run.
 
 Raw usage is timed until the provider has it, and each customer's sum there must be exact. Only
-this way takes --provider, --every, --customers, --kill and --outage.`,
+this way takes --provider, --every, --customers, --followed, --kill and --outage.`,
 	})
 	c.Float64Var(&s.Rate, "rate", 1000, "number of items a `second`")
 	c.DurationVar(&s.Duration, "duration", time.Minute, "how long to keep up the load")
@@ -240,6 +240,7 @@ this way takes --provider, --every, --customers, --kill and --outage.`,
 	c.StringVar(&s.Provider, "provider", "stripe", "`name` of the sandbox that gets raw usage: stripe or metronome")
 	c.DurationVar(&s.Every, "every", time.Second, "the meter's setting every, from 1s to 5m")
 	c.PositiveVar(&s.Customers, "customers", 1000, "`number` of customers who share the raw usage")
+	c.BoolVar(&s.Followed, "followed", false, "insert the raw usage into a table that weir follows, instead of weir.usage")
 	c.BoolVar(&s.Kill, "kill", false, "kill a relay with SIGKILL in the first third of the run, and start it again")
 	c.DurationVar(&s.Outage, "outage", 0, "how long the provider is down, from the start of the last third of the run")
 	return c
