@@ -72,27 +72,34 @@ SELECT s.slot_type = 'logical',
        coalesce(s.wal_status, ''),
        (to_jsonb(s)->>'inactive_since')::timestamptz,
        coalesce(to_jsonb(s)->>'invalidation_reason', ''),
-       coalesce((to_jsonb(s)->>'failover')::boolean, false)
+       coalesce((to_jsonb(s)->>'failover')::boolean, false),
+       current_setting('synchronous_standby_names')
   FROM pg_catalog.pg_replication_slots s, server
  WHERE s.slot_name = $1::text::name`
 
 // Inspect returns what the server knows about a slot. If there is no such slot, Exists is false and the error nil.
 func Inspect(ctx context.Context, db DB, slot string) (SlotInfo, error) {
+	info, _, err := inspect(ctx, db, slot)
+	return info, err
+}
+
+// inspect also returns synchronous_standby_names, if the slot exists. A stream watches both.
+func inspect(ctx context.Context, db DB, slot string) (info SlotInfo, standbyNames string, err error) {
 	ctx, cancel := brief(ctx)
 	defer cancel()
-	info := SlotInfo{Exists: true}
+	info = SlotInfo{Exists: true}
 	var confirmed, server int64
-	err := db.QueryRow(ctx, inspectSQL, slot).Scan(&info.Logical, &info.Temporary, &info.Plugin, &info.Database,
+	err = db.QueryRow(ctx, inspectSQL, slot).Scan(&info.Logical, &info.Temporary, &info.Plugin, &info.Database,
 		&info.Active, &info.ActivePID, &confirmed, &server, &info.Unconfirmed, &info.RetainedBytes, &info.SafeBytes,
-		&info.WALStatus, &info.InactiveSince, &info.Invalidation, &info.Failover)
+		&info.WALStatus, &info.InactiveSince, &info.Invalidation, &info.Failover, &standbyNames)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return SlotInfo{}, nil
+		return SlotInfo{}, "", nil
 	}
 	if err != nil {
-		return SlotInfo{}, fmt.Errorf("inspect slot %s: %w", slot, err)
+		return SlotInfo{}, "", fmt.Errorf("inspect slot %s: %w", slot, err)
 	}
 	info.Confirmed, info.ServerLSN, info.LagBytes = LSN(confirmed), LSN(server), info.Unconfirmed
-	return info, nil
+	return info, standbyNames, nil
 }
 
 // promoted is the reason in a history file if a standby was promoted. After a recovery to a target, the reason names

@@ -111,7 +111,7 @@ func (s *Stream) runSession(ctx context.Context) error {
 // which the stream itself would never show.
 func (s *Stream) watchSlot(ctx context.Context) error {
 	return wait.Until(ctx, s.config.StatusInterval, func() (bool, error) {
-		info, err := Inspect(ctx, s.config.DB, s.config.Slot)
+		info, standbyNames, err := inspect(ctx, s.config.DB, s.config.Slot)
 		if err == nil {
 			s.state.sawSlot(info)
 		}
@@ -126,9 +126,8 @@ func (s *Stream) watchSlot(ctx context.Context) error {
 			if err := checkPublication(ctx, s.config.DB, s.config.Publication); errors.Is(err, errIncomplete) {
 				return false, err
 			}
-			err := checkStandbyNames(ctx, s.config.DB, *s.application.Load())
-			if why, ok := errors.AsType[*standbyError](err); ok {
-				return false, why
+			if application := *s.application.Load(); NamesStandby(standbyNames, application) {
+				return false, &standbyError{Setting: standbyNames, Application: application}
 			}
 			if s.missesInserts(ctx) {
 				return false, errInsertsReadable
