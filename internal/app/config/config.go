@@ -114,7 +114,8 @@ type Lane struct {
 
 // Usage says how weir counts the rows of weir.usage. Without meters it doesn't count them.
 type Usage struct {
-	// How often the relay counts new usage. Relays on one database take turns.
+	// How often the relay counts new usage. Relays on one database take turns. With 1s or less, and a meter whose every
+	// is under a minute, the stream also has usage counted in between.
 	Interval time.Duration `yaml:"interval"`
 	// How long counted rows of weir.usage are kept, for audits and questions. weir removes them by partitions, and only after it
 	// has proved that they are counted.
