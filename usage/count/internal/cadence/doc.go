@@ -25,7 +25,7 @@
 //	-------------------------------------------------  -------------------------------------------------------------
 //	the stream moves, or a window's turn comes         a look, which saves the next tick its glance
 //	  but passes have taken over a tenth of the time   that look waits, until the tick at most
-//	  but vain looks have taken over 1.5 % of it       the same
+//	  but vain looks have taken over 1.5 % of it       the same; the first two after new rows don't count
 //	  but a snapshot is old, or passes fail            no look
 //	a look finds new rows, or a window that may send   an extra pass, which doesn't move the next tick
 //	  but the pass would delay that tick               none

@@ -17,6 +17,8 @@ const (
 	// Passes may take a tenth of the time, and looks that lead to nothing 1.5 %. Time stands in for CPU time.
 	passesOneIn = 10
 	looksOneIn  = 66
+	// The commits of a pass and of its items' claim each cause a look. Those are free, or they would delay the next event.
+	looksAfterAPass = 2
 	// A budget saves its unused share of this much time, for commits that come close together.
 	passesSaveFor = 2 * time.Second
 	looksSaveFor  = 5 * time.Second
@@ -63,8 +65,9 @@ type waker struct {
 	reusable bool          // no pass or glance has followed it
 	passTook time.Duration // the latest one that has written
 
-	passes budget
-	looks  budget
+	passes    budget
+	looks     budget
+	freeLooks int
 }
 
 // wakeable reports whether the settings ask for extra passes. They are made by whichever relay streams.
@@ -110,7 +113,11 @@ func (p *Planner) Looked(l Look) Step {
 		}
 		w.leftToTick = true
 	}
-	w.payLook(l.Began, l.Ended.Sub(l.Began))
+	if w.freeLooks > 0 {
+		w.freeLooks--
+	} else {
+		w.payLook(l.Began, l.Ended.Sub(l.Began))
+	}
 	return Wait
 }
 
@@ -143,6 +150,9 @@ func (w *waker) passed(r Result) {
 	w.reusable = false
 	if !r.WroteAt.IsZero() {
 		w.passTook = took
+	}
+	if r.Rows > 0 {
+		w.freeLooks = looksAfterAPass
 	}
 	if w.extra || r.Rows > 0 {
 		w.turnsStuck = r.Rows == 0 && r.Items == 0 && !r.Busy

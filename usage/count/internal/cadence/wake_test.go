@@ -184,3 +184,21 @@ func TestOldSnapshotEndsExtraPasses(t *testing.T) {
 	s.run(2 * time.Second)
 	within(t, "the longest wait afterwards", s.run(time.Minute).longestWait(), 0, 250*ms)
 }
+
+// A pass, its item's claim and the acceptance each commit. The looks at those leave enough for the next event.
+func TestOwnCommitsDoNotDelayTheNextEvent(t *testing.T) {
+	s := newWoken(t)
+	s.passTakes = 4 * ms
+	s.run(10 * ms) // so that no event comes just before a tick
+	for range 2000 {
+		s.record()
+		if len(s.run(ms).waits) == 0 {
+			t.Fatal("an event waits")
+		}
+		for _, pause := range []time.Duration{9 * ms, 20 * ms} {
+			s.run(pause)
+			s.position++
+		}
+		s.run(20 * ms)
+	}
+}
