@@ -30,6 +30,7 @@ func process(stderr io.Writer, types ...exporter.Type) int {
 	a.Types = append(a.Types, types...)
 	useLog(a.Log())
 	a.UseLog = useLog
+	a.OutliveTerminal = outliveTerminal
 	quit := make(chan os.Signal, 1)
 	signal.Notify(quit, syscall.SIGQUIT)
 	crash.Go(func() {
@@ -38,6 +39,20 @@ func process(stderr io.Writer, types ...exporter.Type) int {
 		os.Exit(kit.ExitFailed)
 	})
 	return a.Execute(ctx, root, os.Args[1:])
+}
+
+// outliveTerminal implements kit.App.OutliveTerminal.
+func outliveTerminal(interrupt func()) {
+	signal.Ignore(syscall.SIGPIPE) // it can't interrupt, since a lost connection raises it too
+	if signal.Ignored(syscall.SIGHUP) {
+		return // nohup has asked to go on
+	}
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP)
+	crash.Go(func() {
+		<-hangup
+		interrupt()
+	})
 }
 
 // foreign receives what libraries write to the standard log package. It removes quotations: net/http, for one, quotes

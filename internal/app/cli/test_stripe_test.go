@@ -7,8 +7,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -72,6 +75,51 @@ func TestTestStripeCleansUpAfterAnInterrupt(t *testing.T) {
 	}
 	if len(removed) != 2 {
 		t.Errorf("removed %d objects, want the meter and the customer", len(removed))
+	}
+}
+
+// Ctrl-C also ends the tee that reads the output, and a terminal that closes sends SIGHUP.
+func TestTestStripeCleansUpWithoutItsOutput(t *testing.T) {
+	t.Parallel()
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		t.Run(signal.String(), func(t *testing.T) {
+			waiting, beginsToWait := context.WithCancel(t.Context())
+			defer beginsToWait()
+			removed := make(chan string, 2)
+			c := stripeToTest(t, sandbox.Config{ProcessingDelay: time.Hour}, func(r *http.Request) {
+				if strings.HasSuffix(r.URL.Path, "/event_summaries") {
+					beginsToWait()
+				}
+				if r.Method == http.MethodDelete || strings.HasSuffix(r.URL.Path, "/deactivate") {
+					removed <- r.URL.Path
+				}
+			})
+			file := filepath.Join(t.TempDir(), "replies.json")
+			// Under nohup, weir ignores SIGHUP too, and only --wait ends the run.
+			command := exec.CommandContext(t.Context(), os.Args[0], "test", "stripe", "--save", file, "--wait", "20s")
+			command.Env = c.env
+			output, err := command.StdoutPipe()
+			must(err)
+			command.Stderr = command.Stdout
+			must(command.Start())
+			var process sync.WaitGroup
+			process.Go(func() {
+				defer beginsToWait()
+				_ = command.Wait() // its state is checked below
+			})
+
+			<-waiting.Done()
+			if err := errors.Join(output.Close(), command.Process.Signal(signal)); err != nil {
+				t.Error(err)
+			}
+			process.Wait()
+			if command.ProcessState.ExitCode() != exitFailed || len(removed) != 2 {
+				t.Errorf("ended with %v, and removed %d of 2 objects", command.ProcessState, len(removed))
+			}
+			if saved := textOf(file); !strings.Contains(saved, `"assumptions"`) {
+				t.Errorf("saved %q", saved)
+			}
+		})
 	}
 }
 

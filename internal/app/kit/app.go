@@ -39,6 +39,10 @@ type App struct {
 	Features       []Feature
 	UseLog         func(*slog.Logger) // gets the logger of the settings once they are loaded; may be nil
 
+	// OutliveTerminal is for a command that must clean up. After the call, output that nobody reads doesn't end the
+	// process, and a terminal that closes only calls interrupt. It is nil if the App isn't a process of its own.
+	OutliveTerminal func(interrupt func())
+
 	secrets *redact.Secrets
 	output  *redact.Writer // under stdout
 	console *console       // under stderr

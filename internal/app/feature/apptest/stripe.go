@@ -59,6 +59,11 @@ func (o *stripeOptions) run(ctx context.Context, a *kit.App) error {
 	if err != nil {
 		return action.Inputf("%w: choose another file for Stripe's replies with --save", err)
 	}
+	ctx, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	if a.OutliveTerminal != nil {
+		a.OutliveTerminal(interrupt)
+	}
 	report, ended := check.Run(ctx)
 	unsaved := errors.Join(report.Save(file, a.Cobra.Root().Version), file.Close())
 
