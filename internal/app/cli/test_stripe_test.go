@@ -45,7 +45,7 @@ func TestTestStripe(t *testing.T) {
 
 	c = stripeToTest(t, sandbox.Config{Behaviour: sandbox.Behaviour{StreamDuplicates: "bill"}}, func(*http.Request) {})
 	c.run("test", "stripe", "--save", file).
-		wants(exitFindings, "differs      stream_repeat:", "12 instead of 11", "could bill a batch twice", "Please report")
+		wants(exitFindings, "differs      stream_repeat:", "112 instead of 111", "could bill a batch twice", "Please report")
 
 	c = stripeToTest(t, sandbox.Config{ProcessingDelay: time.Hour}, func(*http.Request) {})
 	c.run("test", "stripe", "--save", file, "--wait", "1ms", "--json").
@@ -76,6 +76,23 @@ func TestTestStripeCleansUpAfterAnInterrupt(t *testing.T) {
 	if len(removed) != 2 {
 		t.Errorf("removed %d objects, want the meter and the customer", len(removed))
 	}
+}
+
+// A key that lacks a permission may leave lines unchecked. One that Stripe stops accepting may not.
+func TestTestStripeFailsWithoutEvidence(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	keys := []sandbox.Key{{Secret: "sk_test_weir"}, {Secret: "rk_test_weir", Allow: []string{"/v1/customers"}}}
+	cancelWith := func(key string) *cli {
+		return stripeToTest(t, sandbox.Config{Keys: keys}, func(r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/meter_event_adjustments") {
+				r.Header.Set("Authorization", "Bearer "+key)
+			}
+		})
+	}
+	args := []string{"test", "stripe", "--save", filepath.Join(t.TempDir(), "replies.json")}
+	cancelWith("rk_test_weir").run(args...).wants(exitOK, "not checked  cancellation:")
+	cancelWith("sk_test_revoked").run(args...).wants(exitFailed, "couldn't be made: cancellation.")
 }
 
 // Ctrl-C also ends the tee that reads the output, and a terminal that closes sends SIGHUP.

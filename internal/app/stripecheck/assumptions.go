@@ -7,6 +7,8 @@ type assumption struct {
 	needs  string // the name of an earlier assumption that must hold for this one's sum to be judged, or ""
 	judge  func(*observation) finding
 	effect string // what it does to a bill if Stripe differs, unless the finding says so itself
+
+	harmless bool // the bill is right either way, so a run may pass without checking it
 }
 
 // The assumptions that others need.
@@ -83,12 +85,15 @@ var assumptions = []assumption{
 		claim:  "The reply to a repeated cancellation says that it is done",
 		judge:  judgeRepeatedCancellation,
 		effect: "The bill stays right. After a lost reply, a cancellation would wait for a person although it is done.",
+
+		harmless: true,
 	},
 	{
 		name:   "near_future",
-		claim:  "A timestamp 4 minutes ahead is accepted",
-		judge:  func(o *observation) finding { return allAccepted(o.soon) },
-		effect: "Usage from a clock that is slightly ahead would be billed later, or wait for a person.",
+		claim:  "A timestamp 4 minutes ahead is accepted, and counts",
+		needs:  hourKept,
+		judge:  judgeNearFuture,
+		effect: "Usage from a clock that is slightly ahead would be billed later, wait for a person, or be lost.",
 	},
 	{
 		name:   "future",
@@ -142,5 +147,17 @@ var assumptions = []assumption{
 		judge: judgeBatchReport,
 		effect: "With stream: true, usage that Stripe drops would stay unbilled while its item looks delivered. " +
 			"Only the comparison with Stripe's sums would show which, so keep reconciling on.",
+	},
+	{
+		name:   "outage_check",
+		claim:  "The request with which a lane checks an outage shows that Stripe works",
+		judge:  judgeOutageCheck,
+		effect: "A few failing items could pause a lane, and it would resume later after an outage. Usage would be late.",
+	},
+	{
+		name:   "stream_outage_check",
+		claim:  "The empty batch with which a lane checks an outage shows that the stream works",
+		judge:  judgeStreamOutageCheck,
+		effect: "With stream: true, a few failing items could pause a lane, and it would resume later after an outage.",
 	},
 }

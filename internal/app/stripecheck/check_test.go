@@ -259,8 +259,9 @@ func restricted(allow ...string) scene {
 
 const (
 	day      = 24 * time.Hour
-	pastSums = "backlog fraction repeat correction cancellation stream stream_repeat stream_mixed"
+	pastSums = "backlog fraction repeat correction cancellation near_future stream stream_repeat stream_mixed"
 	ofStream = "stream_repeat stream_mixed stream_report"
+	noStream = ofStream + " stream_outage_check"
 )
 
 // dropsSilently makes the sandbox accept an event, and never count it.
@@ -388,7 +389,7 @@ func TestEachAssumptionBroken(t *testing.T) {
 			scene:  scene{tamper: changeReplies(`"request":\{"identifier":"\w+"`, `"request":{"identifier":"req_1"`)},
 			differ: "unknown_customer stream_report",
 		},
-		"stream in live mode only": {scene: behaves(sandbox.Behaviour{StreamLiveOnly: true}), differ: "stream", unchecked: ofStream},
+		"stream in live mode only": {scene: behaves(sandbox.Behaviour{StreamLiveOnly: true}), differ: "stream", unchecked: noStream},
 		"stream counts nothing": {
 			scene:  scene{tamper: answerInstead(stream, "", answer{status: 200, body: "{}"})},
 			differ: "stream", unchecked: ofStream,
@@ -399,6 +400,11 @@ func TestEachAssumptionBroken(t *testing.T) {
 			differ: "stream_mixed",
 		},
 		"reports name the batch": {scene: behaves(sandbox.Behaviour{ReportsNameRequests: true}), differ: "stream_report"},
+		"check forbidden":        {scene: scene{tamper: answerInstead(events, singleCheck, forbidden)}, differ: "outage_check"},
+		"empty batch unreadable": {
+			scene:  scene{tamper: answerInstead(stream, streamCheck, answer{status: 400, body: "Bad request"})},
+			differ: "stream_outage_check",
+		},
 	}
 	var broken []string
 	for _, name := range slices.Sorted(maps.Keys(cases)) {
@@ -415,7 +421,6 @@ func TestEachAssumptionBroken(t *testing.T) {
 
 // What can't be known is neither right nor wrong.
 func TestNotChecked(t *testing.T) {
-	denied := answer{status: 403, body: `{"error": {"type": "invalid_request_error", "message": "No permission"}}`}
 	for name, c := range map[string]struct {
 		scene     scene
 		unchecked string
@@ -425,20 +430,20 @@ func TestNotChecked(t *testing.T) {
 			scene: restricted(events, "/v2/"), unchecked: "cancellation cancellation_repeat", says: "write meter event adjustments",
 		},
 		"no API v2": {
-			scene: restricted(events, adjustments), unchecked: "unknown_customer stream " + ofStream, says: "Stripe sandbox",
+			scene: restricted(events, adjustments), unchecked: "unknown_customer stream " + noStream, says: "Stripe sandbox",
 		},
 		"no sums": {
-			scene: scene{tamper: answerInstead("/event_summaries", "", denied)}, unchecked: "event hour " + pastSums, says: "read meter events",
+			scene: scene{tamper: answerInstead("/event_summaries", "", forbidden)}, unchecked: "event hour " + pastSums, says: "read meter events",
 		},
 		"still adding up": {
 			scene: scene{config: sandbox.Config{ProcessingDelay: time.Hour}}, says: "still adding up",
-			unchecked: "event hour backlog fraction repeat correction cancellation unknown_customer stream " + ofStream,
+			unchecked: "event hour backlog fraction repeat correction cancellation near_future unknown_customer stream " + ofStream,
 		},
 		"slow to add up": {
 			scene: scene{config: sandbox.Config{ProcessingDelay: 6 * time.Minute}}, unchecked: "hour " + pastSums, says: "still adding up",
 		},
 		"stream is down": {
-			scene: scene{tamper: answerInstead(stream, "", answer{})}, unchecked: "stream " + ofStream, says: "failed 4 times",
+			scene: scene{tamper: answerInstead(stream, "", answer{})}, unchecked: "stream " + noStream, says: "failed 4 times",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

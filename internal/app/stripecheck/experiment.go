@@ -31,7 +31,7 @@ type experiment struct {
 	config  Config
 	name    string // of the customer and of the meter's events
 	single  *stripe.Exporter
-	stream  exporter.Exporter
+	stream  exporter.Probed
 	replies *recorder
 
 	customer   string
@@ -70,6 +70,7 @@ func (x *experiment) run(ctx context.Context) error {
 	x.sendRefusable(ctx)
 	x.sendBatches(ctx)
 	x.cancelMistake(ctx, countingTook)
+	x.checkForOutage(ctx)
 	x.sendMixedBatch(ctx) // late, so that its failure has a report of its own: a report names only samples
 	x.awaitVerdicts(ctx)
 	return context.Cause(ctx)
@@ -84,8 +85,8 @@ func (x *experiment) awaitMeter(ctx context.Context) time.Duration {
 		if !o.first.accepted() || time.Since(sent) >= resendEvery {
 			sent = time.Now()
 			d := x.send(ctx, x.usage(x.began, "1"))
-			if d.accepted() {
-				o.firstAccepted++
+			if d.accepted() || d.failedInPassing() {
+				o.firstSent++
 			}
 			if !o.first.accepted() {
 				o.first = d
@@ -114,7 +115,7 @@ func (x *experiment) sendUsage(ctx context.Context) {
 	o.earlier = x.send(ctx, x.usageIn(earlierHour, "3"))
 	o.backlog = x.send(ctx, x.usageIn(backlogHour, "4"))
 	o.fraction = x.send(ctx, x.usageIn(fractionHour, "2.25"))
-	o.soon = x.send(ctx, x.usage(x.now().Add(payload.Ahead), "1"))
+	o.soon = x.send(ctx, x.usage(x.now().Add(payload.Ahead), strconv.Itoa(soonValue)))
 
 	o.original = x.send(ctx, x.usageIn(repeatHour, "6"))
 	if o.original.accepted() {
@@ -146,7 +147,8 @@ func (x *experiment) sendRefusable(ctx context.Context) {
 	o.noCustomer = x.send(ctx, x.strangersUsage())
 }
 
-// sendBatches sends a full batch on the stream, and an event in two batches.
+// sendBatches sends a full batch on the stream, and an event in two batches. Each of those has a second event, which
+// shows that the batch has counted.
 func (x *experiment) sendBatches(ctx context.Context) {
 	o := &x.seen
 	full := make([]machine.Item, fullBatch)
@@ -158,12 +160,20 @@ func (x *experiment) sendBatches(ctx context.Context) {
 		return
 	}
 	twice := x.claimed(x.usageIn(streamRepeatHour, "1"))
-	o.streamed = x.deliver(ctx, x.stream, twice)
+	o.streamed = x.deliver(ctx, x.stream, twice, x.claimed(x.usageIn(streamRepeatHour, "100")))
 	o.streamedAgain = x.deliver(ctx, x.stream, claimedAgain(twice), x.claimed(x.usageIn(streamRepeatHour, "10")))
 }
 
 // fullBatch is the most events that a lane sends in one call.
 const fullBatch = 100
+
+// checkForOutage makes a lane's checks. The events that follow show whether Stripe really works.
+func (x *experiment) checkForOutage(ctx context.Context) {
+	x.seen.probe = x.probe(ctx, x.single)
+	if x.seen.batch.accepted() {
+		x.seen.streamProbe = x.probe(ctx, x.stream)
+	}
+}
 
 func (x *experiment) sendMixedBatch(ctx context.Context) {
 	if x.seen.batch.accepted() {
@@ -172,13 +182,17 @@ func (x *experiment) sendMixedBatch(ctx context.Context) {
 	}
 }
 
-// cancelMistake cancels an event twice. It first gives Stripe time to count the event: before that, Stripe may not find it.
+// cancelMistake cancels an event twice. It first gives Stripe time to count the event: before that, Stripe may not
+// find it, and a sum without it proves nothing.
 func (x *experiment) cancelMistake(ctx context.Context, countingTook time.Duration) {
 	o := &x.seen
 	if !o.mistaken.accepted() {
 		return
 	}
-	until := time.Now().Add(2*countingTook + time.Minute)
+	until := time.Now().Add(time.Minute)
+	if countingTook > 0 {
+		until = time.Now().Add(countingTook + o.patience)
+	}
 	x.poll(ctx, "the sums to have the event that will be cancelled", until, func() bool {
 		x.readSums(ctx)
 		o.mistakeCounted = o.sums[cancelHour].Equal(decimal.NewFromInt(11))
@@ -239,7 +253,8 @@ func (x *experiment) readSums(ctx context.Context) {
 		return
 	}
 	sums := map[hoursAgo]decimal.Decimal{}
-	err := x.readHours(ctx, oldestRecentHour, presentHour-1, sums)
+	nextHour := presentHour - 1 - hoursAgo(x.now().Sub(x.startOf(presentHour))/time.Hour)
+	err := x.readHours(ctx, oldestRecentHour, nextHour, sums)
 	if err == nil && o.backlog.accepted() {
 		err = x.readHours(ctx, backlogHour, backlogHour, sums)
 	}
@@ -297,5 +312,6 @@ func (x *experiment) failure(err error) failedRead {
 	if err == nil {
 		return failedRead{}
 	}
-	return failedRead{err: err, status: x.replies.lastStatus()}
+	reply := x.replies.last()
+	return failedRead{err: err, status: reply.Status, isJSON: reply.Body != nil}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/shopspring/decimal"
@@ -20,6 +21,8 @@ type finding struct {
 	effect  string // "" for the assumption's own
 	pending bool   // waiting may decide it
 	bySums  bool   // it rests on the sums, and not only on a reply
+	excused bool   // it isn't checked only since a permission is missing, or since there is nothing to check
+	restsOn string // the assumption because of which it isn't checked, or ""
 }
 
 func holds() finding { return finding{verdict: Holds} }
@@ -43,7 +46,18 @@ func notYet(format string, args ...any) finding {
 
 func notReached() finding { return notChecked("The test ended before this step.") }
 
-func restsOn(name string) finding { return notChecked("It can only be checked if %q holds.", name) }
+func restsOn(name string) finding {
+	f := notChecked("It can only be checked if %q holds.", name)
+	f.restsOn = name
+	return f
+}
+
+// excused returns a finding that isn't checked, and doesn't fail the run.
+func excused(format string, args ...any) finding {
+	f := notChecked(format, args...)
+	f.excused = true
+	return f
+}
 
 // judge returns a result for each assumption.
 func judge(o *observation) []Result {
@@ -55,6 +69,7 @@ func judge(o *observation) []Result {
 			f = restsOn(needed.Name)
 		}
 		results[i] = Result{Name: a.name, Assumption: a.claim, Verdict: f.verdict, Detail: f.detail, pending: f.pending}
+		results[i].excused = f.excused || a.harmless || byName[f.restsOn].excused
 		if f.verdict == Differs {
 			results[i].Effect = cmp.Or(f.effect, a.effect)
 		}
@@ -82,11 +97,7 @@ func unanswered(d delivery) (f finding, none bool) {
 	case d.Kind == 0:
 		return notReached(), true
 	case d.Kind == exporter.Retry && d.keyRefused():
-		permission := "write meter events"
-		if d.item.SubjectKind == payload.Adjustment {
-			permission = "write meter event adjustments"
-		}
-		return notChecked("The key needs the permission to %s. %s", permission, d.Detail), true
+		return refusedKey(d), true
 	case d.failedInPassing() && d.status == http.StatusOK && d.Health == exporter.Unreachable:
 		f = differs("weir can't read Stripe's reply: %s", d.Detail)
 		f.effect = "weir would repeat such a request until its item becomes uncertain, although Stripe may have taken it."
@@ -95,6 +106,17 @@ func unanswered(d delivery) (f finding, none bool) {
 		return notChecked("The request failed %d times: %s", attempts, d.Detail), true
 	}
 	return finding{}, false
+}
+
+// refusedKey explains a call whose key Stripe has refused. Without the permission to send, a run proves nothing.
+func refusedKey(d delivery) finding {
+	switch {
+	case d.status != http.StatusForbidden:
+		return notChecked("Stripe refused the key: check that it is still valid. %s", d.Detail)
+	case d.item.SubjectKind == payload.Adjustment:
+		return excused("The key needs the permission to write meter event adjustments. %s", d.Detail)
+	}
+	return notChecked("The key needs the permission to write meter events. %s", d.Detail)
 }
 
 // unexpected describes a reply that differs from the assumed one.
@@ -124,16 +146,20 @@ func refusedAs(d delivery, kind exporter.Kind, code string) finding {
 // sum holds if Stripe has accepted the calls, and their hour has the wanted sum. most is the highest sum that Stripe
 // can show while it is still adding up.
 func (o *observation) sum(hour hoursAgo, want, most string, calls ...delivery) finding {
+	return o.counted(o.sums[hour], want, most, calls...)
+}
+
+// counted is sum, for any amount that was read from the sums.
+func (o *observation) counted(got decimal.Decimal, want, most string, calls ...delivery) finding {
 	if f := allAccepted(calls...); f.verdict != Holds {
 		return f
 	}
-	f := o.compare(hour, want, most)
+	f := o.compare(got, want, most)
 	f.bySums = true
 	return f
 }
 
-func (o *observation) compare(hour hoursAgo, want, most string) finding {
-	got := o.sums[hour]
+func (o *observation) compare(got decimal.Decimal, want, most string) finding {
 	right := got.Equal(decimal.RequireFromString(want))
 	waited := o.sinceLastCounted(o.sumsRead)
 	switch {
@@ -143,8 +169,10 @@ func (o *observation) compare(hour hoursAgo, want, most string) finding {
 		return holds()
 	case !right && waited >= o.patience:
 		return differs("Stripe's sum is %s instead of %s, although it counted a later event %s ago.", got, want, seconds(waited))
-	case !o.last.accepted():
+	case o.last.Kind == 0:
 		return notChecked("The test ended before Stripe had added up.")
+	case !o.last.accepted():
+		return notChecked("The last event, which shows when Stripe has added up, wasn't accepted: %s", o.last.Detail)
 	case o.sumsFailure.err != nil:
 		f := notChecked("The sums couldn't be read: %v", o.sumsFailure.err)
 		f.pending = !o.sumsFailure.denied()
@@ -175,8 +203,8 @@ func (o *observation) refusedOrReported(d delivery) finding {
 	switch failure := o.reportsFailure; {
 	case reported >= o.acceptedStrangers():
 		return differs("Stripe reported the failure, but named neither the event's identifier nor a request that leads to it.")
-	case failure.denied():
-		return notChecked("The key needs the permission to read events. %s %v", needsSandbox, failure.err)
+	case failure.lacksPermission() && o.reportsRead.IsZero():
+		return excused("The key needs the permission to read events. %s %v", needsSandbox, failure.err)
 	case failure.lasting() && failure.status == http.StatusOK:
 		return differs("weir can't read the error reports: %v", failure.err)
 	case failure.lasting():
@@ -210,6 +238,9 @@ func judgeMeter(o *observation) finding {
 	if o.meter.Formula != "sum" {
 		return differs("Its formula is %q instead of sum.", o.meter.Formula)
 	}
+	if o.meter.CustomerKey == "" || o.meter.ValueKey == "" {
+		return notChecked("Stripe's reply doesn't name the meter's keys.")
+	}
 	return holds()
 }
 
@@ -218,8 +249,8 @@ func judgeEvent(o *observation) finding {
 		return f
 	}
 	switch failure := o.sumsFailure; {
-	case o.firstSum.GreaterThan(decimal.NewFromInt(o.firstAccepted)):
-		return differs("Stripe's sum is %s instead of %d.", o.firstSum, o.firstAccepted)
+	case o.firstSum.GreaterThan(decimal.NewFromInt(o.firstSent)), !o.firstSum.IsInteger():
+		return differs("Stripe's sum is %s instead of %d.", o.firstSum, o.firstSent)
 	case o.firstSum.IsPositive():
 		return holds()
 	case failure.denied():
@@ -257,12 +288,22 @@ func notSent(before delivery) finding {
 	return notChecked("The call before it wasn't accepted: %s", before.Detail)
 }
 
-// judgeRepeat asks only that the repeat has reached Stripe, whatever the classifier has made of the reply.
+// judgeRepeat asks that Stripe has taken the repeat or refused its identifier, whatever the classifier has made of the
+// reply. After an unanswered replay, the repeat has the same Idempotency-Key, and Stripe doesn't look at it.
 func judgeRepeat(o *observation) finding {
-	if f, none := unanswered(o.repeat); none && o.original.accepted() {
-		return f
+	bySum := o.sum(repeatHour, "6", "6", o.original)
+	if !o.original.accepted() || bySum.verdict == Differs {
+		return bySum
 	}
-	return o.sum(repeatHour, "6", "6", o.original)
+	for _, d := range []delivery{o.replay, o.repeat} {
+		if f, none := unanswered(d); none {
+			return f
+		}
+	}
+	if !o.repeat.accepted() && !strings.Contains(o.repeat.Detail, o.repeat.item.Identifier()) {
+		return notChecked("Stripe refused the repeat, but perhaps for another reason: %s", o.repeat.Detail)
+	}
+	return bySum
 }
 
 func judgeCancellation(o *observation) finding {
@@ -270,7 +311,12 @@ func judgeCancellation(o *observation) finding {
 	if !none && !o.cancellation.accepted() && !o.mistakeCounted {
 		return notChecked("Stripe refused it, but may not have processed the event yet: %s", o.cancellation.Detail)
 	}
-	return o.sum(cancelHour, "10", "11", o.kept, o.mistaken, o.cancellation)
+	f := o.sum(cancelHour, "10", "11", o.kept, o.mistaken, o.cancellation)
+	if f.verdict == Holds && !o.mistakeCounted {
+		f.verdict = NotChecked
+		f.detail = "The sums didn't have the event before it was cancelled." + waitLonger
+	}
+	return f
 }
 
 func judgeRepeatedCancellation(o *observation) finding {
@@ -280,10 +326,15 @@ func judgeRepeatedCancellation(o *observation) finding {
 	return allAccepted(o.cancelsAgain)
 }
 
+// judgeNearFuture finds its event in the present sum, which also has the first events and the last one.
+func judgeNearFuture(o *observation) finding {
+	withoutLast := o.presentSum().IntPart() % lastValue
+	got := withoutLast - withoutLast%soonValue
+	want := strconv.Itoa(soonValue)
+	return o.counted(decimal.NewFromInt(got), want, want, o.soon)
+}
+
 func judgeFuture(o *observation) finding {
-	if o.tooNew.Kind == exporter.Retry && o.tooNew.status == http.StatusBadRequest && o.tooNew.Health == exporter.Healthy {
-		return holds()
-	}
 	return refusedAs(o.tooNew, exporter.Retry, "timestamp_in_future")
 }
 
@@ -302,8 +353,11 @@ func judgeBatch(o *observation) finding {
 	if d.Health != exporter.Unauthorized {
 		return o.sum(batchHour, "100", "100", d)
 	}
+	if d.status == http.StatusForbidden {
+		return excused("The key may not use the stream. %s %s", needsSandbox, d.Detail)
+	}
 	if d.status != http.StatusBadRequest {
-		return notChecked("The key may not use the stream. %s %s", needsSandbox, d.Detail)
+		return notChecked("Stripe refused the stream. %s %s", needsSandbox, d.Detail)
 	}
 	f := differs("Stripe refuses the stream with this key: %s", d.Detail)
 	f.effect = "No bill would be wrong, but a lane with stream: true can't send with this key. " +
@@ -315,7 +369,7 @@ func judgeStreamRepeat(o *observation) finding {
 	if !o.batch.accepted() {
 		return restsOn(batchCounted)
 	}
-	return o.sum(streamRepeatHour, "11", "11", o.streamed, o.streamedAgain)
+	return o.sum(streamRepeatHour, "111", "111", o.streamed, o.streamedAgain)
 }
 
 // judgeMixedBatch allows Stripe to refuse the batch for its bad event: the exporter then sends the halves.
@@ -334,5 +388,37 @@ func judgeBatchReport(o *observation) finding {
 	if !o.batch.accepted() || judgeBatch(o).verdict == Differs {
 		return restsOn(batchCounted)
 	}
-	return o.refusedOrReported(o.mixedBatch)
+	f := o.refusedOrReported(o.mixedBatch)
+	if f.verdict == Holds && !o.mixedBatch.accepted() {
+		return excused("Stripe refused the bad event at once, so there was nothing to report.")
+	}
+	return f
+}
+
+func judgeOutageCheck(o *observation) finding { return probePassed(o.probe, o.last) }
+
+func judgeStreamOutageCheck(o *observation) finding {
+	if !o.batch.accepted() {
+		return restsOn(batchCounted)
+	}
+	return probePassed(o.streamProbe, o.mixedBatch)
+}
+
+// probePassed holds if a lane would resume after the check. A refused check only differs if Stripe has answered the
+// next call: otherwise it was right.
+func probePassed(p probe, next delivery) finding {
+	switch {
+	case !p.made:
+		return notReached()
+	case isPassing(p.status) && p.err == nil:
+		return notChecked("Stripe was busy %d times: HTTP %d", attempts, p.status)
+	case isPassing(p.status):
+		return notChecked("The request failed %d times: %v", attempts, p.err)
+	case p.err == nil:
+		return holds()
+	}
+	if _, none := unanswered(next); none {
+		return notChecked("It failed, but no later event shows that Stripe worked: %v", p.err)
+	}
+	return differs("Stripe takes events, but the check fails: %v", p.err)
 }

@@ -30,16 +30,19 @@ const (
 	backlogHour hoursAgo = 34 * 24
 )
 
-// lastValue is the value of the last event. It exceeds all other usage together, so a sum shows whether it has it.
-const lastValue = 1000
+// Each of these values exceeds all smaller usage together, so the present sum shows whether it has that event.
+const (
+	soonValue = 500  // of the event that is dated ahead
+	lastValue = 1000 // of the last event
+)
 
 // observation is what an experiment has seen so far.
 type observation struct {
 	meter account.Meter
 
-	first         delivery        // the latest of the events that wait for the new meter
-	firstAccepted int64           // how many of them Stripe has accepted
-	firstSum      decimal.Decimal // what the sums had of them, before anything else was sent
+	first     delivery        // the latest of the events that wait for the new meter
+	firstSent int64           // how many of them Stripe has accepted, or may have despite an error
+	firstSum  decimal.Decimal // what the sums had of them, before anything else was sent
 
 	earlier, backlog           delivery
 	original, replay, repeat   delivery // one event, with the same Idempotency-Key, and with another
@@ -54,6 +57,8 @@ type observation struct {
 	cancellation, cancelsAgain delivery
 	mistakeCounted             bool // the sums had the mistaken event before it was cancelled
 	last                       delivery
+
+	probe, streamProbe probe
 
 	sums        map[hoursAgo]decimal.Decimal
 	sumsFailure failedRead
@@ -73,6 +78,7 @@ type observation struct {
 type failedRead struct {
 	err    error
 	status int
+	isJSON bool // as Stripe's own replies are
 }
 
 // denied reports whether Stripe has refused the key.
@@ -80,12 +86,23 @@ func (f failedRead) denied() bool {
 	return f.status == http.StatusUnauthorized || f.status == http.StatusForbidden
 }
 
+// lacksPermission reports whether Stripe itself, and no proxy, has forbidden the read to a key that it knows.
+func (f failedRead) lacksPermission() bool {
+	return f.status == http.StatusForbidden && f.isJSON
+}
+
 // lasting reports whether Stripe has refused the read, or has answered what weir can't read.
 func (f failedRead) lasting() bool { return f.err != nil && !isPassing(f.status) }
 
 // presentSum returns the usage since the run's first hour began, which may have ended by now.
 func (o *observation) presentSum() decimal.Decimal {
-	return o.sums[presentHour].Add(o.sums[presentHour-1])
+	var sum decimal.Decimal
+	for hour, value := range o.sums {
+		if hour <= presentHour {
+			sum = sum.Add(value)
+		}
+	}
+	return sum
 }
 
 // sinceLastCounted returns how long Stripe had counted the last event at some time, or 0.
@@ -94,6 +111,13 @@ func (o *observation) sinceLastCounted(at time.Time) time.Duration {
 		return 0
 	}
 	return at.Sub(o.lastCounted)
+}
+
+// probe is the result of the request with which a lane checks an outage. It is zero if the run didn't get that far.
+type probe struct {
+	made   bool
+	err    error
+	status int // of the last reply
 }
 
 // delivery is what the exporter has made of a call. It is zero if the run didn't get that far.

@@ -41,7 +41,7 @@ type recorder struct {
 
 	mu      sync.Mutex // guards everything below
 	replies []Reply
-	status  int // of the latest reply
+	latest  Reply
 }
 
 func newRecorder(next http.RoundTripper) *recorder {
@@ -122,7 +122,7 @@ func (r *recorder) exchange(request *http.Request) (*http.Response, []byte, erro
 func (r *recorder) keep(reply Reply) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.status = reply.Status
+	r.latest = reply
 	for _, earlier := range slices.Backward(r.replies) {
 		if earlier.Request != reply.Request {
 			continue
@@ -136,12 +136,14 @@ func (r *recorder) keep(reply Reply) {
 	r.replies = append(r.replies, reply)
 }
 
-// lastStatus returns the status of the latest request. A run makes one request at a time.
-func (r *recorder) lastStatus() int {
+// last returns the reply to the latest request. A run makes one request at a time.
+func (r *recorder) last() Reply {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.status
+	return r.latest
 }
+
+func (r *recorder) lastStatus() int { return r.last().Status }
 
 func (r *recorder) all() []Reply {
 	r.mu.Lock()

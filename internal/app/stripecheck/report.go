@@ -26,6 +26,7 @@ type Result struct {
 	Effect     string  `json:"effect,omitempty"` // on a bill; only if it differs
 
 	pending bool // waiting may decide it
+	excused bool // the run may pass although it isn't checked
 }
 
 // Report is what a run has found.
@@ -62,6 +63,17 @@ func (r *Report) SawUsage() bool {
 	return slices.ContainsFunc(r.Results, func(result Result) bool {
 		return result.Name == eventCounted && result.Verdict == Holds
 	})
+}
+
+// Unproven returns the names of the assumptions that protect a bill and weren't checked, unless only a permission was
+// missing.
+func (r *Report) Unproven() (names []string) {
+	for _, result := range r.Results {
+		if result.Verdict == NotChecked && !result.excused {
+			names = append(names, result.Name)
+		}
+	}
+	return names
 }
 
 // Unfinished reports whether more time might have decided an assumption.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/account"
 	"github.com/weir-relay/weir/exporter/stripe/payload"
@@ -71,7 +72,7 @@ func New(c Config) (*Check, error) {
 		config:  c,
 		name:    "weir_test_" + strings.ToLower(rand.Text()[:12]),
 		single:  single,
-		stream:  streaming.Sender(),
+		stream:  streaming.Sender().(exporter.Probed),
 		replies: replies,
 	}}, nil
 }

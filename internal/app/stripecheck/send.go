@@ -69,12 +69,11 @@ func (x *experiment) send(ctx context.Context, f fields) delivery {
 	return x.deliver(ctx, x.single, x.claimed(f))
 }
 
-// deliver hands items to an exporter, and again after a passing failure. It returns what became of the first item that
-// wasn't accepted, or else of the first one.
+// deliver hands items to an exporter, and again after a passing failure. It returns what became of the worst one.
 func (x *experiment) deliver(ctx context.Context, by exporter.Exporter, items ...machine.Item) delivery {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		outcomes := by.Deliver(ctx, items)
-		i := max(0, slices.IndexFunc(outcomes, func(o exporter.Outcome) bool { return o.Kind != exporter.Accepted }))
+		i := worst(outcomes)
 		d := delivery{Outcome: outcomes[i], item: items[i], status: x.replies.lastStatus()}
 		if !d.failedInPassing() || attempt == attempts {
 			return d
@@ -87,4 +86,27 @@ func (x *experiment) deliver(ctx context.Context, by exporter.Exporter, items ..
 		}
 	}
 	return delivery{}
+}
+
+// worst returns the index of the first outcome that needs a retry, or else of the first refusal, or else 0.
+func worst(outcomes []exporter.Outcome) int {
+	if i := slices.IndexFunc(outcomes, func(o exporter.Outcome) bool { return o.Kind == exporter.Retry }); i >= 0 {
+		return i
+	}
+	return max(0, slices.IndexFunc(outcomes, func(o exporter.Outcome) bool { return o.Kind != exporter.Accepted }))
+}
+
+// probe makes an exporter's check for an outage, and again after a passing failure.
+func (x *experiment) probe(ctx context.Context, by exporter.Probed) probe {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		err := by.Probe(ctx)
+		status := x.replies.lastStatus()
+		if !isPassing(status) || attempt == attempts {
+			return probe{made: true, err: err, status: status}
+		}
+		if wait.For(ctx, pauseAfter(attempt)) != nil {
+			break
+		}
+	}
+	return probe{}
 }

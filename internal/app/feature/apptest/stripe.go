@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe"
@@ -31,8 +32,9 @@ invoices.
 Each assumption holds, differs, or is not checked, as when the key lacks a permission. Stripe's
 replies are saved without secrets, for a bug report.
 
-The exit code is 3 if an assumption differs. Otherwise it is 1 if the test ended early, ran out
-of time, saw no usage in Stripe's sums, or couldn't clean up.`,
+The exit code is 3 if an assumption differs. Otherwise it is 1 if the test ended early, saw no
+usage in Stripe's sums, or couldn't clean up. It is also 1 if a check that protects a bill
+couldn't be made, unless only a permission was missing.`,
 		Example: `  WEIR_STRIPE_KEY=sk_test_… weir test stripe`,
 		On:      kit.SettingsOnly,
 		Run:     o.run,
@@ -94,6 +96,9 @@ func (o *stripeOptions) run(ctx context.Context, a *kit.App) error {
 		return errors.New("no usage was seen in Stripe's sums, so the test says nothing about a bill")
 	case report.Unfinished():
 		return errors.New("the time ran out before Stripe had added up and reported: run the test again with a longer --wait")
+	case len(report.Unproven()) > 0:
+		return fmt.Errorf("these checks protect a bill, and couldn't be made: %s. Each one's line says why. "+
+			"If the cause has passed, run the test again", strings.Join(report.Unproven(), ", "))
 	case len(report.Leftovers) > 0:
 		return errors.New("the test couldn't clean up")
 	}
