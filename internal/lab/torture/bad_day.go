@@ -40,7 +40,7 @@ const (
 	overloadedReceiver  = "overloaded-receiver"
 )
 
-var badDays = []string{
+var badDays = [...]string{
 	slowReceiver, killedBesideAnother, receiverDown, frozenRelay, killedAndRestarted,
 	overloadedReceiver, postgresRestart, oneCustomerFails, cutOffRelay, receiverSilent,
 	movedReceiver, withdrawnPermission, switchover,
@@ -49,7 +49,7 @@ var badDays = []string{
 // drawBadDay returns the plan of a seed's bad day, or nil if the options allow none. Each kind comes in turn, first in a
 // busy lane and then in a quiet one.
 func drawBadDay(seed uint64, at time.Time, o Options) *Plan {
-	kinds := among(badDays, o.Strikes)
+	kinds := among(badDays[:], o.Strikes)
 	if len(kinds) == 0 {
 		return nil
 	}
@@ -99,7 +99,7 @@ func drawBadDay(seed uint64, at time.Time, o Options) *Plan {
 // onlyBadDays reports whether the options leave out the first part of each seed.
 func (o Options) onlyBadDays() bool {
 	isOther := func(kind string) bool {
-		return kind != tableStalls && kind != usageGathers && !slices.Contains(badDays, kind)
+		return kind != tableStalls && kind != usageGathers && !slices.Contains(badDays[:], kind)
 	}
 	return len(o.Strikes) > 0 && !slices.ContainsFunc(o.Strikes, isOther)
 }

@@ -11,12 +11,12 @@ import (
 )
 
 // tableStalls is a bad day whose events go through the outbox table, where a trigger stops them. Held rows are tried
-// again after a minute, so it takes long, and only one seed of a round has it, besides its own bad day.
+// again after a minute, so it takes long, and only one seed of a cycle has it, besides its own bad day.
 const tableStalls = "table-stalls"
 
 // drawTableStall returns the plan of that day, or nil if the seed has none.
 func drawTableStall(seed uint64, at time.Time, o Options) *Plan {
-	dealt := len(o.Strikes) == 0 && seed%round == 0
+	dealt := len(o.Strikes) == 0 && seed%cycle == 0
 	if !dealt && !slices.Contains(o.Strikes, tableStalls) {
 		return nil
 	}

@@ -15,12 +15,12 @@ import (
 )
 
 // usageGathers is a bad day with raw usage of a meter whose every is under a minute. The oldest usage waits in turn at each
-// place on its way, for longer than a relay needs to notice. So it takes long, and only one seed of a round has it.
+// place on its way, for longer than a relay needs to notice. So it takes long, and only one seed of a cycle has it.
 const usageGathers = "usage-gathers"
 
 // drawUsageDay returns the plan of that day, or nil if the seed has none.
 func drawUsageDay(seed uint64, at time.Time, o Options) *Plan {
-	isDealt := len(o.Strikes) == 0 && seed%round == round/2
+	isDealt := len(o.Strikes) == 0 && seed%cycle == cycle/2
 	if !isDealt && !slices.Contains(o.Strikes, usageGathers) {
 		return nil
 	}

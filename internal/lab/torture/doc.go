@@ -13,8 +13,8 @@
 //
 // Each part has its role from docs/operate/roles.md: the schema's owner, the relays, their stream, the producers. Some
 // relays connect through a real PgBouncer. Operators act too, with weir's own commands: they hold, requeue, recover and
-// abandon items, mend broken ones, and adopt a copy of the database. Rare cases are dealt like cards, so that twenty
-// seeds in a row include all of them.
+// abandon items, mend broken ones, and adopt a copy of the database. Rare cases are dealt like cards, so that a
+// [Round] of seeds includes all of them.
 //
 // Half of the seeds begin with a trial, on a quiet lane or on a busy one: many failing customers before good ones, an
 // outcome that the database refuses, old items that an unseen original has billed, a rolling deploy of a mapping version,
@@ -48,7 +48,7 @@
 // retention must remove the items in doubt, but no sooner.
 //
 // On the other days, the relays are scraped each second. Their lag must be the wait of the oldest event since its producer's commit, and
-// each bucket of their latency must agree with the receiver's times. One seed of a round has a further day for that,
+// each bucket of their latency must agree with the receiver's times. One seed in twenty has a further day for that,
 // table-stalls, on which a trigger keeps all events in the outbox table for a minute.
 //
 // Another seed has the day usage-gathers, with raw usage of a meter whose every is under a minute. Counting stalls, and

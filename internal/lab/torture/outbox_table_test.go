@@ -4,7 +4,7 @@ import "testing"
 
 // In each seed that make torture runs by default, committed items go through the outbox table.
 func TestEachSeedUsesTheOutboxTable(t *testing.T) {
-	for seed := uint64(1); seed <= round; seed++ {
+	for seed := uint64(1); seed <= Round; seed++ {
 		rows := 0
 		for _, transactions := range draw(seed, yesterday(), Options{}).Producers {
 			for _, tx := range transactions {

@@ -72,8 +72,8 @@ func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
 
 func upTo(r *rand.Rand, d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
 
-// dealt selects the seed's case from all. Rare cases are not left to chance: a round has each strike, order, connection
-// and fault at least once. The numbers of cases share no factor, so that later rounds have other combinations.
+// dealt selects the seed's case from all. Rare cases are not left to chance: a cycle has each strike, order, connection
+// and fault at least once. The numbers of cases share no factor, so that later cycles have other combinations.
 func dealt[T any](seed uint64, all ...T) T { return all[seed%uint64(len(all))] }
 
 // These kinds put conditions on the plan.
@@ -99,8 +99,11 @@ var (
 	operatorStrikes    = []string{"requeue", "recover", copyDatabase, "abandon", "next-day", "mend", "hold", "recover-by-proof"}
 )
 
-// round is how many seeds in a row include everything that is dealt.
-const round = 20
+// cycle is how many seeds in a row include everything that is dealt, except for badDays.
+const cycle = 20
+
+// Round is how many seeds in a row also include each of badDays, in a busy lane and in a quiet one.
+const Round = max(cycle, 2*uint64(len(badDays)))
 
 func (p *Plan) deal() {
 	p.Order = dealt(p.Seed, machine.BestEffort, machine.PerKey, machine.BestEffort, machine.PerSource, machine.BestEffort, machine.StopTheLine)
@@ -235,12 +238,12 @@ const (
 
 var trials = []string{failingCustomers, refusedOutcome, unseenOriginal, rollingDeploy, nullStandby}
 
-// dealTrial deals each kind once on a quiet lane and once on a busy one in a round. If only names kinds, every seed has
+// dealTrial deals each kind once on a quiet lane and once on a busy one in a cycle. If only names kinds, every seed has
 // one of the trials among them.
 func (p *Plan) dealTrial(only []string) {
 	var all []Trial
 	if len(only) == 0 {
-		all = make([]Trial, round-1-2*len(trials))
+		all = make([]Trial, cycle-1-2*len(trials))
 	}
 	for _, kind := range among(trials, only) {
 		all = append(all, Trial{Kind: kind}, Trial{Kind: kind, Busy: true})

@@ -24,7 +24,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// What make torture runs by default, as CI does, leaves no strike or trial out, and no order, way or trouble.
+// A cycle, which CI plays for each change, leaves no strike or trial out, and no order, way or trouble.
 func TestRound(t *testing.T) {
 	want, got := map[string]bool{}, map[string]bool{}
 	for _, kind := range slices.Concat(processStrikes, databaseStrikes, operatorStrikes, usageStrikes, applicationStrikes) {
@@ -40,7 +40,7 @@ func TestRound(t *testing.T) {
 	for _, other := range []string{"pooler ", "pooler session", "pooler transaction", "stream", "no stream", "one poisoned", "half poisoned", "more than the queue holds", "short horizon"} {
 		want[other] = true
 	}
-	for seed := uint64(1); seed <= round; seed++ {
+	for seed := uint64(1); seed <= cycle; seed++ {
 		p := draw(seed, yesterday(), Options{})
 		for _, track := range p.Tracks {
 			for _, s := range track {
@@ -62,15 +62,15 @@ func TestRound(t *testing.T) {
 	}
 	for what := range want {
 		if !got[what] {
-			t.Errorf("no seed up to %d has %s", round, what)
+			t.Errorf("no seed up to %d has %s", cycle, what)
 		}
 	}
 }
 
-// Each bad day comes in a quiet lane and in a busy one, before any comes again.
+// A round has each bad day in a quiet lane and in a busy one.
 func TestRoundOfBadDays(t *testing.T) {
 	got := map[string]bool{}
-	for seed := uint64(1); seed <= uint64(2*len(badDays)); seed++ {
+	for seed := uint64(1); seed <= Round; seed++ {
 		day := drawBadDay(seed, yesterday(), Options{}).BadDay
 		got[fmt.Sprint(day.Kind, day.Quiet)] = true
 	}
