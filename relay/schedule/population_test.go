@@ -22,8 +22,23 @@ import (
 //	go test ./relay/schedule -run Population -v -start 12000000 -draws 1000
 
 var (
-	firstSeed = flag.Uint64("start", 9_100_000, "the seed of the first draw")
-	drawCount = flag.Int("draws", 200, "how many receivers to draw")
+	firstSeed  = flag.Uint64("start", usualStart, "the seed of the first draw")
+	drawCount  = flag.Int("draws", usualDraws, "how many receivers to draw")
+	jitterSeed = flag.Uint64("jitter", 1, "the seed of the random part of pacing's waits")
+)
+
+// The usual draws are always the same receivers, so the only chance in their repeats is that of the jitter. The bounds
+// are from -jitter 1 to 20.
+const (
+	usualStart = 9_100_000
+	usualDraws = 200
+
+	// mostMisses limits the receivers that get over a tenth of their items twice. Five always do, one sometimes does,
+	// and no other ever did.
+	mostMisses = 6
+	// mostRepeats limits the repeated items of all receivers. Their mean is 125, and their standard deviation 6.9.
+	// By Student's t, a further sample exceeds this as rarely as falseAlarm allows.
+	mostRepeats = 157
 )
 
 // stalledAfter is far longer than any draw's work.
@@ -159,6 +174,7 @@ func during(from, until time.Duration, o *exporter.Outcome) func(int, time.Durat
 // play runs the draw with a fixed limit, or with weir's pacing if that is 0. It ends once an item has waited for too long.
 func (d *draw) play(fixed int, patience time.Duration) *simulation {
 	s := newSimulation(webhookLimits, d.relays, d.receiver)
+	s.random = rand.New(rand.NewPCG(*jitterSeed, 2))
 	s.fixed = fixed
 	s.unordered = d.unordered
 	s.add(d.items...)
@@ -280,6 +296,7 @@ func TestPopulation(t *testing.T) {
 		t.Skip("a long simulation")
 	}
 	var inTime, fewRepeats, recovered, fixedInTime, fixedFewRepeats score
+	repeats := 0
 	for i := range uint64(*drawCount) {
 		d := newDraw(*firstSeed + i)
 		s := d.play(0, stalledAfter)
@@ -293,6 +310,7 @@ func TestPopulation(t *testing.T) {
 		if s.late == 0 && s.repeats() > 0 {
 			t.Errorf("needless repeats: %d, although all calls were answered in time: %s", s.repeats(), d.text)
 		}
+		repeats += s.repeats()
 		fixedInTime.add(widest.longestWait() <= allowed(best))
 		if !inTime.add(s.longestWait() <= allowed(best)) {
 			t.Logf("slow: %.0f s, and %.0f s at best: %s", s.longestWait().Seconds(), best.Seconds(), d.text)
@@ -312,6 +330,15 @@ func TestPopulation(t *testing.T) {
 	}
 	t.Logf("in time: %v; overloaded, with few repeats: %v; recovered: %v", inTime, fewRepeats, recovered)
 	t.Logf("a fixed limit of 32 is in time in %v, and has few repeats in %v", fixedInTime, fixedFewRepeats)
+	t.Logf("repeated items: %d", repeats)
+	if *firstSeed == usualStart && *drawCount == usualDraws {
+		if misses := fewRepeats.of - fewRepeats.met; misses > mostMisses {
+			t.Errorf("%d receivers got over a tenth of their items twice, and chance explains %d", misses, mostMisses)
+		}
+		if repeats > mostRepeats {
+			t.Errorf("%d items were repeated, and chance explains %d", repeats, mostRepeats)
+		}
+	}
 	for _, goal := range []struct {
 		row     string
 		reached score
