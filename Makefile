@@ -195,8 +195,8 @@ gobench: need-tests ## Run the Go benchmarks, each for BENCHTIME
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -vet=off -p 1 $(TESTFLAGS) \
 		$$(for dir in $$($(GO) list -f '{{.Dir}}' $(PKG)); do ! grep -qs '^func Benchmark' $$dir/*_test.go || echo $$dir; done)
 
-torture: need-compiler ## Kill, cut and freeze everything around weir, and check the result, for SEEDS seeds from START on
-	$(GO) run ./internal/lab/torture/cmd -start $(START) -seeds $(SEEDS)
+torture: need-compiler ## Kill, cut and freeze everything around weir, and check the result, from START on: for a round with every bad day, or SEEDS seeds
+	$(GO) run ./internal/lab/torture/cmd -start $(START) $(if $(filter file,$(origin SEEDS)),,-seeds $(SEEDS))
 
 invoices: need-compiler ## Simulate several billing periods, and check each invoice line against a model, for SEEDS seeds from START on; METRONOME=1 bills there
 	$(GO) run ./internal/lab/torture/cmd -invoices $(if $(METRONOME),-metronome) -start $(START) -seeds $(SEEDS)

@@ -47,7 +47,7 @@ jobs:
           - {name: scenarios, command: make scenarios}
           - {name: fuzz, command: make fuzz FUZZTIME=1m}
           - {name: drill, command: make drill}
-          - {name: torture, command: make torture SEEDS=20}
+          - {name: torture, command: make torture}
           - {name: chaos, command: make chaos SEEDS=10}
           - {name: shards, command: make shards SEEDS=10}
           - {name: stories, command: make stories STORIES=1000000}

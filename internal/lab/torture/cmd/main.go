@@ -1,6 +1,6 @@
 // Command torture runs seeds of package torture or of its simulations, and says which failed.
 //
-//	go run ./internal/lab/torture/cmd -start 1 -seeds 20
+//	go run ./internal/lab/torture/cmd -start 1
 //	go run ./internal/lab/torture/cmd -chaos -start 2 -step 10 -seeds 3
 //	go run ./internal/lab/torture/cmd -invoices -seeds 300
 //	go run ./internal/lab/torture/cmd -invoices -metronome -seeds 300
@@ -35,7 +35,7 @@ import (
 
 func main() {
 	start := flag.Uint64("start", 1, "the first seed")
-	seeds := flag.Uint64("seeds", 20, "how many seeds")
+	seeds := flag.Uint64("seeds", torture.Round, "how many seeds; the default is a round, which has every bad day")
 	step := flag.Uint64("step", 1, "the distance from one seed to the next; with -chaos, 10 keeps the kind of blow")
 	chaos := flag.Bool("chaos", false, "run seeds with a blow instead: a failover, a restore, a copy; -strikes doesn't apply")
 	program := flag.String("program", "", "weir's executable; empty: it is built here")
