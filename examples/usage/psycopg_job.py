@@ -1,0 +1,15 @@
+# With psycopg: marks a job as done and records its tokens, in one transaction.
+# See docs/billing/application.md. usage is a map such as
+# {"model": "large", "input": 1200, "output": 300, "cached": 800, "at": "2026-03-01T14:00:00Z"}
+#
+# Connect with autocommit=True. Otherwise an earlier query has begun a transaction, and this block doesn't commit it.
+
+def finish(conn, account_id, job_id, usage):
+    with conn.transaction():
+        conn.execute("UPDATE jobs SET done = true WHERE id = %s", [job_id])
+        for kind in ("input", "output", "cached"):
+            if not usage.get(kind):
+                continue  # a value of NULL would count as 1
+            conn.execute(
+                "SELECT weir.record_usage(%s, %s, %s::numeric, event_id => %s, at => %s, source => 'jobs')",
+                [str(account_id), f"{usage['model']}_{kind}", usage[kind], f"{job_id}/{kind}", usage["at"]])
