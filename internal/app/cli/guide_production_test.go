@@ -15,6 +15,7 @@ import (
 // guideRoles has the role for each comment with which a block of SQL in the guide begins.
 var guideRoles = map[string]string{
 	"-- As the administrator": "postgres",
+	"-- As the owner":         "app_owner",
 	"-- As the application":   "app",
 	"-- As an operator":       "oncall",
 }
@@ -32,8 +33,9 @@ func goingLive(t *testing.T, heading string) []block {
 	return blocks(t, repository+"/docs/start/6-going-live.md", heading)
 }
 
-// newDeployment begins the rehearsal of Going live: it has the application's database and roles, and a sandbox.
-func newDeployment(t *testing.T) *deployment {
+// newDeployment begins the rehearsal of Going live: it has the application's database and roles, and a sandbox,
+// which also gets the further meters.
+func newDeployment(t *testing.T, meters ...string) *deployment {
 	cluster := pgtest.Cluster(t, postgres.Options{})
 	server, err := url.Parse(cluster.URL("postgres"))
 	must(err)
@@ -61,6 +63,9 @@ func newDeployment(t *testing.T) *deployment {
 	d.env = append(d.env, "PGPASSFILE="+saved(d.dir, "pgpass", cluster.PasswordLine()+"*:*:*:*:of-the-guide\n"))
 	database, sandbox, _ := strings.Cut(goingLive(t, "## To rehearse on one machine")[0].text, "weir sandbox")
 	d.run(database)
+	for _, meter := range meters {
+		sandbox = " --meter " + meter + sandbox
+	}
 	said := d.untilTheEnd("exec weir sandbox --listen " + stripe + strings.TrimSuffix(sandbox, " &\n"))
 	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(said.String(), stripe) })
 	return d
@@ -113,7 +118,7 @@ func (d *deployment) follow(steps ...block) {
 				d.t.Fatalf("the guide names no role for:\n%s", step.text)
 			}
 			d.sql(guideRoles[first], step.text)
-		case first == "weir run &":
+		case strings.HasPrefix(first, "weir run ") && strings.HasSuffix(first, " &"):
 			for line := range strings.Lines(step.text) {
 				d.serve("exec " + d.local.Replace(strings.TrimSuffix(line, " &\n")))
 			}
@@ -143,43 +148,60 @@ func (d *deployment) becomeOperator() {
 	d.prints("fail  replication … fail  lane stripe")
 }
 
-// wayIn is one of the choices that Going live offers. They are in the order of its examples.
+// wayIn is one of the choices that Going live offers.
 type wayIn int
 
 const (
 	byRawUsage wayIn = iota
+	byTokensOfModels
 	byFollowedTable
 	byOwnItems
 )
 
 // goLive follows the numbered steps of Going live, up to the first usage at the sandbox.
 func goLive(t *testing.T, way wayIn) *deployment {
-	d := newDeployment(t)
+	var meters []string
+	if way == byTokensOfModels {
+		meters = []string{"large_input", "large_output", "large_cached", "small_input", "small_output", "small_cached"}
+	}
+	d := newDeployment(t, meters...)
 	d.follow(goingLive(t, "## 1. Prepare Postgres")...)
 	d.follow(goingLive(t, "## 2. Create the roles")...)
 
 	settings := goingLive(t, "## 3. Write the settings")
+	rehearsal := goingLive(t, "## To rehearse on one machine")
+	firstUsage := goingLive(t, "## 7. See the first usage arrive")
 	file := settings[0].text
+	withoutUsage, _, _ := strings.Cut(file, "usage:\n")
+	event := firstUsage[0].text
 	switch way {
 	case byRawUsage:
-		file += settings[1].text
+		d.follow(rehearsal[1])
+	case byTokensOfModels:
+		d.follow(rehearsal[1])
+		page := blocks(t, repository+"/docs/billing/application.md", "")
+		file += strings.TrimPrefix(page[0].text, "usage:\n  meters:\n")
+		event += page[1].text + page[1].text
 	case byFollowedTable:
-		file += settings[2].text
+		file = withoutUsage + goingLive(t, "## A followed table")[0].text
+		event = blocks(t, repository+usageWaysIn, "## A followed table")[0].text
 		d.sql("app_owner", textOf(repository+"/examples/saas/schema.sql")+"GRANT ALL ON requests, requests_id_seq TO app")
 	case byOwnItems:
-		file = strings.Replace(file, "keep: 400d", "keep: 36d", 1)
+		event = blocks(t, repository+usageWaysIn, "## An item for each event")[0].text
+		event = strings.Replace(event, "'test'", "'live'", 1)
+		file = strings.Replace(withoutUsage, "keep: 400d", "keep: 36d", 1)
 		file = strings.Replace(file, "stream: false", "stream: true\n      poll_error_reports: true", 1)
 	}
 	d.follow(block{"yaml", file})
-	d.follow(settings[3:]...)
+	d.follow(settings[1:]...)
 	d.follow(goingLive(t, "## 4. Install the schema")...)
 	d.follow(goingLive(t, "## 5. Prepare Stripe")...)
 	d.follow(goingLive(t, "## 6. Start the relays")...)
+	d.follow(rehearsal[2])
 
-	firstUsage := goingLive(t, "## 7. See the first usage arrive")
-	d.follow(firstUsage[way])
+	d.sql("app", event)
 	d.becomeOperator()
-	d.follow(firstUsage[byOwnItems+1:]...)
+	d.follow(firstUsage[1:]...)
 	return d
 }
 
@@ -201,6 +223,13 @@ func (d *deployment) startPrometheus() {
 func TestGoingLive(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
+	t.Run("tokens of several models", func(t *testing.T) {
+		t.Parallel()
+		d := goLive(t, byTokensOfModels) // records the batch twice
+		d.sql("oncall", `SELECT payload->>'customer', payload->>'meter', sum((payload->>'value')::numeric)
+			FROM weir.items WHERE state IN ('accepted', 'confirmed') GROUP BY 1, 2`)
+		d.prints("cus_Q1|large_input|1200 … cus_Q1|small_input|534")
+	})
 	t.Run("a followed table", func(t *testing.T) {
 		t.Parallel()
 		goLive(t, byFollowedTable)
