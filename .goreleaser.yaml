@@ -19,6 +19,7 @@ builds:
 
 archives:
   - files:
+      - README.md
       - LICENSE
       - CHANGELOG.md
       - deploy/systemd
