@@ -80,5 +80,9 @@ func TestDoctorFindsCustomersThatMetronomeLacks(t *testing.T) {
 	m.enqueue(m.db, "a", "acme", "tokens", 1)
 	m.enqueue(m.db, "b", "org_123", "tokens", 500)
 	m.run("run", "--once").wants(exitOK)
+	m.db.Exec(t, `
+INSERT INTO weir.periods -- as after a relay has asked for its contracts, and found none
+SELECT DISTINCT exporter, 'org_123', '', now(), now() + interval '1 day', 'org_123', '', '', now(), false, false, now()
+  FROM weir.outbox`)
 	expect(t, diagnose(m.cli, exitOK), "customers", doctor.Warn, `"org_123" (1 of 2 `)
 }

@@ -34,7 +34,8 @@ WITH recent AS (
 SELECT customer, bool_or(has_item)
   FROM recent r
  WHERE customer <> ''
-   AND NOT EXISTS (SELECT FROM weir.periods p WHERE p.customer = r.customer AND p.exporter = $1)
+   AND NOT EXISTS (SELECT FROM weir.periods p -- A span without an item only says when to ask about the customer again.
+                    WHERE p.customer = r.customer AND p.exporter = $1 AND p.item <> '')
  GROUP BY customer
  ORDER BY bool_or(has_item) DESC, max(at) DESC, customer
  LIMIT 10`
