@@ -144,7 +144,11 @@ func (c *Cause) add(it *ledger.Entry) {
 	i := sort.Search(len(c.Examples), func(i int) bool {
 		return cmp.Or(cmp.Compare(c.Examples[i], it.ID), cmp.Compare(c.DatabaseOf(i), it.Database)) >= 0
 	})
-	c.Examples = slices.Insert(c.Examples, i, it.ID)[:min(c.Items, maxExamples)]
+	if i < len(c.Examples) && c.Examples[i] == it.ID && c.DatabaseOf(i) == it.Database { // merged items share an id
+		return
+	}
+	c.Examples = slices.Insert(c.Examples, i, it.ID)
+	c.Examples = c.Examples[:min(len(c.Examples), maxExamples)]
 	if it.Database != "" {
 		c.Databases = slices.Insert(c.Databases, i, it.Database)[:len(c.Examples)]
 	}
