@@ -20,7 +20,7 @@ type SoakUsage struct {
 	Customers int     `json:"customers"`
 	// Differing is the number of customers whose sum at the provider isn't what the producers have committed.
 	Differing int `json:"differing_customers"`
-	// Items is how many items the provider has got for the events, and ItemRate how many for each second of load.
+	// Items is how many items the provider has got for the events, and ItemRate how many in a second.
 	Items    int     `json:"items"`
 	ItemRate float64 `json:"items_per_second"`
 	Killed   bool    `json:"killed"`
@@ -149,7 +149,7 @@ func (w *soakUsage) judge(ctx context.Context, s *Soak, timed func(timedEvent)) 
 		Every:     w.options.Every.Seconds(),
 		Customers: w.options.Customers,
 		Items:     len(billed),
-		ItemRate:  ratio(float64(len(billed)), w.options.Duration.Seconds()),
+		ItemRate:  ratio(float64(len(billed)), max(w.options.Duration, arrivalSpan(billed)).Seconds()),
 		Killed:    w.options.Kill,
 		Outage:    w.options.Outage.Seconds(),
 	}
@@ -213,6 +213,15 @@ func excesses(commits []usageCommit, customers int, billed []receivedUsage) map[
 	}
 	maps.DeleteFunc(excess, func(_ string, difference int64) bool { return difference == 0 })
 	return excess
+}
+
+// arrivalSpan returns the time from the first item to the last. Behind a rate limit, items still arrive after the load.
+func arrivalSpan(received []receivedUsage) time.Duration {
+	if len(received) == 0 {
+		return 0
+	}
+	byTime := func(a, b receivedUsage) int { return a.at.Compare(b.at) }
+	return slices.MaxFunc(received, byTime).at.Sub(slices.MinFunc(received, byTime).at)
 }
 
 // timeUsage calls timed for each event that was received. A sum doesn't say which events it contains, so a customer's
