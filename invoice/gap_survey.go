@@ -172,7 +172,7 @@ func (s *survey) of(customer, meter string) *surveyed {
 func (s *survey) lines() []*Result { return slices.Concat(slices.Collect(maps.Values(s.stored))...) }
 
 func (s *survey) usage(it *ledger.Entry) settle.Usage {
-	u := settle.Usage{At: it.At, Accepted: it.Accepted, From: carriedFrom(it)}
+	u := settle.Usage{At: it.At, Accepted: it.Accepted, From: carriedFrom(it), OfWindow: it.SubjectKind == ledger.Window}
 	if !it.Abandoned {
 		u.Amount = unitsOf(it, s.meters[it.Meter].Formula)
 	}
@@ -187,7 +187,7 @@ func (s *survey) add(u *unlinedUsage) {
 		s.early[it.Customer] = true
 	}
 	usage := s.usage(it)
-	usage.PassedOn = it.SubjectKind == ledger.Window && u.Next != "" && cmp.Or(it.Attempted, it.InsertedAt).After(u.End)
+	usage.PassedOn = usage.OfWindow && u.Next != "" && cmp.Or(it.Attempted, it.InsertedAt).After(u.End)
 	g := a.Add(usage, u.Place)
 	if g == nil {
 		return

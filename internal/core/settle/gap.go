@@ -29,6 +29,7 @@ type Gap struct {
 
 	latest  time.Time
 	timely  Usage                      // the latest level that wasn't passed on
+	certain Usage                      // the same, before the minute in which the price ended
 	carried map[string]decimal.Decimal // by Usage.From
 }
 
@@ -37,6 +38,10 @@ func (g *Gap) Owed() decimal.Decimal { return g.Total.Sub(g.Covered) }
 
 // OwedForPeriod reports whether the gap is a debt of a known billing period.
 func (g *Gap) OwedForPeriod() bool { return g.Cause.Rule().Owed && !g.Period.IsZero() }
+
+// deducted returns the level over which the next price has got its gain. The provider may or may not count the minute of
+// a change, so that is the higher of two, as in weir.billed_level.
+func (g *Gap) deducted() decimal.Decimal { return decimal.Max(g.timely.Amount, g.certain.Amount) }
 
 // apart reports whether the gap has only some of the items of its time.
 func (g *Gap) apart() bool { return g.Cause == Expired || g.Cause == Credit }
@@ -61,8 +66,31 @@ func (s *Survey) recorded(at time.Time, meets func(*Gap) bool) (found Gap) {
 	return found
 }
 
-// Place is that of the History. Where the provider no longer shows a term, what was recorded about it stands.
+// Place returns the place of some usage.
 func (s *Survey) Place(u Usage) Place {
+	u.At = s.countsAt(u)
+	return s.placeByMinute(u)
+}
+
+// countsAt returns the time that decides to which gap usage belongs. The minute of a change usually counts for the new
+// price. But a window's level from just before a flexible change is the old price's, since the new one only gets gains.
+// So if no invoice shows where the provider would have put it, it counts in the minute before.
+func (s *Survey) countsAt(u Usage) time.Time {
+	if !s.Level || !u.OfWindow {
+		return u.At
+	}
+	before := u
+	before.At = minute(u.At).Add(-time.Second)
+	old := s.placeByMinute(before)
+	justBeforeChange := old.Next != "" && Span{Start: minute(old.End), End: old.End}.Has(u.At)
+	if justBeforeChange && old.flexible && old.Cause == Uninvoiced {
+		return before.At
+	}
+	return u.At
+}
+
+// placeByMinute is the History's Place. Where the provider no longer shows a term, what was recorded about it stands.
+func (s *Survey) placeByMinute(u Usage) Place {
 	p := s.History.Place(u, s.Now)
 	if p.Cause != Unknown || s.Known.Has(u.At) {
 		return p
@@ -92,24 +120,25 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 	if rule.Gap == "" {
 		return nil
 	}
-	if p.Due && s.holder(u.At, &p, func(g *Gap) bool { return g.Cause.Rule().Owed }) == "" {
+	at := s.countsAt(u)
+	if p.Due && s.holder(at, &p, func(g *Gap) bool { return g.Cause.Rule().Owed }) == "" {
 		return nil // an invoice that is still to come hides only usage that is no debt yet
 	}
-	name := s.holder(u.At, &p, func(g *Gap) bool { return g.Decided && p.Cause != Expired })
+	name := s.holder(at, &p, func(g *Gap) bool { return g.Decided && p.Cause != Expired })
 	if name == "" {
-		name = fmt.Sprintf("%s/%d", rule.Gap, max(s.boundBefore(u.At, p.Cause).Unix(), 0))
+		name = fmt.Sprintf("%s/%d", rule.Gap, max(s.boundBefore(at, p.Cause).Unix(), 0))
 	}
 	i := slices.IndexFunc(s.Gaps, func(g *Gap) bool { return g.Name == name })
 	if i < 0 {
 		i = len(s.Gaps)
-		used := Span{Start: minute(u.At)}
+		used := Span{Start: minute(at)}
 		s.Gaps = append(s.Gaps, &Gap{Name: name, Place: p, Used: used, carried: map[string]decimal.Decimal{}})
 	}
 	g := s.Gaps[i]
 	if rule.Owed && (g.Cause != p.Cause || !g.End.Equal(p.End)) {
 		g.Cause = g.Cause.and(p.Cause)
 	}
-	g.Used = Span{Start: earlier(g.Used.Start, minute(u.At)), End: later(g.Used.End, minute(u.At).Add(time.Minute))}
+	g.Used = Span{Start: earlier(g.Used.Start, minute(at)), End: later(g.Used.End, minute(at).Add(time.Minute))}
 	s.carryIn(g, u)
 	if !s.Level {
 		g.Total = g.Total.Add(u.Amount)
@@ -119,6 +148,9 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 	}
 	if !u.PassedOn && !u.At.Before(g.timely.At) {
 		g.timely = u
+	}
+	if !u.PassedOn && at.Equal(u.At) && !u.At.Before(g.certain.At) {
+		g.certain = u
 	}
 	return g
 }

@@ -61,6 +61,7 @@ type Usage struct {
 	At, Accepted time.Time // Accepted is zero if it wasn't
 	Amount       decimal.Decimal
 	From         string // names the debt from which it was carried, or is ""
+	OfWindow     bool   // weir has counted it from raw usage
 	PassedOn     bool   // it was sent after its price was replaced, so the next line's level includes it
 }
 

@@ -181,7 +181,7 @@ func (s *Survey) replaced(g *Gap, counts []Count) decimal.Decimal {
 				reached = decimal.Max(reached, c.Reached)
 			}
 		}
-		return g.Total.Sub(decimal.Min(g.timely.Amount, reached))
+		return g.Total.Sub(decimal.Min(g.deducted(), reached))
 	}
-	return g.Total.Sub(g.timely.Amount)
+	return g.Total.Sub(g.deducted())
 }
