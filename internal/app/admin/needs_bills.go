@@ -138,7 +138,7 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 	for _, h := range s.Held {
 		why := HeldFor(h.Reason).InLane(h.RowLane)
 		n := health.Problem{Code: "held." + why.Code, Level: health.Warn, Unbilled: true, Since: &h.Since, By: &h.Closes, Fix: why.Mend,
-			Text: fmt.Sprintf("%s held on meter `%s`: %s (`%s`).", agreeing(h.Rows, "row of usage is", "rows of usage are"), cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
+			Text: fmt.Sprintf("Usage is held on meter `%s`: %s (`%s`).", cmp.Or(h.Meter, "?"), why.Words, h.Reason)}
 		n.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}
 		n.Amount = h.Amount
 		if h.Tenant != "" {

@@ -204,6 +204,12 @@ func (o *Overview) Problems() []health.Problem {
 	return o.Needs
 }
 
+// CountsUsage reports whether relays add up raw usage here, so that an item can stand for many rows.
+func (o *Overview) CountsUsage() bool {
+	counts := func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil }
+	return !o.OnlyMessages() && (o.HasEarlyMeters || slices.ContainsFunc(o.Relays, counts))
+}
+
 // Fate returns what would become of the items that Unbilled counts, and of Usage.
 func (o *Overview) Fate() Fate {
 	var lanes []string

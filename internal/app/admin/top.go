@@ -12,9 +12,11 @@ import (
 type Top struct {
 	*Overview
 	Latency map[string]Latency `json:"latency"` // by lane
+	// UsageRows is how many rows of usage were counted in a second, in this minute and the one before.
+	UsageRows float64 `json:"-"`
 }
 
-// Latency estimates the milliseconds from commit to provider, in this minute and the one before.
+// Latency estimates the milliseconds from being due to the first send, in this minute and the one before.
 type Latency struct {
 	P50 *float64 `json:"p50_ms"`
 	P99 *float64 `json:"p99_ms"`
@@ -31,12 +33,15 @@ func (db *Database) Top(ctx context.Context, again bool) (*Top, error) {
 	if err != nil {
 		return nil, err
 	}
-	rollups, err := monitor.ReadRollups(ctx, db, time.Minute, o.Now.Add(-2*time.Minute))
+	since := o.Now.Truncate(time.Minute).Add(-time.Minute)
+	rollups, err := monitor.ReadRollups(ctx, db, time.Minute, since)
 	if err != nil {
 		return nil, err
 	}
-	t, sums := &Top{o, map[string]Latency{}}, map[string]relay.Histogram{}
+	t := &Top{Overview: o, Latency: map[string]Latency{}}
+	sums := map[string]relay.Histogram{}
 	for _, r := range rollups {
+		t.UsageRows += float64(r.UsageRows) / o.Age(since).Seconds()
 		h := sums[r.Lane].Plus(r.Latency, 1)
 		if sums[r.Lane] = h; h.Count() > 0 {
 			t.Latency[r.Lane] = Latency{new(h.Quantile(.5).Seconds() * 1000), new(h.Quantile(.99).Seconds() * 1000)}

@@ -29,16 +29,16 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 	stop := p.relay()
 	p.audit()
 	p.shows("/", `Usage flows\. Nothing needs you\. .*the provider's count isn't fully verified\.`, "Not verified: What Stripe has counted in lane eu: reconciling is off",
-		`\[\]`, "streams, leads", "Committed 0/s", "Sent 0/s")
+		`\[\]`, "streams, leads", "New items 0/s", "Items sent 0/s")
 	p.commit(3, "ledger", "acme", "")
-	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `Latency, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
+	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `Delay, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
 	p.shows("/lanes/ledger?span=24h", "last day: 3 accepted, 0 to be repeated")
 
 	p.commit(31, "apac", "acme", "")
 	p.get("/").has("Not billed until you act 31items") // it waits for no relay
 	p.shows("/", `(?s)What to do.*Is the money safe\?.*Is it flowing\?`)
 	p.shows("/", "One thing needs you", `\[unserved\]`, "31 items are addressed to lane apac, which no relay runs.", "from source checkout")
-	p.shows("/lanes", "No relay runs apac", "Waiting 31 ")
+	p.shows("/lanes", "No relay runs apac", "Items waiting 31 ")
 
 	p.down.Store(true)
 	p.commit(20, "eu", "<script>alert(1)</script>", "")
@@ -53,8 +53,8 @@ VALUES ('eu', 'test', 'tokens', 'cus_1', date_bin('1 hour', now(), '2000-01-01Z'
 	p.looks("/", "/lanes/eu")
 
 	stop()
-	p.shows("/", `No relay runs\.`, "The last one was relay-a", "Committed — ", "Sent — ")
-	p.shows("/lanes/eu", "No relay runs eu", "Rate — ")
+	p.shows("/", `No relay runs\.`, "The last one was relay-a", "New items — ", "Items sent — ")
+	p.shows("/lanes/eu", "No relay runs eu", "Items sent — ")
 	p.get("/?span=week").is(http.StatusBadRequest).has("week")
 	p.get("/lanes/nowhere").is(http.StatusNotFound)
 
@@ -72,7 +72,7 @@ func TestLaneSaysWhyItStandsStill(t *testing.T) {
 	p.shows("/lanes/eu", `eu can't send: Stripe doesn't answer\. It keeps trying\. Since \d`, "The next try is in [1-9]",
 		"Why it stopped.* acme timeout: no answer in time.*Tries since [1-9]")
 	p.down.Store(false)
-	p.shows("/lanes/eu", "last hour: 20 accepted", "Waiting 0 ")
+	p.shows("/lanes/eu", "last hour: 20 accepted", "Items waiting 0 ")
 	p.shows("/lanes/line", fmt.Sprintf("line is blocked by item %d,", halts))
 	p.shows("/", `\[halted reason\]`, fmt.Sprintf(`Lane line is blocked by item %d\. 2 items wait`, halts), "Lane eu sends again, after")
 }
@@ -90,10 +90,10 @@ SELECT 'relay-' || n, '1', to_timestamp(n), now() + interval '1 day', '{"eu": {"
 	p.get("/lanes/eu").has("eu has a relay that hasn't reported")
 	report(1, monitor.Report{Stream: monitor.Stream{Mode: "creating"}},
 		monitor.LaneReport{Sent: 30, Isolated: 1, Longest: []schedule.Isolated{{Key: "cus_1 tokens", Code: "api_error"}}})
-	p.get("/lanes/eu").has("Rate — ", "relay-1 sends 30/s", "relay-2 hasn't reported", "It holds 1 key apart", "cus_1 tokens", "api_error")
+	p.get("/lanes/eu").has("Items sent — ", "relay-1 sends 30/s", "relay-2 hasn't reported", "It holds 1 key apart", "cus_1 tokens", "api_error")
 	report(2, monitor.Report{}, monitor.LaneReport{Sent: 12})
-	p.get("/lanes/eu").has("eu is sending.", "Rate 42/s of 100/s allowed")
-	p.shows("/", "Nothing needs you", "Sent 42/s", "Committed — ", `\[polling\]`)
+	p.get("/lanes/eu").has("eu is sending.", "Items sent 42/s of 100/s allowed")
+	p.shows("/", "Nothing needs you", "Items sent 42/s", "New items — ", `\[polling\]`)
 
 	troubled := monitor.Report{Troubles: []relay.Trouble{{Step: relay.StepClaim, Lane: "eu", Error: "permission denied", Fix: "grant it"}}}
 	report(2, troubled, monitor.LaneReport{})

@@ -110,9 +110,9 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 	p.get("/usage.csv" + period).has(",9,1279.751,0,1279.751,0.001,7,0,0,1272.75,50,4,0,0,0,232,0,1450.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=large").has("3 1,000.75 1,000.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=small").has("has no such window")
-	p.get("/usage/api%2Fcalls" + period).has("rows counted, api/calls 2 ")
+	p.get("/usage/api%2Fcalls" + period).has("recorded api/calls 2 ")
 	p.get("/usage?from=yesterday").is(http.StatusBadRequest)
-	p.get("/").has("1 row of usage is held on meter gpu_secnds: No meter of that name", "held on meter tokens: The tenant has no customer")
+	p.get("/").has("Usage is held on meter gpu_secnds: No meter of that name", "held on meter tokens: The tenant has no customer")
 
 	for customer, want := range map[string]string{"cus_right": "1000.75 = 1000.25 + 0.5; 1000.75 false", "more": "200 = 200; 450 true"} {
 		h, err := monitor.ReadHour(t.Context(), p.admin, customer, "tokens", hour)
@@ -155,7 +155,7 @@ INSERT INTO weir.suspects (exporter, event_id, code, detail, events, identity) S
 INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads) VALUES ('stripe', 'relay-a', now(), 7.5);
 INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', 'tokens', 'cus_slow', date_bin('1 hour', now(), '2000-01-01Z'), now(), '{1}')`)
 	p.get("/reconcile").has("item 1 archived_meter", "its budget allowed 7 more requests", "1 not compared yet").find(`(<path class="later")`)
-	p.shows("/", "Confirmed by Stripe 100% of accepted items; oldest unconfirmed")
+	p.shows("/", "Confirmed by Stripe 100% of the accepted items that weir keeps were found in its sums; the others have waited")
 
 	p.db.Exec(t, `DELETE FROM weir.windows WHERE meter = 'api/calls'`)
 	p.audit()

@@ -13,7 +13,7 @@ func (w Text) Unbilled(usage unbilled.Usage, mostTenants int) {
 	t := w.Table("METER", "TENANT", "QUANTITY", "ROWS", "REASON")
 	for _, l := range usage.Lines(mostTenants) {
 		rows := "–"
-		if l.Rows > 0 {
+		if l.CountsUnbilledRows() {
 			rows = units.Thousands(fmt.Sprint(l.Rows))
 		}
 		reason := l.Reason

@@ -42,8 +42,8 @@ type OpenWindows struct {
 	Meter   string    `json:"meter"`
 	Ended   bool      `json:"ended"`
 	Windows int64     `json:"windows"`
-	Rows    int64     `json:"rows"`
-	Next    time.Time `json:"next"`
+	Rows    int64     `json:"rows"` // also those that are in items already
+	Next    time.Time `json:"next"` // when the first of them may emit
 }
 
 // usageAuditSQL takes the rows of weir.usage that the windows have as $1.
@@ -68,7 +68,7 @@ SELECT cut, rows,
                  WHERE total > 0) g
          WHERE place <= 10) AS top,
        (SELECT json_agg(o ORDER BY ended, meter)
-          FROM (SELECT meter, to_at <= now() AS ended, count(*) AS windows, sum(rows) AS rows, min(next_at) AS next
+          FROM (SELECT meter, to_at <= now() AS ended, count(*) AS windows, sum(rows) AS rows, min(least(early_at, next_at)) AS next
                   FROM weir.windows
                  WHERE next_at IS NOT NULL AND held IS NULL
                  GROUP BY 1, 2) o) AS open

@@ -225,6 +225,13 @@ type Line struct {
 	First bool   // of its meter and reason
 }
 
+// CountsUnbilledRows reports whether Rows is a number of unbilled rows of usage. An item or an invoice line stands for
+// any number of those, and a held window may have sent most of its rows.
+func (l Line) CountsUnbilledRows() bool {
+	kind, _, _ := strings.Cut(l.Reason, ".")
+	return l.Rows > 0 && !slices.Contains([]string{"items", "invoice", "held"}, kind)
+}
+
 // Lines returns a line for each sum, and below it the largest tenants if there are several. One more line has the rest.
 func (u Usage) Lines(mostTenants int) (lines []Line) {
 	for _, sum := range u {

@@ -49,6 +49,15 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 	return &web.View{Data: p, Live: "main"}, nil
 }
 
+// UsageRows returns the rows of usage that were counted in a second since LatencySince, or nil if that isn't known.
+func (p *overviewPage) UsageRows() *float64 {
+	t := p.Timeline
+	if t.Err != nil || !p.Runs() {
+		return nil
+	}
+	return new(t.Over(t.Of(""), t.Steps-2, 2).RowsPerSecond())
+}
+
 // Confirmed returns the share of the items that Stripe took which its sums have confirmed, rounded down, or "".
 func (p *overviewPage) Confirmed() string {
 	var confirmed, taken int64

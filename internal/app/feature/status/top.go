@@ -32,7 +32,7 @@ and backlog. It asks only the database, so it shows all relays, from anywhere.
 A terminal is kept up to date until you interrupt it. Anything else gets one picture, or with
 --watch one after the other: with --json, a line each.
 
-Rates are means of 10 seconds, and latencies are estimated from the last two minutes.
+Rates of items are means of 10 seconds. Latencies and rows are of this minute and the last.
 What isn't known is shown as –.`,
 		Check: func(a *kit.App) error {
 			if every <= 0 {
@@ -137,7 +137,7 @@ func printTop(w kit.Text, t *admin.Top) {
 		fmt.Fprintf(w, "  billed twice %s  not billed until you act %s", ifKnown("%d", t.Twice), notBilled)
 	}
 	if t.Slot.Exists {
-		fmt.Fprintf(w, "  log kept %s", units.Bytes(t.Slot.RetainedBytes))
+		fmt.Fprintf(w, "  WAL kept %s", units.Bytes(t.Slot.RetainedBytes))
 	}
 	w.Say("")
 	printGaps(w, t.Unverified)
@@ -145,7 +145,7 @@ func printTop(w kit.Text, t *admin.Top) {
 	if err := t.Err(); err != nil {
 		w.Say("Not read: %s\n", kit.ErrorLine(err))
 	}
-	lanes := w.Table("LANE", "IN/S", "SENT/S", "P50 MS", "P99 MS", "WAITING", "OLDEST", "STANDSTILL")
+	lanes := w.Table("LANE", "NEW ITEMS/S", "SENT/S", "P50 MS", "P99 MS", "OPEN ITEMS", "LAG", "STANDSTILL")
 	for _, l := range t.Lanes {
 		oldest, latency := "–", t.Latency[l.Lane]
 		if since := l.WaitingSince(); since != nil {
@@ -155,6 +155,11 @@ func printTop(w kit.Text, t *admin.Top) {
 			ifKnown("%d", l.Waiting), lagCell(oldest, t.LagUnknown), cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
+	w.Say("P50, P99: from due to first send. LAG: since the oldest unsent event became due.")
+	if t.CountsUsage() && t.Runs() {
+		w.Say("Relays add up %.1f rows of usage a second into items. A row becomes due after\n"+
+			"its meter's planned wait, which these times leave out.", t.UsageRows)
+	}
 	w.Unbilled(t.Usage, mostTenants)
 	printNeeds(w, t.Needs, t.Now)
 	relays := w.Table("RELAY", "VERSION", "HEARD", "DOES")

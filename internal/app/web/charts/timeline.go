@@ -73,6 +73,9 @@ type Sample struct {
 	seconds float64 // that have passed of them: at least ten, since relays write what they did a moment later
 }
 
+// RowsPerSecond returns how many rows of usage the relays have counted in a second.
+func (u Sample) RowsPerSecond() float64 { return float64(u.UsageRows) / u.seconds }
+
 // Over returns the sum of n steps from the first.
 func (t *Timeline) Over(steps []monitor.Rollup, first, n int) (sum Sample) {
 	for _, u := range steps[first:min(first+n, t.Steps)] {
@@ -121,15 +124,15 @@ func millis(d time.Duration) float64 {
 
 // The curves.
 var (
-	SentCurve      = Curve{"Sent /s", func(u Sample) float64 { return float64(u.Sent) / u.seconds }}
-	CommittedCurve = Curve{"Committed /s", func(u Sample) float64 { return orNaN(u.Committed) / u.seconds }}
-	RowsCurve      = Curve{"Rows /s", func(u Sample) float64 { return float64(u.UsageRows) / u.seconds }}
-	AnswerCurve    = Curve{"Answer, ms p50", func(u Sample) float64 { return millis(u.Answers.Quantile(.5)) }}
-	medianCurve    = Curve{"Latency, ms p50", func(u Sample) float64 { return millis(u.Latency.Quantile(.5)) }}
-	tailCurve      = Curve{"Latency, ms p99", func(u Sample) float64 { return millis(u.Latency.Quantile(.99)) }}
-	OldestCurve    = Curve{"Oldest due, s", func(u Sample) float64 { return orNaN(u.OldestSeconds) }}
-	LagCurve       = Curve{"Behind, ms", func(u Sample) float64 { return orNaN(u.LagSeconds) * 1000 }}
-	KeptCurve      = Curve{"Log kept, MiB", func(u Sample) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }}
+	SentCurve      = Curve{"Items sent /s", func(u Sample) float64 { return float64(u.Sent) / u.seconds }}
+	CommittedCurve = Curve{"New items /s", func(u Sample) float64 { return orNaN(u.Committed) / u.seconds }}
+	RowsCurve      = Curve{"Rows /s", Sample.RowsPerSecond}
+	AnswerCurve    = Curve{"Response time, ms p50", func(u Sample) float64 { return millis(u.Answers.Quantile(.5)) }}
+	medianCurve    = Curve{"Delay, ms p50", func(u Sample) float64 { return millis(u.Latency.Quantile(.5)) }}
+	tailCurve      = Curve{"Delay, ms p99", func(u Sample) float64 { return millis(u.Latency.Quantile(.99)) }}
+	OldestCurve    = Curve{"Lag of delivery, s", func(u Sample) float64 { return orNaN(u.OldestSeconds) }}
+	LagCurve       = Curve{"Replication lag, ms", func(u Sample) float64 { return orNaN(u.LagSeconds) * 1000 }}
+	KeptCurve      = Curve{"WAL kept, MiB", func(u Sample) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }}
 )
 
 // Chart is a picture of curves, their summary in words, and their numbers.
@@ -246,7 +249,7 @@ func trace(values []float64, steps int, top float64) (line, area string) {
 var heatRows = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond,
 	50 * time.Millisecond, 250 * time.Millisecond, time.Second, 10 * time.Second, time.Hour}
 
-// Heat draws which share of each step's items took how long from commit to provider.
+// Heat draws which share of each step's items took how long from being due to their first send.
 func (t *Timeline) Heat() *Chart {
 	c := t.Chart(t.All, medianCurve, tailCurve)
 	c.Heat = true
