@@ -33,8 +33,12 @@ func dashboardHasData(t *testing.T, relay string) {
 	sh.background("prometheus --config.file prometheus.yml --storage.tsdb.path data --web.listen-address " + address)
 
 	type query struct{ Expr, LegendFormat string }
+	type panel struct {
+		Targets []query
+		Panels  []panel // of a folded row
+	}
 	var dashboard struct {
-		Panels     []struct{ Targets []query }
+		Panels     []panel
 		Templating struct {
 			List []struct{ Type, Query string }
 		}
@@ -45,6 +49,9 @@ func dashboardHasData(t *testing.T, relay string) {
 	queries := []query{{`ALERTS{alertname="WeirAttention"}`, "{{exporter}}"}} // the traffic has one such item
 	for _, p := range dashboard.Panels {
 		queries = append(queries, p.Targets...)
+		for _, folded := range p.Panels {
+			queries = append(queries, folded.Targets...)
+		}
 	}
 	values := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 	for _, v := range dashboard.Templating.List {
