@@ -228,7 +228,9 @@ func (passedOverError) Error() string {
 	return "another session has locked its row, or a trigger on weir.deliveries undoes the update"
 }
 
-func (passedOverError) Fix() string { return "run weir doctor" }
+func (passedOverError) Fix() string {
+	return "end that session, or drop that trigger: weir doctor looks for both"
+}
 
 // cause returns why the due items of a lane wait. An error that the database has returned lately, such as a full disk,
 // is evidence, and so comes before a guess.

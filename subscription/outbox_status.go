@@ -68,7 +68,7 @@ func (t outboxTable) problem() string {
 			"if one has it, its log says why", t.Name)
 	case t.Behind:
 		return fmt.Sprintf("relays move its rows, but haven't caught up for five minutes: if the number doesn't fall, "+
-			"see what weir doctor says about %s", t.Table)
+			"check the indexes of %s, and end old transactions", t.Table)
 	}
 	return ""
 }

@@ -156,7 +156,7 @@ func (act *Action) consider(r *machine.Record, fate Fate) Result {
 	case !slices.Contains(act.From, r.State):
 		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
 	case act == Release && deref(r.QuarantineReason) != machine.Held:
-		d.Problem = "weir hold didn't quarantine it: fix the cause, then run weir requeue"
+		d.Problem = "weir hold didn't quarantine it: follow the advice of weir show, then run weir requeue"
 	}
 	if d.Problem != "" {
 		return d

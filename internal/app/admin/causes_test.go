@@ -54,7 +54,7 @@ func TestCauseOfAPause(t *testing.T) {
 		since         *time.Time
 		want          string
 	}{
-		{schedule.Unauthorized, "access_refused: exchange 'd'", &now, "Correct that at the destination"},
+		{schedule.Unauthorized, "access_refused: exchange 'd'", &now, "Give the lane's user access at the destination"},
 		{schedule.Unauthorized, "queue_forbidden: AccessDenied", nil, "Allow sqs:SendMessage"},
 		{schedule.RateLimited, "full: maximum bytes exceeded", &now, "Make room"},
 		{schedule.Unreachable, "blocked: see its alarms", &now, "Make room"},

@@ -97,7 +97,7 @@ func (p progress) delay(now time.Time) *Delay {
 			d.Brief = "failing for " + units.Plural(p.failing, "key")
 			d.Text = fmt.Sprintf("Lane `%s` keeps %s, although it has sent other items meanwhile.", p.Lane, d.Brief)
 		}
-		d.Fix += " `weir doctor` tries the destination."
+		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
 	case age <= behindAfter && p.failing == 0:
 		return nil
 	case age <= behindAfter:

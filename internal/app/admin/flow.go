@@ -335,9 +335,9 @@ func (l *Lane) Mend() string {
 	case l.Paused.Paused != schedule.Unauthorized:
 		return ""
 	case code != "":
-		return "Correct that at the destination, or in the lane's settings"
+		return "Give the lane's user access at the destination, or put valid credentials into the lane's settings"
 	}
-	return "Give the lane valid credentials: `weir doctor` tries them"
+	return "Put a valid key into the lane's key file, or into its settings and restart the relays"
 }
 
 // MendsItself reports whether a paused lane goes on without a person.

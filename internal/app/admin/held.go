@@ -11,17 +11,17 @@ var heldReasons = []Reason{
 	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Stripe takes 100 for a customer and meter: use fewer dimensions, bill the held usage by hand, and run `weir usage write-off`. For other providers, raise `max_series`."},
 	{Code: "late_edge", Words: "A billing period ends within counted usage", Mend: "Correct the tenant's rows in `weir.edges`, or bill the usage by hand and run `weir usage write-off`."},
 	{Code: "mixed_dimensions", Words: "One period was counted with two lists of dimensions", Mend: "Insert the deleted row of `weir.edges` again, or bill the rest of the period by hand and run `weir usage write-off`."},
-	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Correct it, or use a larger unit."},
+	{Code: "too_many_digits", Words: "The value has more than 15 digits", Mend: "Take a wrong value back with a correction, or record the meter in a larger unit."},
 	{Code: "tenant_key_invalid", Words: "The tenant has characters that can't be seen", Mend: "Correct the producer, and record the usage again."},
 	{Code: "item_locked", Words: "An open transaction has written the window's item", Mend: "End it: `weir usage status` names it."},
 	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger, or give the grant: `weir usage status` names it."},
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
-	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare both by hand."},
+	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare the window with its item in `weir explain TENANT`, and bill any difference by hand."},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
 	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
 	{Code: "tenant_unchecked", Words: "The tenant is new, and the databases aren't compared yet", Mend: mendUnchecked},
 	{Code: "name_unchecked", Words: "The database is new to the list, and isn't compared yet", Mend: mendUnchecked},
-	{Code: "same_name", Words: "Another database has the same name", Mend: "Run `weir doctor`, which says how to use `weir usage shard`."},
+	{Code: "same_name", Words: "Another database has the same name", Mend: "Give one its own name with `weir usage shard`; `weir doctor` has the whole command."},
 }
 
 // heldWithOwnRemedy are the reasons whose fix already has a write-off, and those for which it is no remedy.

@@ -124,7 +124,7 @@ func troubles(f *Flow) (all []health.Problem) {
 		}
 		for _, t := range r.Report.Troubles {
 			n := health.Problem{Code: "trouble." + string(t.Step), Level: health.Warn, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
-				Cause: t.Error, Fix: cmp.Or(t.Fix, "run `weir doctor`")}.In(t.Lane)
+				Cause: t.Error, Fix: cmp.Or(t.Fix, "look up this error in Postgres's log, which has the statement that fails")}.In(t.Lane)
 			if t.Blocks() {
 				n.Level, n.Text = health.Bad, n.Text+" Items wait."
 			}
@@ -132,7 +132,8 @@ func troubles(f *Flow) (all []health.Problem) {
 			add(n)
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {
-			add(health.Problem{Code: "trouble.counting", Level: health.Bad, Broken: true, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner), Fix: u.Error})
+			add(health.Problem{Code: "trouble.counting", Level: health.Bad, Broken: true, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner),
+				Cause: u.Error, Fix: "follow the steps for WeirUsageFails in docs/runbook/bills.md"})
 		}
 	}
 	return all
@@ -144,7 +145,7 @@ func standstills(f *Flow) (all []health.Problem) {
 		case l.HaltedBy != 0:
 			all = append(all, health.Problem{Code: "halted.lane", Level: health.Warn, Broken: true, Item: l.HaltedBy, By: l.Closes,
 				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
-				Fix:  "The lane keeps its order, and continues when that item is resolved."}.In(l.Lane))
+				Fix:  "Requeue, recover or abandon that item. The lane keeps its order, and continues then."}.In(l.Lane))
 		case l.Paused != nil:
 			all = append(all, pausedLane(f, l))
 		case l.Delay != nil:
@@ -179,7 +180,7 @@ func pausedLane(f *Flow, l *Lane) health.Problem {
 		p.Level = health.Warn
 		p.Broken = lasted > longPause
 		p.By = l.Closes
-		p.Fix = "Check whether " + l.Provider() + " is down; `weir doctor` tells whether the cause is on your side. " + p.Fix
+		p.Fix = "Check whether " + l.Provider() + " is down, and whether the relays' hosts reach the lane's URL. " + p.Fix
 	default:
 		p.Text = "No action needed: lane " + text
 	}

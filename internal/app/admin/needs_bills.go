@@ -46,7 +46,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	}
 	n := rest[0].problem("queue.items")
 	if len(rest) > 1 {
-		n = health.Problem{Code: "queue.items", Fix: "The queue says how to fix each.",
+		n = health.Problem{Code: "queue.items", Fix: "Run `weir queue`, which has the step for each.",
 			Text: fmt.Sprintf("%s for a decision: %s.", agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))}
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].exemplify(n, queue.Items-g.Items)
 	}
@@ -128,6 +128,8 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 		n.Fix += "."
 		if slices.ContainsFunc(s.Oldest, func(d monitor.Difference) bool { return d.Refusal != "" }) {
 			n.Fix += " `weir reconcile` says what to do."
+		} else {
+			n.Fix += " Run `weir reconcile list` to see which."
 		}
 		all = append(all, n)
 	}
@@ -183,7 +185,8 @@ func unverifiable(f *Flow) (all []health.Problem) {
 			continue
 		}
 		v := l.Relays[i].Report.Verifying
-		n := health.Problem{Code: "unverified.sums", Level: health.Warn, Cause: v.Error, Fix: "weir tries again by itself.",
+		n := health.Problem{Code: "unverified.sums", Level: health.Warn, Cause: v.Error,
+			Fix:  "weir tries again by itself. If this lasts, check the lane's key and the provider's status page.",
 			Text: fmt.Sprintf("The items of lane `%s` can't be compared with %s's sums. They are still sent.", l.Lane, l.Provider())}.In(l.Lane)
 		if v.Denied {
 			n.Fix = "Grant the permission, or set `reconcile.enabled` to false."

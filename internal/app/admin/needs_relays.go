@@ -26,7 +26,7 @@ func announced(f *Flow) (all []health.Problem) {
 			}
 			if waits != "" && !r.Silent && !listed[c] { // a silent relay can't take back what has been fixed since
 				listed[c] = true
-				all = append(all, health.New("trouble.lane", health.Bad, "See the relay's log.",
+				all = append(all, health.New("trouble.lane", health.Bad, "Search that relay's log for the lane's name, and follow the hint there.",
 					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}
 			if l.Aside != "" {

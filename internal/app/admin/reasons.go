@@ -38,9 +38,11 @@ const (
 	mendEither   = "If the payload is right, correct the lane's settings. Otherwise send a corrected item with weir replace"
 	mendOutside  = "Bill it outside of weir, or enqueue it with a time that the provider accepts"
 	mendAllow    = "Allow the lane's user to send there"
-	mendRoom     = "Make room: see to its consumers, or raise its limits"
+	mendRoom     = "Make room: start or speed up its consumers, or raise its limits"
 	mendOrderKey = "Enqueue it again with another order_key and a new subject_ref"
 	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
+	mendRejected = "Change the payload or the destination as the item's last error asks, and send it again with weir replace"
+	mendUnknown  = "Ask whoever runs its producer or destination what the code means. Then send it with weir requeue, or give it up with weir abandon"
 	mendRepeat   = "If the row was set back to pending, abandon the item. If it is a new event, send it with weir requeue. " +
 		"To let weir recognise an unchanged row, set the subscription's key to the event's own id, or give the table a " +
 		"created_at with fractions of a second"
@@ -92,8 +94,8 @@ var reasons = map[string]struct {
 	"adjustment_window":         {"The event that it cancels is too old", "Correct the bill outside of weir", inItem},
 	"cancel_unsupported":        {"The provider can't cancel an event", "Enqueue the same usage with a negative value instead", inItem},
 	"original_unchecked":        {"weir doesn't know the item that it corrects", "Look whether that item was billed", inItem},
-	"attribution_unresolved":    {"Its producer doesn't know whose usage it is", "The producer enqueues another item when it can be billed", inItem},
-	"original_ineligible":       {"The item that it corrects wasn't billed", "The producer enqueues another item when it can be billed", inItem},
+	"attribution_unresolved":    {"Its producer doesn't know whose usage it is", "Abandon it, and have the producer enqueue another item when it can be billed", inItem},
+	"original_ineligible":       {"The item that it corrects wasn't billed", "Abandon it, and have the producer enqueue another item when it can be billed", inItem},
 	"missing_at_provider":       {"The provider accepted it, and then dropped it", "", inItem},
 
 	"kind_not_listed":            {"The lane doesn't allow its kind", "Add it to the lane's kinds and restart the relay", inSettings},
@@ -110,7 +112,7 @@ var reasons = map[string]struct {
 	"queue_forbidden":            {"weir may not send to its queue", "Allow sqs:SendMessage on the queue", inBroker},
 	"kms_refused":                {"weir can't use the KMS key of its queue", "Enable the key, and allow kms:GenerateDataKey and kms:Decrypt", inBroker},
 	"full":                       {"The stream or its server is full", mendRoom, inBroker},
-	"nack":                       {"A queue didn't take it, and others may have", "If a queue is full, see to its consumers, or raise its limits", inBroker},
+	"nack":                       {"A queue didn't take it, and others may have", "If a queue is full, start or speed up its consumers, or raise its limits", inBroker},
 	"blocked":                    {"RabbitMQ is out of memory or disk", mendRoom, inBroker},
 	"too_large":                  {"It is larger than its destination takes", "Raise the limit of the lane or the destination, or send a smaller item with weir replace", elsewhere},
 
@@ -139,11 +141,11 @@ func ReasonFor(state machine.State, code string) Reason {
 	switch {
 	case state == machine.Uncertain:
 		r.Words = cmp.Or(r.Words, "The provider may or may not have received it")
-		r.Mend, r.Act = "The provider's sums decide, or what you find in its records", Recover.Name
+		r.Mend, r.Act = "Run weir recover, which decides by the provider's sums, or by what you find in its records", Recover.Name
 	case state == machine.Rejected:
 		r.Words = cmp.Or(r.Words, "Its destination refused it")
 		if r.Mend != mendOutside {
-			r.Mend = "Fix the cause, and send it again with weir replace"
+			r.Mend = mendRejected
 			r.Act = Resend.Name
 		}
 		if code == reconcile.UnknownCustomer {
@@ -154,7 +156,7 @@ func ReasonFor(state machine.State, code string) Reason {
 	case code == maybeSentBefore:
 		r.Act = Abandon.Name
 	case r.place != inItem:
-		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, "Fix the cause"), Requeue.Name
+		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, mendUnknown), Requeue.Name
 	}
 	return r
 }

@@ -62,7 +62,7 @@ func (d *destination) note(found []health.Problem) {
 func (d *destination) problems() (all []health.Problem) {
 	for _, found := range d.latest() {
 		if found.Broken && !d.unknown.Load() {
-			p := health.New(found.Code, health.Warn, found.Fix+"; weir doctor checks again at once",
+			p := health.New(found.Code, health.Warn, found.Fix+"; relays check again within an hour",
 				"The %s of lane `%s` has found an error: %s", d.check, d.name, withMeter(found))
 			p.Meter = found.Meter
 			all = append(all, p)

@@ -150,7 +150,8 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		}
 		failed = errors.Join(failed, l.failure)
 		if l.Unconfirmed > 0 {
-			stuck = append(stuck, health.New("retention.unconfirmed", health.Warn, "`weir retention` shows the lane's rule",
+			stuck = append(stuck, health.New("retention.unconfirmed", health.Warn,
+				"run `weir reconcile list` to see which hours differ; `weir retention` shows the lane's rule",
 				"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane))
 		}
 	}

@@ -4,6 +4,7 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -47,6 +48,10 @@ func (d *Doctor) health(ctx context.Context) {
 	}
 }
 
+// ownName rewords the advice that sends the readers of weir status or the log to doctor's other findings. Advice to run
+// doctor in another role stays.
+var ownName = strings.NewReplacer("run weir doctor", "run weir doctor", "weir doctor", "this report")
+
 // Examine runs all checks that are possible, and returns their findings. unreachable is the error of the first connection.
 func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 	if !d.Among {
@@ -88,7 +93,7 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 	}
 	for i := range d.findings {
 		f := &d.findings[i]
-		if f.What, f.Fix = d.Config.Advise(f.What), d.Config.Advise(f.Fix); d.Among {
+		if f.What, f.Fix = d.Config.Advise(f.What), d.Config.Advise(ownName.Replace(f.Fix)); d.Among {
 			f.Database = d.Config.Label()
 		}
 	}

@@ -73,7 +73,7 @@ func BehindPooler(ctx context.Context, failure error, url, directURL string) err
 	case barred:
 		refusal.Full = false
 		refusal.cause = "the role " + pooled.User + " may not log in"
-		refusal.fix = refusal.cause + ": weir doctor, run in another role, says how to allow it"
+		refusal.fix = refusal.cause + ": ALTER ROLE " + pgx.Identifier{pooled.User}.Sanitize() + " LOGIN VALID UNTIL 'infinity'"
 	case roleFull:
 		refusal.cause = "too many connections for role " + pooled.User
 		refusal.fix = "ALTER ROLE " + pgx.Identifier{pooled.User}.Sanitize() + " CONNECTION LIMIT -1, or a higher one"

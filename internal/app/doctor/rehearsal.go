@@ -99,7 +99,7 @@ func (d *Doctor) hindered(ctx context.Context, step string, err error) {
 		fix = "GRANT it to the relay's role: docs/operate/roles.md lists what the role needs"
 	}
 	if fix == "" {
-		fix = "remove the cause that the message names: it also stops weir run"
+		fix = "look up this error in Postgres's log, which has the statement that fails: it also stops weir run"
 	}
 	if machine.IsLocked(err) || errors.Is(err, errPassedOver) {
 		who, fix = d.culprit(ctx, func(t machine.Transaction) int { return t.Lock }, fix)

@@ -44,7 +44,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 		d.unorderedKey(ctx, check, name)
 		switch {
 		case err != nil && err.Error() != s.Problem:
-			d.add(check, Fail, "see docs/relay/tables.md", "%s: %v", name, err)
+			d.add(check, Fail, "compare the subscription's view, grants and settings with docs/relay/tables.md", "%s: %v", name, err)
 		case s.Problem != "" || s.Held > 0: // the check health reports these
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)

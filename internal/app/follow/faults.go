@@ -49,7 +49,7 @@ func (all *Faults) add(f fault) {
 		all.Problems = append(all.Problems, health.New("tables.privileges", health.Bad, fix,
 			"%s run as %s, who lacks privileges, so usage stays unbilled or writes fail", triggers, f.Role))
 	case "misread":
-		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, "correct that, and "+MigrateUp,
+		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, "rewrite that SQL in usage.tables, and "+MigrateUp,
 			"%s don't read what a SELECT reads, so bills may be wrong: %s", triggers, f.Detail))
 	case "altered":
 		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, MigrateUp,

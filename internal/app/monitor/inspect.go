@@ -128,7 +128,7 @@ func combinationsFix(failure string) string {
 	case strings.HasPrefix(state, "57014"), strings.Contains(failure, context.DeadlineExceeded.Error()):
 		return "the write to weir.combinations took too long: pg_stat_activity shows what it waits for"
 	}
-	return "remove the cause of this error; the relay tries again by itself"
+	return "look up this error in Postgres's log, which has the statement that fails; the relay tries again by itself"
 }
 
 // checkUnconfirmable looks for accepted items that their lane's mapping doesn't cover.

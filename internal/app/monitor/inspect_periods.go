@@ -33,7 +33,7 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 			if age > unlearntFor {
 				level = health.Bad
 			}
-			in.Add("periods.failing", level, "remove the cause; until then, usage is billed by the periods that are known",
+			in.Add("periods.failing", level, "check the lane's key and the provider's status page; meanwhile, usage is billed by the periods that are known",
 				"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
 		case s.Blind != "":
 			in.Add("periods.no_events", health.Info, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
@@ -51,7 +51,7 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 			return err
 		}
 		for _, why := range s.Behind {
-			in.Add("periods.not_passed_on", health.Warn, "remove the cause; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
+			in.Add("periods.not_passed_on", health.Warn, "check that the relays can connect and write to that database; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
 		}
 		for _, c := range s.Conflicts {
 			mend := "the customer has two items on this meter with different periods: remove one"

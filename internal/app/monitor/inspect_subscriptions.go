@@ -21,11 +21,14 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 	for _, s := range all {
 		switch {
 		case s.Problem != "" && s.Table == "":
-			in.Add("subscription.failing", health.Bad, "see docs/relay/tables.md", "subscription %s: %s", s.Name, s.Problem)
+			in.Add("subscription.failing", health.Bad, "compare the subscription's view, grants and settings with docs/relay/tables.md",
+				"subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "" && s.Waiting == 0:
-			in.Add("subscription.failing", health.Bad, "see docs/relay/own-outbox.md", "subscription %s: %s", s.Name, s.Problem)
+			in.Add("subscription.failing", health.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
+				"subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "":
-			in.Add("subscription.failing", health.Bad, "see docs/relay/own-outbox.md", "subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
+			in.Add("subscription.failing", health.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
+				"subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
 		case hasBacklog(s):
 			in.Add("subscription.pending", health.Info, "weir subscriptions shows whether their number falls",
 				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())

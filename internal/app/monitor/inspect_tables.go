@@ -19,7 +19,7 @@ func checkTables(ctx context.Context, in *Inspection) error {
 			return err
 		}
 		for _, unwatched := range all {
-			in.Add("usage.unwatched", health.Warn, "see docs/relay/tables.md", "%s", unwatched)
+			in.Add("usage.unwatched", health.Warn, "compare the table's set-up with docs/relay/tables.md", "%s", unwatched)
 		}
 	}
 	return nil

@@ -38,7 +38,7 @@ func checkThresholds(ctx context.Context, in *Inspection) error {
 	for _, u := range unjudged {
 		var found *health.Problem
 		if u.Problem != "" {
-			found = in.Add("thresholds.refused", health.Bad, "correct what refuses them; weir tries again every minute",
+			found = in.Add("thresholds.refused", health.Bad, "drop or change the constraint or trigger that the error names, or give the grant; weir tries again every minute",
 				"the database refuses the items for thresholds of %q, as for the tenant %q, %d in all: %s",
 				u.Meter, u.Tenant, u.Tenants, u.Problem)
 		} else {

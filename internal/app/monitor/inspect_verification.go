@@ -94,7 +94,7 @@ func invoicesFix(cause string) string {
 	case strings.Contains(cause, "needs the permission"), strings.Contains(cause, reconcile.ErrDenied.Error()):
 		return "give the lane's key this permission; relays notice that by themselves"
 	}
-	return "remove the cause of this error; relays try again by themselves"
+	return "check the lane's key and the provider's status page; relays try again by themselves"
 }
 
 // confirmationFix says why relays that compare invoices leave their items unconfirmed.

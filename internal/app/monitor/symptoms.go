@@ -60,7 +60,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		}
 	}
 	if s.Stream.Mode == replication.Stopped && !fails(relay.StepStream) {
-		add(10*time.Second, 0, "slot.stopped", health.Warn, "Items are found by polling until the relay has a new slot.", "doesn't read the WAL: %s.", s.Stream.Reason)
+		add(10*time.Second, 0, "slot.stopped", health.Warn, "Items are found by polling until the relay has a new slot. If this lasts, run `weir slot status`.", "doesn't read the WAL: %s.", s.Stream.Reason)
 	}
 	if s.Stream.Mode == replication.Standby && s.Stream.LagSeconds > 0 {
 		// The server ends a lost connection after wal_sender_timeout, 20 s by default.
@@ -69,7 +69,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 	}
 	// With nothing to count, a relay saves its position once in 16 MiB.
 	if c := s.Checkpoint; s.streams() && c != nil && c.LSN > c.Confirmed+32<<20 && s.at.Sub(c.WrittenAt) > time.Minute && !fails(relay.StepCheckpoint) {
-		add(10*time.Second, 0, "slot.unsaved", health.Warn, "The relay's log says why.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
+		add(10*time.Second, 0, "slot.unsaved", health.Warn, "Search the relay's log for `checkpoint`, and restart the relay if it names no cause.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
 	}
 	return all
 }

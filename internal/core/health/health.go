@@ -77,7 +77,7 @@ func Unchecked(what string, err error) Problem {
 	}
 	fix := pgerr.Fix(err)
 	if fix == "" {
-		fix = "the other checks of weir doctor may name the cause"
+		fix = "try again, and look up this error in Postgres's log if it stays"
 	}
 	return New("unchecked.failed", Bad, fix, format, what, pgerr.Text(err))
 }

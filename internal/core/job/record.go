@@ -117,7 +117,7 @@ func (r *Runner) Problems() (all []health.Problem) {
 		case j.Bills && s.Failures > 2 && s.Lasted >= harmsAfter:
 			level = health.Bad
 		}
-		fix := cmp.Or(s.Fix, "remove the cause") + "; the relay tries again by itself"
+		fix := cmp.Or(s.Fix, "if this lasts, look up the error in the logs of the relay and of Postgres") + "; the relay tries again by itself"
 		p := health.New(j.Code, level, fix, "%s: %s", j.Failure, s.Error)
 		p.Since = &s.Since
 		all = append(all, p)

@@ -70,7 +70,7 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
 				w.Say("Settle them with weir invoices carry or weir invoices write-off.")
 			} else {
-				w.Say("None of this can be carried forward now. Fix its cause, or correct the bill if need be and use weir invoices write-off.")
+				w.Say("None of this can be carried forward now. Look up each invoice with weir explain. Then correct the bill if need be and use weir invoices write-off.")
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return l.Refund.Currency != "" }) {
 				w.Say("After you have paid a refund, record it with weir invoices write-off --billed-by-hand.")
