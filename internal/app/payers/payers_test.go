@@ -163,8 +163,8 @@ func TestUsageWaitsForNoRound(t *testing.T) {
 	}
 	w.learn()
 	w.exec(`BEGIN; DELETE FROM weir.customers; INSERT INTO weir.customers VALUES ('a', 'stripe', 'a'); COMMIT`)
-	w.use("a", "tokens", 3*time.Hour, 1)
-	w.bills("a tokens 1")
+	w.use("a", "seats", 3*time.Hour, 1) // a sum would wait for its window to begin
+	w.bills("a seats 1")
 }
 
 func TestBrokenViewLosesNothing(t *testing.T) {
