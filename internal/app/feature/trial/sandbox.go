@@ -29,8 +29,9 @@ func sandboxCommand() *kit.Command {
 		Long: `Run a sandbox for Stripe's meters on this machine. It recognises repeated events, keeps a ledger
 of what was billed, and fails on demand. Set WEIR_STRIPE_URL to make a lane use it.
 
-GET /_sandbox/summary and /_sandbox/ledger show what it has received. /_sandbox/faults, clock
-and down inject faults, move its clock and simulate an outage. When it stops, it prints totals.
+GET /_sandbox/summary and /_sandbox/ledger show what it has received. When it stops, it prints
+totals. To inject a fault, POST the JSON of --fault to /_sandbox/faults. For an outage, POST
+{"down": true} to /_sandbox/down. To move its clock, POST {"advance": "1h"} to /_sandbox/clock.
 
 With --subscribe, a customer has had a monthly price for every meter since yesterday. Create
 others with a Stripe SDK. POST /_sandbox/close ends the period and finalizes its invoices.
