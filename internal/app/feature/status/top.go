@@ -155,7 +155,7 @@ func printTop(w kit.Text, t *admin.Top) {
 			ifKnown("%d", l.Waiting), lagCell(oldest, t.LagUnknown), cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
-	w.Say("P50, P99: from due to first send. LAG: since the oldest unsent event became due.")
+	w.Say("P50, P99: from due to first attempt. LAG: since the oldest unsent event became due.")
 	if t.CountsUsage() && t.Runs() {
 		w.Say("Relays add up %.1f rows of usage a second into items. A row becomes due after\n"+
 			"its meter's planned wait, which these times leave out.", t.UsageRows)

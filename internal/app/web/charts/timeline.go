@@ -249,7 +249,7 @@ func trace(values []float64, steps int, top float64) (line, area string) {
 var heatRows = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond,
 	50 * time.Millisecond, 250 * time.Millisecond, time.Second, 10 * time.Second, time.Hour}
 
-// Heat draws which share of each step's items took how long from being due to their first send.
+// Heat draws which share of each step's items took how long from being due to their first attempt.
 func (t *Timeline) Heat() *Chart {
 	c := t.Chart(t.All, medianCurve, tailCurve)
 	c.Heat = true
