@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -135,13 +133,21 @@ func (s *Shortfall) chooseWindow(ctx context.Context) (obstacle string, err erro
 		return "its items may have different prices, by their dimensions or billing periods" + byItems, err
 	}
 	s.windows[0].surplus = f.Found.Sub(f.Expected)
-	err = f.bucket.sites.each(func(d *site) error {
-		return action.Rehearse(ctx, d.DB, func(tx pgx.Tx) error { return d.correctWindows(ctx, tx, s.windows) })
-	})
+	err = f.bucket.sites.each(func(d *site) error { return d.tryCorrecting(ctx, s.windows) })
 	if errors.Is(err, errNoWindow) {
 		return "its meter is of the kind max or unique, or its window is gone" + byItems, nil
 	}
 	return "", err
+}
+
+// tryCorrecting returns the error that correctWindows would, and changes nothing.
+func (r *site) tryCorrecting(ctx context.Context, windows []*window) error {
+	tx, err := r.DB.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	failure := r.correctWindows(ctx, tx, windows)
+	return errors.Join(failure, tx.Rollback(context.WithoutCancel(ctx)))
 }
 
 // Bill has a window of the hour send what the provider lacks, and confirms the hour's items.
