@@ -5,6 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // This file says why a window that is due can't be billed. Nothing may fail because of one window, so whatever
@@ -85,7 +87,7 @@ func (w *dueWindow) doubt(nameProblem string) string {
 }
 
 // tooLarge is the least value with more digits than a provider takes.
-var tooLarge = decimal.New(1, itemDigits)
+var tooLarge = decimal.New(1, provider.ValueDigits)
 
 // refusal returns why the window's next item can't be made, as in weir.windows.held, or "".
 func (w *dueWindow) refusal() string {

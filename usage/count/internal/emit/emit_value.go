@@ -4,25 +4,18 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
 // This file gives a window's item its value and its timestamp.
 
-// A provider takes values of 15 digits, of which 12 may be decimals.
-const (
-	itemDigits   = 15
-	itemDecimals = 12
-)
-
 // leastValue is the smallest amount that an item can bill.
-var leastValue = decimal.New(1, -itemDecimals)
+var leastValue = decimal.New(1, -provider.ValueDecimals)
 
 // itemValue returns as much of the window's change as one item can bill. The rest stays in the window.
 func (w *dueWindow) itemValue() decimal.Decimal {
-	change := w.change.Decimal
-	wholeDigits := len(change.Abs().Truncate(0).String())
-	decimals := max(0, min(itemDecimals, itemDigits-wholeDigits))
-	return change.Truncate(int32(decimals))
+	return provider.EventValue(w.change.Decimal)
 }
 
 // digitsDue returns by when another item has to take the digits that itemValue leaves. They are worth next to nothing,
@@ -38,7 +31,7 @@ func (w *dueWindow) digitsDue(now time.Time) time.Time {
 func (w *dueWindow) hasOnlyDigits() bool {
 	left := w.itemValue().Abs()
 	isFraction := left.IsPositive() && left.Truncate(0).IsZero()
-	return isFraction && left.Shift(itemDigits-1).LessThan(w.emitted.Abs())
+	return isFraction && left.Shift(provider.ValueDigits-1).LessThan(w.emitted.Abs())
 }
 
 // dating is what the timestamp of an item depends on.
