@@ -297,6 +297,10 @@ func TestCarryForwardByItself(t *testing.T) {
 			late(r)
 		}, "", []string{"7 late"}},
 		"correction": {"tokens", func(r *rig) { r.send("-7", hour, 2*day) }, "", []string{"-7 late"}},
+		"floats": {"tokens", func(r *rig) {
+			r.send("1205.67000293885", 2*hour, 2*day)
+			r.send("0.000000000007", 2*hour, 2*day)
+		}, "1205.67000293885 0.000000000007", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newKept(t)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
@@ -130,7 +131,7 @@ func (c *Config) makeItems(ctx context.Context, plan *Settlement, at time.Time) 
 	}
 	plan.items = new([]carriedItem)
 	var tenants []string
-	for i, part := range plan.line.divide(plan.Amount) {
+	for i, part := range asEvents(plan.line.divide(plan.Amount)) {
 		unsendable, err := c.addItem(ctx, plan, part, at)
 		if err != nil || unsendable != none {
 			return unsendable, err
@@ -147,6 +148,19 @@ func (c *Config) makeItems(ctx context.Context, plan *Settlement, at time.Time) 
 		}
 	}
 	return none, nil
+}
+
+// asEvents divides each share that has more digits than one event can bill, as a sum of floats has.
+// 1219.630002938857 becomes 1219.63000293885 and 0.000000000007.
+func asEvents(parts []share) (events []share) {
+	for _, part := range parts {
+		first := part
+		first.Amount = provider.EventValue(part.Amount)
+		digits := part
+		digits.Amount = part.Amount.Sub(first.Amount)
+		events = append(events, first, digits)
+	}
+	return slices.DeleteFunc(events, func(event share) bool { return event.Amount.IsZero() })
 }
 
 // addItem adds the item of a share, which is like its model, and checks that the lane reads it as intended.
