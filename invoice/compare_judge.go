@@ -50,6 +50,10 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		switch {
 		case found.Trial, found.MaybeTrial && emptied:
 			t.Why = freeTrial
+		case explained && found.Ended && t.formula != reconcile.Last:
+			causes, t.facts.LastMinute = withoutLastMinute(causes)
+			expected = expected.Add(t.facts.LastMinute)
+			equal = equal || len(causes) == 0 && !t.facts.LastMinute.IsZero()
 		case explained, !lacks:
 		case err != nil:
 			t.Why = fmt.Sprintf("the line has less than weir's %s, perhaps because of a trial or a threshold, which couldn't be read: %v", expected, err)
@@ -91,6 +95,19 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	}
 }
 
+// withoutLastMinute takes the usage of the minute in which a line ends out of the causes of its difference. The provider
+// may cut usage at the second of a cancellation. No other line can bill that usage, so the last line is right to have it.
+func withoutLastMinute(causes []Cause) (others []Cause, lastMinute decimal.Decimal) {
+	for _, c := range causes {
+		if c.Code == AtEnd {
+			lastMinute = c.Quantity
+		} else {
+			others = append(others, c)
+		}
+	}
+	return others, lastMinute
+}
+
 // judgeReplaced sets the status of a line that is void, or whose usage another invoice has counted again. The line
 // bills only what was carried forward from it, and should bill nothing.
 func (t *tally) judgeReplaced() {
@@ -117,6 +134,9 @@ func (r reading) annotate(expected decimal.Decimal) {
 		note("compared after dividing the usage by %d, as the price does", r.DivideBy)
 	} else if r.DivideBy > 1 {
 		note("compared before the price divides the usage by %d", r.DivideBy)
+	}
+	if !r.facts.LastMinute.IsZero() {
+		note("it includes %s from the minute in which the subscription has ended", r.facts.LastMinute)
 	}
 	if r.Truncated && !expected.IsInteger() {
 		note("the invoice shows no fraction, so a difference of less than 1 can't be seen")

@@ -17,7 +17,7 @@ type Provider interface {
 	// Lines returns the metered lines of the finalized invoices that the query selects. With an error, it also returns
 	// the lines that it has read.
 	Lines(ctx context.Context, q Query, b *Budget) ([]Line, error)
-	// Terms returns why a line may lack usage on purpose. It is called only for lines that seem to be wrong.
+	// Terms returns why a line may differ on purpose. It is called only for lines that seem to be wrong.
 	Terms(ctx context.Context, l *Line, b *Budget) (Terms, error)
 }
 
@@ -117,13 +117,15 @@ func (l *Line) billable(usage decimal.Decimal) decimal.Decimal {
 // account names a customer's meter.
 type account struct{ Customer, Meter string }
 
-// Terms are the reasons for which a line may have less than its period's usage.
+// Terms are the reasons for which a line may differ from its period's usage.
 type Terms struct {
 	Trial bool
 	// Earlier has the quantities of invoices in the course of the period. They are running totals or remainders.
 	Earlier []decimal.Decimal
 	// MaybeTrial means that the line has charged nothing, and the provider doesn't show whether it was a trial.
 	MaybeTrial bool `json:",omitempty"`
+	// Ended means that the subscription has ended in the minute of the line's End, so no further line follows.
+	Ended bool `json:",omitempty"`
 }
 
 // Budget counts requests to a provider.

@@ -122,7 +122,7 @@ func (r *Result) invoiced() settle.Invoiced {
 	}
 	if r.End.After(r.Fixed.Add(time.Minute)) {
 		l.End = l.Start
-	} else if r.hasCause(AtEnd) {
+	} else if r.hasCause(AtEnd) || !r.facts.LastMinute.IsZero() {
 		l.End = l.End.Add(time.Minute)
 	}
 	return l

@@ -48,6 +48,7 @@ func (b *book) invoiced(t *tally) *Invoice {
 		}
 		steps.addFor(Divided, fmt.Sprintf("the invoice counts in packages of %d", l.facts.Line.DivideBy), packages.Sub(usage))
 	}
+	steps.add(Boundary, l.facts.LastMinute)
 	if l.Status == invoice.Differs {
 		for code, stored := range causes {
 			steps.add(code, l.caused(surely, stored...))

@@ -35,9 +35,10 @@ type line struct {
 			DivideBy   int64
 			RoundUp    bool
 		}
-		Formula string
-		Why     string // it can never be compared
-		Divided bool
+		Formula    string
+		Why        string // it can never be compared
+		Divided    bool
+		LastMinute decimal.Decimal // what it bills of the minute in which its subscription has ended
 	}
 }
 
