@@ -43,11 +43,15 @@ type forecast struct {
 // disk reports the forecast of each busy lane, of raw usage, and their sum.
 func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
 	const check = "disk"
-	inflows, err := monitor.ReadInflows(ctx, d.db, rules)
+	early, err := d.readEarlyInflows(ctx)
 	if d.failed(check, err) {
 		return
 	}
-	early, err := d.readEarlyInflows(ctx)
+	var earlyMeters []string
+	for _, in := range early {
+		earlyMeters = append(earlyMeters, in.Meter)
+	}
+	inflows, err := monitor.ReadInflows(ctx, d.db, rules, earlyMeters...)
 	if d.failed(check, err) {
 		return
 	}
@@ -96,7 +100,7 @@ func roughBytes(n float64) string { return units.Bytes(int64(n)) }
 func forecastLane(c *config.Config, in monitor.Inflow, early earlyItems, use purpose.Lane, removes bool) forecast {
 	lane := c.Lanes[in.Lane]
 	at := "lanes." + in.Lane
-	others := max(0, in.Over(24*time.Hour)-early.perDay) // a day
+	others := in.Over(24*time.Hour) * (1 - in.EarlyShare) // a day
 	size := itemBytes + in.PayloadBytes
 	f := forecast{text: fmt.Sprintf("lane %s got about %s items in the last %s. At that rate ",
 		in.Lane, units.Thousands(fmt.Sprint(in.Items)), units.Age(in.Within))}

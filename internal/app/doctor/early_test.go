@@ -73,6 +73,15 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 		Note: {"GiB less if its items were merged after two days: set usage.merge_after to 2d"},
 	})
 	finds("merge_after: 2d", map[Level][]string{OK: {"its items level off at about 17."}, Note: nil})
+
+	// The lane's sample shows a higher rate than the windows do. The excess is merged like the rest.
+	db.Exec(t, `SET LOCAL session_replication_role = replica;
+INSERT INTO weir.outbox (id, tenant_key, subject_kind, subject_ref, mode, mapping_version, payload, inserted_at)
+OVERRIDING SYSTEM VALUE
+SELECT 5000000 + 200 - near, 't', 'window', 'usage/tokens/' || near, 'test', '1', '{}', now() - interval '20 hours'
+  FROM generate_series(0, 2030) n, CAST(200 * 1.005::float8 ^ n AS bigint) near`)
+	finds("merge_after: 2d", map[Level][]string{OK: {"lane stripe got about 5,"}, Note: nil})
+	db.Exec(t, `SET LOCAL session_replication_role = replica; DELETE FROM weir.outbox WHERE subject_kind = 'window'`)
 	finds("", map[Level][]string{
 		OK:   nil,
 		Note: nil,

@@ -14,6 +14,7 @@ type Inflow struct {
 	Items        int64
 	Within       time.Duration // a day, or less if the lane is newer or keeps its items for less
 	PayloadBytes float64       // of an average item, as stored
+	EarlyShare   float64       // of the items, from 0 to 1, that come from the meters which were named as early
 }
 
 // Over returns how many items come in a time at this rate.
@@ -32,28 +33,32 @@ WITH probes AS MATERIALIZED (
 ), sample AS (
     SELECT o.*, p.weight, least(($2::float8[])[array_position($1::text[], o.lane)], 86400) * interval '1 second' AS period
       FROM probes p, LATERAL (
-           SELECT exporter AS lane, now() - inserted_at AS age, pg_column_size(payload) AS bytes
+           SELECT exporter AS lane, now() - inserted_at AS age, pg_column_size(payload) AS bytes,
+                  subject_kind = 'window' AND EXISTS (
+                      SELECT FROM unnest($3::text[]) meter
+                       WHERE starts_with(subject_ref, split_part(subject_ref, '/', 1) || '/' || meter || '/')) AS early
              FROM weir.outbox
             WHERE id = p.id
             LIMIT 1) o
      WHERE p.id > 0
 )
 SELECT lane, (sum(weight) FILTER (WHERE age < period))::bigint, greatest(least(max(age), period), '1 minute'),
-       (avg(bytes) FILTER (WHERE age < period))::float8
+       (avg(bytes) FILTER (WHERE age < period))::float8,
+       coalesce(sum(weight) FILTER (WHERE age < period AND early), 0)::float8 / sum(weight) FILTER (WHERE age < period)
   FROM sample
  GROUP BY lane, period
 HAVING min(age) < period
  ORDER BY lane`
 
 // ReadInflows returns the inflow of each lane that has recent items. The rules say how far back its items are complete.
-func ReadInflows(ctx context.Context, db fetch.DB, rules []machine.Retention) ([]Inflow, error) {
+func ReadInflows(ctx context.Context, db fetch.DB, rules []machine.Retention, earlyMeters ...string) ([]Inflow, error) {
 	var lanes []string
 	var seconds []float64
 	for _, rule := range rules {
 		lanes = append(lanes, rule.Lane)
 		seconds = append(seconds, rule.Keep.Seconds())
 	}
-	return fetch.Structs[Inflow](ctx, db, "estimate the rate of new items", inflowSQL, lanes, seconds)
+	return fetch.Structs[Inflow](ctx, db, "estimate the rate of new items", inflowSQL, lanes, seconds, earlyMeters)
 }
 
 // EarlyInflow is the items that a meter with an every of under a minute has recently made for a lane.
