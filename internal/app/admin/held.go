@@ -7,7 +7,7 @@ var heldReasons = []Reason{
 	{Code: "unknown_meter", Words: "No meter of that name", Mend: "Correct the producer, or add the meter to `usage.meters` and restart the relays. The rows are kept."},
 	{Code: "invalid", Words: "A value is missing or out of range", Mend: "Insert the rows of the attached table again as they should be. Then run `weir usage write-off --held invalid`."},
 	{Code: "no_meter", Words: "The meter's settings were deleted", Mend: "Restart a relay that has the meter."},
-	{Code: "no_customer", Words: "The tenant has no customer in the meter's lane", Mend: "Insert the tenant into `weir.customers`, with the meter's lane as `exporter`, or add it to the view that `usage.customers_from` names."},
+	{Code: "no_customer", Words: "The tenant has no customer in the meter's lane", Mend: "Give the tenant a row in what `usage.customers_query` or `usage.customers_from` reads. Without those settings, insert it into `weir.customers`, with the meter's lane as `exporter`."},
 	{Code: "max_series", Words: "Too many combinations of dimensions", Mend: "Stripe takes 100 for a customer and meter: use fewer dimensions, bill the held usage by hand, and run `weir usage write-off`. For other providers, raise `max_series`."},
 	{Code: "late_edge", Words: "A billing period ends within counted usage", Mend: "Correct the tenant's rows in `weir.edges`, or bill the usage by hand and run `weir usage write-off`."},
 	{Code: "mixed_dimensions", Words: "One period was counted with two lists of dimensions", Mend: "Insert the deleted row of `weir.edges` again, or bill the rest of the period by hand and run `weir usage write-off`."},

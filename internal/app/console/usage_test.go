@@ -106,7 +106,7 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 	p.shows("/usage"+period, "Every committed row is counted")
 	p.get("/usage"+period).has(counted+"+178 −50 on their way, −4 accepted and not compared yet, +232 in hours that differ 1,450.75",
 		"api/calls count 2 = 2 = 2 −2 −2 on their way 0", "seats last 1 row; last values don't add up",
-		"gpu_secnds not configured 11 −11 −11 held without a window 0", "15 rows counted, 15 in windows or held", "Insert the tenant into weir.customers")
+		"gpu_secnds not configured 11 −11 −11 held without a window 0", "15 rows counted, 15 in windows or held", "Give the tenant a row in what usage.customers_query")
 	p.get("/usage.csv" + period).has(",9,1279.751,0,1279.751,0.001,7,0,0,1272.75,50,4,0,0,0,232,0,1450.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=large").has("3 1,000.75 1,000.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=small").has("has no such window")
