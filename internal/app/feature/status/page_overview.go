@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -80,8 +81,11 @@ func (p *overviewPage) Oldest() []*admin.Lane {
 	return open[:min(3, len(open))]
 }
 
-// Beyond reports whether a quantile of the latency is longer than its estimate can say.
-func (p *overviewPage) Beyond(q float64) bool { return p.Latency.Quantile(q) >= longestLatency }
+// LatencyAt returns a quantile of the latency, as exactly as it is known.
+func (p *overviewPage) LatencyAt(q float64) string {
+	estimate := p.Latency.Quantile(q)
+	return cmp.Or(latencyRange(estimate), web.Span(estimate))
+}
 
 // Delivered returns how many of the stored items the destinations have taken, or nil if that isn't known.
 func (p *overviewPage) Delivered() *int64 {

@@ -113,15 +113,12 @@ func ifKnown[T any](format string, v *T) string {
 	return fmt.Sprintf(format, *v)
 }
 
-// longestLatency is where the estimates of a relay.Histogram end.
-const longestLatency = 10 * time.Minute
-
-// milliseconds formats an estimated latency.
-func milliseconds(ms *float64) string {
-	if ms != nil && *ms >= float64(longestLatency.Milliseconds()) {
-		return fmt.Sprintf(">%.0f", *ms)
+// latencyCell formats an estimated latency.
+func latencyCell(ms *float64) string {
+	if ms == nil {
+		return "–"
 	}
-	return ifKnown("%.1f", ms)
+	return cmp.Or(latencyRange(time.Duration(*ms*float64(time.Millisecond))), fmt.Sprintf("%.1f ms", *ms))
 }
 
 func printTop(w kit.Text, t *admin.Top) {
@@ -145,17 +142,17 @@ func printTop(w kit.Text, t *admin.Top) {
 	if err := t.Err(); err != nil {
 		w.Say("Not read: %s\n", kit.ErrorLine(err))
 	}
-	lanes := w.Table("LANE", "NEW ITEMS/S", "SENT/S", "P50 MS", "P99 MS", "OPEN ITEMS", "LAG", "STANDSTILL")
+	lanes := w.Table("LANE", "NEW ITEMS/S", "SENT/S", "P50", "P99", "OPEN ITEMS", "LAG", "STANDSTILL")
 	for _, l := range t.Lanes {
 		oldest, latency := "–", t.Latency[l.Lane]
 		if since := l.WaitingSince(); since != nil {
 			oldest = units.Age(t.Age(*since))
 		}
-		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), milliseconds(latency.P50), milliseconds(latency.P99),
+		lanes.Row(l.Lane, ifKnown("%.1f", l.Committed), ifKnown("%.1f", l.Sent), latencyCell(latency.P50), latencyCell(latency.P99),
 			ifKnown("%d", l.Waiting), lagCell(oldest, t.LagUnknown), cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
-	w.Say("P50, P99: from due to first attempt. LAG: since the oldest unsent event became due.")
+	w.Say("P50, P99: roughly, from due to first attempt. LAG: since the oldest unsent event became due.")
 	if t.CountsUsage() && t.Runs() {
 		w.Say("Relays add up %.1f rows of usage a second into items. A row becomes due after\n"+
 			"its meter's planned wait, which these times leave out.", t.UsageRows)
