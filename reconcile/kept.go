@@ -11,6 +11,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -87,6 +88,7 @@ func (r *Reconciler) weighKept(f *Comparison, items []*ledger.Entry) {
 	}
 	if f.Status == Differs {
 		f.Why = "items are in doubt after a failover: the provider may keep another value, hour or customer under their identifiers. " +
+			"For raw usage, repeat weir reconcile --apply after " + units.Duration(r.config.Interval) + ", or leave it to the relays. " +
 			"See docs/operate/failover.md before you send anything again"
 	}
 	otherValues := map[string]bool{} // the dimensions of the items whose events have other values

@@ -110,6 +110,9 @@ func (c *Check) create(ctx context.Context) error {
 		}
 		return err
 	})
+	if err != nil && isPassing(x.replies.lastStatus()) {
+		return fmt.Errorf("%w: nothing was checked, so run the test again once Stripe answers", err)
+	}
 	if err != nil {
 		return withPermission(err, "write customers")
 	}
