@@ -48,6 +48,7 @@ type Cutter struct {
 	hurried  time.Time     // when it last tried to fulfil old requests for a flush
 	started  time.Time     // see position
 	span     uint64        // how many transaction ids the next cut may pass, if there are more; 0: firstSpan
+	folded   int64         // how many rows its latest fold has counted
 
 	round       Round     // that the next cut belongs to; zero without a Counter
 	earlyMeters bool      // the latest cut has found meters that make early items

@@ -42,15 +42,25 @@ func (p *pass) foldRows(ctx context.Context, a store.Aside, from cursor.Snapshot
 	values["strays"] = strconv.FormatBool(strays)
 	values["locks"] = strconv.FormatBool(p.expectsLocks)
 	values["aside"] = a.In(":aside")
-	if countedAt := p.cutter.round.CountedAt; !countedAt.IsZero() { // as an age, since the two clocks may differ
-		values["counted_at"] = "now() - interval '" + store.Seconds(p.began.Sub(countedAt)) + "'"
+	if ago := p.countedAgo(); ago != "" {
+		values["counted_at"] = "now() - interval '" + ago + "'"
 	}
-	sql := statement("fold", values)
+	mode := []any{pgx.QueryExecModeSimpleProtocol}
+	if p.expectsFewRows(a, strays) {
+		copied, err := p.copyFewRows(ctx, values)
+		if err != nil {
+			return 0, fmt.Errorf("count: %w", err)
+		}
+		if copied {
+			mode = nil // the connection's own, which keeps the plan unless there is a pooler
+		}
+	}
 	var listed int64
 	var skipped bool
-	if err := p.tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&rows, &listed, &skipped); err != nil {
+	if err := p.tx.QueryRow(ctx, statement("fold", values), mode...).Scan(&rows, &listed, &skipped); err != nil {
 		return 0, fmt.Errorf("count: %w", err)
 	}
+	p.cutter.folded = rows
 	if skipped {
 		return 0, fmt.Errorf("count: %w", store.ErrSkipped)
 	}
@@ -58,6 +68,16 @@ func (p *pass) foldRows(ctx context.Context, a store.Aside, from cursor.Snapshot
 		return 0, fmt.Errorf("%d of %d rows are in partitions that weir.usage_partitions doesn't list: add them to it", rows-listed, rows)
 	}
 	return rows, nil
+}
+
+// countedAgo returns the age of Round.CountedAt as the text of an interval, or "" if that isn't known. It is an age, since
+// the relay's clock and the database's may differ.
+func (p *pass) countedAgo() string {
+	countedAt := p.cutter.round.CountedAt
+	if countedAt.IsZero() {
+		return ""
+	}
+	return store.Seconds(p.began.Sub(countedAt))
 }
 
 // FoldAgain adds the counted rows of a source that meet a condition to their windows once more. The caller has interrupted
