@@ -34,3 +34,36 @@ func TestLastLineMayBillTheMinuteOfItsCancellation(t *testing.T) {
 		})
 	}
 }
+
+// If another subscription has the meter in that minute, its line may bill the same usage. Then the last line is listed.
+func TestMinuteOfACancellationIsListedIfAnotherLineMayBillIt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		meter  string
+		begins time.Duration
+		listed []string
+	}{
+		"begun an hour before":     {meter: "tokens", begins: hour, listed: []string{"-7 at_end"}},
+		"begun in the same minute": {meter: "tokens", begins: 2*hour - 15*time.Second, listed: []string{"-7 at_end"}},
+		"begun in the next minute": {meter: "tokens", begins: 2*hour + time.Minute},
+		"with another meter":       {meter: "calls", begins: hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRigAt(t, sandbox.Readings{CutAtSecond: true, LastInvoiceHasGrace: true}, present)
+			sub := r.subscribe("tokens", plain, "")
+			subscribeOther := func() {
+				r.post(tt.begins, "/v1/subscriptions", "customer="+r.customer+"&items[0][price]="+r.price(tt.meter, plain))
+			}
+			r.send("100", hour/2, hour/2)
+			if tt.begins < 2*hour {
+				subscribeOther()
+			}
+			r.send("7", 2*hour-10*time.Second, 2*hour-5*time.Second)
+			r.cancelNow(sub, 2*hour, "invoice_now=true")
+			if tt.begins > 2*hour {
+				subscribeOther()
+			}
+			r.round(r.keeper("sk_test_weir", 0))
+			r.unsettled(tt.listed...)
+		})
+	}
+}

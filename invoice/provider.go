@@ -124,7 +124,7 @@ type Terms struct {
 	Earlier []decimal.Decimal
 	// MaybeTrial means that the line has charged nothing, and the provider doesn't show whether it was a trial.
 	MaybeTrial bool `json:",omitempty"`
-	// Ended means that the subscription has ended in the minute of the line's End, so no further line follows.
+	// Ended means that the subscription has ended in the minute of the line's End, and no other line can bill that minute.
 	Ended bool `json:",omitempty"`
 }
 

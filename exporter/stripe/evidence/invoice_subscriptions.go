@@ -49,6 +49,25 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 	}
 }
 
+// endsAlone reports whether the line's subscription has ended in the minute of the line's end, and no other subscription
+// of the customer can bill the meter for that minute.
+func (r *invoices) endsAlone(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (bool, error) {
+	if s.EndedAt == 0 || !minute(s.EndedAt).Equal(l.End) {
+		return false, nil
+	}
+	all, err := r.Subscriptions(ctx, l.Customer, b)
+	if err != nil {
+		return false, err
+	}
+	hasMeter := func(item invoice.SubscriptionItem) bool { return item.MeterID == l.MeterID }
+	mayBill := func(other invoice.Subscription) bool {
+		hasBegun := other.Started.Before(l.End.Add(time.Minute))
+		wasOver := !other.Ended.IsZero() && other.Ended.Before(l.End)
+		return other.ID != s.ID && hasBegun && !wasOver && slices.ContainsFunc(other.Items, hasMeter)
+	}
+	return !slices.ContainsFunc(all, mayBill), nil
+}
+
 // expectations returns what a subscription says about the customer's invoices.
 func expectations(s *sdk.Subscription) invoice.Subscription {
 	out := invoice.Subscription{

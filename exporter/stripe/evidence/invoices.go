@@ -332,7 +332,9 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 		return terms, err
 	}
 	terms, err = r.trial(ctx, b, s, l)
-	terms.Ended = s.EndedAt != 0 && minute(s.EndedAt).Equal(l.End)
+	if err == nil && !terms.Trial {
+		terms.Ended, err = r.endsAlone(ctx, b, s, l)
+	}
 	if err != nil || terms.Trial || l.Total {
 		return terms, err
 	}
