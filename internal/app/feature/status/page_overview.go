@@ -84,7 +84,7 @@ func (p *overviewPage) Oldest() []*admin.Lane {
 // LatencyAt returns a quantile of the latency, as exactly as it is known.
 func (p *overviewPage) LatencyAt(q float64) string {
 	estimate := p.Latency.Quantile(q)
-	return cmp.Or(latencyRange(estimate), web.Span(estimate))
+	return cmp.Or(charts.LatencyRange(estimate), web.Span(estimate))
 }
 
 // Delivered returns how many of the stored items the destinations have taken, or nil if that isn't known.

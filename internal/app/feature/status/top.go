@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -118,7 +119,7 @@ func latencyCell(ms *float64) string {
 	if ms == nil {
 		return "–"
 	}
-	return cmp.Or(latencyRange(time.Duration(*ms*float64(time.Millisecond))), fmt.Sprintf("%.1f ms", *ms))
+	return cmp.Or(charts.LatencyRange(time.Duration(*ms*float64(time.Millisecond))), fmt.Sprintf("%.1f ms", *ms))
 }
 
 func printTop(w kit.Text, t *admin.Top) {

@@ -1,4 +1,4 @@
-package status
+package charts
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ func TestLongWaitsShowAsRanges(t *testing.T) {
 		var h relay.Histogram
 		h[len(h)-len(want)+i] = 1
 		for _, q := range []float64{0.01, 0.5, 0.99} {
-			if got := latencyRange(h.Quantile(q)); got != text {
+			if got := LatencyRange(h.Quantile(q)); got != text {
 				t.Errorf("quantile %v of %v shows as %q, want %q", q, h, got, text)
 			}
 		}

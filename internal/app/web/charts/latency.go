@@ -1,10 +1,10 @@
-package status
+package charts
 
 import "time"
 
-// latencyRange returns the bucket of a relay.Histogram's estimate, or "" if that bucket is narrow. In the wide ones, the
+// LatencyRange returns the bucket of a relay.Histogram's estimate, or "" if that bucket is narrow. In the wide ones, the
 // estimate may be ten times as long as any item has waited.
-func latencyRange(estimate time.Duration) string {
+func LatencyRange(estimate time.Duration) string {
 	switch {
 	case estimate >= 10*time.Minute:
 		return "over 10 min"
