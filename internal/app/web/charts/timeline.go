@@ -1,6 +1,7 @@
 package charts
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/http"
@@ -106,6 +107,7 @@ func (t *Timeline) Box(class string, step int, share float64) Box {
 type Curve struct {
 	name  string
 	value func(Sample) float64
+	text  func(value float64) string
 }
 
 func orNaN[T int64 | float64](v *T) float64 {
@@ -122,17 +124,25 @@ func millis(d time.Duration) float64 {
 	return d.Seconds() * 1000
 }
 
+// estimatedMillis writes a histogram's estimate as exactly as it is known.
+func estimatedMillis(ms float64) string {
+	if math.IsNaN(ms) {
+		return web.Rounded(ms)
+	}
+	return cmp.Or(LatencyRange(time.Duration(ms*float64(time.Millisecond))), web.Rounded(ms))
+}
+
 // The curves.
 var (
-	SentCurve      = Curve{"Items sent /s", func(u Sample) float64 { return float64(u.Sent) / u.seconds }}
-	CommittedCurve = Curve{"New items /s", func(u Sample) float64 { return orNaN(u.Committed) / u.seconds }}
-	RowsCurve      = Curve{"Rows /s", Sample.RowsPerSecond}
-	AnswerCurve    = Curve{"Response time, ms p50", func(u Sample) float64 { return millis(u.Answers.Quantile(.5)) }}
-	medianCurve    = Curve{"Delay, ms p50", func(u Sample) float64 { return millis(u.Latency.Quantile(.5)) }}
-	tailCurve      = Curve{"Delay, ms p99", func(u Sample) float64 { return millis(u.Latency.Quantile(.99)) }}
-	OldestCurve    = Curve{"Lag of delivery, s", func(u Sample) float64 { return orNaN(u.OldestSeconds) }}
-	LagCurve       = Curve{"Replication lag, ms", func(u Sample) float64 { return orNaN(u.LagSeconds) * 1000 }}
-	KeptCurve      = Curve{"WAL kept, MiB", func(u Sample) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }}
+	SentCurve      = Curve{"Items sent /s", func(u Sample) float64 { return float64(u.Sent) / u.seconds }, web.Rounded}
+	CommittedCurve = Curve{"New items /s", func(u Sample) float64 { return orNaN(u.Committed) / u.seconds }, web.Rounded}
+	RowsCurve      = Curve{"Rows /s", Sample.RowsPerSecond, web.Rounded}
+	AnswerCurve    = Curve{"Response time, ms p50", func(u Sample) float64 { return millis(u.Answers.Quantile(.5)) }, estimatedMillis}
+	medianCurve    = Curve{"Delay, ms p50", func(u Sample) float64 { return millis(u.Latency.Quantile(.5)) }, estimatedMillis}
+	tailCurve      = Curve{"Delay, ms p99", func(u Sample) float64 { return millis(u.Latency.Quantile(.99)) }, estimatedMillis}
+	OldestCurve    = Curve{"Lag of delivery, s", func(u Sample) float64 { return orNaN(u.OldestSeconds) }, web.Rounded}
+	LagCurve       = Curve{"Replication lag, ms", func(u Sample) float64 { return orNaN(u.LagSeconds) * 1000 }, web.Rounded}
+	KeptCurve      = Curve{"WAL kept, MiB", func(u Sample) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }, web.Rounded}
 )
 
 // Chart is a picture of curves, their summary in words, and their numbers.
@@ -169,7 +179,7 @@ func (t *Timeline) Chart(steps []monitor.Rollup, curves ...Curve) *Chart {
 		if top = max(top, most); most == 0 {
 			c.Summary += fmt.Sprintf("%s: nothing in the last %s. ", line.name, t.Name)
 		} else {
-			c.Summary += fmt.Sprintf("%s: at most %s in the last %s, lately %s. ", line.name, web.Rounded(most), t.Name, web.Rounded(line.value(t.Over(steps, t.Steps-2, 2))))
+			c.Summary += fmt.Sprintf("%s: at most %s in the last %s, lately %s. ", line.name, line.text(most), t.Name, line.text(line.value(t.Over(steps, t.Steps-2, 2))))
 		}
 		if t.now.Sub(t.At(t.Steps-1)) < 20*time.Second { // a rate of so short a time would look like a drop
 			values[k] = values[k][:t.Steps-1]
@@ -197,7 +207,7 @@ func (t *Timeline) Chart(steps []monitor.Rollup, curves ...Curve) *Chart {
 		if i%t.part() == 0 {
 			row := chartRow{From: t.At(i)}
 			for _, line := range curves {
-				row.Values = append(row.Values, web.Rounded(line.value(t.Over(steps, i, t.part()))))
+				row.Values = append(row.Values, line.text(line.value(t.Over(steps, i, t.part()))))
 			}
 			c.Rows = append(c.Rows, row)
 		}
@@ -249,7 +259,7 @@ func trace(values []float64, steps int, top float64) (line, area string) {
 var heatRows = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond,
 	50 * time.Millisecond, 250 * time.Millisecond, time.Second, 10 * time.Second, time.Hour}
 
-// Heat draws which share of each step's items took how long from being due to their first attempt.
+// Heat draws which share of each step's items took how long from being due to their first send.
 func (t *Timeline) Heat() *Chart {
 	c := t.Chart(t.All, medianCurve, tailCurve)
 	c.Heat = true
