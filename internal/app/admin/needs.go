@@ -166,7 +166,7 @@ func pausedLane(f *Flow, l *Lane) health.Problem {
 		p.Fix += " in " + units.Age(next.Sub(f.Now))
 	}
 	if d := l.CatchUp(); d > 0 {
-		p.Fix += "; the backlog then takes about " + units.Age(d)
+		p.Fix += "; the backlog then takes at least " + units.Age(d)
 	}
 	p.Fix += "."
 	lasted := f.Age(*p.Since)

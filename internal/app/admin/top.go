@@ -16,7 +16,7 @@ type Top struct {
 	UsageRows float64 `json:"-"`
 }
 
-// Latency estimates the milliseconds from being due to the first attempt, in this minute and the one before.
+// Latency estimates the milliseconds from being due to the first send, in this minute and the one before.
 type Latency struct {
 	P50 *float64 `json:"p50_ms"`
 	P99 *float64 `json:"p99_ms"`

@@ -102,7 +102,7 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 	p.relay()
 
 	period := "?" + web.QueryOf([]any{"span", "hour", "from", hour})
-	const counted = "tokens sum 1,279.751 = 1,279.751 −7.001 −0.001 in open windows, −7 held 1,272.75 "
+	const counted = "tokens sum 1,279.751 = 1,279.751 −7.001 −0.001 in open windows, owed or free, −7 held 1,272.75 "
 	p.shows("/usage"+period, "Every committed row is counted")
 	p.get("/usage"+period).has(counted+"+178 −50 on their way, −4 accepted and not compared yet, +232 in hours that differ 1,450.75",
 		"api/calls count 2 = 2 = 2 −2 −2 on their way 0", "seats last 1 row; last values don't add up",

@@ -55,7 +55,7 @@ func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) err
 			err = errors.Join(err, failure)
 			fix = cmp.Or(forecast, fix)
 		}
-		found := in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have their identifiers from before a failover, with other content", d.Lane, items, ids)
+		found := in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have the same identifiers from before a failover, with other content", d.Lane, items, ids)
 		found.Broken = needsPerson
 	}
 	return err

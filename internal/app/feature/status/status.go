@@ -31,7 +31,12 @@ has the state of the bills. Then come the number of items in each state, the age
 open one, the slot, the relays, and what needs a person.
 
 The numbers come from the relay's last checkpoint. With --count, they come from the table, which
-takes long if that is big. If a relay responds on http.listen, status also shows its lanes.
+takes long if that is big.
+
+If a relay responds on http.listen, status also shows its lanes. PER SECOND and LATENCY, which is
+from being due to acceptance, are means of the last minute. The other columns count items: CLAIMED
+ones are being sent, the outcome of UNSAVED ones isn't stored yet, READY ones wait for their turn,
+and those in TIMERS aren't due yet.
 
 With several databases, it shows a row for each. --database shows one in full.`,
 		On: kit.NoDatabase,

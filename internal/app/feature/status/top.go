@@ -34,7 +34,7 @@ A terminal is kept up to date until you interrupt it. Anything else gets one pic
 --watch one after the other: with --json, a line each.
 
 Rates of items are means of 10 seconds. Latencies and rows are of this minute and the last.
-What isn't known is shown as –.`,
+An attempt that certainly didn't arrive is no send. LAG is – if nothing waits. Any other – isn't known.`,
 		Check: func(a *kit.App) error {
 			if every <= 0 {
 				return action.Inputf("--interval %v: must be above zero", every)
@@ -153,7 +153,7 @@ func printTop(w kit.Text, t *admin.Top) {
 			ifKnown("%d", l.Waiting), lagCell(oldest, t.LagUnknown), cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
-	w.Say("P50, P99: roughly, from due to first attempt. LAG: since the oldest unsent event became due.")
+	w.Say("P50, P99: roughly, from due to first send. LAG: since the oldest unsent event became due.")
 	if t.CountsUsage() && t.Runs() {
 		w.Say("Relays add up %.1f rows of usage a second into items. A row becomes due after\n"+
 			"its meter's planned wait, which these times leave out.", t.UsageRows)

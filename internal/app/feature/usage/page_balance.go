@@ -48,7 +48,7 @@ func (c *site) balance(m monitor.Meter) balance {
 			gapReason{b.Strays.Neg(), "held without a window", "#held"},
 			gapReason{unexplained, "unexplained", "#main"}),
 		BC: newGap(b.B, b.C,
-			gapReason{b.Open.Neg(), "in open windows", ""},
+			gapReason{b.Open.Neg(), "in open windows, owed or free", ""},
 			gapReason{b.Held.Neg(), "held", "#held"},
 			gapReason{b.Unbilled.Neg(), "free, in shadow mode, too small to bill, or billed with another window", ""},
 			gapReason{b.Corrected, "corrected after a failover or a shortfall", ""}),
