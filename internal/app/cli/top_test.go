@@ -42,7 +42,7 @@ func TestTopFollowsARelay(t *testing.T) {
 	s.start()
 	shows(`(?s)Usage flows\. Nothing needs you\.\nNo item is lost or billed twice\..*streams, leads`)
 	s.enqueue("a")
-	shows(`stripe( +[\d.]+){4} +0 `)
+	shows(`stripe( +[\d.]+){2}( +[\d.]+( ms|–\d+ s)){2} +0 `)
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload) VALUES ('t', 'b', 'apac', 'test', '1', '{}')`)
 	shows("(?s)1 item is addressed to lane `apac`.*weir list --lane apac")
 	s.run("abandon", "--lane", "apac").wants(exitOK, "only with --state pending")
