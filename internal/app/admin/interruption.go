@@ -181,7 +181,7 @@ func (f *Flow) delayCause(l *Lane) string {
 				return "the old snapshot of " + u.SlowedBy + " slows counting"
 			}
 		}
-		return "it waits to be counted"
+		return "it waits to become items"
 	case failing > 0:
 		return "sends fail for " + units.Plural(failing, "key")
 	}

@@ -120,7 +120,7 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.report.Usage = &count.Status{SlowedBy: "process 7"}
 			s.usageWaits(40 * time.Second)
 		},
-		"Usage hasn't flowed for 6m0s: it waits to be counted." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
+		"Usage hasn't flowed for 6m0s: it waits to become items." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
 		"Usage hasn't flowed for 2d0h: old items wait, since the key may not read the provider's sums." +
 			" Two things need you, 1 of them now.": func(s *situation) {
 			s.lane.Since = s.ago(48 * time.Hour)
