@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -136,9 +137,12 @@ func TestTokenWithExtensions(t *testing.T) {
 func (c apache) tokenFile(t *testing.T) {
 	name := c.create(t, kafkatest.Topic{Replicas: [][]int32{{0}}})
 	file := filepath.Join(t.TempDir(), "token")
+	var expiries []time.Time
 	issue := func(life time.Duration) {
+		expires := time.Now().Add(life).Truncate(time.Second)
+		expiries = append(expiries, expires)
 		encode := base64.RawURLEncoding.EncodeToString
-		claims := fmt.Appendf(nil, `{"sub": "weir", "exp": %d}`, time.Now().Add(life).Unix())
+		claims := fmt.Appendf(nil, `{"sub": "weir", "exp": %d}`, expires.Unix())
 		save(t, file, encode([]byte(`{"alg": "none"}`))+"."+encode(claims)+".\n")
 	}
 	issue(-time.Hour)
@@ -157,10 +161,13 @@ func (c apache) tokenFile(t *testing.T) {
 
 	accepted := 0
 	send := func() exporter.Outcome {
+		began := time.Now()
 		o := deliver(t, e, itemsFor(0)...)[0]
+		// If a token expires between the login and the records, the broker hangs up. The lane can't tell what it has stored.
+		cutOff := slices.ContainsFunc(expiries, func(at time.Time) bool { return at.After(began) && at.Before(time.Now()) })
 		if o.Kind == exporter.Accepted {
 			accepted++
-		} else if o.Cost != machine.Unsent {
+		} else if o.Cost != machine.Unsent && !(cutOff && o.Kind == exporter.Uncertain) {
 			t.Fatalf("got %+v", o)
 		}
 		return o
