@@ -127,6 +127,14 @@ func (o *Overview) Needy() []health.Problem {
 	return slices.DeleteFunc(slices.Clone(o.Needs), func(p health.Problem) bool { return p.Level == health.Info })
 }
 
+// OnlyWaits reports whether all that is Needy are delays that may still end before they become urgent. Then nobody is
+// needed yet.
+func (o *Overview) OnlyWaits() bool {
+	needy := o.Needy()
+	isNoWait := func(p health.Problem) bool { return p.UrgentAt == nil }
+	return o.Err() == nil && len(needy) > 0 && !slices.ContainsFunc(needy, isNoWait)
+}
+
 // Unread stands for the number of things that need a person, if something couldn't be read.
 const Unread = "What needs you can't be read in full."
 
@@ -164,7 +172,7 @@ func (o *Overview) Needed(more ...error) string {
 		return things + " now."
 	case urgent > 0:
 		return fmt.Sprintf("%s, %d of them now.", things, urgent)
-	case len(lasting) == len(needy):
+	case o.OnlyWaits():
 		return "Nothing needs you yet: act only if this lasts another " + units.Age(slices.Min(lasting)) + "."
 	case len(deadlines) > 0 && len(needy) == 1:
 		return things + " within " + units.Age(deadlines[0]) + "."

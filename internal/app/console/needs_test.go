@@ -32,6 +32,20 @@ func TestBadgeOverviewAndQueueShowOneNumber(t *testing.T) {
 	p.shows("/queue", "Two things need you", "Queue 2 need a person", "lane apac", "5 items are quarantined")
 }
 
+func TestBadgeIsAbsentWhileNobodyIsNeededYet(t *testing.T) {
+	p := newPlant(t)
+	p.relay()
+	p.audit()
+	const pause = "do=pause&lane=eu"
+	token := p.post("/decisions", "of", pause).find(`name="token" value="([^"]*)"`)
+	p.post("/decisions", "of", pause, "token", token, "reason", "maintenance").has("Done.")
+	p.down.Store(true) // the relay may not have heard of the pause
+	p.commit(1, "eu", "acme", "")
+	p.shows("/", "Nothing needs you yet", "Queue need a person")
+	p.commit(1, "ledger", "acme", "review")
+	p.shows("/", "Two things need you", "Queue 2 need a person")
+}
+
 func TestUnreadPartIsNotTakenForNothing(t *testing.T) {
 	p := newPlant(t)
 	p.relay()

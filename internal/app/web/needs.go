@@ -28,7 +28,11 @@ func (c *Site) Overview(ctx context.Context, g machine.Glance) (*admin.Overview,
 		return o, err
 	}
 	count := Unknown
-	if err == nil && (o.Err() == nil || len(o.Needy()) > 0) {
+	switch {
+	case err != nil:
+	case o.OnlyWaits():
+		count = 0
+	case o.Err() == nil || len(o.Needy()) > 0:
 		count = len(o.Needy())
 	}
 	c.needs.count.Store(int64(count))

@@ -63,7 +63,7 @@ func (p *databasesPage) add() {
 			p.Failed++
 		case s.Overview == nil:
 			p.Unread++
-		case s.Level() != health.Info:
+		case s.Level() != health.Info && !s.Overview.OnlyWaits():
 			p.Needy++
 		}
 		if s.Overview != nil && s.Overview.Stopped() {
