@@ -31,7 +31,7 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 	p.shows("/", `Usage flows\. Nothing needs you\. .*the provider's count isn't fully verified\.`, "Not verified: What Stripe has counted in lane eu: reconciling is off",
 		`\[\]`, "streams, leads", "New items 0/s", "Items sent 0/s")
 	p.commit(3, "ledger", "acme", "")
-	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `To first send, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
+	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `Delay, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
 	p.shows("/lanes/ledger?span=24h", "last day: 3 accepted, 0 to be repeated")
 
 	p.commit(31, "apac", "acme", "")

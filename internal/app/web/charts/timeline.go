@@ -138,8 +138,8 @@ var (
 	CommittedCurve = Curve{"New items /s", func(u Sample) float64 { return orNaN(u.Committed) / u.seconds }, web.Rounded}
 	RowsCurve      = Curve{"Rows /s", Sample.RowsPerSecond, web.Rounded}
 	AnswerCurve    = Curve{"Response time, ms p50", func(u Sample) float64 { return millis(u.Answers.Quantile(.5)) }, estimatedMillis}
-	medianCurve    = Curve{"To first send, ms p50", func(u Sample) float64 { return millis(u.Latency.Quantile(.5)) }, estimatedMillis}
-	tailCurve      = Curve{"To first send, ms p99", func(u Sample) float64 { return millis(u.Latency.Quantile(.99)) }, estimatedMillis}
+	medianCurve    = Curve{"Delay, ms p50", func(u Sample) float64 { return millis(u.Latency.Quantile(.5)) }, estimatedMillis}
+	tailCurve      = Curve{"Delay, ms p99", func(u Sample) float64 { return millis(u.Latency.Quantile(.99)) }, estimatedMillis}
 	OldestCurve    = Curve{"Lag of delivery, s", func(u Sample) float64 { return orNaN(u.OldestSeconds) }, web.Rounded}
 	LagCurve       = Curve{"Replication lag, ms", func(u Sample) float64 { return orNaN(u.LagSeconds) * 1000 }, web.Rounded}
 	KeptCurve      = Curve{"WAL kept, MiB", func(u Sample) float64 { return orNaN(u.RetainedBytes) / (1 << 20) }, web.Rounded}
