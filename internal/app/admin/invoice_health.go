@@ -254,7 +254,7 @@ func (lanes InvoiceLanes) of(lane string) invoice.Summary {
 func (lanes InvoiceLanes) gap(lane string, now time.Time) string {
 	switch s := lanes.of(lane); {
 	case s.Problem != "":
-		return fmt.Sprintf("The invoices of lane `%s`: %s.", lane, s.Problem)
+		return fmt.Sprintf("The invoices of lane `%s`, until a relay tries again (%s).", lane, s.Problem)
 	case s.ComparedAt == nil || now.Sub(*s.ComparedAt) > invoicesFor:
 		return fmt.Sprintf("The invoices of lane `%s`: no relay has compared them in the last 26 hours.", lane)
 	case s.NotCompared > 0:
