@@ -35,3 +35,15 @@ func TestPagesShowUnbilledUsageWithoutARelay(t *testing.T) {
 	s.get("/usage").has("isn't counted: an unknown amount of units")
 	s.get("/queue").has("n, renamed to amount").lacks("Preview: dismiss")
 }
+
+func TestUsageWithoutAMeterIsNotCalledOneMeter(t *testing.T) {
+	db := pgtest.Migrated(t)
+	s := siteOn(t, db.URL(), `usage: {meters: {units: {}}}`)
+	db.Exec(t, `
+INSERT INTO weir.strays (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
+VALUES ('usage', 'acme', 'unit', now(), '{}', '', now(), 1, 70, 1, 70, 70, now())`)
+	s.get("/").has("Not billed until you act 70 on one meter")
+
+	db.Exec(t, `UPDATE weir.strays SET meter = ''`)
+	s.get("/").has("Not billed until you act 70").lacks("on one meter")
+}
