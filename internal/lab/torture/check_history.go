@@ -16,6 +16,7 @@ import (
 // checkHistory is the part of make torture's check that looks at the transitions between an item's versions.
 func (w *world) checkHistory(r row, versions []*version, decisions []decision) {
 	calls := w.provider.seen(r.identifier)
+	checks := w.provider.seenChecks()
 	var claim *version // the current claim
 	var before *version
 	for _, v := range versions {
@@ -45,7 +46,7 @@ func (w *world) checkHistory(r row, versions []*version, decisions []decision) {
 			decisions = decisions[1:]
 		default:
 			why = missettled(before, v)
-			if why == "" && v.from == machine.Leased && !w.stepped {
+			if why == "" && v.from == machine.Leased && !w.stepped && !keptBackByCheck(claim, v, checks) {
 				why = usurped(claim, v, calls)
 			}
 			if why == "" && v.state == machine.Accepted && !w.stepped && w.sentOld(r, claim) {
@@ -144,7 +145,6 @@ var unsent = []string{"handed_back", "unreachable", "cancelled", "exhausted", "p
 // under this claim, on which the settle is based. This finds outcomes that are carried past their lease, although the
 // row's own columns look right.
 func usurped(claim, v *version, calls []call) string {
-	const slack = time.Millisecond // the server truncates its times to microseconds
 	cause := strings.TrimPrefix(strings.TrimPrefix(v.lastError, "attempts exhausted: "), "horizon reached: ")
 	for _, code := range unsent {
 		if v.state != machine.Accepted && strings.HasPrefix(cause, code) {
@@ -163,12 +163,26 @@ func usurped(claim, v *version, calls []call) string {
 	}
 	ref := strings.TrimPrefix(strings.TrimPrefix(strings.Replace(v.providerRef, "duplicate?", "duplicate", 1), "duplicate "), "stream ")
 	for _, c := range calls {
-		mine := c.relay == ownerIndex(claim.owner) && !c.received.Before(claim.commit.Add(-slack)) && !c.received.After(v.commit.Add(slack))
-		if mine && (v.state != machine.Accepted || c.ref == ref) {
+		if c.under(claim, v) && (v.state != machine.Accepted || c.ref == ref) {
 			return ""
 		}
 	}
 	return "it was settled with an answer that the holder of its lease was not given"
+}
+
+// keptBackByCheck reports whether a settle is based on a check that the holder of the lease made instead of sending the
+// item. Then the item waits again without having used an attempt, and its error names the check's response if there was one.
+func keptBackByCheck(claim, v *version, checks []call) bool {
+	if v.state != machine.Pending || v.attempts >= claim.attempts {
+		return false
+	}
+	return slices.ContainsFunc(checks, func(c call) bool { return c.under(claim, v) && strings.Contains(v.lastError, c.ref) })
+}
+
+// under reports whether the owner of a claim made the call between that claim and its settle.
+func (c call) under(claim, settle *version) bool {
+	const slack = time.Millisecond // the server truncates its times to microseconds
+	return c.relay == ownerIndex(claim.owner) && !c.received.Before(claim.commit.Add(-slack)) && !c.received.After(settle.commit.Add(slack))
 }
 
 // sight is when an item becomes visible to everybody after its commit, by the server's clock. A commit may wait for a

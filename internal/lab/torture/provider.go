@@ -31,17 +31,18 @@ type provider struct {
 
 	firstItem atomic.Pointer[time.Time] // when the first call with an item came; nil if none has
 
-	mu    sync.Mutex
-	whose map[string]int     // relays by their authorization: a key, or a session's token
-	calls map[string][]*call // by identifier, in order of arrival
-	lost  map[string]bool    // identifiers whose customer is gone, from the second call on
+	mu     sync.Mutex
+	whose  map[string]int     // relays by their authorization: a key, or a session's token
+	calls  map[string][]*call // by identifier, in order of arrival
+	checks []*call            // the requests without an item, with which a paused lane asks whether it may send
+	lost   map[string]bool    // identifiers whose customer is gone, from the second call on
 }
 
 // secretKey returns a relay's key; the one after the last relay's is the operator's. All belong to one account, and
 // tell the callers apart. They are valid nowhere else.
 func (p *Plan) secretKey(relay int) string { return fmt.Sprintf("sk_%s_weir%d", mode(p.Live), relay) }
 
-// call is one request that carried an identifier.
+// call is one request that carried an identifier, or a lane's check.
 type call struct {
 	relay    int
 	received time.Time
@@ -118,6 +119,9 @@ func (s *provider) record(next http.Handler) http.Handler {
 			s.calls[id] = append(s.calls[id], c)
 			s.firstItem.CompareAndSwap(nil, &received)
 		}
+		if isCheck(r, body) {
+			s.checks = append(s.checks, c)
+		}
 		s.mu.Unlock()
 		defer func() {
 			s.mu.Lock()
@@ -165,6 +169,12 @@ func identifiers(r *http.Request, body []byte) (all []string) {
 	return all
 }
 
+// isCheck reports whether a request goes where items are reported, but carries none.
+func isCheck(r *http.Request, body []byte) bool {
+	reports := r.URL.Path == "/v1/billing/meter_events" || r.URL.Path == "/v2/billing/meter_event_stream"
+	return reports && len(identifiers(r, body)) == 0
+}
+
 // lose makes the customer of an item unknown after its first call, until the returned function is called.
 func (s *provider) lose(identifier string) (found func()) {
 	set := func(gone bool) {
@@ -186,8 +196,19 @@ func (s *provider) pause() (resume func()) {
 func (s *provider) seen(identifier string) []call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var calls []call
-	for _, c := range s.calls[identifier] {
+	return copies(s.calls[identifier])
+}
+
+// seenChecks returns the checks of all relays so far.
+func (s *provider) seenChecks() []call {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return copies(s.checks)
+}
+
+// copies returns calls as they are now. The provider's lock must be held.
+func copies(recorded []*call) (calls []call) {
+	for _, c := range recorded {
 		calls = append(calls, *c)
 	}
 	return calls

@@ -207,3 +207,23 @@ func TestScenarioLongOutage(t *testing.T) {
 		return wait.For(ctx, 3*time.Duration(p.Attempts)*backoffCap/2)
 	})
 }
+
+// A paused lane claims an item, and checks the provider before it sends it. If the check fails, the item gets its error.
+func TestScenarioFailedChecks(t *testing.T) {
+	slow(t)
+	a := open(t, Options{Program: build(t), Dir: t.TempDir()})
+	for name, action := range map[string]fault.Action{
+		"without a response": {Kind: fault.Refuse},
+		"with an error":      {Kind: fault.Fail},
+	} {
+		t.Run(name, func(t *testing.T) {
+			enact(t, a, plain(60, 1), func(ctx context.Context, w *world) error {
+				outage := fault.Rule{Match: fault.Match{PathPrefix: "/v1/billing/meter_events"}, Action: action}
+				if _, err := w.provider.AddFault(outage); err != nil {
+					return err
+				}
+				return poll(ctx, func() bool { return len(w.provider.seenChecks()) >= 3 })
+			})
+		})
+	}
+}
