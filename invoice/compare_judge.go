@@ -39,8 +39,9 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
 	case t.Doubt != "":
 		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)
-	case lacks && t.shared:
+	case lacks && len(t.sharedWith) > 0:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
+		t.facts.Twins = slices.Sorted(slices.Values(t.sharedWith))
 	}
 	sum := t.total(nil).Sum
 	if t.Why == "" && (!equal || sum.IsNegative()) && len(t.cells) > 0 {
@@ -141,7 +142,7 @@ func (r reading) annotate(expected decimal.Decimal) {
 	if r.Truncated && !expected.IsInteger() {
 		note("the invoice shows no fraction, so a difference of less than 1 can't be seen")
 	}
-	if r.shared {
+	if len(r.sharedWith) > 0 {
 		note("another line bills the same meter in this period: the customer may pay twice")
 	}
 	if r.before > 0 {

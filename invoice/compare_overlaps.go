@@ -22,8 +22,8 @@ func pair(a, b *tally) {
 	if !a.span().overlaps(b.span()) || a.revoked() || b.revoked() {
 		return
 	}
-	a.shared = true
-	b.shared = true
+	a.sharedWith = append(a.sharedWith, b.key())
+	b.sharedWith = append(b.sharedWith, a.key())
 	// A revision or a removed price continues the same item.
 	sameItem := a.Subscription == b.Subscription && settle.MayMatch(a.Item, b.Item)
 	if sameItem || a.Unbillable || b.Unbillable {

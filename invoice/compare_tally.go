@@ -74,7 +74,7 @@ type tally struct {
 	unlined    decimal.Decimal  // the usage of Result.before
 	byHand     bool             // it has an item that isn't a window's, or one that a person has taken back
 	reported   *reported        // another job's part of the line, or nil
-	shared     bool             // another line bills the same meter for a part of the period
+	sharedWith []string         // the keys of the other lines that bill the same meter for a part of the period
 	overlaps   []overlap
 	fractions  bool            // an item has one
 	size       decimal.Decimal // the sum of the items' absolute values

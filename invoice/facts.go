@@ -43,7 +43,7 @@ type facts struct {
 	Shares    []share         `json:"Shares,omitempty"`    // see Result.uncarried
 	Gap       settle.Gap      `json:"Gap,omitzero"`        // of a line, only CarriedIn, and Peak if it lacks timely usage
 	Missed    Span            `json:"Missed,omitzero"`     // when the usage was that a line may have missed
-	Twins     []string        `json:"Twins,omitempty"`     // the keys of the lines that have billed some of its usage too
+	Twins     []string        `json:"Twins,omitempty"`     // the keys of the lines that have billed some of its usage, or may have
 
 	// LastMinute is what a subscription's last line bills of the minute in which the subscription has ended.
 	LastMinute decimal.Decimal `json:"LastMinute,omitzero"`

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -277,4 +278,27 @@ func TestLineThatBillsItsWholePeriodOwesNothing(t *testing.T) {
 	r.use("7", 3*hour)
 	r.post(3*hour, "/v1/billing/meter_events", "event_name=tokens&payload[value]=100&payload[stripe_customer_id]="+r.customer)
 	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 0")
+}
+
+// The line of an old price ends first, so rounds stop reading it first. What it has billed isn't lacking from then on.
+func TestLineThatSharesItsUsageOutlastsTheOtherLine(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{WholePeriodLines: true}, present)
+	sub := r.subscribe("tokens", plain, "")
+	r.use("100", hour)
+	r.upgrade(sub, 2*hour, "")
+	r.use("7", 3*hour)
+	k := r.keeper("sk_test_weir", 0)
+	r.round(k)
+	r.unsettled()
+
+	aged := ok(fetch.Values[int64](t.Context(), r.db.Pool(), "age the old price's line", `
+		UPDATE weir.invoice_lines SET period_end = period_end - interval '80 days'
+		 WHERE result ->> 'invoiced' = '100'
+		RETURNING id`))
+	if len(aged) != 1 {
+		t.Fatalf("%d lines bill the usage at the old price", len(aged))
+	}
+	r.use("1", present)
+	r.round(k)
+	r.unsettled()
 }
