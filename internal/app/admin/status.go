@@ -57,6 +57,9 @@ type Status struct {
 	// OnlyMessages reports that nothing is billed.
 	OnlyMessages bool `json:"only_messages,omitempty"`
 
+	// OnlyWaits is that of the Overview.
+	OnlyWaits bool `json:"-"`
+
 	allStandBy bool // something other than a relay has the slot
 }
 
@@ -132,6 +135,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 	s.Usage = o.Usage
 	s.OldestUnknown = o.LagUnknown
 	s.OnlyMessages = o.OnlyMessages()
+	s.OnlyWaits = o.OnlyWaits()
 	s.Lag = o.Lag().Seconds()
 	s.allStandBy = o.Flow != nil && o.AllStandBy()
 	for _, l := range o.Lanes {

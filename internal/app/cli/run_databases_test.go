@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -166,4 +167,44 @@ func TestDatabasesPage(t *testing.T) {
 	enqueueTokens(t, us, 1)
 	c.run("list").wants(exitUsage, "--database LABEL", "eu, us")
 	c.run("list", "--database", "us").wants(exitOK, "pending")
+}
+
+// A wait that may still end by itself needs nobody yet, as in the console.
+func TestStatusOfSeveralDatabasesCountsNoYoungWait(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	eu := pgtest.Migrated(t)
+	us := pgtest.Migrated(t)
+	stripe, url := sharedAccount(t)
+	config := saved(t.TempDir(), "weir.yaml", fmt.Sprintf(`
+databases:
+  eu: {url: %q, poll: true}
+  us: {url: %q, poll: true}
+lanes: {stripe: {stripe: {key: sk_test_weir, url: %q}}}
+http: {listen: "off"}
+`, eu.URL(), us.URL(), url))
+	serves(t, config)
+	c := newCLI(t, "WEIR_CONFIG="+config)
+	comesToShow := func(text string, needsInEU int) {
+		t.Helper()
+		row := regexp.MustCompile(fmt.Sprintf(`(?m)^eu .* %d$`, needsInEU))
+		pgtest.Eventually(t, time.Minute, func() error {
+			if shown := c.run("status").stdout; !strings.Contains(shown, text) || !row.MatchString(shown) {
+				return fmt.Errorf("want %q, and %d under NEEDS YOU for eu:\n%s", text, needsInEU, shown)
+			}
+			return nil
+		})
+	}
+
+	stripe.Down(true) // the relay may not have heard of the pause
+	var preview struct{ Token string }
+	c.run("pause", "stripe", "--database", "eu", "--json").wants(exitOK).json(&preview)
+	c.run("pause", "stripe", "--database", "eu", "--yes", "--token", preview.Token, "--reason", "maintenance").wants(exitOK)
+	enqueueTokens(t, eu, 1)
+	comesToShow("Nothing needs you yet", 0)
+
+	eu.Exec(t, `
+		INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, quarantine_reason, payload)
+		VALUES ('acme', 'a', 'stripe', 'test', '1', 'unknown_meter', '{}')`)
+	comesToShow("quarantined", 2)
 }

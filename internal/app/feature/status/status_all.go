@@ -130,7 +130,7 @@ func statusRow(label string, s *admin.Status, shown []machine.State, totals map[
 		}
 	}
 	for _, n := range s.Needs {
-		if n.Level != health.Info {
+		if n.Level != health.Info && !s.OnlyWaits {
 			needs++
 		}
 	}
