@@ -89,11 +89,10 @@ func (t *tally) from() time.Time { return cmp.Or(t.facts.Follows.End, t.InvoiceS
 
 // add adds an item's usage, if it concerns the line.
 func (t *tally) add(it *ledger.Entry) {
-	cancel := it.Cancel
 	if it.SubjectKind == CarryKind {
 		t.noteCarry(it)
 	}
-	k := class{usage: fate(it, &t.Line), cancelled: cancel != nil}
+	k := t.classOf(it)
 	takenBack := it.Abandoned || k.cancelled
 	if t.span().has(it.At) {
 		t.byHand = t.byHand || takenBack || it.Lacking == "" && it.SubjectKind != ledger.Window
@@ -116,6 +115,17 @@ func (t *tally) add(it *ledger.Entry) {
 	case it.At.Before(t.Start.Add(t.margin())) && !it.At.After(cmp.Or(t.exactStart, t.End)):
 		k.cut.code = AtStart
 	}
+	t.addAs(k, it)
+}
+
+// classOf returns the class of an item that is well within the line's period.
+func (t *tally) classOf(it *ledger.Entry) class {
+	return class{usage: fate(it, &t.Line), cancelled: it.Cancel != nil}
+}
+
+// addAs adds an item's usage to the cell of a class.
+func (t *tally) addAs(k class, it *ledger.Entry) {
+	cancel := it.Cancel
 	if cancel != nil {
 		k.cancel = fate(cancel, &t.Line)
 		t.note(k.cancel, cancel)
