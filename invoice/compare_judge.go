@@ -48,13 +48,15 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		found, err := terms(&t.Line)
 		// Only a trial's line shows 0 for usage that came in time.
 		emptied := t.Quantity.IsZero() && slices.ContainsFunc(causes, func(c Cause) bool { return c.Code == LessAtProvider })
+		billsLastMinute := slices.ContainsFunc(causes, func(c Cause) bool { return c.Code == AtEnd })
 		switch {
 		case found.Trial, found.MaybeTrial && emptied:
 			t.Why = freeTrial
-		case explained && found.Ended && t.formula != reconcile.Last:
-			causes, t.facts.LastMinute = withoutLastMinute(causes)
-			expected = expected.Add(t.facts.LastMinute)
-			equal = equal || len(causes) == 0 && !t.facts.LastMinute.IsZero()
+		case explained && billsLastMinute && !found.EndedAt.IsZero() && t.formula != reconcile.Last:
+			t.includeLastMinute(found.EndedAt)
+			t.facts.LastMinute = r.value(nil).Sub(expected)
+			judge(t, terms)
+			return
 		case explained, !lacks:
 		case err != nil:
 			t.Why = fmt.Sprintf("the line has less than weir's %s, perhaps because of a trial or a threshold, which couldn't be read: %v", expected, err)
@@ -96,19 +98,6 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	}
 }
 
-// withoutLastMinute takes the usage of the minute in which a line ends out of the causes of its difference. The provider
-// may cut usage at the second of a cancellation. No other line can bill that usage, so the last line is right to have it.
-func withoutLastMinute(causes []Cause) (others []Cause, lastMinute decimal.Decimal) {
-	for _, c := range causes {
-		if c.Code == AtEnd {
-			lastMinute = c.Quantity
-		} else {
-			others = append(others, c)
-		}
-	}
-	return others, lastMinute
-}
-
 // judgeReplaced sets the status of a line that is void, or whose usage another invoice has counted again. The line
 // bills only what was carried forward from it, and should bill nothing.
 func (t *tally) judgeReplaced() {
@@ -137,7 +126,7 @@ func (r reading) annotate(expected decimal.Decimal) {
 		note("compared before the price divides the usage by %d", r.DivideBy)
 	}
 	if !r.facts.LastMinute.IsZero() {
-		note("it includes %s from the minute in which the subscription has ended", r.facts.LastMinute)
+		note("weir's number includes %s from the minute in which the subscription has ended", r.facts.LastMinute)
 	}
 	if r.Truncated && !expected.IsInteger() {
 		note("the invoice shows no fraction, so a difference of less than 1 can't be seen")

@@ -78,6 +78,7 @@ type tally struct {
 	overlaps   []overlap
 	fractions  bool            // an item has one
 	size       decimal.Decimal // the sum of the items' absolute values
+	missedEnd  []ledger.Entry  // the items of the minute in which the line ends that can't be on it
 }
 
 func newTally(r *Result) *tally {
@@ -110,6 +111,7 @@ func (t *tally) add(it *ledger.Entry) {
 	case !it.At.Before(t.End):
 		k.cut.code = AtEnd
 		if k.usage.sure {
+			t.missedEnd = append(t.missedEnd, *it)
 			return
 		}
 	case it.At.Before(t.Start.Add(t.margin())) && !it.At.After(cmp.Or(t.exactStart, t.End)):
@@ -149,6 +151,27 @@ func (t *tally) addAs(k class, it *ledger.Entry) {
 	}
 	t.offer(it)
 	t.credited = t.credited || it.SubjectKind == CarryKind && it.Value.IsNegative()
+}
+
+// includeLastMinute makes the minute in which the line's subscription has ended a part of its period. The provider may
+// cut usage at the second of a cancellation. No other line can bill that usage, so the line is right to have it, and
+// wrong to miss any of it.
+func (t *tally) includeLastMinute(ended time.Time) {
+	cells := map[class]ledger.Total{}
+	for k, cell := range t.cells {
+		if k.cut.code == AtEnd {
+			k.cut = group{}
+		}
+		cell.Plus(cells[k])
+		cells[k] = cell
+	}
+	t.cells = cells
+	delete(t.groups, group{code: AtEnd})
+	for _, it := range t.missedEnd {
+		if !it.At.After(ended) {
+			t.addAs(t.classOf(&it), &it)
+		}
+	}
 }
 
 // addLacking adds usage of the line's windows that no item has.

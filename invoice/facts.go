@@ -45,7 +45,7 @@ type facts struct {
 	Missed    Span            `json:"Missed,omitzero"`     // when the usage was that a line may have missed
 	Twins     []string        `json:"Twins,omitempty"`     // the keys of the lines that have billed some of its usage, or may have
 
-	// LastMinute is what a subscription's last line bills of the minute in which the subscription has ended.
+	// LastMinute is what a subscription's last line is owed of the minute in which the subscription has ended.
 	LastMinute decimal.Decimal `json:"LastMinute,omitzero"`
 }
 

@@ -67,3 +67,35 @@ func TestMinuteOfACancellationIsListedIfAnotherLineMayBillIt(t *testing.T) {
 		})
 	}
 }
+
+// A line that bills the minute of its cancellation is owed all usage of that minute, up to the second of its end. No
+// other line or gap has what it misses of that.
+func TestLastLineListsWhatItMissesOfItsLastMinute(t *testing.T) {
+	const (
+		beforeEnd = 2*hour - 10*time.Second
+		afterEnd  = 2*hour + 10*time.Second // in the same minute
+	)
+	for name, tt := range map[string]struct {
+		earlier string // the usage before that minute
+		late    string
+		at      time.Duration
+		listed  []string
+	}{
+		"late usage":                              {earlier: "100", late: "30", at: beforeEnd, listed: []string{"30 late"}},
+		"late usage after the end":                {earlier: "100", late: "30", at: afterEnd},
+		"a late correction":                       {earlier: "100", late: "-2", at: beforeEnd, listed: []string{"-2 late"}},
+		"a late correction of the whole minute":   {earlier: "100", late: "-7", at: beforeEnd, listed: []string{"-7 late"}},
+		"a late correction above all other usage": {earlier: "1", late: "-5", at: beforeEnd, listed: []string{"-5 late"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRigAt(t, sandbox.Readings{CutAtSecond: true, LastInvoiceHasGrace: true}, present)
+			sub := r.subscribe("tokens", plain, "")
+			r.send(tt.earlier, hour, hour)
+			r.send("7", beforeEnd, 2*hour-5*time.Second)
+			r.cancelNow(sub, 2*hour, "invoice_now=true")
+			r.send(tt.late, tt.at, 5*hour)
+			r.round(r.keeper("sk_test_weir", 0))
+			r.unsettled(tt.listed...)
+		})
+	}
+}

@@ -124,8 +124,9 @@ type Terms struct {
 	Earlier []decimal.Decimal
 	// MaybeTrial means that the line has charged nothing, and the provider doesn't show whether it was a trial.
 	MaybeTrial bool `json:",omitempty"`
-	// Ended means that the subscription has ended in the minute of the line's End, and no other line can bill that minute.
-	Ended bool `json:",omitempty"`
+	// EndedAt is when the subscription has ended, if that is in the minute of the line's End, and no other line can bill
+	// that minute. Otherwise it is zero.
+	EndedAt time.Time `json:",omitzero"`
 }
 
 // Budget counts requests to a provider.

@@ -49,15 +49,15 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 	}
 }
 
-// endsAlone reports whether the line's subscription has ended in the minute of the line's end, and no other subscription
-// of the customer can bill the meter for that minute.
-func (r *invoices) endsAlone(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (bool, error) {
+// endedAlone returns when the line's subscription has ended, if that is in the minute of the line's end, and no other
+// subscription of the customer can bill the meter for that minute. Otherwise it returns zero.
+func (r *invoices) endedAlone(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (time.Time, error) {
 	if s.EndedAt == 0 || !minute(s.EndedAt).Equal(l.End) {
-		return false, nil
+		return time.Time{}, nil
 	}
 	all, err := r.Subscriptions(ctx, l.Customer, b)
 	if err != nil {
-		return false, err
+		return time.Time{}, err
 	}
 	hasMeter := func(item invoice.SubscriptionItem) bool { return item.MeterID == l.MeterID }
 	mayBill := func(other invoice.Subscription) bool {
@@ -65,7 +65,10 @@ func (r *invoices) endsAlone(ctx context.Context, b *invoice.Budget, s *sdk.Subs
 		wasOver := !other.Ended.IsZero() && other.Ended.Before(l.End)
 		return other.ID != s.ID && hasBegun && !wasOver && slices.ContainsFunc(other.Items, hasMeter)
 	}
-	return !slices.ContainsFunc(all, mayBill), nil
+	if slices.ContainsFunc(all, mayBill) {
+		return time.Time{}, nil
+	}
+	return time.Unix(s.EndedAt, 0).UTC(), nil
 }
 
 // expectations returns what a subscription says about the customer's invoices.

@@ -333,7 +333,7 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 	}
 	terms, err = r.trial(ctx, b, s, l)
 	if err == nil && !terms.Trial {
-		terms.Ended, err = r.endsAlone(ctx, b, s, l)
+		terms.EndedAt, err = r.endedAlone(ctx, b, s, l)
 	}
 	if err != nil || terms.Trial || l.Total {
 		return terms, err

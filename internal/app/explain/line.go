@@ -38,7 +38,7 @@ type line struct {
 		Formula    string
 		Why        string // it can never be compared
 		Divided    bool
-		LastMinute decimal.Decimal // what it bills of the minute in which its subscription has ended
+		LastMinute decimal.Decimal // what it is owed of the minute in which its subscription has ended
 	}
 }
 
