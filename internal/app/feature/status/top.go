@@ -34,7 +34,7 @@ A terminal is kept up to date until you interrupt it. Anything else gets one pic
 --watch one after the other: with --json, a line each.
 
 Rates of items are means of 10 seconds. Latencies and rows are of this minute and the last.
-An attempt that certainly didn't arrive is no send. LAG is – if nothing waits. Any other – isn't known.`,
+A send that fails counts too, if it may have arrived. LAG is – if nothing waits. Any other – isn't known.`,
 		Check: func(a *kit.App) error {
 			if every <= 0 {
 				return action.Inputf("--interval %v: must be above zero", every)
