@@ -56,8 +56,11 @@ const (
 	echoWithin = 5 * time.Minute
 )
 
+// outdates has, for a kind of event, the kinds of its lane that no longer hold after it.
+var outdates = map[string][]string{"paused": {"resumed", "caught up"}, "resumed": {"paused"}}
+
 // withoutEchoes leaves out the events that another relay has told before. Both lists have the newest first. If a relay
-// tells the same again, it has happened again.
+// tells the same again, or tells what was outdated, it has happened again.
 func withoutEchoes(all []Event) []Event {
 	type topic struct{ kind, lane string }
 	type telling struct {
@@ -74,6 +77,9 @@ func withoutEchoes(all []Event) []Event {
 			continue
 		}
 		latest[about] = &telling{at: e.At, witnesses: []string{e.By}}
+		for _, kind := range outdates[e.Kind] {
+			delete(latest, topic{kind: kind, lane: e.Lane})
+		}
 		events = append(events, e)
 	}
 	slices.Reverse(events)

@@ -27,3 +27,22 @@ SELECT now() + seconds * interval '1 second', kind, lane, replace(text, '"', chr
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
+
+// A restarted relay has another name. What it tells of a new outage is no echo of the one before.
+func TestSecondOutageIsListedWhoeverTellsIt(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `
+INSERT INTO weir.events (at, kind, lane, text, by)
+SELECT now() + seconds * interval '1 second', kind, 'eu', kind || ' by ' || by, by
+  FROM (VALUES (0, 'paused', 'a'), (60, 'resumed', 'a'), (70, 'caught up', 'a'),
+               (200, 'paused', 'b'), (250, 'resumed', 'b'), (260, 'caught up', 'b')) e (seconds, kind, by)`)
+	events, err := ReadEvents(t.Context(), db.Pool(), 10)
+	var got []string
+	for _, e := range events {
+		got = append(got, e.Text)
+	}
+	want := []string{"caught up by b", "resumed by b", "paused by b", "caught up by a", "resumed by a", "paused by a"}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
