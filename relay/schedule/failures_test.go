@@ -41,6 +41,23 @@ func TestCustomerIsHeld(t *testing.T) {
 	}
 }
 
+// A customer's failures may be those of several items. The one after which it is held has the usual backoff, like all
+// later ones, since the trials then set the pace.
+func TestFailureThatHoldsACustomerHasTheUsualBackoff(t *testing.T) {
+	p := newProvider()
+	fail := func() News {
+		p.pass(2 * time.Second)
+		return p.Learn(Call{Key: "bad", Domain: "bad", Enqueued: p.at}, []exporter.Outcome{crashed}, p.at)
+	}
+	fail()
+	p.pass(time.Second)
+	p.answer("good", accepted)
+	fail()
+	if news := fail(); !news.Isolated || news.Backoff != 0 {
+		t.Errorf("isolated: %v, at step %d of the backoff", news.Isolated, news.Backoff)
+	}
+}
+
 // Trials share few calls, since each may last until its timeout.
 func TestHeldCustomersShareTrials(t *testing.T) {
 	p := newProvider()

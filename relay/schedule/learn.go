@@ -248,11 +248,12 @@ func (f *Flow) charge(e *ended, r *record, n *News) {
 	}
 	blamesLane := e.cause.Code == codeBadGateway || e.cause.Code == codeUnavailable || e.cause.Health == exporter.Unauthorized
 	n.Unclear = !excused && !blamesLane && e.cause.Kind == exporter.Retry && e.cause.Cost == machine.Counted && f.failsAlone(r)
+	holdsKey := e.items == nil && e.Key != "" && r.Failures+1 == isolateAfter // its trials will set the pace
 	switch late := f.timedOut(e) && f.limit.small(); {
 	case probes: // the probes set the pace
 	case late && r.own:
 		n.Backoff = r.Failures + 1
-	case late, r.own && !excused:
+	case late, r.own && !excused && !holdsKey:
 		n.Backoff = min(r.Failures+1, freeBackoffs)
 	}
 	for i := range e.outcomes {
