@@ -3,6 +3,7 @@ package invoice
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -78,7 +79,7 @@ type tally struct {
 	overlaps   []overlap
 	fractions  bool            // an item has one
 	size       decimal.Decimal // the sum of the items' absolute values
-	missedEnd  []ledger.Entry  // the items of the minute in which the line ends that can't be on it
+	lastMinute []ledger.Entry  // the items of the minute in which the line ends
 }
 
 func newTally(r *Result) *tally {
@@ -110,8 +111,8 @@ func (t *tally) add(it *ledger.Entry) {
 		return
 	case !it.At.Before(t.End):
 		k.cut.code = AtEnd
+		t.lastMinute = append(t.lastMinute, *it)
 		if k.usage.sure {
-			t.missedEnd = append(t.missedEnd, *it)
 			return
 		}
 	case it.At.Before(t.Start.Add(t.margin())) && !it.At.After(cmp.Or(t.exactStart, t.End)):
@@ -122,21 +123,28 @@ func (t *tally) add(it *ledger.Entry) {
 
 // classOf returns the class of an item that is well within the line's period.
 func (t *tally) classOf(it *ledger.Entry) class {
-	return class{usage: fate(it, &t.Line), cancelled: it.Cancel != nil}
+	k := class{usage: fate(it, &t.Line), cancelled: it.Cancel != nil}
+	if k.cancelled {
+		k.cancel = fate(it.Cancel, &t.Line)
+	}
+	return k
 }
 
-// addAs adds an item's usage to the cell of a class.
+func (t *tally) addToCell(k class, it *ledger.Entry) {
+	c := t.cells[k]
+	c.Plus(totalOf(it, t.formula))
+	t.cells[k] = c
+}
+
+// addAs adds an item's usage to the cell of a class, and the item to its causes.
 func (t *tally) addAs(k class, it *ledger.Entry) {
 	cancel := it.Cancel
 	if cancel != nil {
-		k.cancel = fate(cancel, &t.Line)
 		t.note(k.cancel, cancel)
 	}
 	t.note(k.usage, it)
 	t.note(k.cut, it)
-	c := t.cells[k]
-	c.Plus(totalOf(it, t.formula))
-	t.cells[k] = c
+	t.addToCell(k, it)
 	t.size = t.size.Add(it.Value.Abs()).Add(it.Rest().Sum)
 	t.fractions = t.fractions || !it.Value.IsInteger()
 	if (it.Arrived() || expired(it)) && cancel == nil && k.cut.code != AtEnd {
@@ -153,23 +161,19 @@ func (t *tally) addAs(k class, it *ledger.Entry) {
 	t.credited = t.credited || it.SubjectKind == CarryKind && it.Value.IsNegative()
 }
 
-// includeLastMinute makes the minute in which the line's subscription has ended a part of its period. The provider may
-// cut usage at the second of a cancellation. No other line can bill that usage, so the line is right to have it, and
-// wrong to miss any of it.
+// includeLastMinute extends the line's period to the second at which its subscription has ended, since the provider may
+// cut usage there. No other line can bill the usage up to then, so the line is right to have it, and wrong to miss any
+// of it. Nobody owes the rest of that minute.
 func (t *tally) includeLastMinute(ended time.Time) {
-	cells := map[class]ledger.Total{}
-	for k, cell := range t.cells {
-		if k.cut.code == AtEnd {
-			k.cut = group{}
-		}
-		cell.Plus(cells[k])
-		cells[k] = cell
-	}
-	t.cells = cells
+	maps.DeleteFunc(t.cells, func(k class, _ ledger.Total) bool { return k.cut.code == AtEnd })
 	delete(t.groups, group{code: AtEnd})
-	for _, it := range t.missedEnd {
-		if !it.At.After(ended) {
-			t.addAs(t.classOf(&it), &it)
+	for _, it := range t.lastMinute {
+		switch k := t.classOf(&it); {
+		case it.At.After(ended):
+		case k.usage.sure: // add has left it out
+			t.addAs(k, &it)
+		default: // add has noted its causes
+			t.addToCell(k, &it)
 		}
 	}
 }

@@ -99,3 +99,15 @@ func TestLastLineListsWhatItMissesOfItsLastMinute(t *testing.T) {
 		})
 	}
 }
+
+// A busy customer may go on after its cancellation. Nobody owes that usage, so a later subscription must not get it.
+func TestUsageAfterTheSecondOfACancellationIsNotCarried(t *testing.T) {
+	r := newRigAt(t, sandbox.Readings{CutAtSecond: true, LastInvoiceHasGrace: true}, present)
+	sub := r.subscribe("tokens", plain, "")
+	r.use("100", hour)
+	r.use("7", 2*hour-10*time.Second)
+	r.cancelNow(sub, 2*hour, "invoice_now=true")
+	r.use("20", 2*hour+10*time.Second)
+	r.subscribeAgain(2*hour+10*time.Minute, "")
+	r.policyDoes(r.withPolicy(), "carried 0, off 0, policy 0, person 0")
+}
