@@ -12,7 +12,7 @@ import (
 
 // grouped returns the documented groups, the first one first.
 func grouped(t *testing.T) (america, europe release) {
-	values := documented(t) + documentedAs(t, "databases.md", "more of values.yaml")
+	values := documented(t) + documentedAs(t, "several-servers.md", "more of values.yaml")
 	return installGroup(t, values, "america"), installGroup(t, values, "europe")
 }
 

@@ -138,7 +138,7 @@ func (t table) typed(ctx context.Context, column, sql string, o Options) (string
 	}
 	if _, err := t.fields(ctx, sql+", *"); pgerr.Is(err, "42803") { // grouping_error
 		return "", fmt.Errorf("%s: %s combines rows, but weir needs the usage of one row: to count rows, write 1. "+
-			"For seats, storage or distinct users, see docs/start/3-recording.md", column, sql)
+			"For seats, storage or distinct users, see docs/billing/recording.md", column, sql)
 	}
 	from := found[0].DataTypeOID
 	cast, ok := kinds[column][from]

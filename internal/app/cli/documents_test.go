@@ -121,7 +121,7 @@ func TestDocumentedInsertIsOneItemInEverySession(t *testing.T) {
 	}
 }
 
-const usageWaysIn = "/docs/start/ways-in.md"
+const usageWaysIn = "/docs/guide/2-ways-in.md"
 
 // The README's meter, inserts and gauges are those of the quick start, which TestGuide runs.
 func TestREADMEQuotesTheQuickStart(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 func TestGuideCancelsAfterAFlush(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := repository + "/docs/start/4-customers.md"
+	page := repository + "/docs/billing/customers.md"
 	minutes := regexp.MustCompile(`wait (\d+) minutes before an immediate change`).FindStringSubmatch(textOf(page))
 	if minutes == nil {
 		t.Fatal("the guide doesn't say how long to wait")

@@ -202,7 +202,7 @@ func TestFrameworksNeedNoPatch(t *testing.T) {
 				"WEIR_STRIPE_URL=http://127.0.0.1:1",
 				"INIT=weir init --old-job no --apply",
 				"DEPLOY=sed -i 's/value: input_tokens/value: tokens/' weir.yaml && weir migrate up",
-				"BILL="+blocks(t, repository+"/docs/start/5-testing.md", "## Your application's tests")[0].text)
+				"BILL="+blocks(t, repository+"/docs/billing/testing.md", "## Your application's tests")[0].text)
 			if file == "drizzle.sh" {
 				install := exec.CommandContext(t.Context(), "npm", "install", "--prefix", s.dir, "--no-audit",
 					"drizzle-kit@0.31.11", "drizzle-orm@0.45.4", "pg@8")

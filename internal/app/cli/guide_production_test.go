@@ -30,7 +30,7 @@ type deployment struct {
 
 // goingLive returns the blocks of a section of Going live.
 func goingLive(t *testing.T, heading string) []block {
-	return blocks(t, repository+"/docs/start/6-going-live.md", heading)
+	return blocks(t, repository+"/docs/guide/4-going-live.md", heading)
 }
 
 // newDeployment begins the rehearsal of Going live: it has the application's database and roles, and a sandbox,
@@ -244,26 +244,26 @@ func TestGoingLive(t *testing.T) {
 func TestGuideInProduction(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	guide := repository + "/docs/start/"
+	docs := repository + "/docs/"
 	d := goLive(t, byRawUsage)
 	d.follow(goingLive(t, "## Switch to live mode")...)
 
-	secondCustomer := blocks(t, guide+"4-customers.md", "")[0]
+	secondCustomer := blocks(t, docs+"billing/customers.md", "")[0]
 	d.follow(secondCustomer)
-	for _, page := range []string{"3-recording.md", "4-customers.md"} {
-		for _, step := range blocks(t, guide+page, "") {
+	for _, page := range []string{"billing/recording.md", "billing/customers.md"} {
+		for _, step := range blocks(t, docs+page, "") {
 			if strings.HasPrefix(step.text, "-- As ") && step != secondCustomer {
 				d.follow(step)
 			}
 		}
 	}
-	for _, step := range blocks(t, guide+"7-watching.md", "") {
+	for _, step := range blocks(t, docs+"guide/5-watching.md", "") {
 		if step.language == "sh" {
 			d.follow(step)
 		}
 	}
 
-	correction := blocks(t, guide+"8-fixing.md", "## A quantity was wrong")
+	correction := blocks(t, docs+"guide/6-fixing.md", "## A quantity was wrong")
 	d.follow(correction[0])
 	at, _, _ := strings.Cut(d.output, "|")
 	correction[1].text = strings.Replace(correction[1].text, "2026-03-01 14:03:07+00", at, 1)
@@ -273,7 +273,7 @@ func TestGuideInProduction(t *testing.T) {
 		WHERE tenant_key = 'acme' AND payload->>'customer' = 'cus_Qa81' AND state IN ('accepted', 'confirmed')`)
 	d.prints("billed|1734")
 
-	for _, command := range pastable(blocks(t, guide+"8-fixing.md", "## Hold a tenant")[0].text) {
+	for _, command := range pastable(blocks(t, docs+"guide/6-fixing.md", "## Hold a tenant")[0].text) {
 		d.run(command)
 		confirmation := pastable(d.output)
 		if len(confirmation) != 1 {

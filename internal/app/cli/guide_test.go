@@ -3,7 +3,6 @@ package cli
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -70,7 +69,7 @@ func textOf(path string) string {
 	return string(text)
 }
 
-func tutorial(t *testing.T) []block { return blocks(t, repository+"/docs/start/1-tutorial.md", "") }
+func tutorial(t *testing.T) []block { return blocks(t, repository+"/docs/billing/tutorial.md", "") }
 
 // The tutorial leads to a checked invoice with the installed program, prints what it says, and makes the files of
 // examples/saas.
@@ -115,11 +114,9 @@ func TestGuide(t *testing.T) {
 	s := newReader(t).open()
 	s.followQuickStart(t)
 
-	pages, err := filepath.Glob(repository + "/docs/start/[1345]-*.md") // the second has no commands
-	must(err)
-	for _, page := range pages {
+	for _, page := range []string{"tutorial.md", "recording.md", "customers.md", "testing.md"} {
 		s.db.Pool().Reset() // a clone needs the database for itself
-		s.follow(blocks(t, page, "")...)
+		s.follow(blocks(t, repository+"/docs/billing/"+page, "")...)
 	}
 	s.billed("cus_Q1 input_tokens 1734, cus_Q1 output_tokens 420, cus_Qa81 tokens 1984")
 	s.run(`test -z "$(jobs -rp)"`)
@@ -133,7 +130,7 @@ func TestGuide(t *testing.T) {
 func TestGuideSeats(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Exec(t, tutorial(t)[0].text+blocks(t, repository+"/docs/start/3-recording.md", "## Seats")[0].text)
+	db.Exec(t, tutorial(t)[0].text+blocks(t, repository+"/docs/billing/recording.md", "## Seats")[0].text)
 	var sessions sync.WaitGroup
 	for range 4 {
 		sessions.Go(func() {

@@ -51,7 +51,7 @@ const (
 	limitPeriod = `INSERT INTO weir.edges (tenant_key, at) SELECT 'acme', date_trunc('day', now(), 'UTC') + d * interval '24 hours' FROM unnest('{-10,20}'::int[]) d`
 )
 
-// The statements of docs/billing/limits.md work as they stand there, for the roles of a producer and a relay.
+// The statements of docs/billing/caps.md work as they stand there, for the roles of a producer and a relay.
 func TestLimitsSteps(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -82,7 +82,7 @@ func TestLimitsSteps(t *testing.T) {
 psql() { command psql --no-psqlrc --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
 `
 	var want map[string]string
-	for _, step := range blocks(t, repository+"/docs/billing/limits.md", "") {
+	for _, step := range blocks(t, repository+"/docs/billing/caps.md", "") {
 		switch sql := "psql <<'SQL'\nSET ROLE " + name + "p;\n" + step.text + "SQL\n"; {
 		case step.language == "yaml":
 			configure(t, c, strings.NewReplacer("http://127.0.0.1:8080", hook, "/etc/weir/hooks", secret).Replace(step.text))

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-const quickStart = "/docs/start/stripe.md"
+const quickStart = "/docs/guide/1b-quick-start-usage.md"
 
 // openShell is one shell in which a reader pastes block after block, so that variables and jobs carry over.
 type openShell struct {

@@ -28,7 +28,7 @@ func TestRelayQuickStart(t *testing.T) {
 		t.Skip("the page's receiver needs python3")
 	}
 	s := newReader(t).open()
-	steps := blocks(t, repository+"/docs/start/relay.md", "")
+	steps := blocks(t, repository+"/docs/guide/1a-quick-start-outbox.md", "")
 	cleanUp := len(steps) - 1
 	s.follow(steps[:cleanUp]...)
 	s.followWaysIn(t)

@@ -156,7 +156,7 @@ func TestGroupsShareTheRate(t *testing.T) {
 func TestDatabasesPage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := blocks(t, repository+"/docs/operate/databases.md", "")
+	page := blocks(t, repository+"/docs/operate/several-servers.md", "")
 	eu, us := pgtest.New(t), pgtest.New(t)
 	_, url := sharedAccount(t)
 	c := newCLI(t, "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", page[0].text), "WEIR_DATABASES_EU_URL="+eu.URL(), "WEIR_DATABASES_US_URL="+us.URL(),

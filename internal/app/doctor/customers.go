@@ -48,10 +48,10 @@ func (d *Doctor) customers(ctx context.Context, lane, mode string, find lanes.Fi
 	p := d.Config.Billing(lane)
 	sample := units.Plural(asked, "recent customer") + " without a known subscription"
 	fix := "for your own ids, set usage.customers_query, or name the provider's customer in each item: " +
-		"see docs/start/4-customers.md. Otherwise check that the key is of the right account. " +
+		"see docs/billing/customers.md. Otherwise check that the key is of the right account. " +
 		"Items that were sent come into weir queue once weir sees that they were dropped"
 	if p.Aliases {
-		fix = "give the customer that ingest alias, or set usage.customers_query: see docs/start/4-customers.md"
+		fix = "give the customer that ingest alias, or set usage.customers_query: see docs/billing/customers.md"
 	}
 	switch {
 	case len(missing) > 0:

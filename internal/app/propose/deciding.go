@@ -125,7 +125,7 @@ func (p *Proposal) notePayerFlags() {
 		for _, col := range t.Columns {
 			if t != p.table && col.isFlag() && payerFlagName.MatchString(col.words) && !col.occursIn(p.Where) {
 				p.Note("Tenants are billed whatever %s is. If that makes some free, give %s a column paying that is "+
-					"false for them: see docs/start/4-customers.md.", col.fullName(), query)
+					"false for them: see docs/billing/customers.md.", col.fullName(), query)
 			}
 		}
 	}

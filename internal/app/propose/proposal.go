@@ -77,7 +77,7 @@ type Proposal struct {
 // OwnView is the view of customers that weir init creates beside an attachment by mark.
 const OwnView = "public.weir_customers"
 
-const forLevels = "To bill how many seats or files there are, record each new number: see docs/start/3-recording.md"
+const forLevels = "To bill how many seats or files there are, record each new number: see docs/billing/recording.md"
 
 // Note adds something that a person should check.
 func (p *Proposal) Note(format string, args ...any) {

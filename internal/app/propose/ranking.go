@@ -58,7 +58,7 @@ func (p *Proposal) findTable(ctx context.Context, c catalog, customers map[*colu
 	ranked = slices.DeleteFunc(ranked, func(c Candidate) bool { return p.site.empties(c.table) })
 	if len(ranked) == 0 {
 		return errors.New("no table seems to have a row for each use: name one with --table, " +
-			"or record usage in weir's own table, as docs/start/3-recording.md shows")
+			"or record usage in weir's own table, as docs/billing/recording.md shows")
 	}
 	p.Candidates = ranked[:min(len(ranked), maxShown)]
 	chosen := 0

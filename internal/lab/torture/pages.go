@@ -25,7 +25,7 @@ const (
 type pages struct {
 	roles  string // docs/operate/roles.md: creates the roles, once for a server
 	grants string // migrations/grants.txt: gives them their privileges, in each database
-	insert string // docs/start/ways-in.md: $1 is the tenant, $2 the subject_ref, $3 the payload
+	insert string // docs/guide/2-ways-in.md: $1 is the tenant, $2 the subject_ref, $3 the payload
 }
 
 // enqueueSQL is the other documented statement, with the parameters of pages.insert.
@@ -45,13 +45,13 @@ var (
 )
 
 func readPages(sources string) (p pages, err error) {
-	if p.insert, err = block(filepath.Join(sources, "docs", "start", "ways-in.md"), "INSERT INTO weir.outbox"); err != nil {
+	if p.insert, err = block(filepath.Join(sources, "docs", "guide", "2-ways-in.md"), "INSERT INTO weir.outbox"); err != nil {
 		return p, err
 	}
 	for pattern, here := range examples {
 		value := regexp.MustCompile(pattern)
 		if !value.MatchString(p.insert) {
-			return p, fmt.Errorf("the INSERT of docs/start/ways-in.md no longer contains %s: update the harness", pattern)
+			return p, fmt.Errorf("the INSERT of docs/guide/2-ways-in.md no longer contains %s: update the harness", pattern)
 		}
 		p.insert = value.ReplaceAllLiteralString(p.insert, here)
 	}

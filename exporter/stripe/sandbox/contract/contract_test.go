@@ -49,7 +49,7 @@ func TestStripe(t *testing.T) {
 	switch {
 	case *replayFrom != "":
 	case !*atStripe:
-		t.Skip("runs only with -stripe or -replay: see docs/start/5-testing.md")
+		t.Skip("runs only with -stripe or -replay: see docs/billing/testing.md")
 	case !isTestKey(key):
 		t.Fatal("WEIR_CONTRACT_KEY must be a test key, which begins with sk_test_, rk_test_ or rkcs_test_")
 	}

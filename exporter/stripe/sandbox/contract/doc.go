@@ -5,7 +5,7 @@
 // invoices describes: if it fails, weir may bill wrongly. A probe finds out which of the sandbox's readings is Stripe's.
 // Against the sandbox, it must see the default reading, and the other one once its switch is set.
 //
-// docs/start/5-testing.md says how to run TestStripe. It refuses any other than a test key. It deletes its test clocks
+// docs/billing/testing.md says how to run TestStripe. It refuses any other than a test key. It deletes its test clocks
 // with their customers, and deactivates its meters; products and prices remain. Without -stripe, no request leaves the
 // machine. -save keeps the bodies of the replies, without keys, links and the account's name.
 //

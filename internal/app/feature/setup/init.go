@@ -158,7 +158,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	}
 	if p.CustomersView() != "" && (apply || ask(ctx, "Is this usage free in any paid plan?") != "no") {
 		p.Note("weir reports a paid plan without a price for these meters, until the query that says who pays " +
-			"marks it as flat: see docs/start/4-customers.md.")
+			"marks it as flat: see docs/billing/customers.md.")
 	}
 	w := a.Stdout
 	if a.JSON {

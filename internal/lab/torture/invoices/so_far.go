@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// span is a tenant's billing period of a meter, as docs/billing/limits.md means it. Unlike a line, it may be a trial or go on,
+// span is a tenant's billing period of a meter, as docs/billing/caps.md means it. Unlike a line, it may be a trial or go on,
 // and it has the usage of all customers and prices.
 type span struct {
 	tenant     *tenant

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// This file draws thresholds, and judges their messages by docs/billing/limits.md.
+// This file draws thresholds, and judges their messages by docs/billing/caps.md.
 
 // drawLimits gives some meters a limit for all, and changes that and some tenants' own.
 func (p *plan) drawLimits(d dice) {
