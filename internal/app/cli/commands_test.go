@@ -171,15 +171,16 @@ func TestDocumentedCommands(t *testing.T) {
 	t.Parallel()
 	found := map[string]bool{}
 	for _, path := range []string{
-		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "docs/operate/configuration.md", "docs/operate/deployment.md",
-		"docs/operate/failover.md", "docs/operate/hosted-postgres.md", "docs/operate/install.md", "docs/reference/metrics.md", "docs/operate/monitoring.md",
-		"docs/reference/performance.md", "docs/billing/invoices.md", "docs/operate/several-relays.md", "docs/operate/roles.md", "docs/runbook.md",
-		"docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md", "docs/operate/bills.md",
-		"docs/relay/slot.md", "docs/reference/settings.md", "internal/lab/bench/README.md",
-		"docs/billing/tutorial.md", "docs/start/2-how-it-works.md", "docs/billing/recording.md",
-		"docs/billing/customers.md", "docs/billing/testing.md", "docs/guide/4-going-live.md",
-		"docs/guide/5-watching.md", "docs/guide/6-fixing.md", "docs/guide/1a-quick-start-outbox.md", "docs/guide/3-how-it-works.md",
-		"docs/guide/1b-quick-start-usage.md", "docs/guide/2-ways-in.md", "docs/relay/ways-in.md", "docs/relay/going-live.md",
+		"README.md", "SECURITY.md", "deploy/prometheus/alerts.yml", "internal/lab/bench/README.md",
+		"docs/guide/1a-quick-start-outbox.md", "docs/guide/1b-quick-start-usage.md", "docs/guide/2-ways-in.md",
+		"docs/guide/3-how-it-works.md", "docs/guide/4-going-live.md", "docs/guide/5-watching.md", "docs/guide/6-fixing.md",
+		"docs/billing/tutorial.md", "docs/billing/recording.md", "docs/billing/customers.md", "docs/billing/testing.md",
+		"docs/billing/invoices.md", "docs/relay/slot.md",
+		"docs/operate/configuration.md", "docs/operate/deployment.md", "docs/operate/failover.md",
+		"docs/operate/hosted-postgres.md", "docs/operate/install.md", "docs/operate/roles.md", "docs/operate/several-relays.md",
+		"docs/operate/bills.md",
+		"docs/reference/metrics.md", "docs/reference/performance.md", "docs/reference/settings.md",
+		"docs/runbook.md", "docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 // shell functions that stand for programs of the destination.
 func tryPage(t *testing.T, page string, change *strings.Replacer, functions string) {
 	t.Helper()
-	text := map[string]string{"sql": blocks(t, repository+"/docs/guide/1a-quick-start-outbox.md", "## 4. Commit a row")[0].text}
+	text := map[string]string{"sql": blocks(t, repository+outboxQuickStart, "## 5. Send a message")[0].text}
 	for _, b := range blocks(t, repository+"/docs/destinations/"+page, "## Try it") {
 		text[b.language] = b.text
 	}

@@ -95,7 +95,7 @@ func TestDocumentedConfiguration(t *testing.T) {
 // The manual's INSERT means the same item in every session: whoever runs it again for the same time, from wherever, bills it once.
 func TestDocumentedInsertIsOneItemInEverySession(t *testing.T) {
 	t.Parallel()
-	insert := blocks(t, repository+usageWaysIn, "## An item for each event")[0].text
+	insert := blocks(t, repository+usageWaysIn, "## An outbox row")[0].text
 	db := pgtest.Migrated(t)
 	db.Vet(t)
 	tx, err := db.Pool().Begin(t.Context()) // in one transaction now() stays the same
@@ -123,16 +123,16 @@ func TestDocumentedInsertIsOneItemInEverySession(t *testing.T) {
 
 const usageWaysIn = "/docs/guide/2-ways-in.md"
 
-// The README's meter, inserts and gauges are those of the quick start, which TestGuide runs.
+// The README's meter, inserts and gauges are those of the quick starts, which TestGuide and TestRelayQuickStart run.
 func TestREADMEQuotesTheQuickStart(t *testing.T) {
-	page := textOf(repository + quickStart)
-	for _, b := range blocks(t, repository+"/README.md", "## What it looks like") {
-		if strings.HasPrefix(b.text, "POST ") { // only the sandbox sees the request
+	page := textOf(repository+outboxQuickStart) + textOf(repository+quickStart)
+	for _, b := range blocks(t, repository+"/README.md", "") {
+		if b.language == "sh" || strings.HasPrefix(b.text, "POST ") { // only the sandbox sees the request
 			continue
 		}
 		for line := range strings.Lines(b.text) {
 			if !strings.Contains(page, line) {
-				t.Errorf("the quick start lacks %q", line)
+				t.Errorf("the quick starts lack %q", line)
 			}
 		}
 	}

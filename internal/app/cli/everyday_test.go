@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-const everydayPage = "/docs/operate/everyday.md"
+const everydayPage = "/docs/guide/6-fixing.md"
 
 // longAnswer has its reason far behind what last_error keeps.
 var longAnswer = strings.Repeat("the request was not handled; ", 25) + "the warehouse is closed"
@@ -79,7 +79,7 @@ func TestEverydayPage(t *testing.T) {
 	for i, retry := range commands("## Retry now") {
 		s.failsOnce(all[i])
 		if i == 0 {
-			look(commands("## See why it failed")[0]).wants(exitOK, longAnswer, "weir retry 4711")
+			look(pastable(blocks(t, repository+everydayPage, "## Find an event")[1].text)[0]).wants(exitOK, longAnswer, "weir retry 4711")
 		}
 		s.follows(retry, "ann retried 1 item")
 		s.receives(all[i])

@@ -1,12 +1,18 @@
 package cli
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	standard "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
@@ -23,9 +29,32 @@ var guideRoles = map[string]string{
 // deployment follows the guide on a server of its own. Only addresses, paths and passwords are the test's.
 type deployment struct {
 	*shell
-	local  *strings.Replacer
-	latest string // the latest script that has ended
-	output string // what it printed
+	local    *strings.Replacer
+	latest   string   // the latest script that has ended
+	output   string   // what it printed
+	received sync.Map // the webhook's latest body for each path
+}
+
+// receive is the webhook of Going live. It checks each signature with the secret that the page has created.
+func (d *deployment) receive(_ http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodHead {
+		return
+	}
+	secret, err := standard.NewWebhook(strings.TrimSpace(textOf(d.dir + "/webhook-secret")))
+	must(err)
+	body, err := io.ReadAll(r.Body)
+	must(err)
+	if err := secret.Verify(body, r.Header); err != nil {
+		d.t.Errorf("signature: %v", err)
+	}
+	d.received.Store(r.URL.Path, string(body))
+}
+
+func (d *deployment) checkTheMessage() {
+	d.t.Helper()
+	if got, _ := d.received.Load("/events"); got != `{"order": 17}` {
+		d.t.Errorf("the webhook has received %v", got)
+	}
 }
 
 // goingLive returns the blocks of a section of Going live.
@@ -33,8 +62,8 @@ func goingLive(t *testing.T, heading string) []block {
 	return blocks(t, repository+"/docs/guide/4-going-live.md", heading)
 }
 
-// newDeployment begins the rehearsal of Going live: it has the application's database and roles, and a sandbox,
-// which also gets the further meters.
+// newDeployment begins the rehearsal of Going live: it has the application's database and roles, a webhook, and a
+// sandbox, which also gets the further meters.
 func newDeployment(t *testing.T, meters ...string) *deployment {
 	cluster := pgtest.Cluster(t, postgres.Options{})
 	server, err := url.Parse(cluster.URL("postgres"))
@@ -43,6 +72,8 @@ func newDeployment(t *testing.T, meters ...string) *deployment {
 	first := "127.0.0.1:" + freePort(t)
 	second := "127.0.0.1:" + freePort(t)
 	d := &deployment{shell: newShell(t)}
+	webhook := httptest.NewServer(http.HandlerFunc(d.receive))
+	t.Cleanup(webhook.Close)
 	d.local = strings.NewReplacer(
 		"db.internal", server.Host,
 		"sslmode=verify-full", "sslmode=disable",
@@ -50,6 +81,8 @@ func newDeployment(t *testing.T, meters ...string) *deployment {
 		"$HOME", d.dir,
 		"PASSWORD '…'", "PASSWORD 'of-the-guide'",
 		"# url: http://127.0.0.1:12111", "url: http://"+stripe,
+		"https://hooks.internal", webhook.URL,
+		"10.0.0.0/8", "127.0.0.1/32",
 		"0.0.0.0:9464", first,
 		"127.0.0.1:9464", first,
 		"relay-1.internal:9464", first,
@@ -158,7 +191,7 @@ const (
 	byOwnItems
 )
 
-// goLive follows the numbered steps of Going live, up to the first usage at the sandbox.
+// goLive follows the numbered steps of Going live, up to the first usage at the sandbox and the first message.
 func goLive(t *testing.T, way wayIn) *deployment {
 	var meters []string
 	if way == byTokensOfModels {
@@ -170,38 +203,40 @@ func goLive(t *testing.T, way wayIn) *deployment {
 
 	settings := goingLive(t, "## 3. Write the settings")
 	rehearsal := goingLive(t, "## To rehearse on one machine")
-	firstUsage := goingLive(t, "## 7. See the first usage arrive")
+	firstEvents := goingLive(t, "## 7. See the first events arrive")
 	file := settings[0].text
 	withoutUsage, _, _ := strings.Cut(file, "usage:\n")
-	event := firstUsage[0].text
+	event := firstEvents[2].text
 	switch way {
 	case byRawUsage:
 		d.follow(rehearsal[1])
 	case byTokensOfModels:
 		d.follow(rehearsal[1])
 		page := blocks(t, repository+"/docs/billing/application.md", "")
-		file += strings.TrimPrefix(page[0].text, "usage:\n  meters:\n")
+		file = strings.Replace(file, "usage:\n  meters:\n", page[0].text, 1)
 		event += page[1].text + page[1].text
 	case byFollowedTable:
 		file = withoutUsage + goingLive(t, "## A followed table")[0].text
 		event = blocks(t, repository+usageWaysIn, "## A followed table")[0].text
 		d.sql("app_owner", textOf(repository+"/examples/saas/schema.sql")+"GRANT ALL ON requests, requests_id_seq TO app")
 	case byOwnItems:
-		event = blocks(t, repository+usageWaysIn, "## An item for each event")[0].text
-		event = strings.Replace(event, "'test'", "'live'", 1)
-		file = strings.Replace(withoutUsage, "keep: 400d", "keep: 36d", 1)
+		event = firstEvents[1].text
+		file, _, _ = strings.Cut(file, "      # The remaining lines are only for raw usage.")
+		file = strings.Replace(file, "keep: 400d", "keep: 36d", 1)
 		file = strings.Replace(file, "stream: false", "stream: true\n      poll_error_reports: true", 1)
 	}
 	d.follow(block{"yaml", file})
 	d.follow(settings[1:]...)
 	d.follow(goingLive(t, "## 4. Install the schema")...)
-	d.follow(goingLive(t, "## 5. Prepare Stripe")...)
+	d.follow(goingLive(t, "## 5. Prepare the destinations")...)
 	d.follow(goingLive(t, "## 6. Start the relays")...)
 	d.follow(rehearsal[2])
 
+	d.follow(firstEvents[0])
 	d.sql("app", event)
 	d.becomeOperator()
-	d.follow(firstUsage[1:]...)
+	d.follow(firstEvents[3:]...)
+	d.checkTheMessage()
 	return d
 }
 
@@ -234,7 +269,7 @@ func TestGoingLive(t *testing.T) {
 		t.Parallel()
 		goLive(t, byFollowedTable)
 	})
-	t.Run("an item for each event", func(t *testing.T) {
+	t.Run("an outbox row for each event", func(t *testing.T) {
 		t.Parallel()
 		goLive(t, byOwnItems).startPrometheus()
 	})
@@ -273,7 +308,7 @@ func TestGuideInProduction(t *testing.T) {
 		WHERE tenant_key = 'acme' AND payload->>'customer' = 'cus_Qa81' AND state IN ('accepted', 'confirmed')`)
 	d.prints("billed|1734")
 
-	for _, command := range pastable(blocks(t, docs+"guide/6-fixing.md", "## Hold a tenant")[0].text) {
+	for _, command := range pastable(blocks(t, docs+"guide/6-fixing.md", "## Put a tenant on hold")[0].text) {
 		d.run(command)
 		confirmation := pastable(d.output)
 		if len(confirmation) != 1 {
@@ -282,7 +317,7 @@ func TestGuideInProduction(t *testing.T) {
 		d.run(confirmation[0])
 	}
 
-	gauges := blocks(t, repository+"/docs/operate/monitoring.md", "## Lag and states")
+	gauges := blocks(t, docs+"guide/5-watching.md", "## Lag and states")
 	d.follow(gauges[0])
 	d.prints(regexp.MustCompile(` \S+\n`).ReplaceAllString(gauges[1].text, "…")) // the series, whatever their values
 }

@@ -32,8 +32,8 @@ func cancelAtWork(t *testing.T, settings string) *invoicedDay {
 // With the guide's settings, a busy customer's cancellation needs nobody.
 func TestGuideWritesOffTheLastMinutes(t *testing.T) {
 	pgtest.Long(t)
-	meter := regexp.MustCompile(`tokens: \{.*write_off_up_to.*\}`).FindString(textOf(repository + "/docs/guide/4-going-live.md"))
-	d := cancelAtWork(t, "usage: {meters: {"+meter+"}}")
+	meters := regexp.MustCompile(`(?m)^usage:\n  meters:\n(    .*\n)+`).FindString(goingLive(t, "## 3. Write the settings")[0].text)
+	d := cancelAtWork(t, meters)
 	d.invoiceProblem("")
 	d.has(strconv.Itoa(lastMinutes), `SELECT sum(written_off)::text FROM weir.settlements`)
 }
@@ -50,9 +50,9 @@ func TestRemainderAboveTheLimitNamesTheSetting(t *testing.T) {
 	d.invoiceProblem("")
 }
 
-// Every example is for tokens. The last one is what weir init writes in the tutorial.
+// Every example is for tokens.
 func TestExamplesCoverTheLastMinutes(t *testing.T) {
-	for _, file := range strings.Fields("docs/guide/4-going-live.md docs/billing/invoices.md") {
+	for _, file := range strings.Fields("README.md docs/guide/1b-quick-start-usage.md docs/guide/4-going-live.md docs/billing/invoices.md") {
 		limits := regexp.MustCompile(`write_off_up_to: (\d+)`).FindAllStringSubmatch(textOf(repository+"/"+file), -1)
 		if len(limits) == 0 {
 			t.Errorf("%s has no example", file)

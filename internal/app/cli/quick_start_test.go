@@ -14,7 +14,10 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-const quickStart = "/docs/guide/1b-quick-start-usage.md"
+const (
+	outboxQuickStart = "/docs/guide/1a-quick-start-outbox.md"
+	quickStart       = "/docs/guide/1b-quick-start-usage.md"
+)
 
 // openShell is one shell in which a reader pastes block after block, so that variables and jobs carry over.
 type openShell struct {

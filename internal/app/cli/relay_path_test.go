@@ -2,25 +2,22 @@ package cli
 
 import (
 	"encoding/pem"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 	"time"
-
-	standard "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 )
 
-// The relay's quick start brings a row to its receiver, and leaves nothing running. Before its last step, the examples
-// of the next page work on the same set-up.
+// The outbox's quick start brings a row to Stripe and one to its receiver, and leaves nothing running. Before its last
+// step, two other ways in work on the same set-up.
 func TestRelayQuickStart(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -28,7 +25,7 @@ func TestRelayQuickStart(t *testing.T) {
 		t.Skip("the page's receiver needs python3")
 	}
 	s := newReader(t).open()
-	steps := blocks(t, repository+"/docs/guide/1a-quick-start-outbox.md", "")
+	steps := blocks(t, repository+outboxQuickStart, "")
 	cleanUp := len(steps) - 1
 	s.follow(steps[:cleanUp]...)
 	s.followWaysIn(t)
@@ -39,9 +36,8 @@ func TestRelayQuickStart(t *testing.T) {
 
 // followWaysIn adds a plain table and a meter to the quick start's relay, and waits for a message from each.
 func (s *openShell) followWaysIn(t *testing.T) {
-	page := repository + "/docs/relay/ways-in.md"
 	table := blocks(t, repository+ownOutboxPage, "## A table for high volume")
-	meter := blocks(t, page, "## Usage for a webhook or a broker")
+	meter := blocks(t, repository+"/docs/destinations/messages.md", "## Sums of raw usage")
 	recent := strings.NewReplacer("2026-03-01", time.Now().UTC().AddDate(0, 0, -1).Format(time.DateOnly))
 
 	s.run("kill $relay; wait $relay")
@@ -57,27 +53,14 @@ func (s *openShell) followWaysIn(t *testing.T) {
 	)
 }
 
-// Going live with a webhook works in the roles that the page names, and a signed event and sum arrive over TLS.
+// Going live works without its lane for Stripe, and a signed event and sum arrive over TLS.
 func TestRelayGoesLive(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("the receiver's certificate needs SSL_CERT_FILE")
 	}
 	d := &deployment{shell: newShell(t)}
-	var received sync.Map // the latest body for each path
-	receiver := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodHead {
-			return
-		}
-		secret, err := standard.NewWebhook(strings.TrimSpace(textOf(d.dir + "/webhook-secret")))
-		must(err)
-		body, err := io.ReadAll(r.Body)
-		must(err)
-		if err := secret.Verify(body, r.Header); err != nil {
-			t.Errorf("signature: %v", err)
-		}
-		received.Store(r.URL.Path, string(body))
-	}))
+	receiver := httptest.NewTLSServer(http.HandlerFunc(d.receive))
 	t.Cleanup(receiver.Close)
 
 	cluster := pgtest.Cluster(t, postgres.Options{})
@@ -102,17 +85,36 @@ func TestRelayGoesLive(t *testing.T) {
 
 	d.follow(goingLive(t, "## 1. Prepare Postgres")...)
 	d.follow(goingLive(t, "## 2. Create the roles")...)
-	for _, step := range blocks(t, repository+"/docs/relay/going-live.md", "") {
-		d.follow(step)
-		if step.text == "weir run &\n" {
-			d.follow(step) // the second host
-		}
-	}
-	if got, _ := received.Load("/events"); got != `{"order": 17}` {
-		t.Errorf("received %v", got)
-	}
+	settings := goingLive(t, "## 3. Write the settings")
+	withoutUsage, _, _ := strings.Cut(settings[0].text, "usage:\n")
+	stripeLane := regexp.MustCompile(`(?m)^  stripe:\n(    .*\n)*`)
+	settings[0].text = stripeLane.ReplaceAllString(withoutUsage, "") + laneOfSums
+	d.follow(settings...)
+	d.follow(goingLive(t, "## 4. Install the schema")...)
+	d.run("weir doctor")
+	d.prints("ok    privileges: role weir_relay has all that weir needs … ok    replication: connects")
+	start := goingLive(t, "## 6. Start the relays")[0]
+	d.follow(start, start) // two hosts
+
+	d.follow(goingLive(t, "## 7. See the first events arrive")[0])
+	d.run("weir list --database-url postgres://oncall@db.internal/app")
+	d.prints("accepted  events    acme    order:17")
+	d.checkTheMessage()
+
+	d.sql("app", `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('acme', 'tokens', 1734); CALL weir.flush_usage('acme');`)
 	pgtest.Eventually(t, time.Minute, func() bool {
-		sum, arrived := received.Load("/usage")
+		sum, arrived := d.received.Load("/usage")
 		return arrived && strings.Contains(sum.(string), `"value": "1734"`)
 	})
 }
+
+// laneOfSums gives usage a lane of its own, as docs/destinations/messages.md advises.
+const laneOfSums = `  sums:
+    type: webhook
+    remove: accepted
+    keep: 36d
+    webhook: {url: "https://hooks.internal/usage", networks: [10.0.0.0/8], secret_file: /etc/weir/webhook-secret}
+usage:
+  meters:
+    tokens: {lane: sums}
+`

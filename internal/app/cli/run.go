@@ -24,9 +24,9 @@ func runCommand() *kit.Command {
 		Short: "Run the relay until stopped",
 		Long: `Send the items in the outbox, and those that are committed later, until SIGINT or SIGTERM.
 
-Several relays may run on one database. They share the work; one of them reads the write-ahead
-log, and another takes over when that relay stops. If the configuration lists databases, the
-relay serves all of them, or those of relay.group, or the one of --database.
+Several relays may run on one database. One of them reads the write-ahead log, and sends nearly
+everything. The others help with a backlog, and take over when it stops. If the configuration
+lists databases, the relay serves all of them, or those of relay.group, or the one of --database.
 
 On a signal, the relay finishes the calls in flight, saves their outcomes, and hands back
 unsent items. A second signal stops it at once; no item is lost either way.
