@@ -93,9 +93,9 @@ func TestMixedDimensionsAreHeld(t *testing.T) {
 	}
 }
 
-// The statement of docs/billing/periods.md makes the periods of a subscription's metered prices those of its tenant.
+// The example of docs/billing/periods.md makes the periods of a subscription's metered prices those of its tenant.
 func TestEdgesOfSubscriptions(t *testing.T) {
-	page, err := os.ReadFile("../../docs/billing/periods.md")
+	page, err := os.ReadFile("../../examples/sql/edges_from_stripe.sql")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,6 @@ package follow
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -121,21 +120,20 @@ func TestTenantsAndArchivesAreToldApart(t *testing.T) {
 
 // The manual's SQL runs as written. It also replaces the entry of a tenant while others are still followed.
 func TestRecipeForASchemaForEachTenant(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/billing/following.md")
+	recipe, err := os.ReadFile("../../../examples/sql/schema_for_each_tenant.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(manual), "## A schema for each tenant")
-	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(section, 2)
+	function, trigger, _ := strings.Cut(string(recipe), "\nCREATE TRIGGER")
 	const table = `CREATE TABLE requests (id int PRIMARY KEY, tokens int, created_at timestamptz DEFAULT now());`
 
 	a := newApp(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('tokens', 'sum', 'test');
 		CREATE SCHEMA c; SET search_path = c;`+table)
 	a.follow(`table: c.requests, tenant: "'c'", at: created_at, meters: {sum: {value: tokens}}`)
-	a.exec(blocks[0][1])
+	a.exec(function)
 	application := a.newRole("application")
 	for _, tenant := range []string{"a", "b"} {
-		a.exec(`CREATE SCHEMA ` + tenant + `; SET search_path = ` + tenant + `;` + table + blocks[1][1] +
+		a.exec(`CREATE SCHEMA ` + tenant + `; SET search_path = ` + tenant + `;` + table + `CREATE TRIGGER` + trigger +
 			`GRANT USAGE ON SCHEMA ` + tenant + ` TO ` + application + `; GRANT ALL ON requests TO ` + application)
 	}
 	a.exec(`SET ROLE ` + application + `;

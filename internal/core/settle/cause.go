@@ -57,7 +57,7 @@ const (
 	unshownPrice = "the provider doesn't show that the subscription had a price for this meter at the time of the usage"
 )
 
-// rules follows the table of changes in docs/billing/invoices.md, row by row. In the examples, periods are calendar months.
+// rules has each cause, and docs/billing/invoices.md the usual ones. In the examples, periods are calendar months.
 var rules = map[Cause]Rule{
 	// Late usage or a correction. March's invoice has billed 300, and 700 more for March arrive on April 3. They are
 	// carried to April's line, and so is a correction of -100.

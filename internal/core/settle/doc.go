@@ -22,7 +22,7 @@
 //	                                          prices ────► (Bound)     └─► verdicts: wait, or ask a person
 //
 //	history.go   why some usage has no line: its cause
-//	cause.go     what each cause allows; it follows the table of changes in docs/billing/invoices.md
+//	cause.go     what each cause allows; docs/billing/invoices.md has the usual ones
 //	gap.go       adds such usage up by term, and period.go has a period owe its peak or level only once
 //	obstacle.go  all else that speaks against a carry
 //	surplus.go   usage that the application may have reported again itself
