@@ -12,7 +12,7 @@ const plainSettings = `, "table": "public.outbox", "pending": "true", "order_by"
 
 // plain switches to that table, and has emit write to it.
 func (w outboxWorld) plain() outboxWorld {
-	w.exec(w.documentedIn("own-outbox.md", "A table for high volume")[0] + `
+	w.exec(w.documentedIn("docs/relay/own-outbox.md", "A table for high volume")[0] + `
 CREATE OR REPLACE FUNCTION public.emit(aggregate text, n int) RETURNS void LANGUAGE sql AS $$
     INSERT INTO public.outbox (tenant, kind, payload) VALUES (aggregate, 'paid', jsonb_build_object('n', n))
 $$`)

@@ -28,7 +28,7 @@ type outboxWorld struct {
 func withOutbox(t testing.TB, url string) outboxWorld {
 	t.Helper()
 	w := outboxWorld{world: at(t, url), log: &strings.Builder{}}
-	w.exec(w.documentedIn("own-outbox.md", "Let weir empty the table")[0])
+	w.exec(w.documentedIn("docs/relay/own-outbox.md", "Let weir empty the table")[0])
 	w.exec(`
 CREATE FUNCTION public.emit(aggregate text, n int) RETURNS void LANGUAGE sql AS $$
     INSERT INTO public.event_outbox (event_id, aggregate_id, event_type, payload)

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// world is a database with the table public.orders of docs/relay/tables.md.
+// world is a database with the table public.orders of examples/marks/README.md.
 type world struct {
 	testing.TB
 	app   *pgxpool.Pool
@@ -48,13 +48,15 @@ func (w world) subscribe() world {
 
 const order = `INSERT INTO public.orders (account, labels) VALUES ('cus_1', 1);`
 
-// documented returns the blocks of SQL in a section of docs/relay/tables.md.
-func (w world) documented(heading string) []string { return w.documentedIn("tables.md", heading) }
+// documented returns the blocks of SQL in a section of examples/marks/README.md.
+func (w world) documented(heading string) []string {
+	return w.documentedIn("examples/marks/README.md", heading)
+}
 
 // documentedIn returns the blocks of SQL in a section of a page.
 func (w world) documentedIn(name, heading string) (blocks []string) {
 	w.Helper()
-	page, err := os.ReadFile("../docs/relay/" + name)
+	page, err := os.ReadFile("../" + name)
 	if err != nil {
 		w.Fatal(err)
 	}

@@ -60,7 +60,7 @@ func TestTableSubscriptionKeepsACountMeter(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "requests", Formula: sandbox.FormulaCount}}})
-	steps := blocks(t, repository+"/docs/relay/tables.md", "## From a table to its items")
+	steps := blocks(t, repository+"/examples/marks/README.md", "## From a table to its items")
 	since := time.Now().Add(-time.Hour).Format(time.RFC3339)
 	payload := strings.Replace(cutoverPage(`(?s)CASE WHEN.*?END`), "2026-03-02T09:00:00Z", since, 1)
 	db.Exec(t, steps[0].text+strings.Replace(steps[1].text, " CONCURRENTLY", "", 1))

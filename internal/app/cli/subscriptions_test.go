@@ -16,11 +16,11 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// docs/relay/tables.md leads from a table to a bill as its steps stand there, with the roles of docs/operate/roles.md.
+// examples/marks/README.md leads from a table to a bill as its steps stand there, with the roles of docs/operate/roles.md.
 func TestSubscriptionSteps(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	page := repository + "/docs/relay/tables.md"
+	page := repository + "/examples/marks/README.md"
 	server := pgtest.Installed(t, nil)
 	owner, err := url.Parse(server.URL("postgres"))
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// docs/relay/tables.md leads from a table of the application's to a bill, as its steps stand there. Only the database, the port
+// examples/marks/README.md leads from a table of the application's to a bill, as its steps stand there. Only the database, the port
 // and Stripe are the test's.
 func TestUsageSteps(t *testing.T) {
 	pgtest.Long(t)
@@ -23,7 +23,7 @@ func TestUsageSteps(t *testing.T) {
 trap 'kill $(jobs -p); wait' EXIT
 psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t, db) + `'; }
 `
-	for _, step := range blocks(t, repository+"/docs/relay/tables.md", "## Attach a table") {
+	for _, step := range blocks(t, repository+"/examples/marks/README.md", "## Attach a table") {
 		switch step.language {
 		case "sql":
 			script += "psql <<'SQL'\n" + step.text + "SQL\n"
