@@ -63,13 +63,16 @@ func newScene(t *testing.T, program string, servers []node) *scene {
 	return s
 }
 
-// documented returns the block of docs/operate/citus.md that begins with some words, with the scene's names.
+// documented returns the block of the pages on Citus that begins with some words, with the scene's names.
 func (s *scene) documented(words string) string {
-	page, err := os.ReadFile("../../../docs/operate/citus.md")
+	setUp, err := os.ReadFile("../../../examples/citus/README.md")
 	check(s.t, err)
+	manual, err := os.ReadFile("../../../docs/operate/several-servers.md")
+	check(s.t, err)
+	page := append(setUp, manual...) // the first match counts, and the manual has other lists of databases
 	found := regexp.MustCompile("(?s)```\\w+(\n *)(" + words + "[^`]*)```").FindSubmatch(page)
 	if found == nil {
-		s.t.Fatalf("no block of docs/operate/citus.md begins with %s", words)
+		s.t.Fatalf("no block of the pages on Citus begins with %s", words)
 	}
 	return strings.NewReplacer(string(found[1]), "\n", "TO app", "TO "+s.app.url.User.Username(),
 		"postgres://weir@coordinator/app", s.coordinator.url.String(),

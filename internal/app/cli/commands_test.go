@@ -178,7 +178,6 @@ func TestDocumentedCommands(t *testing.T) {
 		"docs/billing/invoices.md", "docs/relay/slot.md",
 		"docs/operate/configuration.md", "docs/operate/deployment.md", "docs/operate/failover.md",
 		"docs/operate/hosted-postgres.md", "docs/operate/install.md", "docs/operate/roles.md", "docs/operate/several-relays.md",
-		"docs/operate/bills.md",
 		"docs/reference/metrics.md", "docs/reference/performance.md", "docs/reference/settings.md",
 		"docs/runbook.md", "docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",
 	} {

@@ -1,6 +1,7 @@
 //go:build linux
 
-// Package patroni runs weir on clusters of Patroni, behind HAProxy, as docs/operate/patroni.md sets them up. It has only tests.
+// Package patroni runs weir on clusters of Patroni, behind HAProxy, as docs/operate/failover.md and examples/patroni
+// set them up. It has only tests.
 package patroni
 
 import (
@@ -17,13 +18,16 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
-// documented returns the block of docs/operate/patroni.md that begins with a word.
+// documented returns the block of the pages on Patroni that begins with a word.
 func documented(t *testing.T, word string) string {
-	page, err := os.ReadFile("../../../docs/operate/patroni.md")
+	additions, err := os.ReadFile("../../../examples/patroni/README.md")
 	check(t, err)
+	manual, err := os.ReadFile("../../../docs/operate/failover.md")
+	check(t, err)
+	page := append(additions, manual...) // the first match counts, and the manual has another SELECT
 	found := regexp.MustCompile("(?s)```\\w+(\n *)(" + word + "[^`]*)```").FindSubmatch(page)
 	if found == nil {
-		t.Fatalf("no block of docs/operate/patroni.md begins with %s", word)
+		t.Fatalf("no block of the pages on Patroni begins with %s", word)
 	}
 	return strings.ReplaceAll(string(found[2]), string(found[1]), "\n")
 }

@@ -44,7 +44,7 @@ func (r *Repairer) forecast(ctx context.Context, f *compare.Comparison) (proof.O
 
 // byHand is the advice where no command can bill the difference. The provider keeps the lost events, so an item that
 // is sent again under another identifier may bill their usage twice.
-const byHand = "correct only the difference at the provider, and send no item again: see docs/operate/bills.md"
+const byHand = "correct only the difference at the provider, and send no item again: see docs/operate/failover.md"
 
 // lossAdvice returns what to do about an hour that differs after lost commits.
 func (r *Repairer) lossAdvice(f *compare.Comparison, why proof.Obstacle) string {

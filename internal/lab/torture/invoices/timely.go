@@ -69,7 +69,7 @@ func (p *plan) agesUnanswered(r *row, from, until time.Time) bool {
 
 // joinsUncertain reports whether a row is old at a time, and its hour may have an earlier item that is uncertain for good.
 // If that item is 2, and the old ones are 1 and -1, a sum of 2 at Stripe doesn't tell whether another copy of the database
-// has sent them. So they wait for a person: see "Old items" in docs/operate/bills.md.
+// has sent them. So they wait for a person: see "Old items" in docs/operate/failover.md.
 func (p *plan) joinsUncertain(r *row, l *line, at time.Time) bool {
 	hour := r.at.Truncate(time.Hour)
 	if p.provider != Stripe || at.Add(spread).Before(hour.Add(horizon+time.Hour)) {
