@@ -545,7 +545,7 @@ func TestQueryForEarlierCarries(t *testing.T) {
 	r.late("50")
 	r.settle("sk_test_weir")
 	r.pays(750)
-	_, query, _ := strings.Cut(string(ok(os.ReadFile("../migrations/older-releases.md"))), "```sql\n")
+	_, query, _ := strings.Cut(string(ok(os.ReadFile("../CHANGELOG.md"))), "```sql\n")
 	query, _, _ = strings.Cut(query, ";")
 	got := ok(fetch.Values[int](t.Context(), r.db.Pool(), "review", "SELECT carried FROM ("+query+") listed"))
 	if len(got) != 1 || got[0] != 700 {

@@ -8,9 +8,9 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// What release 77ac999 allowed still works, or the manual lists it.
+// What release 77ac999 allowed still works, or the changelog lists it.
 func TestWhatTheFirstReleaseAllowed(t *testing.T) {
-	page, err := os.ReadFile("../docs/upgrading.md")
+	page, err := os.ReadFile("../CHANGELOG.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestWhatTheFirstReleaseAllowed(t *testing.T) {
 			t.Errorf("got %v:\n%s", pg, tt.statements)
 		}
 		if !strings.Contains(breaks, tt.listed) {
-			t.Errorf("docs/upgrading.md doesn't list %q", tt.listed)
+			t.Errorf("CHANGELOG.md doesn't list %q", tt.listed)
 		}
 	}
 }

@@ -220,7 +220,7 @@ const firstRelease = 2
 var firstReleaseNotes = []string{
 	"Rebuild Go producers that use package outbox of release 0.1.0. If one of them enqueues an item again with a different payload, its whole transaction fails.",
 	"Relays keep all items of this database until you set lanes.<lane>.remove.",
-	"docs/upgrading.md lists what else differs from release 0.1.0.",
+	"CHANGELOG.md lists what else differs from release 0.1.0.",
 }
 
 // Upgrade says what upgrade has done, and what the schema still lacks.
