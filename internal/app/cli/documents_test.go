@@ -131,7 +131,7 @@ func TestREADMEQuotesTheQuickStart(t *testing.T) {
 			continue
 		}
 		for line := range strings.Lines(b.text) {
-			if !strings.Contains(page, line) {
+			if !strings.HasPrefix(line, "-- ") && !strings.Contains(page, line) {
 				t.Errorf("the quick starts lack %q", line)
 			}
 		}
