@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -14,29 +15,30 @@ import (
 	"github.com/weir-relay/weir/outbox"
 )
 
-// databaseURL is the application's database. TestExamples sets it, and runs the examples.
-var databaseURL string
-
-// usage is the payload of so many requests.
-func usage(requests string) map[string]string {
+// usage is the payload of so many requests at a time.
+func usage(requests string, at time.Time) map[string]string {
 	return map[string]string{
 		"customer":  "cus_NffrFeUfNV2Hib",
 		"meter":     "api_requests",
 		"value":     requests,
-		"timestamp": "2025-01-31T12:00:00Z",
+		"timestamp": at.UTC().Format(time.RFC3339),
 	}
 }
 
 // A request handler stores a request and the usage that it will bill, in one transaction.
 func ExampleEnqueue() {
+	// Use the URL of your own database instead.
+	url, drop := exampleDatabase(`CREATE TABLE requests (id text PRIMARY KEY)`)
+	defer drop()
 	ctx := context.Background()
-	pool, err := pgxpool.New(ctx, databaseURL)
+	pool, err := pgxpool.New(ctx, url)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer pool.Close()
 
-	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+	receivedAt := time.Now()
+	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { // it rolls back after an error
 		if _, err := tx.Exec(ctx, `INSERT INTO requests (id) VALUES ($1)`, "req_7"); err != nil {
 			return err
 		}
@@ -45,20 +47,42 @@ func ExampleEnqueue() {
 			SubjectRef:     "usage:request:req_7",
 			Mode:           "live",
 			MappingVersion: "2025-01",
-			Payload:        usage("1"),
+			Payload:        usage("1", receivedAt),
 		})
 		return err
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
+
+	const both = `SELECT r.id, i.subject_ref, i.payload ->> 'value', i.state FROM requests r, weir.items i`
+	var request, item, value, state string
+	err = pool.QueryRow(ctx, both).Scan(&request, &item, &value, &state)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("request:", request)
+	fmt.Println("item:", item, value, state)
+	// Output:
+	// request: req_7
+	// item: usage:request:req_7 1 pending
 }
+
+// tenRequestsSQL enqueues the usage of an hour.
+const tenRequestsSQL = `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+VALUES ('t_northwind', 'usage:hour:2025-01-31T12:00:00Z', 'live', '2025-01',
+        '{"customer": "cus_NffrFeUfNV2Hib", "meter": "api_requests", "value": "10",
+          "timestamp": "2025-01-31T12:00:00Z"}')`
 
 // The usage of an hour was enqueued already, and has grown since. An item never changes, so the difference becomes a
 // correction: an item of its own. This example uses database/sql.
 func ExampleEnqueueSQL() {
+	// Use the URL of your own database instead.
+	url, drop := exampleDatabase(tenRequestsSQL)
+	defer drop()
 	ctx := context.Background()
-	db, err := sql.Open("pgx", databaseURL)
+	db, err := sql.Open("pgx", url)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -69,18 +93,19 @@ func ExampleEnqueueSQL() {
 	}
 	defer tx.Rollback() //nolint:errcheck // after Commit it does nothing
 
+	hour := time.Date(2025, time.January, 31, 12, 0, 0, 0, time.UTC)
 	item := outbox.Item{
 		TenantKey:      "t_northwind",
 		SubjectRef:     "usage:hour:2025-01-31T12:00:00Z",
 		Mode:           "live",
 		MappingVersion: "2025-01",
-		Payload:        usage("12"),
+		Payload:        usage("12", hour),
 	}
 	_, err = outbox.EnqueueSQL(ctx, tx, item)
 	if errors.Is(err, outbox.ErrPayloadMismatch) { // it was enqueued with 10 requests
 		item.SubjectKind = "correction"
 		item.SubjectRef += ":1"
-		item.Payload = usage("2")
+		item.Payload = usage("2", hour)
 		_, err = outbox.EnqueueSQL(ctx, tx, item)
 	}
 	if err != nil {
@@ -89,6 +114,25 @@ func ExampleEnqueueSQL() {
 	if err := tx.Commit(); err != nil {
 		log.Fatal(err)
 	}
+
+	rows, err := db.QueryContext(ctx, `SELECT subject_kind, subject_ref, payload ->> 'value' FROM weir.items ORDER BY id`)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var kind, ref, value string
+		if err := rows.Scan(&kind, &ref, &value); err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(kind, ref, value)
+	}
+	if err := rows.Err(); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// usage usage:hour:2025-01-31T12:00:00Z 10
+	// correction usage:hour:2025-01-31T12:00:00Z:1 2
 }
 
 // The identifier is known before anything is written. It is the one that the provider sees.

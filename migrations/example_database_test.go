@@ -1,0 +1,36 @@
+package migrations_test
+
+import (
+	"context"
+	"log"
+	"slices"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// emptyDatabase creates a database without weir's schema.
+func emptyDatabase() (url string, drop func()) {
+	t := &exampleTB{}
+	return pgtest.New(t).URL(), t.end
+}
+
+// exampleTB stands in for the *testing.T that an example lacks. A failure ends the example.
+type exampleTB struct {
+	testing.TB
+	cleanups []func()
+}
+
+func (*exampleTB) Helper()                           {}
+func (*exampleTB) Name() string                      { return "example" }
+func (*exampleTB) Context() context.Context          { return context.Background() }
+func (*exampleTB) Errorf(format string, args ...any) { log.Panicf(format, args...) }
+func (*exampleTB) Fatalf(format string, args ...any) { log.Panicf(format, args...) }
+func (t *exampleTB) Cleanup(f func())                { t.cleanups = append(t.cleanups, f) }
+
+// end runs the cleanups, as the end of a test does.
+func (t *exampleTB) end() {
+	for _, cleanup := range slices.Backward(t.cleanups) {
+		cleanup()
+	}
+}

@@ -1,0 +1,33 @@
+package migrations_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+
+	"github.com/weir-relay/weir/migrations"
+)
+
+// A program installs or upgrades weir's schema when it starts. Several instances may do that at the same time.
+func ExampleUp() {
+	url, drop := emptyDatabase() // use the URL of your own database instead
+	defer drop()
+	ctx := context.Background()
+
+	if err := migrations.Up(ctx, url); err != nil {
+		log.Fatal(err)
+	}
+
+	versions, err := migrations.Status(ctx, url)
+	if err != nil {
+		log.Fatal(err)
+	}
+	missing := 0
+	for _, version := range versions {
+		if !version.Applied {
+			missing++
+		}
+	}
+	fmt.Println("missing migrations:", missing)
+	// Output: missing migrations: 0
+}

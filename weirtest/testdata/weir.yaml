@@ -1,0 +1,3 @@
+usage:
+  meters:
+    tokens: {}
