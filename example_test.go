@@ -10,11 +10,29 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
-// All of weir, and lanes of type printer.
+// orderPlacedSQL enqueues an item.
+const orderPlacedSQL = `
+INSERT INTO weir.outbox (exporter, tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+VALUES ('events', 'acme', 'order.placed', 'o_17', 'test', '1', '{"order": "o_17"}')`
+
+// All of weir, and lanes of type printer. This example's weir.yaml has one such lane:
+//
+//	lanes:
+//	  events:
+//	    type: printer
 func ExampleMain() {
+	// Leave these lines out: your program gets its arguments from its command line.
+	url, drop := exampleDatabase(orderPlacedSQL)
+	defer drop()
+	os.Args = []string{"weir", "run", "--once", "--config", "testdata/weir.yaml", "--database-url", url}
+
 	printer := relay.ExporterFunc(func(_ context.Context, item *machine.Item) error {
-		_, err := fmt.Printf("%s %s\n", item.Identifier(), item.Payload)
+		_, err := fmt.Printf("%s %s\n", item.SubjectKind, item.Payload)
 		return err
 	})
-	os.Exit(weir.Main(printer.Type("printer")))
+	code := weir.Main(printer.Type("printer"))
+	fmt.Println("exit code:", code) // in your program: os.Exit(code)
+	// Output:
+	// order.placed {"order": "o_17"}
+	// exit code: 0
 }

@@ -1,0 +1,3 @@
+lanes:
+  events:
+    type: printer
