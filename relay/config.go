@@ -30,11 +30,14 @@ type Config struct {
 	// Pool is a pool from NewPool, whose connections have the settings that a relay needs. A relay uses two connections
 	// for each lane, and two more.
 	Pool DB
-	// Replication configures the stream of changes. If it is nil, the relay polls.
+	// Replication configures the stream of changes. If it is nil, the relay polls. To read the WAL, the relay needs
+	// wal_level = logical and a role that may replicate. Postgres keeps WAL for the slot while no relay runs, so remove a
+	// slot that you no longer need with replication.Drop.
 	Replication *replication.Config
 	// Policy says how often and for how long an item is tried. Each field that is 0 defaults to that of
-	// machine.DefaultPolicy; a default backoff is adjusted to fit the fields that are set. A MaxAttempts that equals the
-	// default counts as not set.
+	// machine.DefaultPolicy; a default backoff is adjusted to fit the fields that are set. So
+	// machine.Policy{MaxAttempts: 3} only gives up sooner. A MaxAttempts that equals the default, 20, counts as not set;
+	// any other number has the effect of setting max_attempts in weir.yaml.
 	Policy machine.Policy
 	// Lanes are the exporters, at least one.
 	Lanes []LaneConfig
@@ -70,7 +73,7 @@ type Config struct {
 	AuditInterval time.Duration
 	// Grace limits the wait for calls in flight at shutdown. Defaults to 30 seconds.
 	Grace time.Duration
-	// Registerer takes the metrics. Defaults to a registry of the relay's own.
+	// Registerer takes the metrics, so that your program can serve them. Defaults to a registry of the relay's own.
 	Registerer prometheus.Registerer
 	// Redact, if set, removes secrets from what a provider says of an item, before that is stored.
 	Redact func(string) string
@@ -95,7 +98,8 @@ type LaneConfig struct {
 	Name string
 	// Exporter sends the items.
 	Exporter exporter.Exporter
-	// Order is the ordering policy. Defaults to best effort.
+	// Order is the ordering policy, such as machine.PerKey. It takes the same four values as a lane's order in weir.yaml.
+	// Defaults to best effort.
 	Order machine.Order
 	// Type is the exporter's type, such as stripe. Other relays compare it with theirs.
 	Type string
@@ -104,7 +108,8 @@ type LaneConfig struct {
 	// exporter needs no Bills.
 	Bills bool
 	// Horizon is how long after its first attempt an item may be sent again, if what the lane sends to remembers
-	// identifiers for another time than Policy.Horizon says. Defaults to that.
+	// identifiers for another time than Policy.Horizon says. Defaults to that, which is 23 hours unless you set it.
+	// For a receiver that remembers identifiers for over a week, set 7 * 24 * time.Hour.
 	Horizon time.Duration
 	// History says which attempts the lane records. Defaults to machine.Setbacks.
 	History machine.History

@@ -10,10 +10,14 @@
 //	err = r.Run(ctx)
 //
 // A scheduled job calls Drain instead of Run, and a test Pass. Parked and Item read items, and Hooks tell of each.
-// [ExporterFunc] makes an exporter of a function. docs/relay/go.md has a whole program.
+// [ExporterFunc] makes an exporter of a function. [github.com/weir-relay/weir] has a whole program.
+// Every instance of a program may run a relay: they share the items.
 //
-// A Relay sends only the items of weir.outbox. Only weir run turns subscriptions, outbox tables and raw usage into
-// items; a Relay logs such sources when it finds them.
+// A Relay sends only the items of weir.outbox, and reads no weir.yaml. Only weir run turns subscriptions, outbox tables
+// and raw usage into items; a Relay warns of such sources if nobody reads them. Likewise, only weir run compares what
+// was sent with the provider's sums and invoices, serves metrics, records rates for the console, and removes old items.
+// Without weir run, schedule weir gc --include-accepted. To have all of that with an exporter of your own, call
+// [github.com/weir-relay/weir.Main].
 //
 // The item's id and lease_token identify a claim. The tables are authoritative for everything. In memory a relay only
 // has ids that may be due, and it may lose them at any moment.

@@ -19,15 +19,22 @@ const (
 	codeCancelled = "cancelled"
 )
 
-// ExporterFunc returns an exporter that calls send for each item, within the limits of an [exporter.Func].
+// ExporterFunc returns an exporter that calls send for each item, within the limits of an [exporter.Func]: for up to 16
+// items at once, and with a context that ends after 30 seconds. For batches or other limits, write an
+// [exporter.Exporter].
 //
-//   - nil accepts the item.
+//   - nil accepts the item. Return nil only once the destination has stored the item.
 //   - [ErrDrop] rejects it. If an earlier call may have delivered the item, it becomes uncertain instead.
-//   - After any other error, or a panic, the item is tried again. While all calls fail, the lane takes that for an
-//     outage: it pauses, and the items keep their attempts.
+//   - After any other error, also after a timeout, the item is tried again after a backoff, as after a webhook's status
+//     500. It becomes uncertain when it has used up the attempts of Config.Policy, or is past its horizon. While all
+//     calls fail, the lane takes that for an outage: it pauses, and the items keep their attempts.
+//   - After a panic, the item is tried again too. The relay logs the stack, and keeps running.
 //
-// send may get an item again even after it has returned nil, always with the same Identifier. It must be safe for
-// concurrent use, return when ctx ends, and leave the item unchanged. The text of its error is stored with the item.
+// After a crash, send may get an item again even though it has returned nil, always with the same Identifier. Send the
+// identifier along, so that the receiver can ignore the repeat, as with [github.com/weir-relay/weir/inbox.Receive].
+//
+// send must be safe for concurrent use, return when ctx ends, and leave the item unchanged. The text of its error is
+// stored with the item, so keep secrets out of errors, or set Config.Redact.
 func ExporterFunc(send func(ctx context.Context, item *machine.Item) error) exporter.Func {
 	return func(ctx context.Context, item *machine.Item) exporter.Outcome {
 		err := send(ctx, item)

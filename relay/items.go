@@ -8,8 +8,8 @@ import (
 )
 
 // Parked returns up to limit items that wait for a person, oldest first: those of any lane that are uncertain, rejected
-// or quarantined, and that nobody has abandoned. Record.Reason says why. No relay sends them by itself, so alert if
-// there are any.
+// or quarantined, and that nobody has abandoned. Record.Reason says why, with the text of an ExporterFunc's error.
+// Giving up on an item deletes nothing, but no relay sends these items by itself, so alert if there are any.
 func (r *Relay) Parked(ctx context.Context, limit int) ([]*machine.Record, error) {
 	if limit <= 0 {
 		return nil, fmt.Errorf("relay: parked items: the limit is %d: it must be above zero", limit)

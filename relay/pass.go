@@ -32,6 +32,10 @@ func (p *PassResult) add(o PassResult) {
 // Pass claims up to limit items of a lane, sends them once, and returns when all outcomes are written. It needs neither
 // Run nor a stream, so tests and programs that embed weir can deliver step by step. Don't call it while Run is running.
 // It hands old items back (see machine.Age); the next call has the provider's sums clear them first.
+//
+// Pass sends one round: no more items than the exporter takes at once, which is 16 for an [ExporterFunc]. It doesn't
+// look for outages, so each error uses an attempt. A scheduled job calls [Relay.Drain] instead, which continues until
+// nothing is due.
 func (r *Relay) Pass(ctx context.Context, lane string, limit int) (PassResult, error) {
 	l := r.laneNamed(lane)
 	if l == nil {

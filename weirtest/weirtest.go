@@ -4,9 +4,11 @@
 //	// Let the application work, and commit.
 //	w.AssertBilled("cus_1", "tokens", 1734)
 //
-// It counts with the relay's code, but needs no relay, key or sandbox: it sends nothing, and takes every customer for
-// subscribed. It refuses a database in which any meter, item or relay is live, and ignores the environment's settings.
-// Other languages do the same with the command weir test.
+// Let the application enqueue its items with the mode test.
+//
+// The package counts with the relay's code, but needs no relay, key or sandbox: it sends nothing, and takes every
+// customer for subscribed. It refuses a database in which any meter, item or relay is live, and ignores the
+// environment's settings. Other languages do the same with the command weir test.
 package weirtest
 
 import (
