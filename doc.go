@@ -1,5 +1,6 @@
 // Package weir, for embedding, runs the whole program weir with exporters of your own, and is the map of the other
 // packages. weir is an outbox relay for Postgres, built for usage billing: it delivers what your transactions commit.
+// A program can enqueue items, run a relay, consume messages and test its bills. Each part works without the others.
 //
 // # For applications
 //
@@ -27,8 +28,7 @@
 //
 // # A whole program
 //
-// This program enqueues an item, and relays it to a function. docs/relay/go.md says how to run it, and how to remove
-// its replication slot afterwards.
+// This program installs weir's schema, enqueues an item with pgx, and relays it to the function send.
 //
 //	package main
 //
@@ -112,4 +112,15 @@
 //		_, err := fmt.Printf("%s %s\n", item.SubjectKind, item.Payload)
 //		return err // any other error is tried again
 //	}
+//
+// Set DATABASE_URL, and start the program with "go run .". It prints the following line, and runs until you press
+// Ctrl-C. A second run doesn't print the line, since the same item is enqueued only once.
+//
+//	order.placed {"order": "o_17"}
+//
+// Every instance of your program may run the relay: they share the items. To read the WAL, the relay needs
+// wal_level = logical and a role that may replicate; without them, leave Replication out. Postgres keeps WAL for the
+// slot while no relay runs, so drop the slot when you have finished trying:
+//
+//	SELECT pg_drop_replication_slot('shop');
 package weir
