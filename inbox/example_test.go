@@ -9,12 +9,13 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/inbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // A webhook handler adds a payment to its invoice once, although the provider delivers the event twice.
 func ExampleFirst() {
 	// Use the URL of your own database instead.
-	url, drop := exampleDatabase(
+	url, drop := pgtest.ExampleDatabase(
 		`CREATE TABLE invoices (id text PRIMARY KEY, paid int NOT NULL)`,
 		`INSERT INTO invoices VALUES ('in_1', 0)`,
 	)
@@ -54,7 +55,7 @@ func ExampleFirst() {
 // A consumer ships an order once, although a relay sends its item twice. The message id is the item's identifier.
 func ExampleReceive() {
 	// Use the URL of your own database instead.
-	url, drop := exampleDatabase(`CREATE TABLE shipments (order_id text NOT NULL)`)
+	url, drop := pgtest.ExampleDatabase(`CREATE TABLE shipments (order_id text NOT NULL)`)
 	defer drop()
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, url)

@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"log"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // A program installs or upgrades weir's schema when it starts. Several instances may do that at the same time.
 func ExampleUp() {
-	url, drop := emptyDatabase() // use the URL of your own database instead
-	defer drop()
+	// Use the URL of your own database instead.
+	t := &pgtest.Example{}
+	defer t.End()
+	url := pgtest.New(t).URL()
 	ctx := context.Background()
 
 	if err := migrations.Up(ctx, url); err != nil {

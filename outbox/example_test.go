@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -28,7 +29,7 @@ func usage(requests string, at time.Time) map[string]string {
 // A request handler stores a request and the usage that it will bill, in one transaction.
 func ExampleEnqueue() {
 	// Use the URL of your own database instead.
-	url, drop := exampleDatabase(`CREATE TABLE requests (id text PRIMARY KEY)`)
+	url, drop := pgtest.ExampleDatabase(`CREATE TABLE requests (id text PRIMARY KEY)`)
 	defer drop()
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, url)
@@ -79,7 +80,7 @@ VALUES ('t_northwind', 'usage:hour:2025-01-31T12:00:00Z', 'live', '2025-01',
 // correction: an item of its own. This example uses database/sql.
 func ExampleEnqueueSQL() {
 	// Use the URL of your own database instead.
-	url, drop := exampleDatabase(tenRequestsSQL)
+	url, drop := pgtest.ExampleDatabase(tenRequestsSQL)
 	defer drop()
 	ctx := context.Background()
 	db, err := sql.Open("pgx", url)

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/relay"
@@ -18,7 +19,7 @@ import (
 
 // A relay runs inside your program, and calls your function for each item.
 func Example() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx, stop := context.WithCancel(context.Background()) // in a program: signal.NotifyContext
 	defer stop()
@@ -55,7 +56,7 @@ func Example() {
 
 // What the function returns decides what becomes of the item.
 func ExampleExporterFunc() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	identifiers := placeOrders(ctx, url, "o_1", "o_2", "o_3", "o_4") // see package outbox
@@ -101,7 +102,7 @@ func ExampleExporterFunc() {
 
 // A test calls Pass instead of Run. It then checks the result, and looks for items that wait for a person.
 func ExampleRelay_Pass() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	placeOrders(ctx, url, "o_1", "o_2") // your application enqueues items with package outbox
@@ -159,7 +160,7 @@ func (printer) Limits() exporter.Limits {
 
 // A scheduled job sends all items that are due, and ends.
 func ExampleRelay_Drain() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	placeOrders(ctx, url, "o_1", "o_2") // your application enqueues items with package outbox

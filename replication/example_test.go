@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -14,7 +15,7 @@ import (
 // A relay with a Config creates a replication slot. The slot outlasts the relay, and Postgres keeps WAL for it. So
 // drop the slot if no relay will use it again.
 func ExampleDrop() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	config := replication.Config{URL: url, Slot: "trial"}

@@ -9,6 +9,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/relay"
@@ -17,7 +18,7 @@ import (
 
 // An item's delivery appears in the trace of the request that has enqueued it.
 func ExampleHooks() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	recorder := tracetest.NewSpanRecorder() // in a program: sdktrace.WithBatcher, with your exporter of spans

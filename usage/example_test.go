@@ -10,13 +10,14 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage"
 )
 
 // A request handler writes what it did and what was used in one transaction: both happen, or neither.
 func ExampleRecord() {
 	// Use the URL of your own database instead.
-	url, drop := exampleDatabase(`CREATE TABLE completions (request text PRIMARY KEY, tokens int)`)
+	url, drop := pgtest.ExampleDatabase(`CREATE TABLE completions (request text PRIMARY KEY, tokens int)`)
 	defer drop()
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, url)
@@ -49,7 +50,7 @@ func ExampleRecord() {
 
 // A consumer of a queue may get a message again. Its id makes it count once.
 func ExampleRecordSQL() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	db, err := sql.Open("pgx", url)
@@ -84,7 +85,7 @@ func ExampleRecordSQL() {
 
 // Thousands of events go by COPY.
 func ExampleCopy() {
-	url, drop := exampleDatabase() // use the URL of your own database instead
+	url, drop := pgtest.ExampleDatabase() // use the URL of your own database instead
 	defer drop()
 	ctx := context.Background()
 	pool, err := pgxpool.New(ctx, url)

@@ -10,18 +10,16 @@ import (
 	"github.com/weir-relay/weir/weirtest"
 )
 
-// The body of a test that checks a bill. Its weir.yaml has one meter:
-//
-//	usage:
-//	  meters:
-//	    tokens: {}
+// The body of a test that checks a bill.
 func Example() {
-	// In your test, t is the *testing.T, and url is that of your test database.
-	t := &exampleTB{}
-	defer t.end()
+	// In your test, t is the *testing.T, url is that of your test database, and settings the path of your weir.yaml.
+	t := &pgtest.Example{}
+	defer t.End()
 	url := pgtest.Migrated(t).URL()
+	settings, remove := pgtest.ExampleSettings(`usage: {meters: {tokens: {}}}`)
+	defer remove()
 
-	w := weirtest.New(t, url, "testdata/weir.yaml")
+	w := weirtest.New(t, url, settings)
 
 	// Let your application work in the database at w.URL, and commit.
 	ctx := t.Context()

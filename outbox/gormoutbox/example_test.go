@@ -8,6 +8,7 @@ import (
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/outbox/gormoutbox"
 )
@@ -15,7 +16,7 @@ import (
 // An order and its event commit together, or neither does.
 func ExampleEnqueue() {
 	// Use the URL of your own database instead.
-	url, drop := exampleDatabase(`CREATE TABLE orders (id text PRIMARY KEY)`)
+	url, drop := pgtest.ExampleDatabase(`CREATE TABLE orders (id text PRIMARY KEY)`)
 	defer drop()
 	ctx := context.Background()
 	db, err := gorm.Open(postgres.Open(url))

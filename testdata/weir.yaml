@@ -1,3 +1,0 @@
-lanes:
-  events:
-    type: printer

@@ -1,3 +1,0 @@
-usage:
-  meters:
-    tokens: {}
