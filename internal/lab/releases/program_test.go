@@ -4,6 +4,7 @@ package releases
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http/httptest"
@@ -38,6 +39,26 @@ func (refused) Deliver(context.Context, []machine.Item) []exporter.Outcome {
 type books struct{ reconcile.Books }
 
 var _ func(stripe.Books, context.Context, reconcile.Reading) (map[int64]decimal.Decimal, error) = stripe.Books.Read
+
+var _ func(reconcile.Books, context.Context, reconcile.Reading) (map[int64]decimal.Decimal, error) = reconcile.Books.Read
+
+// These names lead through two aliases. They have their old fields, and their old values also in JSON.
+func TestFindingsOfTheFirstRelease(t *testing.T) {
+	at := time.Date(2026, time.March, 1, 14, 0, 0, 0, time.UTC)
+	_ = reconcile.Reading{Meter: reconcile.Meter{}, Customer: "cus_1", From: at, To: at}
+	doubt := reconcile.Doubt{
+		ID: 7, Token: 1, Identity: [32]byte{}, State: machine.Uncertain, Value: decimal.NewFromInt(5), At: at,
+		Verdict: reconcile.Counted, Why: "the sum has it",
+	}
+	finding := reconcile.Finding{Standing: reconcile.Differs, Doubts: []reconcile.Doubt{doubt}}
+	standings := []reconcile.Standing{reconcile.Agrees, finding.Standing, reconcile.Unclear}
+
+	got, err := json.Marshal([]any{standings, finding.Doubts[0].ID, finding.Doubts[0].Why})
+	must(t, err)
+	if want := `[["agrees","differs","unclear"],7,"the sum has it"]`; string(got) != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
 
 // The deprecated Go names don't only compile: they have their effect.
 func TestProgramOfTheFirstRelease(t *testing.T) {
