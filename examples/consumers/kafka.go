@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program reads a Kafka lane's topic, and applies each item once, however often it arrives.
-// docs/destinations/kafka.md says how to run it.
+// README.md says how to run it.
 package main
 
 import (

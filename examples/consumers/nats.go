@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program creates a NATS lane's stream, reads it, and applies each item once, however often it arrives.
-// docs/destinations/nats.md says how to run it.
+// README.md says how to run it.
 package main
 
 import (

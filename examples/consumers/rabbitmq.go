@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program declares a RabbitMQ lane's queue, reads it, and applies each item once, however often it arrives.
-// docs/destinations/rabbitmq.md says how to run it.
+// README.md says how to run it.
 package main
 
 import (

@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program reads an SQS lane's queue, and applies each item once, however often it arrives.
-// docs/destinations/sqs.md says how to run it.
+// README.md says how to run it.
 package main
 
 import (

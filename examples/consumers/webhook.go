@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program receives a webhook lane's requests, checks their signatures, and applies each item once, however often it arrives.
-// docs/destinations/webhook.md says how to run it.
+// README.md says how to run it.
 package main
 
 import (

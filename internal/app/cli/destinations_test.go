@@ -12,16 +12,19 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// tryPage does what a page in docs/destinations says under "Try it", with the program of the same name in examples/consumers: it
-// receives what weir sends, and applies it once. Only the database and the ports are the test's: change puts them in. functions are
+// tryPage takes the settings of a page in docs/destinations, and the program of the same name in examples/consumers with its
+// commands: it receives what weir sends, and applies it once. Only the database and the ports are the test's: change puts them in. functions are
 // shell functions that stand for programs of the destination.
 func tryPage(t *testing.T, page string, change *strings.Replacer, functions string) {
 	t.Helper()
 	text := map[string]string{"sql": blocks(t, repository+outboxQuickStart, "## 5. Send a message")[0].text}
-	for _, b := range blocks(t, repository+"/docs/destinations/"+page, "## Try it") {
-		text[b.language] = b.text
-	}
+	text["yaml"] = blocks(t, repository+"/docs/destinations/"+page, "## Settings")[0].text
 	program := strings.TrimSuffix(page, ".md") + ".go"
+	for _, b := range blocks(t, repository+"/examples/consumers/README.md", "") {
+		if strings.Contains(b.text, program) {
+			text["sh"] = b.text
+		}
+	}
 	source, err := os.ReadFile(repository + "/examples/consumers/" + program)
 	if err != nil || !strings.Contains(text["sh"], "go run examples/consumers/"+program) {
 		t.Fatalf("%s doesn't run %s (%v)", page, program, err)

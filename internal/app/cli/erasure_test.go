@@ -23,7 +23,7 @@ VALUES ('events', 'globex', 'order-1/paid', 'test', '1', '{}')`)
 	s.commit("order-4/paid")
 	finds(t, s.db, `SELECT count(*)::text FROM weir.attempts`, "1")
 
-	s.db.Exec(t, blocks(t, repository+"/docs/operate/retention.md", "## Personal data")[0].text)
+	s.db.Exec(t, textOf(repository+"/examples/sql/erase_messages.sql"))
 
 	finds(t, s.db, `SELECT string_agg(subject_ref, ' ' ORDER BY id) FROM weir.outbox`, "order-1/paid order-4/paid")
 	finds(t, s.db, `SELECT count(*)::text FROM weir.attempts`, "0")

@@ -130,7 +130,7 @@ func TestGuide(t *testing.T) {
 func TestGuideSeats(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Exec(t, tutorial(t)[0].text+blocks(t, repository+"/docs/billing/recording.md", "## Seats")[0].text)
+	db.Exec(t, tutorial(t)[0].text+textOf(repository+"/examples/sql/seats.sql"))
 	var sessions sync.WaitGroup
 	for range 4 {
 		sessions.Go(func() {

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -55,7 +56,8 @@ func TestOwnOutboxSteps(t *testing.T) {
 		app := applicationPool(t, server.URL("postgres"))
 		steps := blocks(t, repository+ownOutboxPage, "## Let weir empty the table")
 		table, settings, preview, sample := steps[0], steps[1], steps[2], steps[3]
-		roles, run, state, fix := steps[4], steps[5], steps[6], steps[7]
+		roles, run := steps[4], steps[5]
+		state := textOf(repository + "/examples/sql/state_of_outbox_rows.sql")
 		execute(t, app, table.text)
 		for n := 1; n <= 25; n += 5 {
 			execute(t, app, fmt.Sprintf(emitEvents, n))
@@ -66,6 +68,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 		if !strings.Contains(output, strings.TrimSpace(sample.text)) || !strings.Contains(output, "ADD seq bigint GENERATED ALWAYS AS IDENTITY") {
 			t.Errorf("the preview differs from the page's, or doesn't warn of now():\n%s", output)
 		}
+		fix := regexp.MustCompile(`ALTER TABLE \S+ ADD seq [^,]*`).FindString(output)
 		s.paste(owner + pastable(output)[0])
 		s.paste(owner + roles.text)
 
@@ -79,7 +82,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 			})
 		}
 		accepted("250")
-		execute(t, app, fix.text)
+		execute(t, app, fix)
 		s.paste(owner + "sed -i.old 's/order_by: created_at/order_by: seq/' weir.yaml\n" + preview.text)
 		execute(t, app, fmt.Sprintf(emitEvents, 26))
 		accepted("300")
@@ -98,7 +101,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 				t.Fatalf("want the record of %s, got %s for %s", want, record.Value, got)
 			}
 		}
-		states := valueOf(t, app, `SELECT count(state)::text FROM (`+strings.TrimSuffix(state.text, ";\n")+`) page`)
+		states := valueOf(t, app, `SELECT count(state)::text FROM (`+strings.TrimSuffix(state, ";\n")+`) page`)
 		if len(latest) != 10 || states != "300" || len(kafka.Records(t, "invoice.paid")) != 300 {
 			t.Errorf("the keys have %v records, and the page's query finds %s states", latest, states)
 		}
@@ -107,7 +110,7 @@ func TestOwnOutboxSteps(t *testing.T) {
 	t.Run("trigger", func(t *testing.T) {
 		server := newServerWithRoles(t)
 		app := applicationPool(t, server.URL("postgres"))
-		steps := blocks(t, repository+ownOutboxPage, "## Rows that are deleted at once")
+		steps := blocks(t, repository+"/examples/debezium/README.md", "")
 		execute(t, app, steps[0].text+steps[1].text+`GRANT ALL ON outboxevent TO app; REVOKE ALL ON SCHEMA weir FROM app`)
 		execute(t, applicationPool(t, server.as("app")), `
 INSERT INTO outboxevent VALUES (md5('1')::uuid, 'Order', 'o-1', 'Created', '{"n": 1}');

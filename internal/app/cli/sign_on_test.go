@@ -53,7 +53,7 @@ func TestSingleSignOn(t *testing.T) {
 	if err != nil {
 		t.Skip("oauth2-proxy isn't installed")
 	}
-	steps := blocks(t, repository+"/docs/operate/console.md", "## Single sign-on")
+	steps := blocks(t, repository+"/examples/sign-on/README.md", "")
 	s := newShell(t, "WEIR_DATABASE_URL="+pgtest.Migrated(t).URL(), "WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m",
 		"OAUTH2_PROXY_CLIENT_SECRET=secret", "OAUTH2_PROXY_COOKIE_SECRET="+strings.Repeat("c", 32))
 	front := "127.0.0.1:" + freePort(t)

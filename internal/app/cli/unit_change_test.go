@@ -40,7 +40,7 @@ func TestRefundAfterAChangeOfUnit(t *testing.T) {
 	t.Log(c.run("usage", "audit").wants(exitOK, "4,000 of input_tokens stay billed").stdout)
 
 	times := regexp.MustCompile(`from (\S+) to (\S+),`).FindStringSubmatch(migrated)
-	refund := regexp.MustCompile(`(?s)    INSERT INTO weir.usage.*?;`).FindString(textOf(repository + "/docs/billing/changing.md"))
+	refund := textOf(repository + "/examples/sql/refund_changed_unit.sql")
 	refund = strings.NewReplacer("2026-03-09T14:00:00Z", times[1], "2026-03-10T09:00:00Z", times[2]).Replace(refund)
 	db.Exec(t, refund+refund)
 	finds(t, db, `SELECT trim_scale(sum(value))::text FROM weir.usage`, "10")

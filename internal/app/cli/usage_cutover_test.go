@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -196,9 +197,10 @@ INSERT INTO public.requests (account, tokens, created_at) VALUES ($1, $2, $3), (
 
 	// The other lane only has to exist for these.
 	s = newShell(t, append(b.env, "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", settings+`lanes: {stripe: {}, metronome: {type: "null"}}`))...)
-	b.db.Exec(t, page[8].text)
-	confirm(page[9].text, "2026-03-10T00:00:00Z", hour(-2))
-	confirm(page[10].text, "2026-04-01T00:00:00Z", hour(-1))
+	help := strings.ReplaceAll(b.run("usage", "cutover", "--help").stdout, "\\\n", "")
+	b.db.Exec(t, regexp.MustCompile(`INSERT INTO weir.customers[^;]*`).FindString(help))
+	confirm(regexp.MustCompile(`weir usage cutover .*--copy-to.*`).FindString(help), "2026-03-10T00:00:00Z", hour(-2))
+	confirm(regexp.MustCompile(`weir usage cutover .*--to .*`).FindString(help), "2026-04-01T00:00:00Z", hour(-1))
 	b.run("usage", "cutover").wants(exitOK, "lane stripe, as tokens; copied to lane metronome, as token_usage", "  lane metronome, as token_usage")
 }
 

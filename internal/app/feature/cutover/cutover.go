@@ -34,9 +34,21 @@ Without --at, this shows who bills what. With --at, weir bills from then on; wit
 weir only counts from then on. A cutover replaces those that were planned for its time or later.
 It is made in all databases. If it is interrupted, repeat it.
 
+To move a meter to another provider, add that lane to the settings, and restart the relays. If
+its customers have other ids, insert them:
+
+  INSERT INTO weir.customers (tenant_key, exporter, customer)
+  VALUES ('cus_A', 'metronome', 'acme');
+
+--copy-to lets you try the new provider, and --to moves the meter and ends the copies. Afterwards,
+set the meter's lane, event and customers in the settings, so that weir learns billing periods
+from the new provider. Once this command has changed a meter, the setting lane alone moves nothing.
+
 The preview shows the result and prints a token. --yes --token --reason makes the cutover.`,
 		Example: `  weir usage cutover tokens --at 2026-03-01T14:00:00Z
   weir usage cutover tokens --at 2026-03-02T09:00:00Z --back --tenant acme
+  weir usage cutover tokens --at 2026-03-10T00:00:00Z --copy-to metronome \
+    --copy-event token_usage --copy-does-not-invoice
   weir usage cutover tokens --at 2026-04-01T00:00:00Z --to metronome --event token_usage`,
 		Args:    cobra.ArbitraryArgs,
 		Confirm: action.Signed,
