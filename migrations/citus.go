@@ -22,5 +22,5 @@ SELECT coalesce(string_agg(nodename || ':' || nodeport, ', ' ORDER BY groupid), 
 		return err
 	}
 	return fmt.Errorf("this is the coordinator of a Citus cluster, where a crash could keep your rows and lose their usage: "+
-		"list its workers (%s) under databases instead, as docs/operate/citus.md shows", workers)
+		"list its workers (%s) under databases instead, as examples/citus/README.md shows", workers)
 }

@@ -85,7 +85,7 @@ type Config struct {
 	// Owner names this process, for people. Defaults to host:pid.
 	Owner string
 	// How long weir waits before it trusts the provider's sum of an hour, from the end of the hour and from the acceptance of its
-	// last item. Its sums follow the events with an unspecified delay.
+	// last item. Its sums follow the events with an unspecified delay. Raise it if hours often differ at first, and agree later.
 	Grace time.Duration `yaml:"grace"`
 	// How often weir compares accepted items with the provider's sums, and asks for changes of subscriptions. Relays on one database take turns.
 	Interval time.Duration `yaml:"interval"`

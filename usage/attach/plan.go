@@ -92,7 +92,7 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	case t.followed:
 		return nil, fmt.Errorf("%s is in usage.tables, so its rows would count twice: add the meter there", t.name)
 	case t.citus:
-		return nil, fmt.Errorf("%s can't be attached, since Citus manages it and its rows are on other servers: call weir_citus.record_usage where you write them, as docs/operate/citus.md shows", t.name)
+		return nil, fmt.Errorf("%s can't be attached, since Citus manages it and its rows are on other servers: call weir_citus.record_usage where you write them, as examples/citus/README.md shows", t.name)
 	case !slices.Contains([]string{"r", "p", "v"}, t.kind):
 		return nil, fmt.Errorf("%s is neither a table nor a view", t.name)
 	case t.kind == "v" && !t.column:

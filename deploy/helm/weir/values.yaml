@@ -24,7 +24,8 @@ config:
   log:
     format: json
 
-# weir migrate up and weir migrate roles, before each install and upgrade.
+# weir migrate up and weir migrate roles, before each install and upgrade. With several databases, that fails while
+# any is down: repeat the upgrade later.
 migrate:
   enabled: true
   # A Secret like the one above, whose database-url is that of the schema's owner. Relays never see it.

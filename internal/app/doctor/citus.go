@@ -12,8 +12,8 @@ import (
 func (d *Doctor) citus(ctx context.Context) {
 	const (
 		check   = "citus"
-		install = "run weir migrate citus TABLE --coordinator URL: see docs/operate/citus.md"
-		move    = "list the workers under databases instead, as docs/operate/citus.md shows"
+		install = "run weir migrate citus TABLE --coordinator URL: see examples/citus/README.md"
+		move    = "list the workers under databases instead, as examples/citus/README.md shows"
 	)
 	n, err := citus.Look(ctx, d.db)
 	d.failed(check, err)
@@ -26,7 +26,7 @@ func (d *Doctor) citus(ctx context.Context) {
 	}
 	switch {
 	case n.Worker == "" && len(n.Workers) == 0:
-		d.add(check, Note, "before you add a worker, read docs/operate/citus.md", "this coordinator has no workers, so usage commits with your rows")
+		d.add(check, Note, "before you add a worker, read examples/citus/README.md", "this coordinator has no workers, so usage commits with your rows")
 	case n.Worker == "" && !n.Distributed:
 		d.add(check, Warn, move, "this is a coordinator: once you distribute a table, a crash can keep its rows and lose their usage")
 	case n.Worker == "":

@@ -30,8 +30,8 @@ type Settings map[string]Entry
 // Entry is one subscription. Without Table it has a mark and a view, and only the fields of subscription.Config.
 type Entry struct {
 	subscription.Config
-	// Outbox table that weir empties, with its schema, as in public.event_outbox. Empty: the subscription has a mark and
-	// a view instead, and only the setting interval.
+	// Outbox table that weir empties, with its schema, as in public.event_outbox. A partitioned table needs only one
+	// entry. Empty: the subscription has a mark and a view instead, and only the setting interval.
 	Table string `yaml:"table"`
 	// SQL condition for the rows that are to be sent. In all SQL here, other tables, functions and types need their
 	// schema. Empty: all rows, which needs after_move: delete.

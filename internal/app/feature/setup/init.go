@@ -31,7 +31,8 @@ it takes its guess and marks it as unsure.
 
 It tries the settings on the table's last 30 days, and shows what the largest customers would have
 been billed. It warns if that is nobody. If you have paying customers but no row leads to a known
-tenant, it applies nothing.
+tenant, it applies nothing. It samples your tables, and may read the likeliest ones whole, for at
+most 5 seconds a query.
 
 It then writes weir.yaml, and runs weir migrate up and weir usage meters. Run it as the role that
 owns your tables. Other databases need only that file and weir migrate up.
