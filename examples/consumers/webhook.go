@@ -24,7 +24,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	secret, err := standard.NewWebhook(os.Getenv("WEIR_LANES_HOOKS_SECRET"))
+	secret, err := standard.NewWebhook(os.Getenv("WEIR_LANES_EVENTS_SECRET"))
 	if err != nil {
 		log.Fatal(err)
 	}

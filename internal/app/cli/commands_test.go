@@ -40,6 +40,7 @@ var uses = map[string]use{
 	"weir config show":                        {says: "env WEIR_STRIPE_KEY"},
 	"weir console":                            {},
 	"weir init":                               {given: applicationTables, says: "input_tokens = sum(input_tokens)"},
+	"weir init --help":                        {says: "--customers-from"},
 	"weir usage correct --help":               {says: "--to"},
 	"weir doctor":                             {says: "schema"},
 	"weir enqueue":                            {given: piped, says: "1 enqueued"},
