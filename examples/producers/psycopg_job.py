@@ -1,6 +1,6 @@
 # With psycopg: marks a job as done and enqueues its usage, in one transaction. See docs/relay/outbox.md.
-# Without autocommit, any earlier query has begun a transaction, and the block is only a savepoint in it. So commit
-# afterwards, unless the caller has a transaction block of its own.
+# Without autocommit, any earlier query has begun a transaction, and the block is only a savepoint in it. So the last
+# line commits. Delete that line if the caller has a transaction block of its own, or commits later.
 
 from psycopg.types.json import Jsonb
 

@@ -2,8 +2,8 @@
 # See docs/billing/application.md. usage is a map such as
 # {"model": "large", "input": 1200, "output": 300, "cached": 800, "at": "2026-03-01T14:00:00Z"}
 #
-# Without autocommit, any earlier query has begun a transaction, and the block is only a savepoint in it. So commit
-# afterwards, unless the caller has a transaction block of its own.
+# Without autocommit, any earlier query has begun a transaction, and the block is only a savepoint in it. So the last
+# line commits. Delete that line if the caller has a transaction block of its own, or commits later.
 
 def finish(conn, account_id, job_id, usage):
     with conn.transaction():
