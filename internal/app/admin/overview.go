@@ -226,6 +226,20 @@ func (o *Overview) Fate() Fate {
 	return o.types.fate(lanes...)
 }
 
+// Outstanding says what the queue's items and usage are not, until somebody acts. Unlike Fate, it names both ends if
+// usage and messages wait: "billed or delivered".
+func (o *Overview) Outstanding() string {
+	fate := o.Fate()
+	for _, g := range cmp.Or(o.Queue, &Waiting{}).Groups {
+		for _, lane := range g.Lanes {
+			if fate == Billed && o.types.fate(lane) == Delivered {
+				return "billed or delivered"
+			}
+		}
+	}
+	return string(fate)
+}
+
 // NotBilled says what isn't billed until somebody acts, as in "2 items, and 106 `units`". It is "" if weir knows of
 // nothing.
 func (o *Overview) NotBilled() string {

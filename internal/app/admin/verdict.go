@@ -16,7 +16,7 @@ func (o *Overview) Retitle(more ...error) {
 		sentences = append(sentences, harm)
 	}
 	if words := o.NotBilled(); words != "" {
-		sentences = append(sentences, "Not "+string(o.Fate())+" until somebody acts: "+words+".")
+		sentences = append(sentences, "Not "+o.Outstanding()+" until somebody acts: "+words+".")
 	}
 	switch {
 	case harm != "":

@@ -43,6 +43,19 @@ func TestRejectedMessageFromDoctorToReplay(t *testing.T) {
 	s.receives("a/v1", "a/v2", "a/v3")
 }
 
+// A rejected message isn't called unbilled because an item for Stripe waits beside it.
+func TestStatusTellsMessagesFromBills(t *testing.T) {
+	t.Parallel()
+	s := newOrderShop(t, machine.PerKey)
+	s.refuseWith(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadRequest) })
+	s.deliver("a/v1")
+	s.run("status").wants(exitOK, "Not delivered until somebody acts: 1 item.")
+
+	configure(t, s.cli, `lanes: {stripe: {}, events: {type: webhook, webhook: {url: "https://hooks.invalid"}}}`)
+	stage(t, s.db, "tokens", machine.Quarantined)
+	s.run("status").wants(exitOK, "Not billed or delivered until somebody acts: 2 items.")
+}
+
 func TestFindEventsOfAnOutboxTable(t *testing.T) {
 	const table = `CREATE TABLE events (id serial PRIMARY KEY, tenant text, payload jsonb)`
 	const entry = `{table: public.events, order_by: id, after_move: delete, items: {events: {tenant_key: tenant}}}`
