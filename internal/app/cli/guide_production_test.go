@@ -221,7 +221,7 @@ func goLive(t *testing.T, way wayIn) *deployment {
 		d.sql("app_owner", textOf(repository+"/examples/saas/schema.sql")+"GRANT ALL ON requests, requests_id_seq TO app")
 	case byOwnItems:
 		event = firstEvents[1].text
-		file, _, _ = strings.Cut(file, "      # The remaining lines are only for raw usage.")
+		file, _, _ = strings.Cut(file, "      every: 30s # only for raw usage")
 		file = strings.Replace(file, "keep: 400d", "keep: 36d", 1)
 		file = strings.Replace(file, "stream: false", "stream: true\n      poll_error_reports: true", 1)
 	}

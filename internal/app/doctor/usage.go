@@ -51,8 +51,8 @@ func (d *Doctor) tables(ctx context.Context) {
 		d.add(check, Warn, warning.Fix, "%s", warning.Text)
 	}
 	if unfed, err := s.Unfed(ctx, d.db); !d.failed(check, err) && len(unfed) > 0 {
-		d.add(check, Note, "add each to usage.tables, unless you record it in another way",
-			"these meters have no table, and no usage so far: %s", config.Some(unfed))
+		d.add(check, Note, "nothing to do if you insert raw usage or outbox rows; to bill a table of yours, add it to usage.tables",
+			"these meters have no table, and no raw usage so far: %s", config.Some(unfed))
 	}
 }
 

@@ -106,7 +106,7 @@ func printLate(w kit.Text, lines []LateLine) {
 			why = append(why, "refund "+l.Refund.String())
 		}
 		if l.Settling {
-			why = append(why, "left to the standing policy")
+			why = append(why, "left to the policy: relays carry it, write it off, or ask you")
 		}
 		t.Row(customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start.Format(periodBound), l.End.Format(periodBound),
 			l.Amount, l.Missed, strings.Join(why, "; "))
