@@ -16,7 +16,7 @@ import (
 func TestEverydayTasksInABrowser(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	manual, err := os.ReadFile(repository + everydayPage)
+	manual, err := os.ReadFile(repository + "/docs/operate/console.md")
 	must(err)
 	address := "127.0.0.1:" + freePort(t)
 	token := strings.Repeat("daily", 7)
