@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +13,9 @@ import (
 )
 
 var lagOfStripe = regexp.MustCompile(`(?m)^weir_oldest_open_age_seconds\{exporter="stripe"\} (\S+)$`)
+
+// lagTile is the console's tile with a lag of a second or more in the lane stripe.
+var lagTile = regexp.MustCompile(`Lag of delivery</dt><dd[^>]*>[1-9].*in lane stripe`)
 
 // awaitLag waits until the metric of the lag is there, and fits.
 func (w *watched) awaitLag(fits func(seconds float64) bool) {
@@ -77,7 +79,7 @@ func TestLocksShowAsLag(t *testing.T) {
 				if got := status.Oldest["stripe"]; got < waited || got > time.Since(began).Seconds() {
 					t.Errorf("after %v, the status has a lag of %v s", time.Since(began), got)
 				}
-				if page := w.get(w.console); !strings.Contains(page, "in stripe") || strings.Contains(page, "no item is open") {
+				if page := w.get(w.console); !lagTile.MatchString(page) {
 					t.Errorf("the console shows no lag:\n%s", page)
 				}
 			}
