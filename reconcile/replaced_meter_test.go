@@ -141,6 +141,8 @@ func TestRequestsForReplacedMeters(t *testing.T) {
 			r := newRig(t, sandbox.Config{})
 			tt.before(r)
 			r.send(tokens("100"))
+			// A list that follows an item within milliseconds may be taken for older than it, and is then read again.
+			r.age("1 minute")
 			r.listMeters()
 			before := r.sandbox.Reads()
 			r.round()
