@@ -54,7 +54,9 @@ func TestWireIsNoWork(t *testing.T) {
 	if work := time.Since(sent) - wire; rest > work {
 		t.Errorf("relays rest for %v after %v of work at most", rest, work)
 	}
-	if work, paid := time.Since(began)-wire-time.Duration(start)*distance, w.nextLook().Sub(sent); paid > 10*work {
+	work := time.Since(began) - wire - time.Duration(start)*distance
+	paid := w.nextLook().Sub(sent) - wire // no look comes before the pass has ended, however little it has worked
+	if paid > 10*work {
 		t.Errorf("it takes %v to pay for %v of work at most", paid, work)
 	}
 }
