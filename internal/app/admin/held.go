@@ -4,7 +4,7 @@ import "strings"
 
 // heldReasons are the reasons for which usage is held.
 var heldReasons = []Reason{
-	{Code: "unknown_meter", Words: "No meter of that name", Mend: "If the name is right, add the meter to `usage.meters` and restart the relays: the rows are kept. For a mistyped sum or count that nobody has recorded again, do the same, with the right meter's name as `event`. Otherwise correct the producer. " + recordWrittenOff},
+	{Code: "unknown_meter", Words: "No meter of that name", Mend: "If the name is right, add the meter to `usage.meters` and restart the relays: the rows are kept. For a mistyped sum or count that nobody has recorded again, add it with all of the right meter's settings, and with that meter's `event`, which is its name by default. Otherwise correct the producer. " + recordWrittenOff},
 	{Code: "invalid", Words: "A value is missing or out of range", Mend: "Insert only the invalid rows of the attached table again as they should be, unless somebody has done so. Then run `weir usage write-off --held invalid`."},
 	{Code: "no_meter", Words: "The meter's settings were deleted", Mend: "Restart a relay that has the meter."},
 	{Code: "no_customer", Words: "The tenant has no customer in the meter's lane", Mend: "Give the tenant a row in what `usage.customers_query` or `usage.customers_from` reads. Without those settings, insert it into `weir.customers`, with the meter's lane as `exporter`."},
