@@ -4,7 +4,6 @@ GO          ?= go
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
 ACTIONLINT  ?= github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-APIDIFF     ?= golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 CYCLONEDX   ?= github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 # How many packages are tested at once. Each starts its own Postgres.
@@ -223,12 +222,11 @@ scenarios: need-compiler ## Test a failover, a full disk, a wrong clock and a mi
 scale: need-tests ## Time the console's pages among ITEMS items, of which one in a hundred is quarantined
 	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -count=1 -timeout 60m -v -run 'PagesAmongManyItems|WatchingScansNothing' ./internal/app/console $(TESTFLAGS)
 
-rollout: need-tests ## Upgrade ITEMS items and a followed table from the latest release, beside its relay and writes (needs git's history)
+rollout: need-tests ## Upgrade ITEMS items and a followed table from the latest release and roll back, beside writes (needs git's history)
 	WEIR_TEST_ITEMS=$(ITEMS) $(GO) test -vet=off -count=1 -timeout 60m -v -run '^TestRollout$$' ./internal/lab/rollout $(TESTFLAGS)
 
-releases: need-tests ## Check that programs and data of the latest release still work; with WEIR_TEST_FULL=1, of each (needs git's history)
-	GOBIN=$(CURDIR)/bin/tools $(GO) install $(APIDIFF)
-	WEIR_TEST_APIDIFF=$(CURDIR)/bin/tools/apidiff $(GO) test -vet=off -count=1 -timeout 80m ./internal/lab/releases $(TESTFLAGS)
+releases: need-tests ## Check that the data of the latest release opens whole; with WEIR_TEST_FULL=1, of each (needs git's history)
+	WEIR_TEST_RELEASES=1 $(GO) test -vet=off -count=1 -timeout 80m ./internal/lab/releases $(TESTFLAGS)
 
 screenshots: need-tests ## Take the pictures of docs/operate/console.md anew
 	@command -v chromium >/dev/null || .ci/postgres chromium fonts-dejavu-core

@@ -27,9 +27,9 @@ VALUES ('t', 'r', 'running', 'live', '1', '{}'), ('t', 'r', 'stopped', 'live', '
 UPDATE weir.deliveries SET state = 'leased', from_state = 'pending', lease_token = 1, lease_owner = 'w', lease_expires_at = now();
 UPDATE weir.deliveries SET state = 'accepted', from_state = 'leased', lease_owner = NULL, lease_expires_at = NULL, accepted_at = now(),
        provider_ref = CASE WHEN exporter <> 'measured' THEN 'req_1' END;
-INSERT INTO weir.relays (owner, version, started_at, lanes)
-VALUES ('a', 'v', now(), '{"running": {"type": "stripe", "place": {"url": "a"}, "mode": "live"}, "measured": {"type": "null"}}'),
-       ('b', 'v', now(), '{"running": {"type": "stripe", "place": {"url": "b"}, "aside": "a was first"}}')`)
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('a', 'v', now(), now() - interval '3 minutes', '{"running": {"type": "stripe", "place": {"url": "a"}, "mode": "live"}, "measured": {"type": "null"}}'),
+       ('b', 'v', now(), now() - interval '3 minutes', '{"running": {"type": "stripe", "place": {"url": "b"}, "aside": "a was first"}}')`)
 	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}

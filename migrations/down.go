@@ -3,17 +3,29 @@ package migrations
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"regexp"
 	"strings"
 
 	"github.com/pressly/goose/v3"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Down reverts the newest migration of the database at url. The data of its tables is lost.
+//
+// It reverts one that is newer than release 0.11.0 only while no relay runs, or else returns [ErrRelaysRun], and only if
+// no item that has gone to Stripe's stream may be sent again.
 func Down(ctx context.Context, url string) error {
 	return with(ctx, url, Options{}.withDefaults(), func(s session) error {
 		if ever, err := migrated(ctx, s); !ever {
+			return err
+		}
+		if _, err := s.db.ExecContext(ctx, refuseDowngradeSQL); err != nil {
+			return err
+		}
+		if err := refuseStreamed(ctx, s); err != nil {
 			return err
 		}
 		var known string
@@ -29,6 +41,33 @@ func Down(ctx context.Context, url string) error {
 		}
 		return undefault(ctx, s, known) // reverting may create objects again
 	})
+}
+
+const storesRoutesSQL = `
+SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('weir.deliveries') AND attname = 'streamed')`
+
+// streamedSQL counts the items that Stripe may have from its stream, and that a relay or a person may send again.
+const streamedSQL = `
+SELECT count(*), coalesce(min(id), 0)
+  FROM weir.deliveries
+ WHERE streamed
+   AND first_attempt_at IS NOT NULL
+   AND (open OR attention AND state <> 'rejected')`
+
+// refuseStreamed returns an error if an earlier release could repeat a streamed item as a single call. Each step of a
+// rollback asks, since only relays settle such an item, and they need all migrations.
+func refuseStreamed(ctx context.Context, db Queryer) error {
+	const step = "look for streamed items"
+	if stores, err := fetch.Value[bool](ctx, db, step, storesRoutesSQL); !stores || err != nil {
+		return err
+	}
+	var items, first int64
+	if err := fetch.Rows(ctx, db, step, streamedSQL).One(&items, &first); items == 0 || err != nil {
+		return err
+	}
+	return fmt.Errorf("release 0.11.0 could bill items twice that have gone to Stripe's stream and aren't settled "+
+		"(%d, such as item %d): run this release's relays with stream: false until they have sent those, decide the ones "+
+		"that weir queue lists, stop the relays, and try again", items, first)
 }
 
 var dropsTables = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.[^;]+);`)

@@ -21,16 +21,19 @@ func (h joinedHistory) Open(name string) (fs.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	m, err := parseMigration(name, string(text))
+	if err != nil {
+		return nil, err
+	}
 	file, err := h.files.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	return rewrittenFile{File: file, text: strings.NewReader(joinUp(string(text)))}, nil
+	return rewrittenFile{File: file, text: strings.NewReader(joinUp(m, string(text)))}, nil
 }
 
 // joinUp returns a migration's file with its upward statements joined, unless each has a transaction of its own.
-func joinUp(text string) string {
-	m := parse(text)
+func joinUp(m source, text string) string {
 	if m.stepwise || len(m.statements) < 2 {
 		return text
 	}

@@ -50,6 +50,8 @@ type Version struct {
 // Up applies every migration that the database at url lacks, and repairs the publication weir if somebody has dropped
 // or changed it. If another process is migrating, it waits. A schema that was loaded without its rows, as from
 // pg_dump --schema-only, becomes a new installation.
+//
+// While a relay runs on a schema of release 0.11.0 or earlier, Up changes nothing and returns [ErrRelaysRun].
 func Up(ctx context.Context, url string) error { return UpWith(ctx, url, Options{}) }
 
 // UpTelling is Up, and calls waiting with a description of each session that it waits for.
@@ -66,6 +68,9 @@ func UpWith(ctx context.Context, url string, o Options) error {
 			return err
 		}
 		if err := refuseCoordinator(ctx, s); err != nil {
+			return err
+		}
+		if _, err := s.db.ExecContext(ctx, refuseUpgradeSQL); err != nil {
 			return err
 		}
 		if err := revive(ctx, s); err != nil {
@@ -187,7 +192,7 @@ func with(ctx context.Context, url string, o *Options, do func(session) error) e
 		err = o.retry(ctx, db, func() error { return do(s) })
 	}
 	if err != nil {
-		return fmt.Errorf("migrate: %w", err)
+		return fmt.Errorf("migrate: %w", explainRelays(err))
 	}
 	return nil
 }

@@ -33,6 +33,9 @@ func (s Script) SQL() (string, error) {
 	if s.From == 0 {
 		begin = installSQL
 	}
+	if s.From <= lastWithoutRoutes { // also an installation, which upgrades a schema that it finds
+		begin += execute(refuseUpgradeSQL)
+	}
 	all = all[s.From:]
 	if s.From == 0 || s.SingleTransaction {
 		for _, m := range all {
@@ -67,13 +70,25 @@ func sources() (all []source, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		m := parse(string(text))
-		if m.version, err = goose.NumericComponent(name); err != nil {
+		m, err := parseMigration(name, string(text))
+		if err != nil {
 			return nil, err
 		}
 		all = append(all, m)
 	}
 	return all, nil
+}
+
+// parseMigration returns the statements with which Up and a Script apply a file.
+func parseMigration(name, text string) (m source, err error) {
+	m = parse(text)
+	if m.version, err = goose.NumericComponent(name); err != nil {
+		return m, err
+	}
+	if m.version == lastWithoutRoutes+1 {
+		m.statements = append(m.statements, refuseUpgradeSQL)
+	}
+	return m, nil
 }
 
 // parse splits a file by the rules of goose, which doesn't export its parser.

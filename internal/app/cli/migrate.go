@@ -45,13 +45,17 @@ A schema from pg_dump --schema-only becomes a new installation, with its attache
 weir.usage_so_far knows the configured meters from now on, even before a relay has run.
 
 Producers and relays keep running. If a migration can't get a lock within --lock-timeout, it
-stops waiting so that it doesn't block them. It then retries for up to ten minutes.
+stops waiting so that it doesn't block them. It then retries for up to ten minutes. To upgrade
+from release 0.11.0 or older, stop the relays first: while one runs, no database is changed.
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
 		Confirm: action.Unsigned,
 		On:      kit.AllDatabases,
 		Run: func(ctx context.Context, a *kit.App) error {
+			if err := checkAllRelays(ctx, a); err != nil {
+				return err
+			}
 			answer := a.Action
 			return kit.Each[*Upgrade]{
 				Do: func(ctx context.Context, db *admin.Database) (*Upgrade, error) {
@@ -326,6 +330,9 @@ func migrateDownCommand() *kit.Command {
 		Short: "Undo the latest migration, and delete the data in its tables",
 		Long: `Undo the latest migration, and delete the data in its tables. Unsent items in those tables are
 never sent.
+
+To roll back to release 0.11.0, repeat it until the schema has version 118. Above that, it refuses
+while a relay runs, or an item that has gone to Stripe's stream isn't settled.
 
 The preview shows the migration and prints a token. --yes --token undoes exactly that one. To
 remove all of weir, use weir migrate remove.`,

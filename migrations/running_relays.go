@@ -1,0 +1,99 @@
+package migrations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
+
+// lastWithoutRoutes is the schema of release 0.11.0. Relays up to that release don't know whether an item has gone to
+// Stripe as a single call or on the stream, and Stripe may bill a repeat on the other route again. So they never work
+// on a later schema: the next migration refuses while one runs, and its trigger on weir.relays keeps them out afterwards.
+const lastWithoutRoutes = 118
+
+// ErrRelaysRun is in the error of Up and Down if relays have to be stopped first. That error names the relays.
+var ErrRelaysRun = errors.New("relays are running")
+
+// findRelaysSQL is PL/pgSQL that lists the running relays in the variable running, or leaves that NULL.
+//
+// A relay that names a life lock runs as long as a session holds it, even if the relay is frozen. Just after a restart
+// of the server, it may have yet to reconnect. Any other relay runs as long as its row is valid (home.PresentFor).
+// Release 0.1.0 has no such rows, and shows only by its stream and its leases.
+var findRelaysSQL = fmt.Sprintf(`
+        IF to_regclass('weir.relays') IS NOT NULL THEN
+            SELECT string_agg(format('%%s (version %%s)', r.owner, r.version), ', ' ORDER BY r.owner) INTO running
+              FROM weir.relays r, jsonb_path_query_first(r.lanes, '$.*.takeover.lock ? (@ != 0)') life_lock
+             WHERE EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database
+                            WHERE d.datname = current_database() AND l.locktype = 'advisory' AND l.mode = 'ShareLock'
+                              AND l.classid = %d AND l.objid = life_lock::bigint AND l.objsubid = 2)
+                OR r.seen_at > clock_timestamp() - interval '2 minutes'
+                   AND (life_lock IS NULL OR r.seen_at < pg_postmaster_start_time());
+        ELSIF to_regclass('weir.checkpoints') IS NOT NULL THEN
+            SELECT string_agg(name, ', ' ORDER BY name) INTO running
+              FROM (SELECT 'the reader of the slot ' || c.slot AS name
+                      FROM weir.checkpoints c JOIN pg_replication_slots s ON s.slot_name::text = c.slot
+                     WHERE s.active AND s.database = current_database()
+                     UNION
+                    SELECT lease_owner FROM weir.deliveries WHERE open AND lease_expires_at > clock_timestamp()) signs;
+        END IF;`, connect.LifeLockClass)
+
+// refuseRelaysSQL returns a statement that fails if a relay runs, and the schema's version meets a condition.
+func refuseRelaysSQL(condition, advice string) string {
+	return fmt.Sprintf(`DO $relays$
+DECLARE
+    running text;
+BEGIN
+    IF to_regclass('weir.migrations') IS NULL THEN
+        RETURN;
+    END IF;
+    IF (SELECT max(version_id) FROM weir.migrations) %s THEN%s
+    END IF;
+    IF running IS NOT NULL THEN
+        RAISE EXCEPTION '%s: %%. %s', running USING ERRCODE = 'object_in_use', TABLE = 'relays';
+    END IF;
+END
+$relays$;
+`, condition, findRelaysSQL, ErrRelaysRun, advice+stopAdvice)
+}
+
+const stopAdvice = " Stop them, or with Helm scale to zero (--set replicas=0, with the image that runs), and try again." +
+	" Producers can keep running. A relay that was killed may count as running for two minutes"
+
+var (
+	// refuseUpgradeSQL comes before an upgrade changes anything. It also ends the migration that adds the trigger, which
+	// has then locked weir.relays: so no relay joins between the check and the trigger.
+	refuseUpgradeSQL = refuseRelaysSQL(fmt.Sprint("<= ", lastWithoutRoutes),
+		"Relays of release 0.11.0 or earlier could bill twice on the new schema.")
+
+	refuseDowngradeSQL = refuseRelaysSQL(fmt.Sprint("> ", lastWithoutRoutes),
+		"They need what this migration has added.")
+)
+
+// CheckRelays returns an error with ErrRelaysRun if Up would refuse because of the relays that run. It changes nothing,
+// so a program with several databases can ask each before it migrates any.
+func CheckRelays(ctx context.Context, url string) error {
+	return with(ctx, url, nil, func(s session) error {
+		_, err := s.db.ExecContext(ctx, refuseUpgradeSQL)
+		return err
+	})
+}
+
+// relaysError is the error of a statement of refuseRelaysSQL.
+type relaysError string
+
+func (e relaysError) Error() string { return string(e) }
+func (relaysError) Unwrap() error   { return ErrRelaysRun }
+
+// explainRelays returns only the message of a statement that has found relays, and any other error as it is.
+func explainRelays(err error) error {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && pg.Code == "55006" && pg.TableName == "relays" {
+		return relaysError(sanitize.Line(pg.Message))
+	}
+	return err
+}

@@ -1,0 +1,229 @@
+package migrations_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
+)
+
+// withoutRoutes is the schema of release 0.11.0.
+const withoutRoutes = 118
+
+// oldJoinSQL is how the releases from 0.2.0 to 0.11.0 write their row.
+const oldJoinSQL = `
+INSERT INTO weir.relays AS r (owner, version, started_at, lanes)
+VALUES ($1, '0.11.0', now(), $2::text::jsonb)
+    ON CONFLICT (owner) DO UPDATE
+   SET version = excluded.version, started_at = excluded.started_at, seen_at = excluded.seen_at, lanes = excluded.lanes`
+
+func schemaVersion(t *testing.T, db *pgtest.DB) int64 {
+	t.Helper()
+	return one[int64](t, db, `SELECT max(version_id) FROM weir.migrations`)
+}
+
+// released returns a database with the schema of release 0.11.0.
+func released(t *testing.T) *pgtest.DB {
+	t.Helper()
+	db := pgtest.Migrated(t)
+	for range migrations.Latest() - withoutRoutes {
+		succeeds(t, migrations.Down(t.Context(), db.URL()))
+	}
+	return db
+}
+
+// holdLifeLock opens the session of a relay, and returns the lanes of its row. kill ends that session.
+func holdLifeLock(t *testing.T, db *pgtest.DB) (lanes string, kill func()) {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), db.URL())
+	succeeds(t, err)
+	kill = func() { _ = conn.Close(t.Context()) } // it may be closed already
+	t.Cleanup(kill)
+	lock := connect.NewLifeLock()
+	succeeds(t, lock.Take(t.Context(), conn))
+	return fmt.Sprintf(`{"events": {}, "stripe": {"takeover": {"lock": %d}}}`, lock), kill
+}
+
+func refusedFor(t *testing.T, err error, relays string) {
+	t.Helper()
+	if !errors.Is(err, migrations.ErrRelaysRun) || !strings.Contains(err.Error(), "running: "+relays+". ") ||
+		!strings.Contains(err.Error(), "Stop them, or with Helm scale to zero") {
+		t.Fatalf("want a refusal that names %s, got %v", relays, err)
+	}
+}
+
+func TestUpgradeWaitsForOldRelaysToEnd(t *testing.T) {
+	db := released(t)
+	db.Vet(t)
+	url := pgtest.Pooled(t, db.URL())
+	working, killWorking := holdLifeLock(t, db)
+	frozen, killFrozen := holdLifeLock(t, db)
+	db.Exec(t, oldJoinSQL, "working", working)
+	db.Exec(t, oldJoinSQL, "frozen", frozen)
+	db.Exec(t, oldJoinSQL, "pooled", `{"stripe": {}}`)
+	db.Exec(t, oldJoinSQL, "killed", `{"stripe": {"takeover": {"lock": 7}}}`)
+	db.Exec(t, `UPDATE weir.relays SET seen_at = now() - interval '1 hour' WHERE owner = 'frozen'`)
+
+	const all = "frozen (version 0.11.0), pooled (version 0.11.0), working (version 0.11.0)"
+	refusedFor(t, migrations.CheckRelays(t.Context(), url), all)
+	refusedFor(t, migrations.Up(t.Context(), url), all)
+	if got := schemaVersion(t, db); got != withoutRoutes {
+		t.Fatalf("the schema has version %d", got)
+	}
+
+	killWorking()
+	killFrozen()
+	db.Exec(t, `UPDATE weir.relays SET seen_at = now() - $1::interval WHERE owner = 'pooled'`, home.PresentFor)
+	pgtest.Eventually(t, 30*time.Second, func() error { return migrations.CheckRelays(t.Context(), url) })
+	succeeds(t, migrations.Up(t.Context(), url))
+	complete(t, db)
+}
+
+// A restart of the server frees all locks, although their relays are about to connect again.
+func TestRestartDoesNotEndARelay(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	url := pgtest.Installed(t, nil).URL("postgres")
+	for range migrations.Latest() - withoutRoutes {
+		succeeds(t, migrations.Down(t.Context(), url))
+	}
+	_, err := pgtest.OpenUnpooled(t, url).Exec(t.Context(), `
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('a', '0.11.0', now(), pg_postmaster_start_time() - interval '1 second', '{"stripe": {"takeover": {"lock": 7}}}')`)
+	succeeds(t, err)
+	refusedFor(t, migrations.Up(t.Context(), url), "a (version 0.11.0)")
+}
+
+// An old relay that has joined goes on sending, even if it can't renew its row. So none may join after the first check.
+func TestRelayThatJoinsDuringTheUpgradeStopsIt(t *testing.T) {
+	db := released(t)
+	joining, err := db.Pool().Begin(t.Context())
+	succeeds(t, err)
+	defer joining.Rollback(t.Context())
+	_, err = joining.Exec(t.Context(), oldJoinSQL, "late", `{}`)
+	succeeds(t, err)
+
+	ended := make(chan error, 1)
+	go func() {
+		ended <- migrations.UpWith(t.Context(), db.URL(), migrations.Options{LockTimeout: time.Minute})
+	}()
+	pgtest.Eventually(t, time.Minute, func() bool {
+		return one[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.relays'::regclass AND NOT granted)`)
+	})
+	succeeds(t, joining.Commit(t.Context()))
+	refusedFor(t, <-ended, "late (version 0.11.0)")
+	if got := schemaVersion(t, db); got != withoutRoutes {
+		t.Errorf("the schema has version %d", got)
+	}
+}
+
+func TestUpgradeOfOlderReleasesIsRefusedBeforeAnyChange(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	const leaseSQL = `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'r', 'test', '1', '{}');
+UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_token = 1, lease_owner = 'host:7',
+       lease_expires_at = now() + interval '1 hour'`
+	for _, release := range []struct {
+		schema     int64
+		runs, name string
+	}{
+		{2, leaseSQL, "host:7"},
+		{37, `INSERT INTO weir.relays VALUES ('host:7', '0.2.0', now(), now(), '{}')`, "host:7 (version 0.2.0)"},
+	} {
+		db := pgtest.New(t)
+		upTo(t, db, release.schema)
+		db.Exec(t, release.runs)
+		refusedFor(t, migrations.Up(t.Context(), db.URL()), release.name)
+		for _, script := range []migrations.Script{{}, {From: release.schema}, {From: release.schema, SingleTransaction: true}} {
+			sql, err := script.SQL()
+			succeeds(t, err)
+			if err := psql(t, db, sql); err == nil || !strings.Contains(err.Error(), "relays are running: "+release.name) {
+				t.Errorf("script %+v: want a refusal, got %v", script, err)
+			}
+		}
+		if got := schemaVersion(t, db); got != release.schema {
+			t.Errorf("the schema has gone from version %d to %d", release.schema, got)
+		}
+	}
+}
+
+// An idle relay of release 0.1.0 shows only by its stream.
+func TestStreamOfTheFirstReleaseStopsTheUpgrade(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	db := pgtest.New(t)
+	upTo(t, db, 2)
+	db.Exec(t, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, db.Name())
+	db.Exec(t, `INSERT INTO weir.checkpoints VALUES ($1, '1', 1, pg_current_wal_lsn(), '{}')`, db.Name())
+	succeeds(t, migrations.CheckRelays(t.Context(), db.URL()))
+
+	settings := db.Pool().Config().ConnConfig
+	settings.RuntimeParams["replication"] = "database"
+	stream, err := pgx.ConnectConfig(t.Context(), settings)
+	succeeds(t, err)
+	defer stream.Close(t.Context())
+	stream.PgConn().Exec(t.Context(), `START_REPLICATION SLOT `+db.Name()+` LOGICAL 0/0 (proto_version '1', publication_names 'weir')`)
+	pgtest.Eventually(t, time.Minute, func() bool { return migrations.CheckRelays(t.Context(), db.URL()) != nil })
+	refusedFor(t, migrations.Up(t.Context(), db.URL()), "the reader of the slot "+db.Name())
+	succeeds(t, stream.PgConn().Conn().Close())
+}
+
+func join(t *testing.T, db *pgtest.DB) home.Relay {
+	t.Helper()
+	me := home.Relay{Owner: "new", Version: "1.0.0", StartedAt: time.Now().Truncate(time.Microsecond), Lanes: map[string]home.Lane{}}
+	succeeds(t, pgx.BeginFunc(t.Context(), pgtest.Open(t, db.URL(), nil), func(tx pgx.Tx) error {
+		_, _, err := home.Present(t.Context(), tx, me)
+		return err
+	}))
+	return me
+}
+
+func TestOnlyNewRelaysJoinTheNewSchema(t *testing.T) {
+	db := pgtest.Migrated(t)
+	join(t, db)
+	_, err := db.Pool().Exec(t.Context(), oldJoinSQL, "old", `{}`)
+	if err == nil || !strings.Contains(err.Error(), "stop it and start the new release") {
+		t.Errorf("want the old relay refused, got %v", err)
+	}
+	succeeds(t, migrations.Up(t.Context(), db.URL())) // beside the new relay
+}
+
+func TestRollbackWaitsForRelaysAndStreamedItems(t *testing.T) {
+	db := pgtest.Migrated(t)
+	me := join(t, db)
+	refusedFor(t, migrations.Down(t.Context(), db.URL()), "new (version 1.0.0)")
+	succeeds(t, home.Leave(t.Context(), db.Pool(), me))
+
+	db.Exec(t, `
+ALTER TABLE weir.deliveries ADD COLUMN IF NOT EXISTS streamed boolean;
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+SELECT 't', ref, 'test', '1', '{}' FROM unnest('{streamed,single,unsent}'::text[]) ref;
+UPDATE weir.deliveries
+   SET state = 'leased', from_state = state, lease_token = 1, attempts = 1, first_attempt_at = now(),
+       lease_owner = 'new', lease_expires_at = now(), streamed = id = 1
+ WHERE id < 3`)
+	for _, next := range []string{
+		`state = 'uncertain', last_error = 'timeout', lease_owner = NULL, lease_expires_at = NULL`,
+		`state = 'accepted', accepted_at = now()`,
+	} {
+		err := migrations.Down(t.Context(), db.URL())
+		if err == nil || !strings.Contains(err.Error(), "(1, such as item 1)") || schemaVersion(t, db) != migrations.Latest() {
+			t.Fatalf("before %s: want a refusal, got %v", next, err)
+		}
+		db.Exec(t, `UPDATE weir.deliveries SET from_state = state, `+next+` WHERE id = 1`)
+	}
+
+	for range migrations.Latest() - withoutRoutes {
+		succeeds(t, migrations.Down(t.Context(), db.URL()))
+	}
+	db.Exec(t, oldJoinSQL, "old", `{}`)
+}
