@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -62,16 +63,38 @@ func TestDefaults(t *testing.T) {
 
 // A sidecar may be the way to the database, and new tables need their grants before new relays start.
 func TestMigrationOrder(t *testing.T) {
-	pod := install(t, others).job.Spec.Template.Spec
-	var steps []string
-	for _, c := range append(pod.InitContainers, pod.Containers...) {
-		steps = append(steps, strings.Join(append([]string{c.Image}, c.Args...), " "))
-	}
-	if got := strings.Join(steps, "; "); got != "proxy; weir:1 migrate up; weir:1 migrate roles --producer app" {
-		t.Error(got)
+	r := install(t, others)
+	for want, job := range map[string]*batch.Job{
+		"0: proxy; weir:1 migrate up":                   r.job,
+		"1: proxy; weir:1 migrate roles --producer app": r.roles,
+	} {
+		pod := job.Spec.Template.Spec
+		var steps []string
+		for _, c := range append(pod.InitContainers, pod.Containers...) {
+			steps = append(steps, strings.Join(append([]string{c.Image}, c.Args...), " "))
+		}
+		if got := job.Annotations["helm.sh/hook-weight"] + ": " + strings.Join(steps, "; "); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 	if install(t, least+"migrate: {enabled: false}").job != nil {
 		t.Error("it migrates though that is switched off")
+	}
+}
+
+// weir migrate up may refuse, as while relays of 0.11.0 run. Helm prints its advice only if it is no init container.
+func TestHelmPrintsWhyTheMigrationFails(t *testing.T) {
+	job := install(t, least).job
+	command := strings.Join(job.Spec.Template.Spec.Containers[0].Args, " ")
+	if policy := job.Annotations["helm.sh/hook-output-log-policy"]; policy != "hook-failed" || command != "migrate up" {
+		t.Errorf("with the policy %q, Helm prints the log of %q", policy, command)
+	}
+}
+
+// The step of README.md that stops the relays.
+func TestScalesToZero(t *testing.T) {
+	if replicas := install(t, least+"replicas: 0").deployment.Spec.Replicas; replicas == nil || *replicas != 0 {
+		t.Error("relays keep running")
 	}
 }
 
@@ -140,7 +163,7 @@ func TestWeirAcceptsTheConfiguration(t *testing.T) {
 
 func TestMigrationGetsTheTables(t *testing.T) {
 	r := install(t, others)
-	shown := weirIn(t, r, r.job.Spec.Template.Spec.InitContainers[1], "migrate", "sql")
+	shown := weirIn(t, r, r.job.Spec.Template.Spec.Containers[0], "migrate", "sql")
 	if !strings.Contains(shown, `"tenant": "account_id"`) || !strings.Contains(shown, "TABLE public.payers") {
 		t.Errorf("its settings are %s", r.job.Spec.Template.Annotations["weir/config"])
 	}

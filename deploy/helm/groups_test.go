@@ -67,8 +67,7 @@ func TestWeirAcceptsTheGroups(t *testing.T) {
 	}
 	shows(america, relay(america), `relay.group +america`, `http.console.listen +:9465`, `databases.us.console_url +postgres://operator@us`)
 	shows(europe, relay(europe), `relay.group +europe`, `http.console.listen .*WEIR_HTTP_CONSOLE_LISTEN`, `databases.eu_trials.poll +true`)
-	pod := america.job.Spec.Template.Spec
-	for _, c := range append(pod.InitContainers, pod.Containers...) {
+	for _, c := range append(america.job.Spec.Template.Spec.Containers, america.roles.Spec.Template.Spec.Containers...) {
 		shows(america, c, `databases.us.url +postgres`, `databases.eu.url +postgres`, `databases.eu_trials.url +postgres`)
 	}
 }

@@ -26,7 +26,7 @@ import (
 type release struct {
 	front             *core.Service // of the console and webhooks, if there are groups
 	deployment        *apps.Deployment
-	job               *batch.Job
+	job, roles        *batch.Job
 	config, dashboard *core.ConfigMap
 	service           *core.Service
 	budget            *policy.PodDisruptionBudget
@@ -86,6 +86,8 @@ func installGroup(t *testing.T, values, group string) (r release) {
 			must(t, yaml.Unmarshal([]byte(document), &object))
 			target := into[name]
 			switch of := object.Metadata.Labels["weir/group"]; {
+			case object.Metadata.Name == "weir-roles":
+				target = &r.roles
 			case of == "" && group != "" && name == "service":
 				target = &r.front
 			case of != "" && of != group:

@@ -1,13 +1,22 @@
+{{- /* Each step is a Job, since Helm prints no log of an init container. */}}
 {{- if .Values.migrate.enabled }}
+{{- include "weir.hook" (dict "Values" .Values "Release" .Release "step" "migrate" "weight" "0" "args" (list "migrate" "up")) }}
+---
+{{ include "weir.hook" (dict "Values" .Values "Release" .Release "step" "roles" "weight" "1" "args" (concat (list "migrate" "roles") .Values.migrate.roles)) }}
+{{- end }}
+
+{{- define "weir.hook" -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "weir.name" . }}-migrate
+  name: {{ include "weir.name" . }}-{{ .step }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "weir.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: {{ quote .weight }}
+    helm.sh/hook-output-log-policy: hook-failed
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 2
@@ -22,16 +31,10 @@ spec:
     spec:
       {{- include "weir.pod" . | nindent 6 }}
       restartPolicy: Never
-      initContainers:
-        {{- range .Values.initContainers }}
-        - {{ toJson . }}
-        {{- end }}
-        - name: up
-          args: [migrate, up]
-          {{- include "weir.owner" . | nindent 10 }}
+      initContainers: {{ toJson .Values.initContainers }}
       containers:
-        - name: roles
-          args: {{ concat (list "migrate" "roles") .Values.migrate.roles | toJson }}
+        - name: {{ .step }}
+          args: {{ toJson .args }}
           {{- include "weir.owner" . | nindent 10 }}
       volumes:
         - name: secrets
