@@ -21,7 +21,7 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// lastOffline is the last migration that may keep writers out. testdata has the roles and a relay's statements for it.
+// lastOffline is the last migration that may keep writers out. testdata has the roles for it.
 const lastOffline = 10
 
 // newOldSite returns a site with the schema and the roles of lastOffline.
@@ -54,7 +54,7 @@ SELECT 'ada', 'hold', id, 'pending', 'quarantined', 'disputed' FROM weir.deliver
 ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER stage, ENABLE TRIGGER vet;
 ANALYZE`
 
-// All migrations after lastOffline let a producer and a relay go on.
+// All migrations after lastOffline let a producer go on, and a relay then sends each of its items once.
 func TestMigrationsAreOnline(t *testing.T) {
 	pgtest.Long(t)
 	s := newOldSite(t, nil)
@@ -64,8 +64,6 @@ func TestMigrationsAreOnline(t *testing.T) {
 	var (
 		produced = fmt.Sprintf(`SELECT count(*) FROM weir.deliveries WHERE id > %d`, settled)
 		accepted = produced + ` AND state = 'accepted'`
-		byNew    = accepted + ` AND id IN (SELECT item_id FROM weir.attempts)`
-		byOld    = accepted + ` AND NOT EXISTS (SELECT FROM weir.attempts WHERE item_id = id)`
 	)
 	app, slowest := s.open(s.as("app"), nil), time.Duration(0)
 	stopProducer := s.repeat("producer", 20*time.Millisecond, func(ctx context.Context) error {
@@ -74,10 +72,9 @@ func TestMigrationsAreOnline(t *testing.T) {
 		slowest = max(slowest, time.Since(began))
 		return err
 	})
-	stopOld := s.oldRelay()
-	s.grows(accepted)
+	s.grows(produced)
 
-	// A transaction is in the migration's way, until items have been enqueued and delivered past both.
+	// A transaction is in the migration's way, until items have been enqueued past both.
 	tx, err := app.Begin(t.Context())
 	s.must(err)
 	defer tx.Rollback(t.Context())
@@ -89,7 +86,6 @@ func TestMigrationsAreOnline(t *testing.T) {
 	s.must(migrations.UpWith(bounded, s.url, migrations.Options{Blocked: func(string) {
 		if retries++; retries == 1 {
 			s.grows(produced)
-			s.grows(accepted)
 			s.must(tx.Commit(t.Context()))
 		}
 	}}))
@@ -97,9 +93,7 @@ func TestMigrationsAreOnline(t *testing.T) {
 	if retries == 0 {
 		t.Fatal("no migration has met the open transaction")
 	}
-	s.grows(byOld) // with its old privileges
-	s.planRecorded()
-	s.attend()
+	s.grows(produced) // with its old privileges
 
 	_, err = migrations.Grant(t.Context(), s.owner, migrations.Roles{Producer: "app"})
 	s.must(err)
@@ -107,40 +101,34 @@ func TestMigrationsAreOnline(t *testing.T) {
 	r, err := relay.New(relay.Config{
 		Pool:        s.open(s.as("weir_relay"), machine.SessionParameters()),
 		Replication: &replication.Config{URL: s.as("weir_stream"), Slot: "weir"},
-		Lanes:       []relay.LaneConfig{{Name: "lane", Type: "null", Exporter: slow{sent: &sent}, History: machine.AllAttempts}},
+		Lanes:       []relay.LaneConfig{{Name: "lane", Type: "null", Exporter: counting{sent: &sent}}},
 		Logger:      slog.New(slog.DiscardHandler), PollInterval: 5 * time.Millisecond, Grace: patience,
 	})
 	s.must(err)
-	s.beside("new relay", r.Run)
-	s.grows(byNew)
-	s.grows(byOld)
+	s.beside("relay", r.Run)
+	s.grows(accepted)
 	stopProducer()
-	stopOld()
 	pgtest.Eventually(t, patience, func() bool { return r.Status().Stream.Mode == replication.Streaming })
 	s.exec(produceSQL)
 	pgtest.Eventually(t, patience, func() bool { return s.count(accepted) == s.count(produced) })
 
-	if n := s.count(produced + ` AND attempts <> 1`); n > 0 || int(sent.Load()) != s.count(byNew) {
-		t.Errorf("%d items were not sent exactly once; the new relay sent %d and settled %d", n, sent.Load(), s.count(byNew))
+	if n := s.count(produced + ` AND attempts <> 1`); n > 0 || int(sent.Load()) != s.count(accepted) {
+		t.Errorf("%d items were not sent exactly once; the relay sent %d and settled %d", n, sent.Load(), s.count(accepted))
 	}
 	if n := s.count(`SELECT count(*) FROM weir.outbox`) - settled - s.count(accepted); n != 0 {
 		t.Errorf("%d items are lost", n)
 	}
-	t.Logf("%d settled items: migrated in %v with %d retries; the slowest insert took %v; the old relay sent %d items, the new one %d",
-		settled, took.Round(time.Millisecond), retries, slowest.Round(time.Millisecond), s.count(byOld), s.count(byNew))
+	t.Logf("%d settled items: migrated in %v with %d retries; the slowest insert took %v",
+		settled, took.Round(time.Millisecond), retries, slowest.Round(time.Millisecond))
 }
 
-// slow takes one item at a time, so its relay leaves some to the other one.
-type slow struct {
+// counting counts the items that it takes.
+type counting struct {
 	null.Exporter
 	sent *atomic.Int64
 }
 
-func (slow) Limits() exporter.Limits {
-	return exporter.Limits{Concurrency: 1, Batch: 1, Timeout: time.Second}
-}
-
-func (e slow) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
+func (e counting) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	e.sent.Add(int64(len(items)))
 	return e.Exporter.Deliver(ctx, items)
 }

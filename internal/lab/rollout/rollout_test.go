@@ -1,8 +1,8 @@
 package rollout
 
 import (
-	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http/httptest"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -27,7 +28,7 @@ import (
 // TestRollout follows docs/upgrading.md with the real programs. All the while the application enqueues items and writes
 // to a followed table. None of its writes may fail, and Stripe must bill each of them once.
 //
-// The latest release may need no migration, so the full run also starts from one whose upgrade locks followed tables.
+// The full run also starts from a release whose upgrade locks followed tables.
 func TestRollout(t *testing.T) {
 	if os.Getenv("WEIR_TEST_ITEMS") == "" {
 		t.Skip("needs git's history: run make rollout")
@@ -38,22 +39,34 @@ func TestRollout(t *testing.T) {
 			released := releases.Build(t, commit)
 			d := install(t, released)
 			app := d.startApplication()
+			schema := d.count(versionSQL)
 			oldRelay := d.startRelay("old relay", released)
 			d.must(oldRelay.AwaitStreaming(d.deadline()))
 			d.awaitProgress(app)
+
+			d.refused(current, "owner", "relays are running: "+d.relayName(), "migrate", "up")
+			if got := d.count(versionSQL); got != schema {
+				t.Fatalf("the schema has gone from version %d to %d beside an old relay", schema, got)
+			}
+			d.awaitProgress(app)
+			d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
 
 			waitedFor := d.migrate(current, app)
 			if commit == releases.FirstWithTables && !slices.Contains(waitedFor, lockOfFollowedTable) {
 				t.Errorf("the migrations have waited only for %q: this run doesn't test a lock of a followed table", waitedFor)
 			}
-			d.awaitProgress(app) // by the old relay alone, with its old privileges
-
+			d.awaitWrites(app) // with its old privileges
 			d.weir(current, "owner", "migrate", "roles", "--producer", "app")
+			d.checkKeptOut(released, app)
 			newRelay := d.startRelay("new relay", current)
-			d.awaitProgress(app)
-			d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
 			d.must(newRelay.AwaitStreaming(d.deadline()))
 			d.awaitProgress(app)
+
+			if commit == releases.LastWithoutRoutes {
+				d.must(errors.Join(newRelay.Ended(), newRelay.Stop()))
+				d.rollBack(current, released, schema, app)
+				d.upgradeAfterKill(current, released, app)
+			}
 
 			app.stop()
 			d.checkBill(app)
@@ -62,6 +75,67 @@ func TestRollout(t *testing.T) {
 			t.Logf("the slowest of %d transactions took %v", app.items.Load(), app.slowest.Round(time.Millisecond))
 		})
 	}
+}
+
+const versionSQL = `SELECT max(version_id) FROM weir.migrations`
+
+// relayName returns the name of the only relay.
+func (d *deployment) relayName() (name string) {
+	d.must(d.owner.QueryRow(d.Context(), `SELECT owner FROM weir.relays`).Scan(&name))
+	return name
+}
+
+// checkKeptOut starts an old relay on the new schema, as a supervisor may. It must say what to do, and bill nothing.
+func (d *deployment) checkKeptOut(released string, app *application) {
+	const advice = "stop it and start the new release"
+	const workSQL = `SELECT (SELECT sum(attempts) FROM weir.deliveries) + count(*) FROM weir.outbox WHERE subject_kind = 'window'`
+	before := d.count(workSQL)
+	d.refused(released, "weir_relay", advice, "run", "--once", "--flush")
+
+	relay, log := d.launch("restarted old relay", released)
+	d.must(relay.AwaitStreaming(d.deadline()))
+	d.must(relay.Await(d.deadline(), func() (bool, error) { return strings.Contains(log(), advice), nil }))
+	written := app.items.Load()
+	pgtest.Eventually(d.T, patience, func() bool { return app.items.Load() > written+60 || d.Failed() }) // past a window's grace
+	d.must(errors.Join(relay.Ended(), relay.Stop()))
+	if n := d.count(workSQL) - before; n != 0 {
+		d.Errorf("an old relay has claimed or made %d items on the new schema", n)
+	}
+}
+
+// rollBack takes the steps back to a release and its schema.
+func (d *deployment) rollBack(current, released string, schema int, app *application) {
+	relay := d.startRelay("relay without the stream", current, "--set", "lanes.stripe.stripe.stream=false")
+	d.awaitProgress(app)
+	d.refused(current, "owner", "relays are running: "+d.relayName(), d.confirmedDown(current)...)
+	d.must(errors.Join(relay.Ended(), relay.Stop()))
+	for d.count(versionSQL) > schema {
+		d.weir(current, "owner", d.confirmedDown(current)...)
+		d.awaitWrites(app)
+	}
+	d.weir(released, "owner", "migrate", "up")
+	d.weir(released, "owner", "migrate", "roles", "--producer", "app")
+}
+
+// confirmedDown previews weir migrate down, and returns the arguments that confirm it.
+func (d *deployment) confirmedDown(program string) []string {
+	output, err := d.command(program, "owner", "migrate", "down", "--json").Output()
+	d.must(err)
+	var preview struct{ Token string }
+	d.must(json.Unmarshal(output, &preview))
+	return []string{"migrate", "down", "--yes", "--token", preview.Token}
+}
+
+// upgradeAfterKill lets an old relay work, and kills it. Its row stays, but must not delay the upgrade until it expires.
+func (d *deployment) upgradeAfterKill(current, released string, app *application) {
+	relay := d.startRelay("old relay after the rollback", released)
+	d.awaitProgress(app)
+	d.must(relay.Kill())
+	pgtest.Eventually(d.T, home.PresentFor/2, func() error { return migrations.CheckRelays(d.Context(), d.as("owner")) })
+	d.weir(current, "owner", "migrate", "up")
+	d.weir(current, "owner", "migrate", "roles", "--producer", "app")
+	d.must(d.startRelay("last relay", current).AwaitStreaming(d.deadline()))
+	d.awaitProgress(app)
 }
 
 // deployment is a site on which a release has installed itself, with a Stripe.
@@ -155,6 +229,16 @@ func (d *deployment) weir(program, role string, args ...string) {
 	}
 }
 
+// refused runs a command that must fail, and say why.
+func (d *deployment) refused(program, role, why string, args ...string) {
+	d.Helper()
+	output, err := d.command(program, role, args...).CombinedOutput()
+	if err == nil || !strings.Contains(string(output), why) {
+		d.Fatalf("weir %s: want a failure with %q, got %v\n%s", strings.Join(args, " "), why, err, output)
+	}
+	d.Logf("weir %s: %s", strings.Join(args, " "), output)
+}
+
 func (d *deployment) deadline() context.Context {
 	ctx, cancel := context.WithTimeout(d.Context(), patience)
 	d.Cleanup(cancel)
@@ -163,24 +247,39 @@ func (d *deployment) deadline() context.Context {
 
 // startRelay returns once the relay answers. The test fails if Postgres refuses one of the relay's statements, as for a
 // missing column, function or privilege.
-func (d *deployment) startRelay(name, program string) *process.Relay {
+func (d *deployment) startRelay(name, program string, args ...string) *process.Relay {
+	relay, log := d.launch(name, program, args...)
+	d.Cleanup(func() {
+		if strings.Contains(log(), "SQLSTATE 42") {
+			d.Errorf("Postgres has refused a statement of the %s", name)
+		}
+	})
+	return relay
+}
+
+// launch returns a relay once it answers, and a function that reads its log.
+func (d *deployment) launch(name, program string, args ...string) (relay *process.Relay, log func() string) {
 	listen, err := process.FreeAddress()
 	d.must(err)
-	var log bytes.Buffer
-	relay, err := process.Start(process.Options{
-		Program: program, Config: d.writeSettings("weir_relay", listen), Home: d.TempDir(), Listen: listen, Log: &log,
+	file, err := os.Create(filepath.Join(d.TempDir(), "log"))
+	d.must(err)
+	defer file.Close() // the relay has its own descriptor
+	log = func() string {
+		text, err := os.ReadFile(file.Name())
+		d.must(err)
+		return string(text)
+	}
+	relay, err = process.Start(process.Options{
+		Program: program, Config: d.writeSettings("weir_relay", listen), Args: args,
+		Home: d.TempDir(), Listen: listen, Log: file,
 	})
 	d.must(err)
 	d.Cleanup(func() {
 		if err := relay.Stop(); err != nil {
 			d.Errorf("stop the %s: %v", name, err)
-			return
-		}
-		if strings.Contains(log.String(), "SQLSTATE 42") {
-			d.Errorf("Postgres has refused a statement of the %s", name)
 		}
 		if d.Failed() {
-			d.Logf("the log of the %s:\n%s", name, &log)
+			d.Logf("the log of the %s:\n%s", name, log())
 		}
 	})
 	ctx := d.deadline()
@@ -188,7 +287,7 @@ func (d *deployment) startRelay(name, program string) *process.Relay {
 		_, err := relay.Status(ctx)
 		return err == nil, nil
 	}))
-	return relay
+	return relay, log
 }
 
 // application writes without a break, and adds up what it has committed.
@@ -252,11 +351,17 @@ func (d *deployment) billed(meter string) (total int64) {
 	return total
 }
 
-// awaitProgress waits until the application has committed again, and that is billed.
-func (d *deployment) awaitProgress(app *application) {
+// awaitWrites waits until the application has committed again.
+func (d *deployment) awaitWrites(app *application) {
 	d.Helper()
 	before := app.items.Load()
 	pgtest.Eventually(d.T, patience, func() bool { return app.items.Load() > before+1 || d.Failed() })
+}
+
+// awaitProgress waits until the application has committed again, and that is billed.
+func (d *deployment) awaitProgress(app *application) {
+	d.Helper()
+	d.awaitWrites(app)
 	d.awaitBilling(app)
 }
 
@@ -294,14 +399,13 @@ const lockOfFollowedTable = `LOCK public.requests IN ROW EXCLUSIVE MODE`
 const blocksMigrationSQL = `SELECT count(*) FROM pg_stat_activity WHERE usename = 'owner' AND %d = ANY (pg_blocking_pids(pid))`
 
 // migrate runs weir migrate up while some transactions of the application stay open. One that is in the migration's way
-// commits only after the application's later writes were billed. migrate returns the statements of such transactions.
+// commits only after the application's later writes have passed. migrate returns the statements of such transactions.
 func (d *deployment) migrate(program string, app *application) (waitedFor []string) {
 	open := []*openTransaction{
 		d.begin(app, enqueueSQL, func() { app.items.Add(1) }),
 		d.begin(app, insertSQL, func() { app.tokens.Add(insertedTokens) }),
 		d.begin(app, lockOfFollowedTable, func() {}),
 	}
-	const versionSQL = `SELECT max(version_id) FROM weir.migrations`
 	from := d.count(versionSQL)
 	began := time.Now()
 	command := d.command(program, "owner", "migrate", "up")
@@ -316,7 +420,7 @@ func (d *deployment) migrate(program string, app *application) (waitedFor []stri
 			if d.count(fmt.Sprintf(blocksMigrationSQL, tx.pid)) == 0 {
 				return false
 			}
-			d.awaitProgress(app)
+			d.awaitWrites(app)
 			tx.commit()
 			waitedFor = append(waitedFor, tx.sql)
 			return true

@@ -1,4 +1,4 @@
-// Package rollout upgrades a database while an application and relays work. It has only tests.
+// Package rollout upgrades a database while an application works. It has only tests.
 //
 // TestRollout starts from a release, and runs only if WEIR_TEST_ITEMS gives the number of old items in the database.
 // The other tests start from schema 10, and so cover every migration that has to be online.
