@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"testing"
 
 	"github.com/jackc/pgx/v5"
 
@@ -14,9 +13,8 @@ import (
 )
 
 // upgrade takes the database that a release has filled through docs/upgrading.md, with the release's settings.
-func (s *site) upgrade(t *testing.T, now build) {
-	s.T = t
-	old := s.build
+func (s *site) upgrade(now build) {
+	t := s.T
 	s.db.Exec(t, `BEGIN; SET LOCAL session_replication_role = replica;
 UPDATE weir.outbox SET inserted_at = inserted_at - interval '500 days' WHERE id = 1;
 UPDATE weir.deliveries SET accepted_at = accepted_at - interval '500 days', confirmed_at = confirmed_at - interval '500 days' WHERE id = 1;
@@ -40,13 +38,7 @@ COMMIT`)
 		t.Errorf("operations: %+v", r)
 	}
 
-	if s.release != first { // its relays go on during an upgrade
-		s.build = old
-		s.weir("run", "--once", "--set", "lanes.stripe.remove=never")
-		s.billedOnce()
-		s.build = now
-		s.db.Exec(t, `SELECT weir.enqueue('t', 'later', 'test', '1', $1::jsonb)`, s.payload("cus_later", ""))
-	}
+	s.db.Exec(t, `SELECT weir.enqueue('t', 'later', 'test', '1', $1::jsonb)`, s.payload("cus_later", ""))
 	s.weir("run", "--once")
 	s.billedOnce()
 	const aged = `SELECT count(*) FROM weir.outbox WHERE id = 1`

@@ -2,14 +2,13 @@ package releases
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
-// keepsDecisions has a person carry and write off usage with a release and with today's program. Then their relays take
-// turns, with all that each may do by itself. They must carry nothing more, and leave nothing unsettled.
+// keepsDecisions has a person carry and write off usage with a release and with today's program. Then today's relay runs
+// with all that it may do by itself. It must carry nothing more, and leave nothing unsettled.
 func keepsDecisions(t *testing.T, old, now build) {
 	s := newSite(t, old, old.commit)
 	round := func(b build, flags ...string) {
@@ -27,16 +26,11 @@ func keepsDecisions(t *testing.T, old, now build) {
 		round(b)
 		for _, verb := range []string{"carry", "write-off"} {
 			args := []string{"invoices", verb, "--customer", []string{"cus_old_", "cus_new_"}[i] + verb}
-			s.weir(append(args, "--token", s.note(verb, args...), "--reason", "a test", "--actor", "operator", "--yes")...)
+			s.weir(append(args, "--token", s.preview(args...), "--reason", "a test", "--actor", "operator", "--yes")...)
 		}
 	}
 	policy := strings.Fields("--set usage.meters.tokens.carry_forward=true --set usage.meters.tokens.write_off_up_to=5000")
-	oldPolicy := policy[:2]
-	if slices.Index(commits, old.commit) >= slices.Index(commits, fourth) {
-		oldPolicy = policy
-	}
 	for range 2 {
-		round(old, oldPolicy...)
 		round(now, policy...)
 		carried := s.count(`SELECT sum((payload ->> 'value')::numeric)::bigint FROM weir.outbox WHERE subject_kind = 'carry'`)
 		writtenOff := s.count(`SELECT sum(written_off)::bigint FROM weir.settlements`)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// keepsWhatInitSetUp upgrades the tables, view and settings of a release's weir init. Both programs go on billing the
-// payer's rows once, and send nothing for the free account.
+// keepsWhatInitSetUp upgrades the tables, view and settings of a release's weir init. Today's relay goes on billing
+// the payer's rows once, and sends nothing for the free account.
 func keepsWhatInitSetUp(t *testing.T, old, now build) {
 	s := newSite(t, old, old.commit)
 	settings, _, _ := strings.Cut(read(t, s.config), "reconcile:")
@@ -15,10 +15,8 @@ func keepsWhatInitSetUp(t *testing.T, old, now build) {
 	s.db.Exec(t, read(t, filepath.Join(old.source, "examples/saas/schema.sql")))
 	s.subscribe("cus_Q1")
 	s.weir("init", "--old-job=no", "--meter=tokens=input_tokens", "--apply")
-	use := func(b build, value int) {
-		s.build = b
+	record := func(value int) {
 		s.db.Exec(t, `INSERT INTO requests (account_id, input_tokens, output_tokens) SELECT id, $1, 0 FROM accounts`, value)
-		s.weir("run", "--once", "--flush")
 	}
 	sent := func(want int) {
 		t.Helper()
@@ -27,14 +25,15 @@ func keepsWhatInitSetUp(t *testing.T, old, now build) {
 			t.Fatalf("the outbox has %d, want %d", n, want)
 		}
 	}
-	use(old, 1)
+	record(1)
+	s.weir("run", "--once", "--flush")
 	sent(1)
 
+	record(2) // while no relay runs
 	s.build = now
 	s.weir("migrate", "up")
-	use(old, 2)
-	sent(3)
-	use(now, 4)
+	record(4)
+	s.weir("run", "--once", "--flush")
 	sent(7)
 	if old.commit == fourth { // later releases create no view: their settings have the query
 		if n := s.count(`SELECT count(*) FROM public.weir_customers`); n != 2 {

@@ -1,171 +1,150 @@
-//lint:file-ignore SA1019 this file is written against release 77ac999
-
 package releases
+
+// These are programs as the manual of the latest release shows them. Change one only together with a step in the changelog.
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http/httptest"
 	"testing"
 	"time"
 
-	"github.com/shopspring/decimal"
+	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/migrations"
+	"github.com/weir-relay/weir/outbox"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
+	"github.com/weir-relay/weir/usage"
+	"github.com/weir-relay/weir/weirtest"
 )
 
-// refused is an exporter whose credentials are wrong.
-type refused struct{}
-
-func (refused) Limits() exporter.Limits {
-	return exporter.Limits{Calls: 1, Batch: 1, Timeout: time.Second}
+func enqueue(t *testing.T, db *pgtest.DB, item outbox.Item) {
+	t.Helper()
+	must(t, pgx.BeginFunc(t.Context(), db.Pool(), func(tx pgx.Tx) error {
+		_, err := outbox.Enqueue(t.Context(), tx, item)
+		return err
+	}))
 }
 
-func (refused) Deliver(context.Context, []machine.Item) []exporter.Outcome {
-	return []exporter.Outcome{{Kind: exporter.Retry, Signal: exporter.Unauthorized, Code: "key", Cost: machine.Unsent}}
-}
-
-// books has only the methods of reconcile.Books.
-type books struct{ reconcile.Books }
-
-var _ func(stripe.Books, context.Context, reconcile.Reading) (map[int64]decimal.Decimal, error) = stripe.Books.Read
-
-var _ func(reconcile.Books, context.Context, reconcile.Reading) (map[int64]decimal.Decimal, error) = reconcile.Books.Read
-
-// These names lead through two aliases. They have their old fields, and their old values also in JSON.
-func TestFindingsOfTheFirstRelease(t *testing.T) {
-	at := time.Date(2026, time.March, 1, 14, 0, 0, 0, time.UTC)
-	_ = reconcile.Reading{Meter: reconcile.Meter{}, Customer: "cus_1", From: at, To: at}
-	doubt := reconcile.Doubt{
-		ID: 7, Token: 1, Identity: [32]byte{}, State: machine.Uncertain, Value: decimal.NewFromInt(5), At: at,
-		Verdict: reconcile.Counted, Why: "the sum has it",
-	}
-	finding := reconcile.Finding{Standing: reconcile.Differs, Doubts: []reconcile.Doubt{doubt}}
-	standings := []reconcile.Standing{reconcile.Agrees, finding.Standing, reconcile.Unclear}
-
-	got, err := json.Marshal([]any{standings, finding.Doubts[0].ID, finding.Doubts[0].Why})
-	must(t, err)
-	if want := `[["agrees","differs","unclear"],7,"the sum has it"]`; string(got) != want {
-		t.Errorf("got %s, want %s", got, want)
+func orderPlaced(id string) outbox.Item {
+	return outbox.Item{
+		Exporter:       "events",
+		TenantKey:      "acme",
+		SubjectKind:    "order.placed",
+		SubjectRef:     id,
+		Mode:           "test",
+		MappingVersion: "1",
+		OrderKey:       id,
+		Payload:        map[string]string{"order": id},
 	}
 }
 
-// The deprecated Go names don't only compile: they have their effect.
-func TestProgramOfTheFirstRelease(t *testing.T) {
-	ctx, db, log := t.Context(), pgtest.Migrated(t), slog.New(slog.NewTextHandler(t.Output(), nil))
-	provider := sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens", Formula: sandbox.FormulaSum}}})
-	defer provider.Close()
-	server := httptest.NewServer(provider.Handler())
-	defer server.Close()
-	hour := time.Now().Truncate(time.Hour).Add(-3 * time.Hour)
-	e, err := stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL, Calls: 3, Mapping: stripe.Mapping{
-		Version: "2", Accepts: []string{"1"}, Features: map[string]stripe.Feature{"chat": {Meter: "tokens", Format: stripe.Integer, Since: hour}},
-	}})
+// embed returns a relay with one lane. stream may be nil.
+func embed(t *testing.T, db *pgtest.DB, lane relay.LaneConfig, stream *replication.Config) *relay.Relay {
+	t.Helper()
+	pool, err := relay.NewPool(t.Context(), db.URL(), 1, 0)
 	must(t, err)
-	var findings []stripe.Finding
-	if findings, err = e.Inspect(ctx); err != nil || len(findings) > 0 || e.Limits().Concurrency != 3 {
-		t.Errorf("findings %v, %v, limits %+v", findings, err, e.Limits())
-	}
-	for ref, item := range []struct {
-		lane string
-		at   time.Time
-	}{{"stripe", hour}, {"stripe", hour.Add(-time.Hour)}, {"own", hour}} {
-		db.Exec(t, `SELECT weir.enqueue('t', $1, 'test', '1', $2::jsonb, exporter => $3)`, fmt.Sprint(ref),
-			fmt.Sprintf(`{"customer": "cus_1", "feature": "chat", "value": 5, "timestamp": %d}`, item.at.Unix()), item.lane)
-	}
+	t.Cleanup(pool.Close)
+	r, err := relay.New(relay.Config{Pool: pool, Replication: stream, Lanes: []relay.LaneConfig{lane}})
+	must(t, err)
+	return r
+}
 
-	pool, err := relay.Open(ctx, db.URL(), 2, 4)
-	must(t, err)
-	defer pool.Close()
-	policy := machine.Policy{Lease: 2 * time.Minute, Base: time.Second, Cap: time.Second, Attempts: 2, Horizon: time.Hour}
-	store := machine.NewStore(pool, policy)
-	if d := policy.Backoff(9); d < time.Second || d > 2*time.Second || (&machine.Item{Attempts: 2}).Exhausted(policy) != "" {
-		t.Errorf("the policy's fields have no effect: backoff %v", d)
+func TestWholeProgramOfTheManual(t *testing.T) {
+	db := pgtest.Migrated(t)
+	must(t, migrations.Up(t.Context(), db.URL()))
+	enqueue(t, db, orderPlaced("o_17"))
+
+	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer stop()
+	var printed string
+	send := func(_ context.Context, item *machine.Item) error {
+		printed += fmt.Sprintf("%s %s\n", item.SubjectKind, item.Payload)
+		stop()
+		return nil
 	}
-	if due, err := store.Upcoming(ctx, "stripe", 9); err != nil || len(due) != 2 {
-		t.Errorf("upcoming: %v, %v", due, err)
+	lane := relay.LaneConfig{Name: "events", Exporter: relay.ExporterFunc(send), Order: machine.PerKey}
+	must(t, embed(t, db, lane, &replication.Config{URL: db.URL(), Slot: db.Name()}).Run(ctx))
+	if want := `order.placed {"order": "o_17"}` + "\n"; printed != want {
+		t.Errorf("got %q, want %q", printed, want)
 	}
-	if (replication.Config{Fuse: -1}).Validate() == nil {
-		t.Error("Fuse has no effect")
-	}
-	r, err := relay.New(relay.Config{
-		Pool: pool, Policy: policy, Logger: log, Replication: &replication.Config{URL: db.URL(), Slot: db.Name(), Logger: log},
-		Lanes: []relay.LaneConfig{{Name: "own", Exporter: refused{}}, {Name: "stripe", Exporter: e.Sender()}},
-	})
-	must(t, err)
-	running, stop := context.WithCancel(ctx)
-	ended := make(chan error)
-	go func() { ended <- r.Run(running) }()
-	defer func() { stop(); must(t, <-ended) }()
-	pgtest.Eventually(t, 2*time.Minute, func() error {
-		first, _ := store.Look(ctx, []int64{1})
-		waiting, _ := store.Attention(ctx, []string{"stripe"}) // the item from before the cutover
-		s := r.Status()
-		view := (*checkpoint.View)(s.Checkpoint)
-		if len(first) == 0 || first[0].State != machine.Accepted || waiting["stripe"] != 1 || s.Lanes[0].Paused != "unauthorized" ||
-			s.Stream.Mode != replication.Streaming || view == nil || view.At == 0 {
-			return fmt.Errorf("item 1 %v, waiting %v, status %+v", first, waiting, s)
+}
+
+func TestPassOfTheManual(t *testing.T) {
+	db := pgtest.Migrated(t)
+	enqueue(t, db, orderPlaced("o_1"))
+	enqueue(t, db, orderPlaced("o_2"))
+	send := func(_ context.Context, item *machine.Item) error {
+		if item.SubjectRef == "o_2" {
+			return fmt.Errorf("no such address: %w", relay.ErrDrop)
 		}
 		return nil
-	})
-	var finding checkpoint.Finding
-	if finding, err = r.Audit(ctx); err != nil || finding.At == 0 || finding.Real.Get("stripe", machine.Accepted) != 1 || !finding.Kept.Equal(finding.Real) {
-		t.Errorf("audit: %+v, %v", finding, err)
 	}
+	r := embed(t, db, relay.LaneConfig{Name: "events", Exporter: relay.ExporterFunc(send)}, nil)
 
-	reconciler, err := reconcile.New(reconcile.Config{DB: pool, Exporter: "stripe", Books: books{e.Books()}, Settle: time.Nanosecond, ReadsPerHour: 9, Portion: 9, Logger: log})
+	result, err := r.Pass(t.Context(), "events", 10)
 	must(t, err)
-	var report *reconcile.Report
-	if report, err = reconciler.Examine(ctx, reconcile.Query{Reads: 5}); err != nil || report.Reads != 1 || len(report.Findings) != 1 || report.Findings[0].Standing != reconcile.Agrees {
-		t.Errorf("examine: %+v, %v", report, err)
-	}
-	tx, err := pool.Begin(ctx)
+	parked, err := r.Parked(t.Context(), 10)
 	must(t, err)
-	defer tx.Rollback(ctx) //nolint:errcheck // nothing is to be kept
-	must(t, reconcile.NoteSuspects(ctx, tx, []reconcile.Suspect{{Exporter: "stripe", Event: "evt_1", Events: 1}}))
-	if open, err := reconcile.CountOpen(ctx, tx, "stripe"); err != nil || open.Suspects != 1 {
-		t.Errorf("open: %+v, %v", open, err)
+	if result.Accepted != 1 || result.Rejected != 1 || len(parked) != 1 || parked[0].SubjectRef != "o_2" {
+		t.Errorf("result %+v, parked %+v", result, parked)
 	}
 }
 
-func TestErrorReportsOfTheFirstRelease(t *testing.T) {
-	provider := sandbox.New(sandbox.Config{
-		Meters: []sandbox.Meter{{ID: "mtr_1", EventName: "tokens"}}, Customers: []sandbox.Customer{{ID: "cus_known"}},
-		Behaviour: sandbox.Behaviour{UnknownCustomer: sandbox.Async},
-	})
-	defer provider.Close()
-	server := httptest.NewServer(provider.Handler())
+func TestStripeLaneOfTheManual(t *testing.T) {
+	simulated := sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
+	defer simulated.Close()
+	server := httptest.NewServer(simulated.Handler())
 	defer server.Close()
-	e, err := stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL})
+	config := stripe.Defaults()
+	config.Key = "sk_test_weir"
+	config.URL = server.URL
+	e, err := stripe.New(config)
 	must(t, err)
-	item := machine.Item{
-		ID: 1, Token: 1, Attempts: 1, FirstAttempt: true, ClaimedAt: time.Now(), SubjectKind: "usage", Mode: "test", Identity: [32]byte{7},
-		Payload: fmt.Appendf(nil, `{"customer": "nobody", "meter": "tokens", "value": 1, "timestamp": %d}`, time.Now().Unix()),
-	}
-	if o := e.Deliver(t.Context(), []machine.Item{item}); o[0].Kind != exporter.Accepted {
-		t.Fatalf("%+v", o)
-	}
-	provider.Advance(time.Hour)
-	must(t, provider.Publish(t.Context()))
-	var reports []*stripe.ErrorReport
-	read, err := e.ErrorReports(t.Context(), "mtr_1", 5, func(page []*stripe.ErrorReport) (bool, error) {
-		reports = append(reports, page...)
-		return true, nil
+
+	db := pgtest.Migrated(t)
+	enqueue(t, db, outbox.Item{
+		TenantKey: "acme", SubjectRef: "req_1", Mode: "test", MappingVersion: "1",
+		Payload: map[string]any{"customer": "cus_Q1", "meter": "tokens", "value": "1734", "timestamp": time.Now().Unix()},
 	})
-	if err != nil || read != 1 || len(reports) != 1 {
-		t.Fatalf("%d pages, %v, %v", read, reports, err)
+	_, err = embed(t, db, relay.LaneConfig{Name: "stripe", Exporter: e}, nil).Drain(t.Context())
+	must(t, err)
+	if billed := simulated.Usage(); len(billed) != 1 || billed[0].Value.IntPart() != 1734 {
+		t.Errorf("Stripe has %+v", billed)
 	}
-	if one, err := e.ErrorReport(t.Context(), reports[0].ID); err != nil || one.Errors[0].Named[0] != item.Identity {
-		t.Errorf("%+v, %v", one, err)
+}
+
+func TestUsageOfTheManual(t *testing.T) {
+	w := weirtest.New(t, pgtest.Migrated(t).URL(), write(t, "weir.yaml", `usage: {meters: {tokens: {}}}`))
+	ctx := t.Context()
+	conn, err := pgx.Connect(ctx, w.URL)
+	must(t, err)
+	defer conn.Close(ctx)
+	must(t, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		_, err := usage.Record(ctx, tx,
+			usage.Event{TenantKey: "cus_Q1", Meter: "tokens", Value: "1700"},
+			usage.Event{TenantKey: "cus_Q1", Meter: "tokens", Value: "34"},
+		)
+		return err
+	}))
+	w.AssertBilled("cus_Q1", "tokens", 1734)
+}
+
+func TestConsumerOfTheManual(t *testing.T) {
+	db := pgtest.Migrated(t)
+	for _, want := range []bool{true, false} {
+		must(t, pgx.BeginFunc(t.Context(), db.Pool(), func(tx pgx.Tx) error {
+			first, err := inbox.Receive(t.Context(), tx, "shipping", "weir_1", []byte(`{"order": "o_17"}`))
+			if first != want {
+				t.Errorf("the message is new: %v, want %v", first, want)
+			}
+			return err
+		}))
 	}
 }

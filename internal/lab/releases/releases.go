@@ -1,8 +1,7 @@
 // Package releases lists weir's releases, and builds them from git's history.
 //
-// Its tests check weir's two promises against a release: programs that were written for the release keep working, and
-// its data opens whole. They run only if WEIR_TEST_APIDIFF is the path of the program golang.org/x/exp/cmd/apidiff.
-// allowed.txt lists the breaks that remain.
+// Its tests check weir's two promises. The data of every release opens whole: those tests build the releases, and run
+// only if WEIR_TEST_RELEASES is set. And a program that follows the manual of the latest release keeps working.
 //
 // That unchanged settings keep their values is checked without the releases' programs, against testdata/values.txt.
 package releases
@@ -36,8 +35,13 @@ const FirstWithTables = "2a18d5f1"
 // eighth is release 0.8.0, which gave lanes of messages a longer horizon than all others.
 const eighth = "ca3bd28f"
 
+// LastWithoutRoutes is release 0.11.0. Its relays, and all earlier ones, are stopped for an upgrade.
+const LastWithoutRoutes = "8d47a2b0"
+
 // commits lists the releases, the oldest first.
-var commits = []string{first, second, third, fourth, FirstWithTables, "9116c703", "fe0b7ab1", eighth, "1ed8bd27", "c83cba24"}
+var commits = []string{
+	first, second, third, fourth, FirstWithTables, "9116c703", "fe0b7ab1", eighth, "1ed8bd27", "c83cba24", LastWithoutRoutes,
+}
 
 // Latest returns the commit of the latest release.
 func Latest() string { return commits[len(commits)-1] }

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/effort"
@@ -16,29 +15,20 @@ import (
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
 func TestReleases(t *testing.T) {
-	apidiff := os.Getenv("WEIR_TEST_APIDIFF")
-	if apidiff == "" {
-		t.Skip("needs git's history and apidiff: run make releases")
+	if os.Getenv("WEIR_TEST_RELEASES") == "" {
+		t.Skip("needs git's history: run make releases")
 	}
 	now := compile(t, "")
-	api := exportAPI(t, apidiff, now)
 	for _, commit := range effort.Pick([]string{Latest()}, commits) {
 		i := slices.Index(commits, commit)
 		t.Run(commit, func(t *testing.T) {
 			old := compile(t, commit)
-			check := func(kind string, breaks func(*testing.T) []string) {
-				t.Run(kind, func(t *testing.T) { judge(t, commit+" "+kind+" ", breaks(t)) })
-			}
-			check("go", func(t *testing.T) []string { return apiBreaks(t, apidiff, exportAPI(t, apidiff, old), api) })
-			check("flag", func(t *testing.T) []string { return flagBreaks(t, old, now) })
-			check("setting", func(t *testing.T) []string { return settingBreaks(t, old, now) })
-			check("tag", func(t *testing.T) []string { return tagBreaks(t, old, now) })
 			t.Run("values", func(t *testing.T) { checkRecordedValues(t, old) })
 			if commit == second {
 				t.Run("periods", func(t *testing.T) { creditsWhatWasSent(t, old, now) })
 			}
 			if commit != first {
-				t.Run("names", func(t *testing.T) { countsBesideNames(t, old, now) })
+				t.Run("windows", func(t *testing.T) { continuesWindows(t, old, now) })
 			}
 			if i > slices.Index(commits, second) {
 				t.Run("decisions", func(t *testing.T) { keepsDecisions(t, old, now) })
@@ -47,37 +37,15 @@ func TestReleases(t *testing.T) {
 				t.Run("init", func(t *testing.T) { keepsWhatInitSetUp(t, old, now) })
 			}
 			if i > slices.Index(commits, eighth) {
-				t.Run("merging", func(t *testing.T) { worksBesideMerging(t, old, now) })
+				t.Run("merging", func(t *testing.T) { mergesWhatWasSent(t, old, now) })
 			}
-			check("output", func(t *testing.T) []string {
-				filled, fresh := newSite(t, old, commit), newSite(t, now, commit)
-				filled.work(nil)
-				fresh.work(filled.seen)
-				t.Run("data", func(t *testing.T) { filled.upgrade(t, now) })
-				return missing(filled.seen, fresh.seen)
+			t.Run("data", func(t *testing.T) {
+				s := newSite(t, old, commit)
+				s.work(now)
+				s.upgrade(now)
 			})
 		})
 	}
-}
-
-// judge fails for each break that allowed.txt lacks, and for each of its lines with the prefix that is no break.
-func judge(t *testing.T, prefix string, breaks []string) {
-	allowed := allowedBreaks(t, prefix)
-	for _, name := range missing(breaks, allowed) {
-		t.Errorf("restore this in the package's deprecated.go: %s%s", prefix, name)
-	}
-	for _, name := range missing(allowed, breaks) {
-		t.Errorf("remove this from allowed.txt, since it works: %s%s", prefix, name)
-	}
-}
-
-func allowedBreaks(t *testing.T, prefix string) (allowed []string) {
-	for line := range strings.Lines(read(t, "allowed.txt")) {
-		if names, ok := strings.CutPrefix(line, prefix); ok {
-			allowed = append(allowed, strings.Split(strings.TrimSpace(names), ", ")...)
-		}
-	}
-	return allowed
 }
 
 // missing returns the names of want that got lacks, each once.

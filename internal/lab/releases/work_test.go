@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +27,6 @@ type site struct {
 	url            string // of stripe
 	config, listen string
 	hour           time.Time // of all usage
-	seen           []string  // exit codes, JSON fields with their types, and metrics with their labels
 }
 
 func newSite(t *testing.T, b build, release string) *site {
@@ -59,46 +57,24 @@ func (s *site) weir(args ...string) result {
 	return r
 }
 
-// note runs a command with --json, and notes its exit code and its fields under a name. It returns the token, if any.
-func (s *site) note(name string, args ...string) (token string) {
+// preview runs a command without --yes, and returns its token, if it has one.
+func (s *site) preview(args ...string) (token string) {
 	s.Helper()
-	r := s.weir(append(args, "--json")...)
-	s.seen = append(s.seen, fmt.Sprintf("%s exit %d", name, r.code))
-	object, _ := s.noteJSON(name, r.stdout).(map[string]any)
+	var shown any
+	text := s.weir(append(args, "--json")...).stdout
+	if err := json.NewDecoder(strings.NewReader(text)).Decode(&shown); err != nil {
+		s.Fatalf("%s: weir %s: %v in %q", s.commit, strings.Join(args, " "), err, text)
+	}
+	object, _ := shown.(map[string]any)
 	token, _ = object["token"].(string)
 	return token
 }
 
-func (s *site) noteJSON(name, text string) (v any) {
-	s.Helper()
-	if err := json.NewDecoder(strings.NewReader(text)).Decode(&v); err != nil {
-		s.Fatalf("%s: %s: %v in %q", s.commit, name, err, text)
-	}
-	var walk func(path string, v any)
-	walk = func(path string, v any) {
-		switch v := v.(type) {
-		case nil:
-			return
-		case map[string]any:
-			for key, member := range v {
-				walk(path+"."+key, member)
-			}
-		case []any:
-			for _, element := range v {
-				walk(path+"[]", element)
-			}
-		}
-		s.seen = append(s.seen, fmt.Sprintf("%s %s", path, strings.TrimSuffix(fmt.Sprintf("%T", v), "interface {}")))
-	}
-	walk(name+" ", v)
-	return v
-}
-
-// confirm notes the preview and the result of a command that takes --yes. by are the flags that say who acts and why.
+// confirm previews and confirms a command that takes --yes. by are the flags that say who acts and why.
 func (s *site) confirm(line string, by ...string) {
 	s.Helper()
 	args := strings.Fields(line)
-	token := s.note(line, args...)
+	token := s.preview(args...)
 	switch {
 	case s.release == first:
 	case by == nil:
@@ -106,7 +82,7 @@ func (s *site) confirm(line string, by ...string) {
 	default:
 		args = []string{args[0], "--token", token}
 	}
-	s.note(line+" --yes", slices.Concat(args, by, []string{"--yes"})...)
+	s.weir(slices.Concat(args, by, []string{"--yes"})...)
 }
 
 func (s *site) payload(customer, more string) string {
@@ -119,14 +95,14 @@ func (s *site) count(sql string) (n int) {
 	return n
 }
 
-// work does what an operator does, and leaves items in most states. It waits for the relay to show what is in want.
-func (s *site) work(want []string) {
-	read := func(lines ...string) {
+// work does what an operator does, and leaves items in most states. now is today's program.
+func (s *site) work(now build) {
+	run := func(lines ...string) {
 		for _, line := range lines {
-			s.note(line, strings.Fields(line)...)
+			s.weir(strings.Fields(line)...)
 		}
 	}
-	read("version", "config check", "config show", "migrate up", "migrate status", "slot create")
+	run("migrate up", "slot create")
 	var items string
 	for id, held := range []string{1: "", 2: "", 3: "", 4: "", 5: "review", 6: "review", 7: "review"} {
 		if id > 0 {
@@ -134,40 +110,31 @@ func (s *site) work(want []string) {
 				id, held, s.payload(fmt.Sprint("cus_", id), ""))
 		}
 	}
-	s.note("enqueue", "enqueue", write(s.T, "items.ndjson", items))
+	s.weir("enqueue", write(s.T, "items.ndjson", items))
 	s.db.Exec(s.T, `
 UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_owner = 'w', lease_expires_at = now(), lease_token = 1, attempts = 1, first_attempt_at = now() WHERE id IN (3, 4);
 UPDATE weir.deliveries SET state = 'uncertain', from_state = state, lease_owner = NULL, lease_expires_at = NULL, last_error = 'timeout' WHERE id IN (3, 4)`)
 	surplus := url.Values{"event_name": {"tokens"}, "timestamp": {fmt.Sprint(s.hour.Unix())}, "payload[stripe_customer_id]": {"cus_2"}, "payload[value]": {"3"}}
 	s.request("POST", s.url+"/v1/billing/meter_events", surplus.Encode())
-	s.watch(want)
-	s.failPeriods()
+	s.runRelay(now)
 
-	read("doctor", "list", "reconcile --all", "reconcile --apply")
+	run("reconcile --all", "reconcile --apply")
 	by := []string{"--actor", "ada", "--reason", "looked into it"}
 	s.confirm("requeue 5", by...)
 	s.confirm("abandon 6", by...)
 	s.confirm("recover 4 --as rejected", by...)
 	if s.release == first {
-		read("recover", "recover --apply --actor ada", "reconcile --customer cus_2 --reads 5", "status --exact", "list --oldest --abandoned", "gc --accepted --span 9")
+		run("recover --apply --actor ada")
 	} else {
 		s.confirm("recover", by...)
 		s.confirm("reconcile --acknowledge", by...)
-		read("queue", "retention", "reconcile list --resolved", "usage status", "usage audit", "mend", "adopt", "subscriptions", "top")
-		s.note("operations", "operations")
 	}
-	read("show 6", "migrate down")
 	s.confirm("gc")
 	s.confirm("slot drop")
 }
 
-var (
-	series     = regexp.MustCompile(`(?m)^(weir_\w+)(\{.*\})? `)
-	labelValue = regexp.MustCompile(`="(?:[^"\\]|\\.)*"`)
-)
-
-// watch runs a relay until it has confirmed one item and found the surplus, and notes what it serves.
-func (s *site) watch(want []string) {
+// runRelay runs a relay until it has confirmed one item and found the surplus. Meanwhile now must refuse to upgrade.
+func (s *site) runRelay(now build) {
 	r, err := process.Start(process.Options{Program: s.program, Config: s.config, Home: s.TempDir(), Listen: s.listen, Log: s.Output()})
 	must(s.T, err)
 	defer func() { must(s.T, r.Stop()) }()
@@ -176,22 +143,14 @@ func (s *site) watch(want []string) {
 		return s.count(`SELECT count(*) FROM weir.deliveries, weir.drifts WHERE state = 'confirmed'`) > 0
 	})
 	pgtest.Eventually(s, 2*time.Minute, s.countsNoOpenItem)
-	s.noteJSON("/audit", s.request("POST", "http://"+s.listen+"/audit", ""))
-	s.note("healthcheck", "healthcheck")
-	s.note("slot status", "slot", "status")
-	live := regexp.MustCompile(`^(/status|/metrics|status) [^-]`)
-	want = slices.DeleteFunc(slices.Clone(want), func(name string) bool { return !live.MatchString(name) })
-	want = missing(want, allowedBreaks(s.T, s.release+" output "))
-	deadline := time.Now().Add(30 * time.Second) // whatever is missing by then is reported as a break
-	must(s.T, r.Await(s.Context(), func() (bool, error) {
-		s.note("status", "status")
-		s.noteJSON("/status", s.request("GET", "http://"+s.listen+"/status", ""))
-		for _, m := range series.FindAllStringSubmatch(s.request("GET", "http://"+s.listen+"/metrics", ""), -1) {
-			s.seen = append(s.seen, "/metrics "+m[1]+labelValue.ReplaceAllString(m[2], ""))
+
+	const versionSQL = `SELECT max(version_id) FROM weir.migrations`
+	if version := s.count(versionSQL); slices.Index(commits, s.release) <= slices.Index(commits, LastWithoutRoutes) {
+		refused := now.run(s.T, []string{"WEIR_CONFIG=" + s.config}, "migrate", "up")
+		if refused.code != 1 || !strings.Contains(refused.stderr, "relays are running") || s.count(versionSQL) != version {
+			s.Fatalf("migrate up beside a relay: %+v", refused)
 		}
-		s.seen = missing(s.seen, nil)
-		return len(missing(want, s.seen)) == 0 || time.Now().After(deadline), nil
-	}))
+	}
 }
 
 // countsNoOpenItem reports whether weir status has caught up with the table. It counts by the relay's last checkpoint, and
@@ -201,19 +160,6 @@ func (s *site) countsNoOpenItem() bool {
 	must(s.T, json.Unmarshal([]byte(s.weir("status", "--json").stdout), &status))
 	counts := status.States["stripe"]
 	return counts["pending"] == 0 && counts["leased"] == 0
-}
-
-// failPeriods records that the latest round of billing periods has failed, so that commands show this problem's fields in
-// every run. Releases up to 0.5.0 record such a failure by chance, if their relay is stopped during a round.
-func (s *site) failPeriods() {
-	if s.release == first || s.release == second {
-		return
-	}
-	s.db.Exec(s.T, `
-INSERT INTO weir.audits AS a (kind, at, next_at, result)
-VALUES ('periods/stripe', now(), now(), json_build_object('error', 'the provider is down', 'failing', now()))
-    ON CONFLICT (kind) DO UPDATE
-   SET at = now(), result = (coalesce(a.result::jsonb, '{}') || excluded.result::jsonb)::json`)
 }
 
 func (s *site) request(method, address, form string) string {
