@@ -101,11 +101,12 @@ type Elastic interface {
 	Stretches() bool
 }
 
-// Sharing is an Exporter whose Limits.Rate may be for all relays of a database together.
-type Sharing interface {
+// Exclusive is an Exporter whose provider may limit an account, whoever calls. Then one of a database's relays sends at a
+// time, with the whole Limits.Rate, and the others stand by. They take over only after Probed's check has passed.
+type Exclusive interface {
 	Exporter
-	// SharesRate reports whether the relays divide the rate equally. The relay calls it once.
-	SharesRate() bool
+	// Exclusive reports whether it does. The relay calls it once.
+	Exclusive() bool
 }
 
 // Limits are what a provider takes.

@@ -27,6 +27,9 @@ type claimer struct {
 	foundRuns bool // most items of the latest claim followed others
 	sieving   claimSieving
 	lost      lostClaims
+
+	calls       context.Context // of the claims and their calls, while run lasts
+	cancelCalls context.CancelFunc
 }
 
 func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
@@ -47,18 +50,22 @@ type claimed struct {
 // run claims and sends items until ctx ends. Claims and calls use the context sending, which lasts longer.
 func (c *claimer) run(ctx, sending context.Context) {
 	failures := 0
+	c.calls = nil
 	for {
 		store := c.awaitPermission(ctx)
 		if store == nil {
 			return
 		}
+		if c.calls == nil || c.calls.Err() != nil {
+			c.calls, c.cancelCalls = context.WithCancel(sending)
+		}
 		var err error
 		c.flow.Advance(time.Now())
 		if room := c.room(time.Now()); room.Items == 0 {
-			err = c.awaitRoom(ctx, sending, store, room)
+			err = c.awaitRoom(ctx, c.calls, store, room)
 		} else {
 			var step claimStep
-			step, err = c.claimAndSend(sending, store, room)
+			step, err = c.claimAndSend(c.calls, store, room)
 			if err == nil {
 				failures = 0
 				c.afterClaim(ctx, step)
@@ -86,6 +93,10 @@ func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 		// While another relay sends in this lane, the lane isn't stuck.
 		if c.peers != nil && !c.peers.Await(ctx, c.name, c.standAside) {
 			return nil
+		}
+		if c.turn.StandsBy() {
+			c.standBy(ctx)
+			continue
 		}
 		if !c.trouble.fails("", StepCommit) {
 			return store

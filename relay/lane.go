@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/relay/internal/olditems"
 	"github.com/weir-relay/weir/relay/internal/presence"
+	"github.com/weir-relay/weir/relay/internal/standby"
 	"github.com/weir-relay/weir/relay/schedule"
 )
 
@@ -36,10 +37,9 @@ type lane struct {
 	sender  *sender
 	settler *settler
 
-	sharedRate *schedule.Rate            // that of flow, if the database's relays share it; otherwise nil
-	lastCheck  atomic.Pointer[laneCheck] // set by the relay's checks; nil if the last one failed
-	passing    sync.Mutex                // held by Pass and Drain
-	bills      atomic.Bool               // by its settings, or once the controls say so
+	lastCheck atomic.Pointer[laneCheck] // set by the relay's checks; nil if the last one failed
+	passing   sync.Mutex                // held by Pass and Drain
+	bills     atomic.Bool               // by its settings, or once the controls say so
 }
 
 // laneShared is what all parts of a lane use. No field changes after newLane, and each is safe for concurrent use.
@@ -59,6 +59,7 @@ type laneShared struct {
 	observers *observers // make metrics, hooks, the log and the status from the lane's events
 
 	pause operatorPause // by weir pause
+	turn  *standby.Turn // whether another relay sends instead; nil if any number may
 }
 
 // relayShared is what a lane gets from its relay.
@@ -77,8 +78,7 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	if _, keyed := c.Exporter.(exporter.Keyed); keyed {
 		limits.Batch = 1
 	}
-	sharedRate := newSharedRate(c)
-	flow := schedule.NewSharedFlow(limits, cmp.Or(c.Rate, sharedRate, schedule.NewRate(limits.Rate)))
+	flow := schedule.NewSharedFlow(limits, cmp.Or(c.Rate, schedule.NewRate(limits.Rate)))
 	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
 		flow.Stretch()
 	}
@@ -111,23 +111,14 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	if err != nil {
 		return nil, err
 	}
-	l := &lane{laneShared: shared, sharedRate: sharedRate}
+	l := &lane{laneShared: shared}
 	l.bills.Store(c.bills())
 	l.settler = newSettler(shared, c)
 	l.sender = newSender(shared, c.Exporter, old, l.settler)
 	l.claimer = newClaimer(shared, l.sender, l.settler)
 	l.due = l.addTo(relay.dueLanes)
+	l.turn = l.newTurn(c.Exporter)
 	return l, nil
-}
-
-// newSharedRate returns the rate of a lane that shares it with the other relays of its database, or nil if it doesn't.
-// Whoever gives the lane a rate also adjusts that.
-func newSharedRate(c LaneConfig) *schedule.Rate {
-	sharing, ok := c.Exporter.(exporter.Sharing)
-	if !ok || !sharing.SharesRate() || c.Rate != nil {
-		return nil
-	}
-	return schedule.NewRate(c.Exporter.Limits().Rate)
 }
 
 // run delivers until ctx ends. Then it hands back unsent items, waits for calls in flight, at most for grace, and writes

@@ -12,7 +12,7 @@ import (
 // them either, and the lane claims nothing else, passedOver reports a trouble: no statement has failed, so nothing else
 // would tell.
 func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration) error {
-	if l.pause.active() || l.sender.awaitsAccount() || l.trouble.fails(l.name, StepPlace) { // it is meant to claim nothing
+	if l.pause.active() || l.turn.StandsBy() || l.sender.awaitsAccount() || l.trouble.fails(l.name, StepPlace) { // it is meant to claim nothing
 		l.trouble.works(l.log, l.name, StepDue)
 		return nil
 	}

@@ -48,6 +48,7 @@ func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) 
 	for _, l := range h.relay.lanes {
 		lane := lanes[l.name]
 		lane.Takeover = takeover.Offer(lock, l.takeoverDelay())
+		lane.Turn = l.turn.Offer()
 		lane.Waits = l.waits()
 		lane.Elsewhere = l.observers.notices.sentElsewhere()
 		lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()
@@ -60,7 +61,7 @@ func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) 
 
 func (h presenceHost) Saw(me home.Relay, others []home.Relay) {
 	for _, l := range h.relay.lanes {
-		l.shareRate(me, others)
+		l.turn.Saw(me, others)
 	}
 }
 
@@ -101,6 +102,9 @@ func (l *lane) waits() string {
 	if len(why) > 0 {
 		return strings.Join(why, "; and it ")
 	}
+	if l.turn.StandsBy() { // no item waits for this relay
+		return ""
+	}
 	if why := l.sender.old.Waits(); why != "" {
 		return why
 	}
@@ -109,20 +113,4 @@ func (l *lane) waits() string {
 		return "" // the database shows it to everybody
 	}
 	return s.Standstill()
-}
-
-// shareRate gives the lane an equal part of its exporter's rate. Of 950 calls a second, each of two relays gets 475.
-// A relay that stands aside gets no part, nor does one for another mode or account.
-func (l *lane) shareRate(me home.Relay, others []home.Relay) {
-	if l.sharedRate == nil {
-		return
-	}
-	senders := 1
-	for _, other := range others {
-		theirs, both := other.Lanes[l.name]
-		if both && theirs.Aside == "" && theirs.Overlaps(me.Lanes[l.name].Scope) {
-			senders++
-		}
-	}
-	l.sharedRate.Set(l.limits.Rate / float64(senders))
 }

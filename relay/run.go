@@ -16,7 +16,7 @@ import (
 // *UnsettledError if it had to give up outcomes. It returns another error only if the database refuses the credentials
 // at the start.
 //
-// ORDER of the stop: claims end; calls in flight end, or are cancelled after Grace; outcomes are written, and unsent
+// ORDER of the stop: claims end, and a standby takes over; calls in flight end, or are cancelled after Grace; outcomes are written, and unsent
 // items handed back; the last checkpoint is written, and its position confirmed; the stream ends.
 func (r *Relay) Run(ctx context.Context) error {
 	if err := r.greet(ctx); err != nil {
@@ -31,6 +31,13 @@ func (r *Relay) Run(ctx context.Context) error {
 	jobs := r.due.Start(r.stream)
 	defer r.due.Stop()
 	jobs = append(jobs, r.watch(), r.homeJob(), r.takeover.Job(), r.controlsJob())
+
+	for _, l := range r.lanes {
+		if l.turn != nil {
+			l.turn.Join()
+			jobs = append(jobs, l.turn.Job())
+		}
+	}
 
 	var stream, lanes crash.Group
 	var givenUp atomic.Int64 // outcomes
@@ -61,6 +68,9 @@ func (r *Relay) Run(ctx context.Context) error {
 
 	<-claiming.Done()
 	r.stopping.Store(true)
+	for _, l := range r.lanes {
+		l.turn.Leave()
+	}
 	lanes.Wait()
 	stopStream()
 	stream.Wait()

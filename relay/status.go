@@ -50,6 +50,7 @@ type LaneStatus struct {
 	Paused    string        `json:"paused"`               // why it doesn't claim; "" if it does
 	NextProbe *time.Time    `json:"next_probe,omitempty"` // while paused: when one item may pass
 	HaltedBy  int64         `json:"halted_by,omitempty"`  // the item for which a stopped line waits: it needs a person
+	StandsBy  bool          `json:"stands_by,omitempty"`  // another relay sends the lane for now
 	PaceStatus
 	// Isolated is the number of keys for which the provider fails, and Longest those for which it has failed longest.
 	Isolated int                 `json:"isolated_keys"`
@@ -132,6 +133,7 @@ func (l *lane) status() LaneStatus {
 	s.Unsettled = l.settler.outcomes.depth()
 	s.Activity, s.Limits, s.Policy = l.observers.activity.read(), l.limits, l.store.Policy()
 	l.sender.account.show(&s)
+	s.StandsBy = l.turn.StandsBy()
 	s.Window = l.flow.Limit()
 	s.Bills = l.bills.Load()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)

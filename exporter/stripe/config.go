@@ -47,8 +47,7 @@ type Config struct {
 	Calls int
 	// Maximum number of calls a second. 0: a little below what Stripe allows the key, which is 1000 in live mode and 25
 	// in test mode. With stream it is 100 in live mode, which is 10000 events in full batches. With connect it is 100
-	// too. The relays of a database share that default equally, while a rate that you set is for each of them. -1: no
-	// limit.
+	// too. One of a database's relays sends at a time, and has the whole rate. -1: no limit.
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`

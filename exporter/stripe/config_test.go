@@ -115,11 +115,3 @@ func TestStretchesUnlessSet(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyTheDefaultRateIsShared(t *testing.T) {
-	for rate, want := range map[float64]bool{0: true, 22: false, -1: false} {
-		if got := newExporter(t, "", func(c *Config) { c.Rate = rate }).SharesRate(); got != want {
-			t.Errorf("rate %v: SharesRate is %t, want %t", rate, got, want)
-		}
-	}
-}

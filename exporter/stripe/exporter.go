@@ -29,7 +29,6 @@ type Exporter struct {
 	rotation    *rotation
 	generations *generations
 	stretches   bool // the user has left concurrency to weir
-	sharesRate  bool // likewise the rate
 	cancels     *rate.Limiter
 	reading     chan struct{}    // holds a token while an original is read
 	now         func() time.Time // only for durations: decisions about an item use its ClaimedAt
@@ -38,7 +37,7 @@ type Exporter struct {
 
 var _ interface {
 	exporter.Elastic
-	exporter.Sharing
+	exporter.Exclusive
 	exporter.Keyed
 	exporter.Scoped
 	exporter.Placed
@@ -57,7 +56,6 @@ func New(cfg Config) (*Exporter, error) {
 		return nil, fmt.Errorf("key %w", err)
 	}
 	stretches := cfg.concurrency() == 0
-	sharesRate := cfg.Rate == 0
 	cfg = cfg.withDefaults()
 	connected := ""
 	if cfg.Connect {
@@ -70,7 +68,7 @@ func New(cfg Config) (*Exporter, error) {
 	e := &Exporter{
 		reader: payload.Reader{Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Meters: cfg.Meters, Mapping: cfg.Mapping},
 		api:    api.New(calls),
-		cfg:    cfg, mode: mode, stretches: stretches, sharesRate: sharesRate,
+		cfg:    cfg, mode: mode, stretches: stretches,
 		generations: newGenerations(), cancels: rate.NewLimiter(cancelRate, cancelRate),
 		reading: make(chan struct{}, 1), now: time.Now, wrongMode: new(atomic.Bool),
 	}
@@ -120,8 +118,8 @@ func (e *Exporter) Limits() exporter.Limits {
 // Stretches implements exporter.Elastic.
 func (e *Exporter) Stretches() bool { return e.stretches }
 
-// SharesRate implements exporter.Sharing. The default rate is nearly all that Stripe allows the account.
-func (e *Exporter) SharesRate() bool { return e.sharesRate }
+// Exclusive implements exporter.Exclusive: Stripe limits the calls of the account, and those for each customer.
+func (*Exporter) Exclusive() bool { return true }
 
 // Read returns the event that the lane's settings make of an item, or why they make none. It doesn't call Stripe.
 func (e *Exporter) Read(item payload.Item) (*payload.Event, *payload.Problem) {

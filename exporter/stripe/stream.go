@@ -36,7 +36,7 @@ var _ interface {
 	exporter.Clocked
 	exporter.Coded
 	exporter.Checked
-	exporter.Sharing
+	exporter.Exclusive
 } = (*Stream)(nil)
 
 // Sender returns what a lane sends with: the Exporter itself or, with Config.Stream, a Stream.
@@ -61,8 +61,8 @@ func (s *Stream) Limits() exporter.Limits {
 	return limits
 }
 
-// SharesRate implements exporter.Sharing.
-func (s *Stream) SharesRate() bool { return s.e.SharesRate() }
+// Exclusive implements exporter.Exclusive.
+func (*Stream) Exclusive() bool { return true }
 
 // Scope implements exporter.Scoped.
 func (s *Stream) Scope() machine.Scope { return s.e.Scope() }

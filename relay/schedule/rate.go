@@ -29,6 +29,3 @@ func (r *Rate) Set(calls float64) {
 	r.tokens.SetLimit(rate.Limit(calls))
 	r.tokens.SetBurst(burst(calls))
 }
-
-// Spent reports whether a call would have to wait now.
-func (r *Rate) Spent() bool { return r.tokens.Tokens() < 1 }

@@ -185,7 +185,8 @@ func (l *Lane) join(r *monitor.Relay) {
 	} else {
 		member.Report = new(r.Report.Lanes[l.Lane])
 		l.Sent, l.Committed = plus(l.Sent, &member.Report.Sent), cmp.Or(l.Committed, member.Report.Committed)
-		if why := member.Report.Paused; why != "" && (l.Paused == nil || why == schedule.Unauthorized) {
+		first := l.Paused == nil && !member.Report.StandsBy // no item waits for a standby
+		if why := member.Report.Paused; why != "" && (first || why == schedule.Unauthorized) {
 			l.Paused = member.Report
 		}
 	}

@@ -53,8 +53,9 @@ type LaneReport struct {
 	// Committed and Sent are items a second, over ten seconds. Committed is nil unless the relay streams.
 	Committed   *float64            `json:"committed"`
 	Sent        float64             `json:"sent"`
-	InFlight    int                 `json:"in_flight"`         // items
-	Window      int                 `json:"concurrency_limit"` // calls, as the limiter has found
+	InFlight    int                 `json:"in_flight"`           // items
+	Window      int                 `json:"concurrency_limit"`   // calls, as the limiter has found
+	StandsBy    bool                `json:"stands_by,omitempty"` // another relay sends
 	LastSuccess *time.Time          `json:"last_success,omitempty"`
 	Paused      string              `json:"paused,omitempty"` // by the breaker
 	Pause       *relay.Pause        `json:"pause,omitempty"`  // set if Paused is
@@ -103,6 +104,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 			Concurrency: l.Limits.Concurrency, Batch: l.Limits.Batch, Rate: l.Limits.Rate, Timeout: l.Limits.Timeout,
 			Lease: l.Policy.Lease, Horizon: l.Policy.Horizon, Attempts: l.Policy.MaxAttempts,
 		}
+		lane.StandsBy = l.StandsBy
 		if s.streams() {
 			lane.Committed = new(rate(l.Activity.Committed - was.Committed))
 		}

@@ -61,6 +61,7 @@ type Lane struct {
 	hasBulk   atomic.Bool // items of a large transaction were left to the stream; the lookout sweeps if that is late
 	paging    atomic.Bool // a sweep has more pages to read
 	postponed atomic.Bool // a sweep waits until the lane is no longer stalled
+	sawOpen   atomic.Bool // a look has found open items, due or not
 	start     start
 	bookmark  bookmarkTrigger
 

@@ -33,6 +33,9 @@ func (l *Lane) found(items arrivals.Found) {
 	l.start.lower(items.Lowest)
 	if items.Lowest != 0 {
 		l.bookmark.hasNew.Store(true)
+		if !l.sawOpen.Swap(true) {
+			l.queue.Notify()
+		}
 	}
 	if len(items.Due) > 0 {
 		l.lanes.news.found()

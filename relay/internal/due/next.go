@@ -80,6 +80,16 @@ func (l *Lane) Await(ctx context.Context, latest time.Time, other <-chan struct{
 	}
 }
 
+// Discard forgets all items, so that only a new sweep finds them again. It reports whether the lane has heard of open ones
+// since the last call.
+func (l *Lane) Discard() (heard bool) {
+	l.taker = taker{}
+	l.paging.Store(false)
+	l.postponed.Store(false)
+	sawOpen := l.sawOpen.Swap(false)
+	return l.queue.Discard() || sawOpen
+}
+
 // Filter may keep items from going back into the queue. It removes them from wakes, and returns the rest of found.
 type Filter func(wakes map[int64]Wake, found []machine.ItemStatus) []machine.ItemStatus
 

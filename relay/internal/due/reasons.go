@@ -39,7 +39,7 @@ var reasons = [...]struct {
 	LargeTransaction:  {cause: "the stream is late or missing, and the items of a large transaction go oldest first"},
 	ChangedByPerson:   {cause: "a person has requeued an item, or taken one out of its line"},
 	RetryOrResume:     {cause: "a person has run weir retry or weir resume"},
-	RelaysChanged:     {cause: "another relay has gone or has other settings, so its items may be left to this one"},
+	RelaysChanged:     {cause: "another relay has gone, stands by or has other settings, so its items may be left to this one"},
 	OldItemsCleared:   {cause: "the provider's sums have cleared old items"},
 	ClaimFailed:       {cause: "a claim has failed, and its wakes are lost"},
 	SuccessorsUnknown: {cause: "the next items in the lines of settled ones couldn't be read"},

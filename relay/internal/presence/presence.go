@@ -141,7 +141,7 @@ func (p *Presence) Status() (others []home.Relay, unserved []string) {
 }
 
 // Expect makes the next report come soon, unless the last one has found the relays with these start times, this one among
-// them. So a relay that has come or gone changes the shares at once, and one that others took for dead joins again.
+// them. So a relay that has come or gone is known at once, and one that others took for dead joins again.
 func (p *Presence) Expect(started []time.Time) {
 	p.mu.Lock()
 	known := append([]home.Relay{p.me}, p.others...)

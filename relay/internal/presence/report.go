@@ -69,6 +69,15 @@ func (p *Presence) Hurry() {
 	}
 }
 
+// Renew only records that the relay is alive, in one statement.
+func (p *Presence) Renew(ctx context.Context) error {
+	renewed, err := home.Renew(ctx, p.db, p.Self())
+	if err == nil && !renewed {
+		p.Hurry()
+	}
+	return err
+}
+
 // Report records in weir.relays what this relay sends, and reads what the others do.
 func (p *Presence) Report(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)

@@ -31,17 +31,17 @@ func (a *absences) lostContact() {
 }
 
 // see records the relays that a check has found at now, and returns those that are dead.
-func (a *absences) see(relays []otherRelay, now time.Time) (dead []otherRelay) {
+func (a *absences) see(relays []Relay, now time.Time) (dead []Relay) {
 	if a.outOfTouch {
 		a.outOfTouch = false
 		a.reconnected = now
 	}
 	absent := map[int64]time.Time{}
 	for _, r := range relays {
-		if !r.lockIsFree {
+		if !r.LockIsFree {
 			continue
 		}
-		id := r.startedAt.UnixMicro()
+		id := r.StartedAt.UnixMicro()
 		since, known := a.since[id]
 		if !known {
 			since = now

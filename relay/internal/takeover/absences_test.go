@@ -18,15 +18,15 @@ func TestWhenARelayIsDead(t *testing.T) {
 	} {
 		var a absences
 		now := time.Now()
-		other := otherRelay{startedAt: now}
+		other := Relay{StartedAt: now}
 		got := ""
 		for _, check := range test.story {
 			now = now.Add(500 * time.Millisecond)
-			other.lockIsFree = check == '-'
+			other.LockIsFree = check == '-'
 			verdict := "."
 			if check == 'x' {
 				a.lostContact()
-			} else if len(a.see([]otherRelay{other}, now)) > 0 {
+			} else if len(a.see([]Relay{other}, now)) > 0 {
 				verdict = "D"
 			}
 			got += verdict

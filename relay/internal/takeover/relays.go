@@ -10,12 +10,13 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// otherRelay is a row of weir.relays, as a check has found it.
-type otherRelay struct {
-	owner      string
-	startedAt  time.Time // identifies the process
-	lockIsFree bool      // it has a life lock, and no session holds it
-	lanes      map[string]home.Lane
+// Relay is a row of weir.relays, as a check has found it.
+type Relay struct {
+	Owner      string
+	StartedAt  time.Time     // identifies the process
+	LockIsFree bool          // it has a life lock, and no session holds it
+	Silence    time.Duration // since it last reported
+	Lanes      map[string]home.Lane
 }
 
 // relaysSQL returns the relays that nobody has found dead yet. To test a lock, it tries to take it until the end of the
@@ -25,14 +26,15 @@ SELECT owner, started_at,
        CASE WHEN started_at = $1 THEN false
             ELSE coalesce(pg_try_advisory_xact_lock($2::int, jsonb_path_query_first(lanes, '$.*.takeover.lock')::int), false)
        END,
-       lanes
+       clock_timestamp() - seen_at, lanes
   FROM weir.relays
  WHERE seen_at > clock_timestamp() - $3::interval
    AND NOT lanes @? '$.*.takeover.done'`
 
-func readRelays(ctx context.Context, db machine.DB, myStart time.Time) ([]otherRelay, error) {
+// ReadRelays returns the rows of all relays that may be alive, including the one that has started at myStart.
+func ReadRelays(ctx context.Context, db machine.DB, myStart time.Time) ([]Relay, error) {
 	rows := fetch.Rows(ctx, db, "check the relays", relaysSQL, myStart, connect.LifeLockClass, home.PresentFor)
-	return fetch.Fields(rows, func(r *otherRelay) []any { return []any{&r.owner, &r.startedAt, &r.lockIsFree, &r.lanes} })
+	return fetch.Fields(rows, func(r *Relay) []any { return []any{&r.Owner, &r.StartedAt, &r.LockIsFree, &r.Silence, &r.Lanes} })
 }
 
 // markSQL keeps the row, by which weir status knows of a relay that has died and wasn't replaced. The mark stands in lanes,
@@ -46,7 +48,7 @@ UPDATE weir.relays
    AND NOT lanes @? '$.*.takeover.done'`
 
 // markTakenOver marks the row of a dead relay. It returns false if another relay was first.
-func markTakenOver(ctx context.Context, db machine.DB, dead otherRelay) (marked bool, err error) {
-	done, err := db.Exec(ctx, markSQL, dead.owner, dead.startedAt)
+func markTakenOver(ctx context.Context, db machine.DB, dead Relay) (marked bool, err error) {
+	done, err := db.Exec(ctx, markSQL, dead.Owner, dead.StartedAt)
 	return done.RowsAffected() == 1, machine.Wrap("mark a dead relay", err)
 }

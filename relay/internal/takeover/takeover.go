@@ -3,7 +3,7 @@
 //
 // Each relay names a lock in its row of weir.relays (see connect.LifeLock). Postgres frees that lock when the relay's last
 // session has ended. A relay that finds it free for long enough ends the leases of that owner, and marks the row. From
-// then on the dead relay has no share of a rate, and no say in a destination.
+// then on the dead relay has no say in a destination.
 //
 // The verdict may be wrong, since a relay can live without a connection. That is safe: the fence refuses its outcomes once
 // an item is claimed again, and the repeat has the same identifier. Each wrong verdict repeats the items that the
@@ -93,13 +93,13 @@ func (w *Watch) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	me := w.Peers.Self()
-	relays, err := readRelays(ctx, w.DB, me.StartedAt)
+	relays, err := ReadRelays(ctx, w.DB, me.StartedAt)
 	if err != nil {
 		return err
 	}
 	started := make([]time.Time, len(relays))
 	for i, r := range relays {
-		started[i] = r.startedAt
+		started[i] = r.StartedAt
 	}
 	w.Peers.Expect(started)
 	for _, dead := range w.absences.see(relays, time.Now()) {
@@ -113,15 +113,15 @@ func (w *Watch) check(ctx context.Context) error {
 // takeOver ends the leases of a dead relay, and marks its row.
 //
 // ORDER: the leases, then the row. If this relay dies in between, the next one does both again.
-func (w *Watch) takeOver(ctx context.Context, dead otherRelay) error {
+func (w *Watch) takeOver(ctx context.Context, dead Relay) error {
 	store := w.Home.Current()
 	if store == nil { // this relay may change no item, or doesn't know yet
 		return nil
 	}
 	items := 0
-	for name, lane := range dead.lanes {
+	for name, lane := range dead.Lanes {
 		delay := time.Duration(lane.Takeover.DelaySeconds * float64(time.Second))
-		ids, err := store.EndLeases(ctx, machine.Leases{Exporter: name, Owner: dead.owner}, delay)
+		ids, err := store.EndLeases(ctx, machine.Leases{Exporter: name, Owner: dead.Owner}, delay)
 		if err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (w *Watch) takeOver(ctx context.Context, dead otherRelay) error {
 	}
 	marked, err := markTakenOver(ctx, w.DB, dead)
 	if marked || items > 0 {
-		w.Log.Info("a relay has no connection any more; taking over its items", "relay", dead.owner, "items", items)
+		w.Log.Info("a relay has no connection any more; taking over its items", "relay", dead.Owner, "items", items)
 	}
 	w.Peers.Hurry()
 	return err

@@ -207,6 +207,18 @@ func (q *Queue) Reset() {
 	q.bulk = bulk{list: newList()}
 }
 
+// Discard removes everything, and ends the sweep. It reports whether there was anything.
+func (q *Queue) Discard() bool {
+	q.sweep.cursor = 0
+	q.sweep.retryAt = time.Time{}
+	q.mu.Lock()
+	had := q.sweepRequested || q.heads.len()+q.ready.len()+q.bulk.len()+q.turns.len()+q.later.len() > 0
+	q.sweepRequested = false
+	q.mu.Unlock()
+	q.Reset()
+	return had
+}
+
 // RequestSweep requests a sweep of the whole table.
 func (q *Queue) RequestSweep() {
 	q.mu.Lock()

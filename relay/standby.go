@@ -1,0 +1,103 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/due"
+	"github.com/weir-relay/weir/relay/internal/standby"
+	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/replication"
+)
+
+// This file joins a lane to package standby, which lets one relay at a time send to an account.
+
+// newTurn returns nil unless the lane's exporter is exclusive.
+func (l *lane) newTurn(e exporter.Exporter) *standby.Turn {
+	if exclusive, ok := e.(exporter.Exclusive); !ok || !exclusive.Exclusive() {
+		return nil
+	}
+	c := standby.Config{Name: l.name, Lane: standbyLane{l}, DB: l.config.Pool, Peers: l.peers, Log: l.log}
+	if l.config.Replication != nil {
+		c.Slot = cmp.Or(l.config.Replication.Slot, replication.Defaults().Slot)
+	}
+	return standby.New(c)
+}
+
+// standbyLane is a lane as a standby.Lane.
+type standbyLane struct{ *lane }
+
+func (l standbyLane) Busy() bool {
+	now := time.Now()
+	held, _ := l.flow.Held()
+	claimedLately := now.Sub(l.progress.claimed.get()) < time.Second
+	return held > 0 || claimedLately || l.due.DueBefore(now.Add(time.Second)) || l.due.State().Sweeping
+}
+
+func (l standbyLane) Failing() (failing bool, succeeded time.Time) {
+	_, calls := l.flow.Held()
+	paused, _ := l.flow.Paused(time.Now())
+	locked := paused != "" && paused != schedule.RateLimited // a limit is the same for any relay
+	return calls > 0 || locked || l.flow.MayBeDown(), l.flow.Succeeded()
+}
+
+func (l standbyLane) MayClaim() bool {
+	return !l.home.Latest().Away && !l.trouble.fails("", StepLook) && l.peers.Self().Lanes[l.name].Aside == ""
+}
+
+func (l standbyLane) HasDue(ctx context.Context) (found bool, err error) {
+	claimant, err := l.due.SearchOldest(ctx)
+	if err != nil {
+		return false, err
+	}
+	err = l.store.DueAfter(ctx, claimant, 0, 1, func(*machine.Item) { found = true })
+	return found, err
+}
+
+func (l standbyLane) Check(ctx context.Context) error {
+	if err := l.sender.probeProvider(ctx); !errors.Is(err, errNoCheck) {
+		return err
+	}
+	return nil
+}
+
+func (l standbyLane) Streaming() bool { return l.dueLanes.Streaming() }
+
+// TurnChanged wakes the claimer. A new sender doesn't go by the failures of its last turn.
+func (l standbyLane) TurnChanged() {
+	l.due.Sweep(due.RelaysChanged)
+	l.flow.RetryNow()
+}
+
+// standBy waits while another relay sends the lane, or until ctx ends. It drops what it hears of items, since a sweep will
+// find those that are left.
+func (c *claimer) standBy(ctx context.Context) {
+	if offer := c.turn.Offer(); offer != nil && offer.Unable && c.calls != nil {
+		c.cancelCalls() // they would keep their items until they time out
+	}
+	for c.turn.StandsBy() && ctx.Err() == nil {
+		c.standAside()
+		if c.due.Discard() {
+			c.turn.SawItems()
+		}
+		wait(ctx, standbyPause)
+		if c.turn.StandsBy() {
+			c.due.Await(ctx, time.Time{}, nil)
+		}
+	}
+	clear(c.sieving.skippedSince)
+	c.due.Sweep(due.RelaysChanged)
+}
+
+// standbyPause lets the wakes of a standby that reads the WAL gather.
+const standbyPause = 20 * time.Millisecond
+
+// StandsBy reports whether the relay leaves a lane to another one for now. It is safe for concurrent use.
+func (r *Relay) StandsBy(lane string) bool {
+	l := r.laneNamed(lane)
+	return l != nil && l.turn.StandsBy()
+}
