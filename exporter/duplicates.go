@@ -4,6 +4,6 @@ package exporter
 // Duplicate. With other destinations, the items that are sent after a failover are in doubt: see machine.InDoubtSQL.
 type Recognising interface {
 	Exporter
-	// ReportsDuplicates reports whether the destination always says so.
+	// ReportsDuplicates reports whether the destination always says so, except for items whose Route is machine.Streamed.
 	ReportsDuplicates() bool
 }

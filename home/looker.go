@@ -71,7 +71,11 @@ func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 
 // Home returns the part of the row that a store needs.
 func (r Record) Home() machine.Home {
-	return machine.Home{History: r.History.String(), Gaps: r.Gaps, Lost: r.Lost, Absent: r.Absent}
+	h := machine.Home{History: r.History.String(), Gaps: r.Gaps, Lost: r.Lost, Absent: r.Absent}
+	if r.Lost != "" && r.Lost != "{}" {
+		h.LostUntil = r.Since
+	}
+	return h
 }
 
 // The other history may have continued alone since a relay was last seen here. If none ever was, the other history may

@@ -38,6 +38,8 @@ type Claimer struct {
 	HeadsEnd int64
 	// Runs lets a claim take the items behind the first of a line too. They come after all first items in the result.
 	Runs Runs
+	// Routing chooses the items' routes.
+	Routing Routing
 }
 
 // Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
@@ -110,6 +112,7 @@ func (s *Store) claimStatement(c Claimer, part string, which []parameter) (sql s
 	if v.mapping {
 		parameters = append(parameters, parameter{"mapping_id", c.Scope.Mapping.id})
 	}
+	parameters = c.Routing.apply(&v, s.home, parameters)
 	sql, args = s.laneStatement(c, part, v, parameters)
 	return sql, args, nil
 }
@@ -139,6 +142,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 	var items []Item
 	var identity []byte
 	var cleared pgtype.Timestamptz
+	var streamed *bool
 	var columns []any
 	var due pgtype.Timestamptz
 	room := c.Bytes
@@ -157,12 +161,14 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 		columns = append(columns[:0], &it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &due, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &it.Follows)
+			&it.Traceparent, &it.InsertedAt, &due, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &streamed, &it.Follows)
 		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs have the last
 			return nil, fmt.Errorf("claim: %w", err)
 		}
 		copy(it.Identity[:], identity)
 		it.DueAt = due.Time
+		it.Route = RouteOf(streamed)
+		it.LostUntil = s.home.LostUntil
 		it.ClearedAt, it.History, it.Absent = cleared.Time, s.home.History, s.home.Absent
 	}
 	if err := rows.Err(); err != nil {

@@ -23,6 +23,8 @@ type Item struct {
 	Untried bool
 	// ClearedAt is when the provider was last known not to have the item, or zero: see Age.
 	ClearedAt time.Time
+	// Route is the way by which every attempt must send it.
+	Route Route
 	// Refusals is last_error, if that has the code CodeRefusedBy.
 	Refusals string
 	// TakenOver reports that the claim found an expired lease: the attempt before has no recorded outcome.
@@ -41,6 +43,8 @@ type Item struct {
 	History string
 	// Absent is that home's Home.Absent.
 	Absent Span
+	// LostUntil is its Home.LostUntil.
+	LostUntil time.Time
 
 	Exporter       string
 	TenantKey      string

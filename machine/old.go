@@ -29,6 +29,25 @@ type Age struct {
 	Memory time.Duration
 	// Absent is Home.Absent.
 	Absent Span
+	// LostUntil is Home.LostUntil.
+	LostUntil time.Time
+	// MayOverflow reports whether a relay may have chosen the stream for an item. It is nil if the lane's route is fixed.
+	MayOverflow func(*Item) bool
+}
+
+// LostRoute reports whether a lost history may have sent an item by another route than this one would choose. The provider
+// would then not recognise it, however young it is. So it is cleared like an old item, once the provider has had the time to
+// count what that history has sent. used is as for Exposed.
+func (a Age) LostRoute(it *Item, used func() time.Time) bool {
+	if a.MayOverflow == nil || a.LostUntil.IsZero() || it.Route != NoRoute {
+		return false
+	}
+	exposed := cmp.Or(it.ClearedAt, it.InsertedAt).Before(a.LostUntil)
+	if !exposed && !it.ClearedAt.After(it.InsertedAt) {
+		at := used()
+		exposed = !at.IsZero() && at.Before(a.LostUntil)
+	}
+	return exposed && a.MayOverflow(it)
 }
 
 // Exposed returns since when another copy of the database may have sent an item: since it was inserted, or since
@@ -115,6 +134,7 @@ var clearSQL = foundSQL + `
 UPDATE weir.deliveries d
    SET from_state = 'pending',
        cleared_at = $2,
+       streamed = CASE WHEN d.first_attempt_at IS NOT NULL THEN d.streamed END,
        next_attempt_at = clock_timestamp(),
        last_error = CASE WHEN NOT starts_with(d.last_error, '` + CodeAwaitingSums + `') THEN d.last_error END
   FROM found

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
@@ -34,6 +35,8 @@ type Home struct {
 	Gaps string
 	// Lost are those gaps in which producers may have enqueued usage that is missing here.
 	Lost string
+	// LostUntil is when the last of those ended, or zero if there is none.
+	LostUntil time.Time
 	// Absent covers the recent times in which no relay worked in this database, whatever the cause.
 	Absent Span
 }

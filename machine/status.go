@@ -121,6 +121,9 @@ func (s *Store) due(ctx context.Context, c Claimer, part string, show func(*Item
 		}
 		parameters = append(parameters, scopes)
 	}
+	if c.Routing.Overflow != nil {
+		parameters = c.Routing.apply(&v, s.home, parameters)
+	}
 	sql, args := s.laneStatement(c, part, v, parameters)
 	var it Item
 	columns := []any{&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,

@@ -25,14 +25,17 @@ var templateFiles embed.FS
 
 // variant selects the texts of the parts. The zero variant is the plain statement.
 type variant struct {
-	order    Order
-	gaps     bool // the database's history has gaps: Home.Gaps
-	lost     bool // it may have lost commits: Home.Lost
-	others   bool // other relays can send other items: Claimer.Others
-	mapping  bool // the claim notes a Mapping
-	unlocked bool // Store.Unlocked
-	bookmark bool // searches begin at a bookmark
-	rest     bool // a scan by lines leaves out the items below Claimer.HeadsEnd
+	order      Order
+	gaps       bool // the database's history has gaps: Home.Gaps
+	lost       bool // it may have lost commits: Home.Lost
+	others     bool // other relays can send other items: Claimer.Others
+	mapping    bool // the claim notes a Mapping
+	unlocked   bool // Store.Unlocked
+	bookmark   bool // searches begin at a bookmark
+	routes     bool // the claim stores a Route
+	lostRoutes bool // a lost history may have chosen routes
+	overflow   bool // Routing.Overflow
+	rest       bool // a scan by lines leaves out the items below Claimer.HeadsEnd
 }
 
 // meets reports whether the variant meets a condition that follows "when" in a template.
@@ -50,6 +53,12 @@ func (v variant) meets(condition string) bool {
 		return v.others
 	case "mapping":
 		return v.mapping
+	case "routes":
+		return v.routes
+	case "lost_routes":
+		return v.lostRoutes
+	case "overflow":
+		return v.overflow
 	case "bookmark":
 		return v.bookmark
 	case "rest":

@@ -132,7 +132,7 @@ func (c *claimer) claimCanary(ctx context.Context, store *machine.Store) (claime
 	case len(status) == 0 || !status[0].State.Open():
 		c.sender.canaries.forget(id)
 	case status[0].DueIn <= 0:
-		return c.claimWoken(ctx, store, []due.Wake{{ID: id}})
+		return c.claimWoken(ctx, store, []due.Wake{{ID: id}}, nil)
 	}
 	return claimed{}, nil
 }

@@ -24,9 +24,10 @@ type claimer struct {
 	sender  *sender  // gets the claimed items, and knows which keys are in flight
 	settler *settler // is asked whether it has room, and told when items wait for its outcomes
 
-	foundRuns bool // most items of the latest claim followed others
-	sieving   claimSieving
-	lost      lostClaims
+	foundRuns   bool // most items of the latest claim followed others
+	sieving     claimSieving
+	lost        lostClaims
+	overflowing overflowing
 
 	calls       context.Context // of the claims and their calls, while run lasts
 	cancelCalls context.CancelFunc
@@ -61,8 +62,8 @@ func (c *claimer) run(ctx, sending context.Context) {
 		}
 		var err error
 		c.flow.Advance(time.Now())
-		if room := c.room(time.Now()); room.Items == 0 {
-			err = c.awaitRoom(ctx, c.calls, store, room)
+		if room := c.roomOnBothRoutes(time.Now()); room.isEmpty(c.due.Sorted()) {
+			err = c.awaitRoom(ctx, c.calls, store, room.Permit)
 		} else {
 			var step claimStep
 			step, err = c.claimAndSend(c.calls, store, room)
@@ -115,15 +116,36 @@ func (c *claimer) room(now time.Time) schedule.Permit {
 	return c.flow.Room(now)
 }
 
+// claimRoom is what a claim may take.
+type claimRoom struct {
+	schedule.Permit      // by the usual route
+	overflows       bool // the claim chooses the routes
+	spare           int  // it may then take so many items, whatever their routes
+}
+
+func (c *claimer) roomOnBothRoutes(now time.Time) claimRoom {
+	room := claimRoom{Permit: c.room(now)}
+	if c.sender.overflow != nil {
+		room.spare, room.overflows = c.overflowRoom(room.Permit, now)
+	}
+	return room
+}
+
+// isEmpty reports whether nothing may be claimed. While the overflow is full, only items that wait for their turns may.
+func (r claimRoom) isEmpty(turnsWait bool) bool {
+	return r.spare == 0 && (r.Items == 0 || r.overflows && !turnsWait)
+}
+
 // claimStep says what one call of claimAndSend has done.
 type claimStep struct {
 	items    int           // how many it has claimed
 	more     bool          // there may be more to do at once
 	deferred time.Duration // the longest delay of items that went back only to wait for their key's turn
+	roomAt   time.Time     // when the rate lets the next item go that waits for its turn; zero if none waits for that
 }
 
 // claimAndSend claims as many items as room allows, and passes them to the sender.
-func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room schedule.Permit) (claimStep, error) {
+func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room claimRoom) (claimStep, error) {
 	if err := c.freeLostClaims(ctx, store); err != nil {
 		if room.Probe {
 			c.flow.CancelProbe()
@@ -137,8 +159,10 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room s
 		got, err = c.claimPart(ctx, store, part)
 	case room.Probe:
 		got, err = c.claimProbe(ctx, store)
+	case room.overflows:
+		got, err = c.claimOverflowing(ctx, store, room.Items, room.spare)
 	default:
-		got, err = c.claim(ctx, store, room.Items+c.ahead(room))
+		got, err = c.claim(ctx, store, room.Items+c.ahead(room.Permit))
 		got.ahead = max(0, firsts(got.items)-room.Items)
 	}
 	got.probe = room.Probe
@@ -152,6 +176,9 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room s
 	c.due.Claimed(got.items, got.swept)
 	_, sifting := c.refused.unclaimed.Size()
 	step := claimStep{items: len(got.items), more: got.more || sifting}
+	if c.due.Sorted() {
+		step.roomAt = room.Again
+	}
 	step.deferred = c.sender.send(ctx, got)
 	return step, err
 }
@@ -179,25 +206,29 @@ func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claim
 	work := c.due.Next(n, now)
 	switch {
 	case len(work.Wakes) > 0:
-		return c.claimWoken(ctx, store, work.Wakes)
+		return c.claimWoken(ctx, store, work.Wakes, nil)
 	case work.Page:
 		return c.claimPage(ctx, store, n)
 	}
 	return claimed{}, nil
 }
 
-// claimWoken claims those of the woken items that are due. A wake decides nothing.
-func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []due.Wake) (claimed, error) {
+// claimWoken claims those of the woken items that are due. A wake decides nothing. overflow may be nil.
+func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []due.Wake, overflow *machine.Overflow) (claimed, error) {
+	claimant := c.claimantWithRuns()
+	claimant.Routing.Overflow = overflow
 	wakes = slices.DeleteFunc(wakes, func(w due.Wake) bool { return c.refused.holds(w.ID) })
 	got, missing, err := c.take(wakes, func(ids []int64) (items []machine.Item, err error) {
 		wary := c.refused.unclaimed.Wary(time.Now())
 		err = c.hangs.run(ctx, store, wary, func(ctx context.Context, s *machine.Store) (err error) {
-			items, err = s.Claim(ctx, c.claimantWithRuns(), ids)
+			items, err = s.Claim(ctx, claimant, ids)
 			return err
 		})
 		return items, err
 	})
 	switch {
+	case err == nil && overflow != nil:
+		return got, c.due.MissedOrLeft(ctx, store, claimant, missing, c.siftSkipped)
 	case err == nil:
 		return got, c.due.Missed(ctx, missing, c.siftSkipped)
 	case c.rowsAreAtFault(ctx, store):
@@ -287,7 +318,7 @@ func (c *claimer) afterClaim(ctx context.Context, step claimStep) {
 	c.progress.advance()
 	c.endFailures(step)
 	if !step.more {
-		c.awaitWork(ctx, c.refused.unclaimed.Before(time.Time{}))
+		c.awaitWork(ctx, c.refused.unclaimed.Before(step.roomAt))
 	}
 }
 

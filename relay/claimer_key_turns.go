@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/internal/due"
 	"github.com/weir-relay/weir/relay/internal/timeout"
 	"github.com/weir-relay/weir/relay/schedule"
 )
@@ -30,28 +31,41 @@ func (c *claimer) claimInTurn(ctx context.Context, store *machine.Store, n int) 
 	if err != nil {
 		return claimed{}, err
 	}
+	wakes := c.chooseInTurn(n)
+	if len(wakes) == 0 {
+		return claimed{more: more}, nil
+	}
+	return c.claimChosen(ctx, store, wakes)
+}
+
+// roomOfKeys returns how many items of each key one claim may take.
+func (c *claimer) roomOfKeys() due.Room {
 	usual := c.flow.Usual()
 	allowed := c.flow.Allowance(time.Now())
-	choose := c.due.InTurn
-	if c.flow.PrefersNewest(time.Now()) {
-		choose = c.due.Newest
-	}
-	roomOf := func(key string) int {
+	return func(key string) int {
 		if room := c.sender.keys.room(key, usual); room > 0 {
 			return min(room, allowed(key))
 		}
 		return 0
 	}
-	wakes := choose(n, roomOf)
-	if len(wakes) == 0 {
-		return claimed{more: more}, nil
+}
+
+// chooseInTurn returns up to n of the sorted items.
+func (c *claimer) chooseInTurn(n int) []due.Wake {
+	if c.flow.PrefersNewest(time.Now()) {
+		return c.due.Newest(n, c.roomOfKeys())
 	}
-	got, err := c.claimWoken(ctx, store, wakes)
+	return c.due.InTurn(n, c.roomOfKeys())
+}
+
+// claimChosen claims items whose turn it is.
+func (c *claimer) claimChosen(ctx context.Context, store *machine.Store, wakes []due.Wake) (claimed, error) {
+	got, err := c.claimWoken(ctx, store, wakes, nil)
 	if err != nil || len(got.items) > 0 {
 		c.due.TurnsClaimed()
 		return got, err
 	}
-	return got, c.due.TurnsMissed(ctx, store, len(wakes), roomOf)
+	return got, c.due.TurnsMissed(ctx, store, len(wakes), c.roomOfKeys())
 }
 
 // claimProbe claims the one item that may be sent while the breaker is open.
@@ -69,7 +83,7 @@ func (c *claimer) claimProbe(ctx context.Context, store *machine.Store) (claimed
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
-	return c.claimWoken(ctx, store, wakes)
+	return c.claimWoken(ctx, store, wakes, nil)
 }
 
 // looksAhead reports whether a lane that may claim nothing should sort due items meanwhile, since calls fail or hang.

@@ -77,7 +77,7 @@ func (c *claimer) siftSkipped(missing map[int64]due.Wake, found []machine.ItemSt
 // nextPart returns the part of the sieve to claim now, of at most n items, or nil. Parts and ordinary claims alternate.
 func (c *claimer) nextPart(n int) *sieve.Part[due.Wake] {
 	var part *sieve.Part[due.Wake]
-	if !c.sieving.lastWasPart {
+	if !c.sieving.lastWasPart && n > 0 {
 		part = c.refused.unclaimed.Next(n, time.Now())
 	}
 	c.sieving.lastWasPart = part != nil

@@ -165,7 +165,7 @@ func (d *drain) round(ctx, sending context.Context) error {
 			continue
 		}
 		began := time.Now()
-		step, err := d.claimer.claimAndSend(sending, store, room)
+		step, err := d.claimer.claimAndSend(sending, store, claimRoom{Permit: room})
 		d.items += step.items
 		d.deferred = max(d.deferred, step.deferred)
 		if room.Probe && step.items > 0 {

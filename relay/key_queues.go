@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"strings"
 	"sync"
 	"time"
 
@@ -108,6 +109,24 @@ func (k *keyQueues) busy() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.items >= queueLeast
+}
+
+// anyWaits reports whether an item waits for another with its key.
+func (k *keyQueues) anyWaits() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.items > 0
+}
+
+// inFlight returns the keys that have a call, as machine.Overflow.Busy.
+func (k *keyQueues) inFlight() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	keys := make([]string, 0, len(k.keys))
+	for key := range k.keys {
+		keys = append(keys, strings.ReplaceAll(key, "\x00", " "))
+	}
+	return keys
 }
 
 // spare returns 1 if no item with key is in flight, and otherwise 0.

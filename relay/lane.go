@@ -45,11 +45,12 @@ type lane struct {
 // laneShared is what all parts of a lane use. No field changes after newLane, and each is safe for concurrent use.
 type laneShared struct {
 	*relayShared
-	name   string
-	order  machine.Order
-	limits exporter.Limits // with Batch 1 if items have keys
-	store  *machine.Store  // reads, and has the lane's policy; claims and settles use the store of home
-	log    *slog.Logger
+	name    string
+	order   machine.Order
+	limits  exporter.Limits // with Batch 1 if items have keys
+	routing machine.Routing // without its Overflow
+	store   *machine.Store  // reads, and has the lane's policy; claims and settles use the store of home
+	log     *slog.Logger
 
 	due       *due.Lane      // which items to claim
 	flow      *schedule.Flow // how many items may be claimed and sent, and whether the lane is paused
@@ -96,17 +97,27 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 		progress:    newLaneProgress(),
 		observers:   o,
 	}
+	var stream exporter.Overflow
+	if routed, ok := c.Exporter.(exporter.Routed); ok {
+		shared.routing.Usual, stream = routed.Routes()
+	}
+	var mayOverflow func(*machine.Item) bool
+	if stream != nil && !shared.ordered() { // batches overtake each other
+		shared.routing.MayOverflow = true
+		mayOverflow = stream.MayTake
+	}
 	old, err := olditems.New(olditems.Lane{
-		Name:      c.Name,
-		Exporter:  c.Exporter,
-		Store:     shared.store,
-		Home:      relay.home,
-		Peers:     relay.peers,
-		Log:       log,
-		Redact:    relay.config.Redact,
-		Reconcile: relay.config.reconciling(c),
-		Leaves:    c.LeavesOld,
-		Sweep:     func() { shared.due.Sweep(due.OldItemsCleared) },
+		Name:        c.Name,
+		Exporter:    c.Exporter,
+		Store:       shared.store,
+		Home:        relay.home,
+		Peers:       relay.peers,
+		Log:         log,
+		Redact:      relay.config.Redact,
+		Reconcile:   relay.config.reconciling(c),
+		Leaves:      c.LeavesOld,
+		MayOverflow: mayOverflow,
+		Sweep:       func() { shared.due.Sweep(due.OldItemsCleared) },
 	})
 	if err != nil {
 		return nil, err
@@ -115,6 +126,9 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	l.bills.Store(c.bills())
 	l.settler = newSettler(shared, c)
 	l.sender = newSender(shared, c.Exporter, old, l.settler)
+	if shared.routing.MayOverflow {
+		l.sender.overflow = newOverflow(l.sender, stream, c.OverflowRate)
+	}
 	l.claimer = newClaimer(shared, l.sender, l.settler)
 	l.due = l.addTo(relay.dueLanes)
 	l.turn = l.newTurn(c.Exporter)
@@ -172,7 +186,7 @@ func (l *laneShared) withHorizon(store *machine.Store) *machine.Store {
 
 // claimant describes this relay and lane to the store.
 func (l *laneShared) claimant() machine.Claimer {
-	c := machine.Claimer{Exporter: l.name, Owner: l.config.Owner, Order: l.order, Bytes: l.flow.PayloadsLeft()}
+	c := machine.Claimer{Exporter: l.name, Owner: l.config.Owner, Order: l.order, Bytes: l.flow.PayloadsLeft(), Routing: l.routing}
 	if l.peers != nil {
 		c.Owner = l.peers.Self().Owner // no other relay has that name
 		c.Scope, c.Others = l.peers.Scopes(l.name)

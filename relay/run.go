@@ -59,6 +59,11 @@ func (r *Relay) Run(ctx context.Context) error {
 		r.log.Warn("not streaming; polling instead", "every", r.config.PollInterval)
 	}
 	for _, l := range r.lanes {
+		if o := l.sender.overflow; o != nil {
+			o.start()
+			lanes.Go(func() { o.run(claiming) })
+			jobs = append(jobs, o.opening())
+		}
 		lanes.Go(func() { givenUp.Add(int64(l.run(claiming, r.config.Grace).givenUp)) })
 		jobs = append(jobs, l.sender.rechecking(), l.sender.awaitingAccount())
 		lanes.Go(func() { l.sender.old.Run(claiming) })

@@ -25,6 +25,7 @@ type sender struct {
 	exporter exporter.Exporter
 	key      func(*machine.Item) string // nil if any items may be in flight together
 	old      *olditems.Keeper           // holds back items that the provider may have forgotten; nil unless it bills
+	overflow *overflow                  // sends what would wait; nil unless the exporter has one
 	runDepth int                        // the most items of one run in a call
 	runTime  time.Duration              // how long a run may keep its slot
 
@@ -74,6 +75,7 @@ func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 			ready = append(ready, *it)
 		}
 	}
+	ready = s.overflow.take(ctx, ready, c.lease)
 	ready, c.runs = s.linkRuns(ready, now)
 	if s.keyed() {
 		return s.sendByKey(ctx, ready, c.lease, c.ahead)
@@ -162,6 +164,7 @@ func (s *sender) start() { s.stopping.Store(false) }
 // stop hands back the items that wait for others with their keys, and ends runs. Calls in flight continue.
 func (s *sender) stop() {
 	s.stopping.Store(true)
+	s.overflow.stop()
 	for _, waiting := range s.keys.drain() {
 		s.handBack(waiting, 0, "the relay is shutting down")
 	}

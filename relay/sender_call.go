@@ -26,10 +26,9 @@ const lateDelay = time.Second
 
 // call makes one call of Deliver and returns its outcomes. An item with a key goes alone.
 func (s *sender) call(ctx context.Context, key string, items []machine.Item, on lease) []exporter.Outcome {
-	// If the process was stopped since the claim, another relay may have claimed the items by now.
-	if ctx.Err() != nil || timeout.Left(on.until) < s.limits.Timeout {
+	if s.tooLate(ctx, on) {
 		s.flow.NotSent(key, on.probe)
-		return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, len(items))
+		return lateOutcomes(len(items))
 	}
 	calling, cancel := context.WithTimeout(ctx, s.limits.Timeout)
 	defer cancel()
@@ -48,20 +47,7 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	if s.mayExcuse(&outcomes[0]) {
 		ended.Enqueued = on.began.Add(items[0].InsertedAt.Sub(items[0].ClaimedAt))
 	}
-	s.heedPeers(ctx, items, outcomes, on)
-	for i := range items {
-		items[i].Took = ended.Took
-	}
-	s.progress.sent.set(start)
-	e := callEnded{
-		items:    items,
-		outcomes: outcomes,
-		during:   Interval{start, start.Add(ended.Took)},
-		claimed:  on.began,
-		at:       time.Now(),
-		probe:    on.probe,
-	}
-	s.observers.emit(e)
+	e := s.endCall(ctx, items, outcomes, on, Interval{start, start.Add(ended.Took)})
 	if !on.pass {
 		s.judge(ctx, ended, e, on)
 	}
@@ -69,6 +55,28 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 		omitRequest(outcomes)
 	}
 	return outcomes
+}
+
+// tooLate reports whether a call must not begin. If the process was stopped since the claim, another relay may have claimed the
+// items by now.
+func (s *sender) tooLate(ctx context.Context, on lease) bool {
+	return ctx.Err() != nil || timeout.Left(on.until) < s.limits.Timeout
+}
+
+func lateOutcomes(items int) []exporter.Outcome {
+	return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, items)
+}
+
+// endCall completes the outcomes of a call, and tells the observers.
+func (s *sender) endCall(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease, during Interval) callEnded {
+	s.heedPeers(ctx, items, outcomes, on)
+	for i := range items {
+		items[i].Took = during.Duration()
+	}
+	s.progress.sent.set(during.Began)
+	e := callEnded{items: items, outcomes: outcomes, during: during, claimed: on.began, at: time.Now(), probe: on.probe}
+	s.observers.emit(e)
+	return e
 }
 
 // judge lets the flow learn from a call, which decides what its failures cost.
@@ -173,9 +181,14 @@ func (s *sender) deliverChecked(ctx context.Context, items []machine.Item, on le
 	return s.deliver(ctx, items)
 }
 
-// deliver calls the exporter. If the exporter panics, or returns too few outcomes, nobody knows whether the items have
+// deliver calls the lane's exporter.
+func (s *sender) deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
+	return s.deliverTo(ctx, s.exporter, items)
+}
+
+// deliverTo calls an exporter. If the exporter panics, or returns too few outcomes, nobody knows whether the items have
 // arrived. They are retried, which is safe within the horizon, since the identifier stays the same.
-func (s *sender) deliver(ctx context.Context, items []machine.Item) (outcomes []exporter.Outcome) {
+func (s *sender) deliverTo(ctx context.Context, e exporter.Exporter, items []machine.Item) (outcomes []exporter.Outcome) {
 	unknown := func(code, detail string) []exporter.Outcome {
 		return slices.Repeat([]exporter.Outcome{{Kind: exporter.Retry, Health: exporter.Unreachable, Code: code, Detail: detail}}, len(items))
 	}
@@ -185,7 +198,7 @@ func (s *sender) deliver(ctx context.Context, items []machine.Item) (outcomes []
 			outcomes = unknown(codePanic, fmt.Sprint(p))
 		}
 	}()
-	outcomes = currentOutcomes(s.exporter.Deliver(ctx, items))
+	outcomes = currentOutcomes(e.Deliver(ctx, items))
 	if len(outcomes) != len(items) {
 		return unknown(codeBadAnswer, fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
 	}

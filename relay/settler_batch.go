@@ -13,6 +13,7 @@ import (
 // settleBatch is a batch of settlements, by the kind of their outcomes.
 type settleBatch struct {
 	accept     []machine.Acceptance
+	streamed   []bool // for each of accept
 	retry      []machine.Postponement
 	doubt      []machine.Failure
 	reject     []machine.Failure
@@ -34,6 +35,7 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 		switch o.Kind {
 		case exporter.Accepted:
 			s.accept = append(s.accept, machine.Acceptance{Ref: ref, ProviderRef: storable(o.Ref), Duplicate: o.Code == exporter.Duplicate})
+			s.streamed = append(s.streamed, item.Route == machine.Streamed)
 		case exporter.Retry:
 			delay := retryDelay(item, o, policy)
 			s.delays[item.ID] = delay
@@ -49,10 +51,10 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 	return s
 }
 
-// told marks the accepted items that aren't duplicates as new, if the destination reports duplicates.
+// told marks the accepted items that aren't duplicates as new, if the destination reports duplicates. A stream never does.
 func (s *settleBatch) told(recognises bool) *settleBatch {
 	for i := range s.accept {
-		s.accept[i].New = recognises && !s.accept[i].Duplicate
+		s.accept[i].New = recognises && !s.streamed[i] && !s.accept[i].Duplicate
 	}
 	return s
 }

@@ -51,6 +51,9 @@ type LaneStatus struct {
 	NextProbe *time.Time    `json:"next_probe,omitempty"` // while paused: when one item may pass
 	HaltedBy  int64         `json:"halted_by,omitempty"`  // the item for which a stopped line waits: it needs a person
 	StandsBy  bool          `json:"stands_by,omitempty"`  // another relay sends the lane for now
+	// Overflows reports that items which would wait take the provider's stream. StreamFailure is why they last couldn't, or "".
+	Overflows     bool   `json:"overflows,omitempty"`
+	StreamFailure string `json:"stream_failure,omitempty"`
 	PaceStatus
 	// Isolated is the number of keys for which the provider fails, and Longest those for which it has failed longest.
 	Isolated int                 `json:"isolated_keys"`
@@ -133,6 +136,7 @@ func (l *lane) status() LaneStatus {
 	s.Unsettled = l.settler.outcomes.depth()
 	s.Activity, s.Limits, s.Policy = l.observers.activity.read(), l.limits, l.store.Policy()
 	l.sender.account.show(&s)
+	s.Overflows, s.StreamFailure = l.sender.overflow.state()
 	s.StandsBy = l.turn.StandsBy()
 	s.Window = l.flow.Limit()
 	s.Bills = l.bills.Load()

@@ -28,3 +28,19 @@ func await(ctx context.Context, until time.Time, one, other <-chan struct{}) {
 	case <-fires:
 	}
 }
+
+// signal gives a channel its one token, unless it has it.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// drainSignal takes a channel's token, if it has one.
+func drainSignal(c <-chan struct{}) {
+	select {
+	case <-c:
+	default:
+	}
+}

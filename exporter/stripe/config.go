@@ -36,18 +36,21 @@ type Config struct {
 	Connect bool `yaml:"connect"`
 	// Address of the API, for a proxy or weir sandbox. Empty: Stripe's.
 	URL string `yaml:"url"`
-	// Whether to send by the meter event stream, in batches of up to 100, for more than a thousand events a second.
-	// Stripe then responds before it validates, so accepted only means received.
-	Stream bool `yaml:"stream"`
+	// Stream sends all new items by the meter event stream, in batches of up to 100. Stripe then responds before it
+	// validates, so accepted only means received.
+	Stream bool
+	// Overflow lets a running relay send those items by the stream that would wait for a single call: positive integers
+	// for a meter that adds up, once Stripe has accepted one. Set it only if something reads Stripe's error reports.
+	Overflow bool
 	// Address of the stream. Empty: url if it is set, else Stripe's.
 	StreamURL string `yaml:"stream_url"`
-	// Maximum number of calls in flight. 0: 64, or 8 with stream, and more if slow calls need it to reach the rate.
+	// Maximum number of calls in flight. 0: 64, and more if slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
 	// Deprecated: set Concurrency. Unless it is 0, Calls overrides it.
 	Calls int
 	// Maximum number of calls a second. 0: a little below what Stripe allows the key, which is 1000 in live mode and 25
-	// in test mode. With stream it is 100 in live mode, which is 10000 events in full batches. With connect it is 100
-	// too. One of a database's relays sends at a time, and has the whole rate. -1: no limit.
+	// in test mode. With stream: true it is 100 in live mode, which is 10000 events in full batches. With connect it
+	// is 100 too. One of a database's relays sends at a time, and has the whole rate. -1: no limit.
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
@@ -115,28 +118,11 @@ func (c *Config) concurrency() int { return cmp.Or(c.Calls, c.Concurrency) }
 
 func (c Config) withDefaults() Config {
 	c.Concurrency, c.Mapping = c.concurrency(), currentMapping(c.Mapping)
-	if c.Concurrency == 0 {
-		c.Concurrency = 64
-		if c.Stream {
-			c.Concurrency = 8
-		}
-	}
+	c.Concurrency = cmp.Or(c.Concurrency, defaultConcurrency)
 	if c.StreamURL == "" {
 		c.StreamURL = c.URL
 	}
-	if c.Rate == 0 { // a little below Stripe's limit: others may share it, and clocks differ
-		mode, _ := c.Key.Mode()
-		switch {
-		case mode != payload.Live:
-			c.Rate = 22
-		case c.Connect:
-			c.Rate = 90
-		case c.Stream:
-			c.Rate = 96
-		default:
-			c.Rate = 950
-		}
-	}
+	c.Rate = cmp.Or(c.Rate, c.defaultRate(c.Stream))
 	c.MaxCombinations = cmp.Or(c.MaxCombinations, 100)
 	c.Timeout = cmp.Or(c.Timeout, Defaults().Timeout)
 	c.RateLimitDelay = cmp.Or(c.RateLimitDelay, Defaults().RateLimitDelay)
@@ -152,6 +138,22 @@ func (c Config) withDefaults() Config {
 	}
 	c.Meters = meters
 	return c
+}
+
+const defaultConcurrency = 64
+
+// defaultRate returns the calls a second of a route. They are a little below Stripe's limit: others may share it, and clocks
+// differ.
+func (c *Config) defaultRate(stream bool) float64 {
+	switch mode, _ := c.Key.Mode(); {
+	case mode != payload.Live:
+		return 22
+	case c.Connect:
+		return 90
+	case stream:
+		return 96
+	}
+	return 950
 }
 
 // used returns the payload keys of the meters that the configuration names.
@@ -239,6 +241,9 @@ func (e *Exporter) Place() map[string]string {
 	return where
 }
 
+// stripesHosts is what host returns for Stripe itself.
+const stripesHosts = "Stripe's"
+
 // host returns a URL's host and path, without credentials. All of Stripe's own hosts are one place.
 func host(address string) string {
 	u, err := url.Parse(address)
@@ -250,7 +255,7 @@ func host(address string) string {
 		name = strings.TrimSuffix(name, ":"+port)
 	}
 	if name == "" || strings.HasSuffix(name, ".stripe.com") {
-		return "Stripe's"
+		return stripesHosts
 	}
 	return name + strings.TrimRight(u.EscapedPath(), "/")
 }

@@ -20,10 +20,14 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Deliver sends items one after the other, with one call each.
+// Deliver sends items one after the other, with one call each, and by the route of each.
 func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	outcomes := make([]exporter.Outcome, len(items))
 	for i := range items {
+		if items[i].Route == machine.Streamed {
+			outcomes[i] = e.stream.Deliver(ctx, items[i:i+1])[0]
+			continue
+		}
 		outcomes[i] = guardEarlier(&items[i], e.deliver(ctx, &items[i]))
 	}
 	return outcomes
@@ -36,7 +40,11 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 	if held != nil {
 		return *held
 	}
-	return e.settle(item, e.send(ctx, item, ev))
+	outcome := e.settle(item, e.send(ctx, item, ev))
+	if outcome.Kind == exporter.Accepted && outcome.Code != exporter.Duplicate {
+		e.prove(ev)
+	}
+	return outcome
 }
 
 // settle classifies a response, and records what it means for the next attempt.
@@ -92,7 +100,7 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 // never sent.
 func (e *Exporter) sendsAnyway(item *machine.Item, held *exporter.Outcome) bool {
 	miscounted := held.Code == account.WrongFormula || held.Code == "meter_preaggregated"
-	return held.Kind == exporter.Quarantined && !miscounted && !item.FirstAttempt && !e.cfg.Stream
+	return held.Kind == exporter.Quarantined && !miscounted && !item.FirstAttempt && !e.streams(item)
 }
 
 // admitMeter returns an outcome if the account or the event's meter has a problem. If that can't be checked again in

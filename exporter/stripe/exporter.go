@@ -26,6 +26,8 @@ type Exporter struct {
 	mapping     *machine.Mapping // nil if no feature is sent
 	mode        payload.Mode
 	api         *api.Client
+	stream      *Stream
+	proven      *provenMeters
 	rotation    *rotation
 	generations *generations
 	stretches   bool // the user has left concurrency to weir
@@ -39,6 +41,7 @@ var _ interface {
 	exporter.Elastic
 	exporter.Exclusive
 	exporter.Keyed
+	exporter.Routed
 	exporter.Scoped
 	exporter.Placed
 	exporter.Clocked
@@ -79,6 +82,8 @@ func New(cfg Config) (*Exporter, error) {
 		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(), Usage: cfg.Usage,
 		Sparing: cfg.Sparing, Stream: e.checkStream, Now: func() time.Time { return e.now() },
 	})
+	e.stream = newStream(e)
+	e.proven = &provenMeters{}
 	e.rotation = &rotation{exporter: e, client: calls}
 	e.records = evidence.New(e.api, e.account, e.read)
 	return e, nil
@@ -90,6 +95,7 @@ func (e *Exporter) On(originals Originals, windows Windows, combinations Combina
 	on := *e
 	on.cfg.Originals, on.cfg.Windows, on.cfg.Combinations = originals, windows, combinations
 	on.generations, on.reading = newGenerations(), make(chan struct{}, 1)
+	on.stream = newStream(&on)
 	return &on
 }
 

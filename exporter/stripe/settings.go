@@ -1,9 +1,11 @@
 package stripe
 
 import (
+	"cmp"
 	"errors"
 	"net/url"
 	"regexp"
+	"strconv"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -17,6 +19,10 @@ type Settings struct {
 	// that the lane sends. Better set it in the environment (WEIR_STRIPE_KEY for the lane stripe) or in key_file.
 	Key    exporter.Secret `yaml:"key"`
 	Config `yaml:",inline"`
+	// Which items go to Stripe's meter event stream, in batches of up to 100, instead of in a call each. auto: those that
+	// would wait for their customer's turn or for the rate. true: all. false: none. Stripe validates a batch only after
+	// it has responded, so weir then reads its error reports.
+	Streaming string `yaml:"stream"`
 	// Whether the relay refuses to start if Stripe says that the key, the account or a configured meter isn't right.
 	// false: it starts, reports the problem, and quarantines the items of unsafe meters. The relay always starts if it
 	// can't reach Stripe.
@@ -24,20 +30,32 @@ type Settings struct {
 	// Signing secret, whsec_…, of the event destination that sends thin events to http.webhooks. Its path there is
 	// /webhooks/stripe/<lane>. Empty: weir accepts no webhooks for the lane.
 	WebhookSecret exporter.Secret `yaml:"webhook_secret"`
-	// Whether to ask Stripe for error reports, for when its webhooks can't reach weir. This takes one request an hour
-	// for each meter, out of half of reconcile.requests_per_hour. It is refused if reconcile.enabled is false.
+	// Whether to ask Stripe for error reports. If it isn't set, relays ask while items take the stream, unless the
+	// reports' webhook is set up. That takes one request an hour for each meter, out of half of
+	// reconcile.requests_per_hour. true is refused if reconcile.enabled is false.
 	PollErrorReports bool `yaml:"poll_error_reports"`
 }
 
 // Type returns the type of lanes that send to Stripe.
 func Type() exporter.Type {
-	return exporter.Type{Name: "stripe", Settings: func() exporter.Settings { return &Settings{Config: Defaults()} }}
+	return exporter.Type{Name: "stripe", Settings: func() exporter.Settings { return &Settings{Config: Defaults(), Streaming: auto} }}
 }
 
 var _ interface {
 	exporter.Doubtful
 	exporter.Forgetful
 } = (*Settings)(nil)
+
+const auto = "auto"
+
+// Streams reports whether all new items take the stream.
+func (s *Settings) Streams() bool {
+	all, _ := strconv.ParseBool(s.Streaming)
+	return all || s.Stream
+}
+
+// Overflows reports whether the settings allow Config.Overflow.
+func (s *Settings) Overflows() bool { return !s.Stream && cmp.Or(s.Streaming, auto) == auto }
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
@@ -48,6 +66,8 @@ func (s *Settings) Validate() error {
 	var wrong setting.Problems
 	errors.As(c.Validate(), &wrong)
 	wrong.Check(err == nil, "key", "%v", err)
+	_, err = strconv.ParseBool(s.Streaming)
+	wrong.Check(err == nil || s.Overflows() || s.Stream, "stream", "%s: must be auto, true or false", s.Streaming)
 	err = s.WebhookSecret.Require(checkWebhookSecret)
 	wrong.Check(err == nil, "webhook_secret", "%v", err)
 	return wrong.Err()
@@ -101,6 +121,7 @@ func (s *Settings) ExporterWith(lane exporter.Lane, complete func(*Config)) (*Ex
 	c := s.Config
 	c.CurrentKey = func() Key { return Key(s.Key.Reveal()) }
 	c.Logger = lane.Logger
+	c.Stream = s.Streams()
 	complete(&c)
 	e, err := New(c)
 	if err != nil {
@@ -121,12 +142,12 @@ func (s *Settings) Warnings() error {
 	mode, _ := key.Mode()
 	live, limit := mode == payload.Live, 25.0
 	switch {
-	case live && s.Stream:
+	case live && s.Streams():
 		limit = 10000
 	case live:
 		limit = 1000
 	}
-	doubts.Check(!s.Stream || key == "" || live || s.URL != "" || s.StreamURL != "", "stream",
+	doubts.Check(!s.Streams() || key == "" || live || s.URL != "" || s.StreamURL != "", "stream",
 		"is on with a test key: Stripe documents the stream for live mode only, although its own CLI uses it in test mode; "+
 			"weir test stripe shows whether it works with this key")
 	doubts.Check(key == "" || s.URL != "" || s.Rate <= limit, "rate",

@@ -23,9 +23,10 @@ import (
 //
 // Batches may overtake each other, and with them a customer's events. That doesn't matter for meters that sum.
 //
-// Cancellations are still sent one by one.
+// Cancellations are still sent one by one, and so are repeats of single calls.
 type Stream struct {
 	e       *Exporter
+	limits  exporter.Limits
 	session sessions
 	pace    *rate.Limiter // of all requests, including halves of refused batches
 }
@@ -37,6 +38,7 @@ var _ interface {
 	exporter.Coded
 	exporter.Checked
 	exporter.Exclusive
+	exporter.Routed
 } = (*Stream)(nil)
 
 // Sender returns what a lane sends with: the Exporter itself or, with Config.Stream, a Stream.
@@ -44,22 +46,29 @@ func (e *Exporter) Sender() exporter.Exporter {
 	if !e.cfg.Stream {
 		return e
 	}
-	limit := rate.Inf
-	if e.cfg.Rate > 0 {
-		limit = rate.Limit(e.cfg.Rate)
+	return e.stream
+}
+
+// newStream returns the stream of an Exporter. The lane's rate and concurrency are for its usual route.
+func newStream(e *Exporter) *Stream {
+	limits := e.Limits()
+	limits.Batch = maxBatch
+	if !e.cfg.Stream {
+		limits.Concurrency = defaultConcurrency
+		limits.Rate = e.cfg.defaultRate(true)
 	}
-	return &Stream{e: e, session: sessions{e: e}, pace: rate.NewLimiter(limit, max(1, int(e.cfg.Rate/20)))}
+	limit := rate.Inf
+	if limits.Rate > 0 {
+		limit = rate.Limit(limits.Rate)
+	}
+	return &Stream{e: e, limits: limits, session: sessions{e: e}, pace: rate.NewLimiter(limit, max(1, int(limits.Rate/20)))}
 }
 
 // maxBatch is the number of events that Stripe takes in one request.
 const maxBatch = 100
 
 // Limits implements exporter.Exporter.
-func (s *Stream) Limits() exporter.Limits {
-	limits := s.e.Limits()
-	limits.Batch = maxBatch
-	return limits
-}
+func (s *Stream) Limits() exporter.Limits { return s.limits }
 
 // Exclusive implements exporter.Exclusive.
 func (*Stream) Exclusive() bool { return true }
@@ -89,7 +98,7 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 		switch {
 		case held != nil:
 			outcomes[i] = *held
-		case ev.Cancel != nil:
+		case ev.Cancel != nil || !s.e.streams(&items[i]):
 			outcomes[i] = s.e.settle(&items[i], s.e.send(ctx, &items[i], ev))
 		default:
 			batch = append(batch, member{&items[i], ev, &outcomes[i]})

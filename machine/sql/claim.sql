@@ -18,12 +18,15 @@
 -- These only if relays have different settings, or the lane maps features to meters (scope.sql):
 \set not_for_others ''
 \set note_mapping ''
+-- These only in a lane to Stripe, which has two routes (route.sql):
+\set note_route ''
+\set routes ''
 -- And this one only after a failover or a restore (history.sql):
 \set unseen_attempt NULL::timestamptz
 
 -- part: due_by_id
 WITH due AS MATERIALIZED (
-    SELECT c.id, c.first_attempt_at
+    SELECT c.id, c.first_attempt_at, c.streamed, c.cleared_at
       FROM weir.deliveries c
      WHERE c.id = ANY (:ids::bigint[])
        AND c.exporter = :exporter
@@ -36,7 +39,7 @@ WITH due AS MATERIALIZED (
      ORDER BY c.id
 -- part: lock_and_lease
        FOR UPDATE OF c SKIP LOCKED -- decides which relay gets an item
-) :runs
+) :runs :routes
 UPDATE weir.deliveries d
    SET state = 'leased',
        from_state = d.state,
@@ -44,6 +47,7 @@ UPDATE weir.deliveries d
        first_attempt_at = coalesce(d.first_attempt_at, :unseen_attempt, clock_timestamp()),
        lease_owner = :owner,
        :note_mapping
+       :note_route
        lease_expires_at = clock_timestamp() + :lease_seconds * interval '1 second',
        lease_token = d.lease_token + :token_step
   FROM :locked_items
@@ -64,5 +68,6 @@ RETURNING d.id, d.lease_token, d.attempts,
           d.from_state = 'leased',                                  -- Item.TakenOver
           due.first_attempt_at IS NULL,                             -- Item.Untried
           d.cleared_at,
-          CASE WHEN starts_with(d.last_error, 'left_to_others') THEN d.last_error ELSE '' END -- Item.Refusals
+          CASE WHEN starts_with(d.last_error, 'left_to_others') THEN d.last_error ELSE '' END, -- Item.Refusals
+          d.streamed                                                -- Item.Route
           :follows;

@@ -23,6 +23,7 @@ SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destinat
        CASE WHEN pg_column_size(o.payload) <= 2000 THEN CASE WHEN octet_length(o.payload::text) <= 8192 THEN o.payload END END
   FROM due
   JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id])
+:only_waiting
 
 -- part: lookup
 -- The ItemStatus of the given items.

@@ -9,6 +9,7 @@ UPDATE weir.deliveries d
        attempts = d.attempts - s.refund,
        first_attempt_at = CASE WHEN s.undo THEN NULL ELSE d.first_attempt_at END,
        mapping_id = CASE WHEN s.undo THEN NULL ELSE d.mapping_id END,
+       streamed = CASE WHEN s.undo THEN nullif(d.streamed, true) ELSE d.streamed END, -- see route.go
        next_attempt_at = clock_timestamp() + s.delay * interval '1 second',
        lease_owner = NULL,
        lease_expires_at = NULL,

@@ -285,6 +285,13 @@ func (f *Flow) fit() int {
 	return max(n, 0)
 }
 
+// Fit returns how many more payloads fit, if they are as large as the last ones.
+func (f *Flow) Fit() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.fit()
+}
+
 // PayloadsLeft returns how many more bytes of payloads fit.
 func (f *Flow) PayloadsLeft() int {
 	f.mu.Lock()
@@ -359,12 +366,7 @@ func (f *Flow) FreeSlot() {
 }
 
 // Token takes a token of the rate limit, and returns when its call may begin.
-func (f *Flow) Token(now time.Time) time.Time {
-	if f.rate == nil {
-		return now
-	}
-	return now.Add(f.rate.ReserveN(now, 1).DelayFrom(now))
-}
+func (f *Flow) Token(now time.Time) time.Time { return f.shared.Take(now) }
 
 // Free signals that there may be room for more.
 func (f *Flow) Free() {

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 )
@@ -28,4 +29,12 @@ func burst(calls float64) int { return max(1, int(calls/20)) }
 func (r *Rate) Set(calls float64) {
 	r.tokens.SetLimit(rate.Limit(calls))
 	r.tokens.SetBurst(burst(calls))
+}
+
+// Take takes a token, and returns when its call may begin.
+func (r *Rate) Take(now time.Time) time.Time {
+	if r.tokens == nil {
+		return now
+	}
+	return now.Add(r.tokens.ReserveN(now, 1).DelayFrom(now))
 }

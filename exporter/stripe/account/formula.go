@@ -33,6 +33,17 @@ func (a *Account) Needs(event string) string {
 	return ""
 }
 
+// Adds reports whether a meter adds up its events, so that their order doesn't matter. That is unknown until Stripe has
+// answered. It is false if the key may not read meters.
+func (a *Account) Adds(event string) (adds, known bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if m := a.meters[event]; m != nil {
+		return m.Formula == "sum" || m.Formula == "count", true
+	}
+	return false, !a.read.IsZero() || !a.tried.IsZero() && a.failed == nil
+}
+
 // needsFormula reports whether Stripe would accept the event and bill it wrongly if its meter had the wrong formula.
 func needsFormula(ev *payload.Event) bool { return ev.Window || strings.HasPrefix(ev.Value, "-") }
 

@@ -33,6 +33,8 @@ type Poller struct {
 	// Every is the time between two requests for a meter. Each counts towards the request budget. Defaults to an hour.
 	Every  time.Duration
 	Logger *slog.Logger
+	// OnlyAfterStreaming leaves Stripe alone unless items have lately overflowed to its stream.
+	OnlyAfterStreaming bool
 
 	mu     sync.Mutex
 	meters []string // ids
@@ -49,6 +51,9 @@ func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
 	defer p.mu.Unlock()
 	if budget < 1 {
 		return 0, nil
+	}
+	if wanted, err := p.wanted(ctx); !wanted {
+		return 0, err
 	}
 	if p.listed.IsZero() || time.Since(p.listed) >= every {
 		made++
@@ -77,6 +82,22 @@ func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
 		}
 	}
 	return made, nil
+}
+
+// reportsWithin is how long after an event relays still ask for its report. With many meters, each has its turn only rarely.
+const reportsWithin = 48 * time.Hour
+
+// wanted reports whether there may be reports that nothing else would show.
+func (p *Poller) wanted(ctx context.Context) (bool, error) {
+	if !p.OnlyAfterStreaming {
+		return true, nil
+	}
+	for _, d := range orOnly(p.Databases, p.DB) {
+		if streamed, err := machine.StreamedWithin(ctx, d.DB, p.Lane, reportsWithin); streamed || err != nil {
+			return streamed, d.Wrap(err)
+		}
+	}
+	return false, nil
 }
 
 // due returns at most limit meters, those that have waited longest first. A meter with unread pages is due at once, but

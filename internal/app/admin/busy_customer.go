@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
@@ -41,13 +42,28 @@ func (l *Lane) waitsForBusyCustomer() bool {
 	return claimed > 1 && (l.Waiting == nil || float64(*l.Waiting) > busyCustomerBacklog**l.Sent)
 }
 
+// streamFailure returns why the relay that sends can't let items overflow to Stripe's stream, or "".
+func (l *Lane) streamFailure() string {
+	for _, r := range l.Relays {
+		if r.Report != nil && !r.Report.StandsBy && !r.Report.Overflows && r.Report.StreamFailure != "" {
+			return strings.ReplaceAll(r.Report.StreamFailure, "`", "'")
+		}
+	}
+	return ""
+}
+
 // adviseOnBusyCustomer adds the cures to the delay of such a lane, unless that has another cause.
 func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
-	if age < busyCustomerAfter || !l.waitsForBusyCustomer() {
+	if age < busyCustomerAfter || !l.waitsForBusyCustomer() && l.streamFailure() == "" {
 		return
 	}
 	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+
-		"customer and meter. Set `stream: true`, or record raw usage, which weir adds up before it sends.", *l.Sent)
+		"customer and meter. Record raw usage, which weir adds up before it sends. Or let the items take Stripe's stream: "+
+		"by default, only positive integers for a sum or a count do, and only while weir reads the error reports.", deref(l.Sent))
+	if failure := l.streamFailure(); failure != "" {
+		advice = "Its items wait for single calls, since Stripe's meter event stream takes none (`" + failure + "`). Give the " +
+			"lane a key that may use the stream, and let the relays reach its host. They then go on by themselves."
+	}
 	switch {
 	case l.Delay != nil && l.Delay.Code == "delayed.behind":
 		l.Delay.Fix = advice + " " + l.Delay.Fix

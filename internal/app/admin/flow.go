@@ -360,7 +360,7 @@ func (l *Lane) MendsItself() bool { return l.Mend() == "" }
 // Allowed returns how many items a second the lane's relays may send, or 0 if no limit is known.
 func (l *Lane) Allowed() (rate float64) {
 	for _, r := range l.Relays {
-		if r.Report == nil || r.Report.Rate == 0 {
+		if r.Report == nil || r.Report.Rate == 0 || r.Report.Overflows {
 			return 0
 		}
 		rate = max(rate, r.Report.Rate*float64(r.Report.Batch)) // the provider's limit is for all relays together

@@ -43,6 +43,7 @@ type Account struct {
 
 	features               map[string]string
 	pollsReports, webhooks bool
+	streams, overflows     bool // stream is true, or auto
 }
 
 // Account returns the account of a lane. A type without such settings has the defaults.
@@ -53,12 +54,37 @@ func (c *Config) Account(lane string) Account {
 		a.MappingVersion = cmp.Or(s.Mapping.Version, "1")
 		a.Strict = s.Strict
 		a.pollsReports = s.PollErrorReports
+		a.streams = s.Streams()
+		a.overflows = s.Overflows()
 		a.webhooks = s.WebhookSecret.IsSet()
 		for name, feature := range s.Mapping.Features {
 			a.features[name] = feature.Meter
 		}
 	}
 	return a
+}
+
+// takesReports reports whether Stripe's error reports reach a lane by its webhook.
+func (c *Config) takesReports(lane string) bool {
+	return c.Account(lane).webhooks && c.HTTP.Webhooks != ""
+}
+
+// PollsWhileStreaming reports whether relays ask for a lane's error reports while its items take Stripe's stream, although no
+// setting says so.
+func (c *Config) PollsWhileStreaming(lane string) bool {
+	a := c.Account(lane)
+	unset := c.Origin("lanes."+lane+".stripe.poll_error_reports").Kind == ""
+	return unset && (a.streams || a.overflows) && !c.takesReports(lane) && c.Confirms(lane)
+}
+
+// readsReports reports whether anything would learn that Stripe has dropped an event of a lane's stream.
+func (c *Config) readsReports(lane string) bool {
+	return c.takesReports(lane) || c.Account(lane).pollsReports || c.PollsWhileStreaming(lane)
+}
+
+// Overflows reports whether a lane's items take Stripe's stream if they would wait otherwise.
+func (c *Config) Overflows(lane string) bool {
+	return c.Account(lane).overflows && c.Confirms(lane) && c.readsReports(lane)
 }
 
 // Promises returns the billing provider of a lane, which is zero if there is no such lane or it doesn't bill.

@@ -77,6 +77,10 @@ func (c *Config) warnLane(name string, l *Lane, warn warner) {
 	if q, ok := l.Settings.(interface{ FIFO() bool }); ok && q.FIFO() && l.Order == machine.BestEffort {
 		warn(at+".order", "is best_effort, so items may overtake each other on their way to the FIFO queue: set it to per_key")
 	}
+	if c.Account(name).streams && !c.readsReports(name) {
+		warn(section+".stream", "is true, but nothing reads Stripe's error reports, which alone name the events that it drops: "+
+			"set poll_error_reports to true, or set up their webhook")
+	}
 	if c.Account(name).webhooks && c.HTTP.Webhooks == "" {
 		warn(section+".webhook_secret", "has no effect, because http.webhooks is off")
 	}

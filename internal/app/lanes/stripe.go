@@ -19,11 +19,12 @@ import (
 )
 
 func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Logger, with Running) (Billing, error) {
-	e, err := Stripe(c, lane, log, func(c *stripe.Config) {
-		c.Sparing = with.Sparing
+	e, err := Stripe(c, lane, log, func(settings *stripe.Config) {
+		settings.Sparing = with.Sparing
+		settings.Overflow = c.Overflows(lane)
 		if with.Mismatches != nil {
 			mismatch := with.Mismatches(lane)
-			c.OnModeMismatch = func(string) { mismatch() }
+			settings.OnModeMismatch = func(string) { mismatch() }
 		}
 	})
 	if err != nil {
@@ -56,9 +57,10 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 			e.Account().Watch(ctx, func(issues []account.Issue, err error) { report(stripeProblems(issues, err)) })
 		},
 	}
-	if s.PollErrorReports {
+	if s.PollErrorReports || c.PollsWhileStreaming(lane) {
 		b.Poll = func(r *reconcile.Config, db *connect.Pool) {
 			poller := &reports.Poller{DB: db, Databases: r.Databases, Lane: lane, Exporter: e, Logger: log.With("lane", lane)}
+			poller.OnlyAfterStreaming = !s.PollErrorReports && !s.Streams()
 			r.Poll = poller.Poll
 		}
 	}

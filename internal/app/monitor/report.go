@@ -51,17 +51,19 @@ const openFromStep = 1000
 // LaneReport is what a relay does in a lane.
 type LaneReport struct {
 	// Committed and Sent are items a second, over ten seconds. Committed is nil unless the relay streams.
-	Committed   *float64            `json:"committed"`
-	Sent        float64             `json:"sent"`
-	InFlight    int                 `json:"in_flight"`           // items
-	Window      int                 `json:"concurrency_limit"`   // calls, as the limiter has found
-	StandsBy    bool                `json:"stands_by,omitempty"` // another relay sends
-	LastSuccess *time.Time          `json:"last_success,omitempty"`
-	Paused      string              `json:"paused,omitempty"` // by the breaker
-	Pause       *relay.Pause        `json:"pause,omitempty"`  // set if Paused is
-	NextProbe   *time.Time          `json:"next_probe,omitempty"`
-	Isolated    int                 `json:"isolated_keys"`
-	Longest     []schedule.Isolated `json:"isolated_longest,omitempty"`
+	Committed     *float64            `json:"committed"`
+	Sent          float64             `json:"sent"`
+	InFlight      int                 `json:"in_flight"`                // items
+	Window        int                 `json:"concurrency_limit"`        // calls, as the limiter has found
+	StandsBy      bool                `json:"stands_by,omitempty"`      // another relay sends
+	Overflows     bool                `json:"overflows,omitempty"`      // as in relay.LaneStatus
+	StreamFailure string              `json:"stream_failure,omitempty"` // likewise
+	LastSuccess   *time.Time          `json:"last_success,omitempty"`
+	Paused        string              `json:"paused,omitempty"` // by the breaker
+	Pause         *relay.Pause        `json:"pause,omitempty"`  // set if Paused is
+	NextProbe     *time.Time          `json:"next_probe,omitempty"`
+	Isolated      int                 `json:"isolated_keys"`
+	Longest       []schedule.Isolated `json:"isolated_longest,omitempty"`
 	// OpenFrom is relay.LaneStatus.OpenFrom, rounded down to a multiple of openFromStep.
 	OpenFrom int64 `json:"open_from,omitempty"`
 	// OldItems is why the lane can't ask the provider about its old items, or "".
@@ -105,6 +107,8 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 			Lease: l.Policy.Lease, Horizon: l.Policy.Horizon, Attempts: l.Policy.MaxAttempts,
 		}
 		lane.StandsBy = l.StandsBy
+		lane.Overflows = l.Overflows
+		lane.StreamFailure = clean(l.StreamFailure)
 		if s.streams() {
 			lane.Committed = new(rate(l.Activity.Committed - was.Committed))
 		}

@@ -56,12 +56,13 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 	var row Entry
 	var attempted, accepted, since, cleared pgtype.Timestamptz
 	var identity, merged []byte
+	var streamed *bool
 	return fetch.Rows(ctx, p.DB, "read "+s.name, s.sql(), p.arguments(s)).Each([]any{
 		&row.ID, (*string)(&row.State), &row.Token, &attempted, &accepted, &cleared, &row.Abandoned, &row.GivenUp,
 		&since, &row.Refused, &row.Duplicate,
 		&row.InsertedAt, &row.TenantKey, &row.Exporter, &row.SubjectKind, &row.SubjectRef, &row.Account, &row.Mode,
 		&row.MappingVersion, &identity, (*[]byte)(&row.Payload), (*[]byte)(&row.FeatureRule), &row.Guessed, &row.Resent,
-		&merged,
+		&merged, &streamed,
 	}, func() error {
 		e := row
 		if merged != nil {
@@ -76,6 +77,7 @@ func (p Part) Each(ctx context.Context, s Selection, do func(*Entry)) error {
 		e.Accepted = accepted.Time
 		e.ClearedAt = cleared.Time
 		e.Since = since.Time
+		e.Route = machine.RouteOf(streamed)
 		e.Usage, e.Kind = p.Count(&e.Item)
 		do(&e)
 		return nil

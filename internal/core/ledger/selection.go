@@ -34,7 +34,7 @@ SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleare
        o.mapping_version, o.identity, o.payload, ` + machine.FeatureRuleSQL + `, ` + machine.GuessedMeterSQL + `,
        %t AND (coalesce(d.accepted_at - d.first_attempt_at > interval '23 hours', false) OR EXISTS (
            SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'pending')),
-       CASE d.state WHEN 'confirmed' THEN (SELECT json_agg(m) FROM ` + MergedSQL + `) END`
+       CASE d.state WHEN 'confirmed' THEN (SELECT json_agg(m) FROM ` + MergedSQL + `) END, d.streamed`
 
 // MergedSQL follows FROM, and has the items m that retention has merged into the item o. It merges only
 // confirmed ones.

@@ -41,6 +41,7 @@ CREATE TABLE weir.deliveries (
     -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
     cleared_at        timestamptz,
     mapping_id        bigint,                                                -- weir.mappings.id, set and cleared with first_attempt_at; NULL if none was noted
+    streamed          boolean,                                               -- its route to Stripe, which every repeat takes; NULL: none yet
 
     CONSTRAINT deliveries_pkey PRIMARY KEY (id)
 ) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);

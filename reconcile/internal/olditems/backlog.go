@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -27,15 +28,32 @@ type oldBucket struct {
 	twin    string                  // the label of a database that has sent one of the old items too
 	shared  bool                    // it also has a younger item that is unsent; only findOld sets it
 	leased  bool                    // one of the old items is; likewise
+
+	unrouted []unroutedItem // those of the old items that are young, but have lost their routes
+}
+
+// unroutedItem is an item for which machine.Age.LostRoute holds.
+type unroutedItem struct {
+	id    int64
+	at    time.Time
+	value decimal.Decimal
 }
 
 // exposure returns since when another copy may have sent an item. It is zero unless that is open usage, and old.
-func exposure(d *lane.Shard, e *ledger.Entry, age machine.Age) time.Time {
-	exposed := age.Exposed(&e.Item, func() time.Time { return e.At })
-	if e.Kind != ledger.Used || !e.State.Open() || !age.Old(exposed, d.Now) {
-		return time.Time{}
+//
+// An item that has lost its route counts as exposed for longer than the provider remembers, since a repeat is as unsafe.
+func exposure(d *lane.Shard, e *ledger.Entry, age machine.Age) (since time.Time, unrouted bool) {
+	if e.Kind != ledger.Used || !e.State.Open() {
+		return time.Time{}, false
 	}
-	return exposed
+	used := func() time.Time { return e.At }
+	if exposed := age.Exposed(&e.Item, used); age.Old(exposed, d.Now) {
+		return exposed, false
+	}
+	if age.LostRoute(&e.Item, used) {
+		return d.Now.Add(-age.Memory), true
+	}
+	return time.Time{}, false
 }
 
 // findOld returns the old items, by bucket.
@@ -44,7 +62,7 @@ func findOld(ctx context.Context, d *lane.Shard, age machine.Age) (backlog, erro
 	unsent := map[lane.Key]bool{}
 	err := d.Part().Each(ctx, ledger.Open, func(e *ledger.Entry) {
 		k := lane.KeyOf(e)
-		exposed := exposure(d, e, age)
+		exposed, unrouted := exposure(d, e, age)
 		if exposed.IsZero() {
 			unsent[k] = unsent[k] || e.Untried
 			return
@@ -52,7 +70,7 @@ func findOld(ctx context.Context, d *lane.Shard, age machine.Age) (backlog, erro
 		if found[k] == nil {
 			found[k] = &oldBucket{}
 		}
-		found[k].add(e, exposed)
+		found[k].add(e, exposed, unrouted)
 		found[k].leased = found[k].leased || e.State == machine.Leased
 	})
 	for k, b := range found {
@@ -61,12 +79,15 @@ func findOld(ctx context.Context, d *lane.Shard, age machine.Age) (backlog, erro
 	return found, err
 }
 
-func (b *oldBucket) add(it *ledger.Entry, exposed time.Time) {
+func (b *oldBucket) add(it *ledger.Entry, exposed time.Time, unrouted bool) {
 	if len(b.ids) == 0 || exposed.Before(b.exposed) {
 		b.tenant, b.exposed = it.TenantKey, exposed
 	}
 	b.ids = append(b.ids, it.ID)
 	b.Old.Add(it.Value)
+	if unrouted {
+		b.unrouted = append(b.unrouted, unroutedItem{id: it.ID, at: it.At, value: it.Value})
+	}
 }
 
 // requests covers the buckets that don't rest. Those whose usage goes on the nearest invoice come first.
@@ -170,9 +191,9 @@ func accountItem(d *lane.Shard, b *oldBucket, e *ledger.Entry, age machine.Age) 
 	accepted := e.State == machine.Accepted
 	counted := accepted && e.Accepted.Before(d.Limit)
 	event := lane.EventOf(e)
-	switch exposed := exposure(d, e, age); {
+	switch exposed, unrouted := exposure(d, e, age); {
 	case !exposed.IsZero() && d.Label == d.Config.Label:
-		b.add(e, exposed)
+		b.add(e, exposed, unrouted)
 		return func(database string, _ bool) { b.twin = database }
 	case counted && e.Kind == ledger.Cancellation:
 		b.Counted.Cancel(event)

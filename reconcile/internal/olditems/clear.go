@@ -82,6 +82,7 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	}
 	maps.DeleteFunc(r.clearing.rests, func(k lane.Key, _ rest) bool { return old[k] == nil })
 	maps.DeleteFunc(old, func(_ lane.Key, b *oldBucket) bool { return !wanted(b) })
+	r.awaitLostHistory(old, age, own.Now)
 	c := &clearance{Shard: own, clearing: &r.clearing, age: age, found: old, old: maps.Clone(old)}
 	requests := r.requests(ctx, old, own.Now)
 	if len(requests) > left {
@@ -113,6 +114,17 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	return done, nil
 }
 
+// awaitLostHistory lets the buckets with unrouted items rest until the provider has counted all that a lost history has sent.
+func (r *Clearer) awaitLostHistory(old backlog, age machine.Age, now time.Time) {
+	counted := age.LostUntil.Add(r.Config.Grace)
+	for k, b := range old {
+		if was := r.clearing.rests[k]; len(b.unrouted) > 0 && now.Before(counted) && was.until.Before(counted) {
+			was.until = counted
+			r.clearing.rests[k] = was
+		}
+	}
+}
+
 // A lane may hold an item while a finding is applied, only to hand it back. Asking again would cost a request, so apply
 // tries a few times.
 const (
@@ -135,6 +147,9 @@ func apply(ctx context.Context, store *machine.Store, age machine.Age,
 			for ids := range slices.Chunk(f.IDs, lane.PortionSize) {
 				f.IDs = ids
 				f.Memory = age.Memory
+				if !age.LostUntil.IsZero() { // what was cleared before that may have been sent since
+					f.Memory = min(f.Memory, f.At.Sub(age.LostUntil))
+				}
 				written, err := write(ctx, f)
 				if changed += len(written); refused.Keep(err) != nil {
 					return changed, err

@@ -27,6 +27,8 @@ type OldFinding struct {
 	Finding
 	// Later reports that the sum may tell once weir's other items of the hour have arrived.
 	Later bool
+	// Lacks is how much of the old items the sum lacks, if it has a part of them, and nothing else is undecided.
+	Lacks decimal.Decimal
 }
 
 // Judge returns whether the old items have arrived.
@@ -48,7 +50,11 @@ func (h OldHour) Judge(formula ledger.Formula, found decimal.Decimal) OldFinding
 	case s.rising && s.surplus.IsPositive() && s.old.n == 1:
 		why += "; if a copy of the database has sent a part of it, recover it as accepted, and the rest shows as a drift"
 	}
-	return OldFinding{Finding: Finding{Verdict: CannotTell, Why: why}}
+	partial := OldFinding{Finding: Finding{Verdict: CannotTell, Why: why}}
+	if s.rising && s.open.n == 0 && s.surplus.IsPositive() && s.surplus.LessThan(s.old.sum) {
+		partial.Lacks = s.old.sum.Sub(s.surplus)
+	}
+	return partial
 }
 
 // judgeLevel is for a meter that keeps one event. An old one that it hides can't change the bill by arriving again.

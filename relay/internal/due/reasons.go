@@ -14,6 +14,7 @@ const (
 	RetryOrResume
 	RelaysChanged
 	OldItemsCleared
+	Overflows
 	ClaimFailed
 	SuccessorsUnknown
 	LineMayBeFree
@@ -41,6 +42,7 @@ var reasons = [...]struct {
 	RetryOrResume:     {cause: "a person has run weir retry or weir resume"},
 	RelaysChanged:     {cause: "another relay has gone, stands by or has other settings, so its items may be left to this one"},
 	OldItemsCleared:   {cause: "the provider's sums have cleared old items"},
+	Overflows:         {cause: "items that waited for the turns of their keys may take the provider's stream"},
 	ClaimFailed:       {cause: "a claim has failed, and its wakes are lost"},
 	SuccessorsUnknown: {cause: "the next items in the lines of settled ones couldn't be read"},
 	LineMayBeFree:     {cause: "a relay may have stopped between settling an item and waking the next in its line", canWait: true},

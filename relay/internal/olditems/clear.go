@@ -73,7 +73,7 @@ func (k *Keeper) clear(ctx context.Context) (reconcile.Cleared, error) {
 	if store == nil {
 		return reconcile.Cleared{Again: time.Second}, nil
 	}
-	done, err := k.sums.Clear(ctx, store, machine.Age{Memory: k.memory, Absent: store.Home().Absent})
+	done, err := k.sums.Clear(ctx, store, k.ageIn(store.Home()))
 	if done.Cleared+done.Uncertain > 0 {
 		k.lane.Sweep()
 	}

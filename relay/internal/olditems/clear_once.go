@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/machine"
 )
 
 // oldPatience is the longest time for which Drain and Pass wait until the provider can be asked again.
@@ -25,7 +24,7 @@ func (k *Keeper) ClearShared(ctx context.Context) {
 	if why, _ := k.lane.Peers.Holds(k.lane.Name); why != "" {
 		return
 	}
-	age := machine.Age{Memory: k.memory, Absent: store.Home().Absent}
+	age := k.ageIn(store.Home())
 	if found, err := store.MayHaveOld(ctx, k.lane.Name, age); !found || err != nil {
 		return
 	}

@@ -30,6 +30,8 @@ type Lane struct {
 	Reconcile reconcile.Config
 	// Leaves says that another relay clears the lane's old items.
 	Leaves bool
+	// MayOverflow is machine.Age.MayOverflow.
+	MayOverflow func(*machine.Item) bool
 	// Sweep has the lane look for the items that were cleared.
 	Sweep func()
 }
@@ -72,6 +74,11 @@ func New(lane Lane) (*Keeper, error) {
 	return k, err
 }
 
+// ageIn returns the rule by which items become old in a history.
+func (k *Keeper) ageIn(home machine.Home) machine.Age {
+	return machine.Age{Memory: k.memory, Absent: home.Absent, LostUntil: home.LostUntil, MayOverflow: k.lane.MayOverflow}
+}
+
 // Holds returns the outcome of an item that is too old to be sent. It may change it.FirstAttempt.
 func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	// If this database has sent it, and may not repeat that, the item is uncertain in any case.
@@ -84,14 +91,18 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 		}
 		return k.records.Usage(it)
 	}
-	age := machine.Age{Memory: k.memory, Absent: it.Absent}
-	if !age.Old(age.Exposed(it, func() time.Time { u, _ := usage(); return u.At }), it.ClaimedAt) {
-		return exporter.Outcome{}, false
+	used := func() time.Time { u, _ := usage(); return u.At }
+	age := k.ageIn(machine.Home{Absent: it.Absent, LostUntil: it.LostUntil})
+	why := "another copy of the database may have sent it, and the provider may have forgotten its identifier"
+	if !age.Old(age.Exposed(it, used), it.ClaimedAt) {
+		if !age.LostRoute(it, used) {
+			return exporter.Outcome{}, false
+		}
+		why = "the database may have lost the commit by which it went to the provider's stream, and a single call could bill it again"
 	}
 	if u, sendable := usage(); !sendable || u.Cancels != nil { // the exporter refuses the first, and the second bills nothing
 		return exporter.Outcome{}, false
 	}
-	const why = "another copy of the database may have sent it, and the provider may have forgotten its identifier"
 	if k.sums == nil {
 		return exporter.Outcome{Kind: exporter.Uncertain, Health: exporter.NotCalled, Code: machine.CodeUnverified, Detail: why}, true
 	}

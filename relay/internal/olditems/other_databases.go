@@ -99,5 +99,5 @@ func (k *Keeper) clearIn(ctx context.Context, d reconcile.Database) (none reconc
 		}
 	}
 	at := found.Record.Home()
-	return o.clearing[d.Label].Clear(ctx, store.At(at), machine.Age{Memory: k.memory, Absent: at.Absent})
+	return o.clearing[d.Label].Clear(ctx, store.At(at), k.ageIn(at))
 }
