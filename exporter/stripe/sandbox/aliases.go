@@ -13,6 +13,7 @@ type (
 	Behaviour        = ledger.Behaviour
 	StreamDuplicates = ledger.StreamDuplicates
 	Entry            = ledger.Entry
+	Route            = ledger.Route
 	Totals           = ledger.Totals
 	Usage            = ledger.Usage
 )
@@ -39,4 +40,7 @@ const (
 	DropSilently     = ledger.DropSilently
 	ReportDuplicates = ledger.ReportDuplicates
 	BillDuplicates   = ledger.BillDuplicates
+
+	RouteSingle = ledger.RouteSingle
+	RouteStream = ledger.RouteStream
 )

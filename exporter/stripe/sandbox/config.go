@@ -62,6 +62,10 @@ type Config struct {
 	// Defaults to ConcurrencyAllowed.
 	Concurrency Concurrency
 
+	// ResponseTime is how long a response follows its call's effect, by the wall clock. The call stays in flight for so
+	// long, even if its client has gone. Refusals for a key or a limit come at once. Defaults to 0.
+	ResponseTime time.Duration
+
 	// Behaviour decides what Stripe doesn't document.
 	Behaviour Behaviour
 
@@ -115,6 +119,9 @@ func (c Config) Validate() error {
 	}
 	if slices.Contains(c.Subscribed, "") {
 		errs = append(errs, errors.New("a subscribed customer needs an id"))
+	}
+	if c.ResponseTime < 0 {
+		errs = append(errs, fmt.Errorf("response time: got %v, need 0 or more", c.ResponseTime))
 	}
 	for _, r := range c.Faults {
 		if err := r.Validate(); err != nil {

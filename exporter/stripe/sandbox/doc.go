@@ -11,7 +11,7 @@
 //	          Handler / StreamHandler
 //	request ─► down? ─► faults that don't need the body ─► body ─► key ─► note in the ledger
 //	        ─► faults before ─► rate limit ─► Idempotency-Key ─► lane of (customer, meter)
-//	        ─► validate, identifier taken?, accept ─► faults after ─► response
+//	        ─► validate, identifier taken?, accept ─► response time ─► faults after ─► response
 //	                                          └─► refused later ─► error report ─► webhook
 //
 // Package fault decides which requests go wrong, and how; package ledger decides what is billed. If Stripe's
@@ -21,11 +21,12 @@
 // # Invariants
 //
 //   - Entry.Received counts every request with the identifier, whatever became of it.
-//   - An identifier is accepted at most once in a uniqueness window. Totals.BilledAgain counts exceptions.
+//   - An identifier is accepted at most once in a uniqueness window, or with Behaviour.SeparateRoutes once on each
+//     route. Totals.BilledAgain counts exceptions.
 //   - A response is saved under its Idempotency-Key before it is written, so a client that lost it gets the same one
 //     again.
-//   - The sandbox's clock (Now, Advance) decides everything. The wall clock only appears in Entry.FirstReceived and in
-//     webhook signatures.
+//   - The sandbox's clock (Now, Advance) decides everything. The wall clock only appears in Entry.FirstReceived, in
+//     webhook signatures, and in how long a response takes.
 //
 // # Admin endpoints
 //

@@ -27,6 +27,14 @@ type endpoint struct {
 	session bool
 }
 
+// eventRoute returns the route by which the endpoint's events come.
+func (e *endpoint) eventRoute() Route {
+	if e.class == classStream {
+		return RouteStream
+	}
+	return RouteSingle
+}
+
 const streamPath = "/v2/billing/meter_event_stream"
 
 func (s *Sandbox) apiRoutes() http.Handler {
@@ -125,7 +133,7 @@ func (s *Sandbox) serve(e *endpoint, w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			a.reads.Add(1)
 		}
-		c.World.Note(c.Events, c.Arrived)
+		c.World.Note(c.Events, e.eventRoute(), c.Arrived)
 	}
 	plan := faulty{Plan: s.faults.Plan(visible(c)), call: c, w: w, closed: s.closed}
 	if !plan.before() {
@@ -177,6 +185,12 @@ func (a *account) work(e *endpoint, c *wire.Call, plan faulty) *wire.Response {
 	response := e.handle(c)
 	if e.class == classOther { // it may have created a meter
 		a.catchUp(c.Now())
+	}
+	if a.responseTime > 0 {
+		select {
+		case <-time.After(a.responseTime):
+		case <-plan.closed:
+		}
 	}
 	plan.wait(fault.After)
 	if plan.Fails(fault.After) && response.Status < 300 {

@@ -63,7 +63,7 @@ func (s *Sandbox) allAccounts() []*account {
 	return slices.Collect(maps.Values(s.accounts))
 }
 
-// Close ends calls that hang or wait because of a fault, also future ones.
+// Close ends calls that hang or wait because of a fault or the response time, also future ones.
 func (s *Sandbox) Close() { s.closing.Do(func() { close(s.closed) }) }
 
 // account is one account in one mode: what exists there, and the state that its calls share. Each part has its own
@@ -76,6 +76,8 @@ type account struct {
 	limiters limiters
 	lanes    lanes
 	kept     kept
+
+	responseTime time.Duration
 }
 
 func newAccount(scope ledger.Scope, cfg *Config, now time.Time) *account {
@@ -91,6 +93,8 @@ func newAccount(scope ledger.Scope, cfg *Config, now time.Time) *account {
 		limiters: newLimiters(cfg.Limits, scope.Live),
 		lanes:    lanes{rule: cfg.Concurrency, busy: map[lane]struct{}{}},
 		kept:     newKept(cfg.IdempotencyWindow, now),
+
+		responseTime: cfg.ResponseTime,
 	}
 }
 

@@ -84,6 +84,7 @@ func TestSandboxRefusals(t *testing.T) {
 	c.run("sandbox", "--fault", `{"action":{"kind":"explode"}}`).wants(exitUsage, "explode")
 	c.run("sandbox", "--faults", "gone.json").wants(exitUsage, "gone.json")
 	c.run("sandbox", "--concurrency", "500").wants(exitUsage, "concurrency")
+	c.run("sandbox", "--response-time", "-1s").wants(exitUsage, "response time")
 	c.run("sandbox", "--meter", "m:avg").wants(exitUsage, "formula")
 	c.run("sandbox", "--listen", "127.0.0.1:-1").wants(exitFailed, "--listen")
 }

@@ -34,6 +34,10 @@ type Behaviour struct {
 	// StreamDuplicates defaults to DropSilently.
 	StreamDuplicates StreamDuplicates `json:"stream_duplicates,omitempty"`
 
+	// SeparateRoutes makes single calls and the stream each remember only their own identifiers. So an event that is
+	// repeated on the other route is billed twice. A cancellation finds the newest event of either route.
+	SeparateRoutes bool `json:"separate_routes,omitempty"`
+
 	// StreamRejectsBatch refuses a whole batch if one event is malformed, instead of only that event, later.
 	StreamRejectsBatch bool `json:"stream_rejects_batch,omitempty"`
 

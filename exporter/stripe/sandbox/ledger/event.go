@@ -19,7 +19,34 @@ type Event struct {
 	received      uint32  // requests with the identifier, including refused ones
 	state         eventState
 	cancelled     bool
-	rare          *rare // nil for most
+	route         routes // of the accepted request
+	tried         routes // of the requests that received counts
+	rare          *rare  // nil for most
+}
+
+// Route is a way by which an event comes to Stripe.
+type Route string
+
+const (
+	// RouteSingle is a call for one event, in v1 or v2.
+	RouteSingle Route = "single"
+	// RouteStream is a batch on the meter event stream.
+	RouteStream Route = "stream"
+)
+
+// routes is a set of routes that fits into an Event's padding.
+type routes uint8
+
+const (
+	bySingle routes = 1 << iota
+	byStream
+)
+
+func (r Route) asSet() routes {
+	if r == RouteStream {
+		return byStream
+	}
+	return bySingle
 }
 
 const maxName = 100 // characters of event names, identifiers and payload values

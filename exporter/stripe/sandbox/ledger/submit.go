@@ -18,14 +18,14 @@ func (w *World) Submit(in *Incoming, arrived, now time.Time) (*Event, *Problem) 
 			return nil, &p
 		}
 	}
-	if w.taken(in.Identifier, now) {
+	if w.taken(in.Identifier, bySingle, now) {
 		return nil, &duplicate
 	}
-	return w.accept(&c, arrived, now), nil
+	return w.accept(&c, bySingle, arrived, now), nil
 }
 
 // Note counts the events of a request, whatever becomes of them.
-func (w *World) Note(events []Incoming, arrived time.Time) {
+func (w *World) Note(events []Incoming, route Route, arrived time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range events {
@@ -36,10 +36,11 @@ func (w *World) Note(events []Incoming, arrived time.Time) {
 		w.totals.Received++
 		if e := w.events[identifier]; e != nil {
 			e.received++
+			e.tried |= route.asSet()
 			continue
 		}
 		w.totals.Identifiers++
-		e := &Event{identifier: strings.Clone(identifier), firstReceived: arrived.UnixNano(), received: 1}
+		e := &Event{identifier: strings.Clone(identifier), firstReceived: arrived.UnixNano(), received: 1, tried: route.asSet()}
 		w.events[e.identifier] = e
 	}
 }
@@ -58,9 +59,9 @@ func (w *World) Stream(events []Incoming, arrived, now time.Time) {
 			drop(Problem{CodeInvalidValue, p.Message, p.Param})
 			continue
 		}
-		if taken := w.taken(in.Identifier, now); !taken || w.Behaviour.StreamDuplicates == BillDuplicates {
+		if taken := w.taken(in.Identifier, byStream, now); !taken || w.Behaviour.StreamDuplicates == BillDuplicates {
 			c := w.check(in, now)
-			w.accept(&c, arrived, now)
+			w.accept(&c, byStream, arrived, now)
 		} else if w.Behaviour.StreamDuplicates == ReportDuplicates {
 			drop(duplicate)
 		}
@@ -70,9 +71,12 @@ func (w *World) Stream(events []Incoming, arrived, now time.Time) {
 // duplicate is the problem of an event whose identifier is taken.
 var duplicate = Problem{CodeDuplicate, "A meter event with a duplicate identifier has already been submitted.", "identifier"}
 
-// taken reports whether an accepted event still occupies the identifier.
-func (w *World) taken(identifier string, now time.Time) bool {
+// taken reports whether an accepted event still occupies the identifier on a route.
+func (w *World) taken(identifier string, route routes, now time.Time) bool {
 	e := w.events[identifier]
+	for w.Behaviour.SeparateRoutes && e != nil && e.route != route {
+		e = e.before()
+	}
 	if e == nil || e.state == seen || (e.cancelled && w.Behaviour.ReuseCancelled) {
 		return false
 	}
@@ -80,8 +84,9 @@ func (w *World) taken(identifier string, now time.Time) bool {
 }
 
 // accept records a checked event. If it has problems, it is rejected and added to a report.
-func (w *World) accept(c *checked, arrived, now time.Time) *Event {
+func (w *World) accept(c *checked, route routes, arrived, now time.Time) *Event {
 	e := w.holder(c.Identifier, arrived)
+	e.route = route
 	e.series = w.seriesOf(c.meter, c.customer)
 	e.series.events = append(e.series.events, e)
 	e.value = strings.Clone(c.value)

@@ -30,6 +30,12 @@ type Entry struct {
 	Value     string    `json:"value,omitempty"`
 	Timestamp time.Time `json:"timestamp,omitzero"`
 
+	// Route is that of the newest accepted event; "" if there is none.
+	Route Route `json:"route,omitempty"`
+
+	// BothRoutes reports whether requests with the identifier have come by both routes, including refused ones.
+	BothRoutes bool `json:"both_routes,omitempty"`
+
 	// FirstReceived is when the first request with the identifier arrived, by the wall clock.
 	FirstReceived time.Time `json:"first_received"`
 
@@ -113,14 +119,21 @@ func (w *World) entry(head *Event) Entry {
 	if head.series != nil {
 		out.Meter, out.Customer = head.series.meter.EventName, head.series.customer
 		out.Value, out.Timestamp = head.value, time.Unix(head.timestamp, 0).UTC()
+		out.Route = RouteSingle
+		if head.route == byStream {
+			out.Route = RouteStream
+		}
 	}
+	var tried routes
 	for e := head; e != nil; e = e.before() {
+		tried |= e.tried
 		out.Received += int(e.received)
 		if e.stands() {
 			out.Billed++
 		}
 		out.FirstReceived = time.Unix(0, e.firstReceived).UTC()
 	}
+	out.BothRoutes = tried == bySingle|byStream
 	return out
 }
 

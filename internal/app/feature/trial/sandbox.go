@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -29,9 +30,10 @@ func sandboxCommand() *kit.Command {
 		Long: `Run a sandbox for Stripe's meters on this machine. It recognises repeated events, keeps a ledger
 of what was billed, and fails on demand. Set WEIR_STRIPE_URL to make a lane use it.
 
-GET /_sandbox/summary and /_sandbox/ledger show what it has received. When it stops, it prints
-totals. To inject a fault, POST the JSON of --fault to /_sandbox/faults. For an outage, POST
-{"down": true} to /_sandbox/down. To move its clock, POST {"advance": "1h"} to /_sandbox/clock.
+GET /_sandbox/summary and /_sandbox/ledger show what it has received, and the ledger by which route:
+as a single call, or on the meter event stream. When it stops, it prints totals. To inject a fault,
+POST the JSON of --fault to /_sandbox/faults. For an outage, POST {"down": true} to /_sandbox/down.
+To move its clock, POST {"advance": "1h"} to /_sandbox/clock.
 
 With --subscribe, a customer has had a monthly price for every meter since yesterday. Create
 others with a Stripe SDK. POST /_sandbox/close ends the period and finalizes its invoices.
@@ -40,6 +42,7 @@ docs/destinations/stripe.md says what the sandbox imitates, and what it refuses.
 The same address plays Metronome for the token ` + metronome.Token + `, with the same clock, but
 without faults. Each --meter is a billable metric there. GET /_sandbox/metronome lists its events.`,
 		Example: `  weir sandbox --meter api_calls --meter tokens:last --subscribe cus_1
+  weir sandbox --meter tokens --limits --response-time 200ms
   weir sandbox --fault '{"match":{"every":10},"action":{"kind":"reset","when":"after"}}'`,
 		On:  kit.NoDatabase,
 		Run: o.run,
@@ -52,8 +55,10 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 		"`customers` to subscribe to each --meter, or else to usage.meters")
 	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
 	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
-	c.BoolVar(&o.limits, "limits", false, "limit the rate of requests as Stripe does")
-	c.StringVar((*string)(&o.Concurrency), "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: accept them)")
+	c.BoolVar(&o.limits, "limits", false, "have Stripe's limits: on the rate, and one call at a time for a customer and meter")
+	c.DurationVar(&o.ResponseTime, "response-time", 0, "how long Stripe takes to respond; the call counts as in flight meanwhile")
+	c.StringVar((*string)(&o.Concurrency), "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: 429 with --limits, or else accept them)")
+	c.BoolVar(&o.Behaviour.SeparateRoutes, "separate-routes", false, "let single calls and the stream each recognise only their own repeated identifiers")
 	c.DurationVar(&o.UniquenessWindow, "dedup-interval", 24*time.Hour, "how long to recognise repeated identifiers")
 	c.DurationVar(&o.ProcessingDelay, "processing-delay", 0, "how long until an event is in sums and on invoices")
 	c.DurationVar(&o.Invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
@@ -95,6 +100,7 @@ func (o *sandboxOptions) complete() error {
 	}
 	if o.limits {
 		o.Limits = sandbox.StripeLimits()
+		o.Concurrency = cmp.Or(o.Concurrency, sandbox.ConcurrencyRateLimited)
 	}
 	for _, text := range o.faults {
 		var rule fault.Rule
