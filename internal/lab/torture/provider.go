@@ -52,6 +52,7 @@ type call struct {
 
 func newProvider(p *Plan, now func() time.Time) (*provider, error) {
 	config := sandbox.Config{Seed: p.Seed, Clock: now}
+	config.Behaviour.SeparateRoutes = true
 	for _, name := range meters {
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
 	}

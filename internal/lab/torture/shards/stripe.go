@@ -21,6 +21,7 @@ const cents = 100
 // startStripe starts the sandbox, and subscribes each tenant one period before its renewal.
 func (w *world) startStripe() error {
 	config := sandbox.Config{Clock: w.arena.clock.Now, Invoicing: sandbox.Invoicing{Grace: draftFor}}
+	config.Behaviour.SeparateRoutes = true
 	for _, meter := range meters {
 		formula := sum
 		if meter == last {
