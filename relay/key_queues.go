@@ -118,6 +118,13 @@ func (k *keyQueues) anyWaits() bool {
 	return k.items > 0
 }
 
+// waits is anyWaits for one key, which is in flight.
+func (k *keyQueues) waits(key string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.keys[key].waiting) > 0
+}
+
 // inFlight returns the keys that have a call, as machine.Overflow.Busy.
 func (k *keyQueues) inFlight() []string {
 	k.mu.Lock()

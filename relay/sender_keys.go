@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Some providers take one call at a time for each key, such as a customer. This file sends the items of a key one after
@@ -97,7 +99,14 @@ func (s *sender) sendKey(ctx context.Context, first keyedItem) {
 		followers := s.conclude(items, outcomes, sent.runs)
 		if sent.key != "" {
 			paused, _ := s.flow.Paused(time.Now())
-			yields := !sent.pass && (paused != "" || failed(&outcomes[0]))
+			fails := failed(&outcomes[0])
+			if outcomes[0].Health == exporter.Busy && s.flow.Collides(sent.key) {
+				fails = false
+				if s.keys.waits(sent.key) { // the next item would meet the same call
+					wait(ctx, min(outcomes[0].After, schedule.FirstPause))
+				}
+			}
+			yields := !sent.pass && (paused != "" || fails)
 			if next, more := s.nextOfKey(sent.key, time.Since(began), yields); more {
 				turns = append(turns, keyedItem{key: sent.key, claimedItem: next})
 			}

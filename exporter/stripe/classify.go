@@ -217,9 +217,11 @@ func accountRefused(a *response) bool {
 	}, a.code())
 }
 
-// perObject reports whether a 429 is about one object rather than the account's traffic.
+// perObject reports whether a 429 is about one object rather than the account's traffic. An event may get
+// endpoint-concurrency while another for its customer and meter is in flight.
 func perObject(a *response) bool {
-	return a.code() == "lock_timeout" || a.limited() == "resource-specific"
+	concurrent := a.kind == reporting && a.limited() == "endpoint-concurrency"
+	return a.code() == "lock_timeout" || a.limited() == "resource-specific" || concurrent
 }
 
 // refused returns a condition for refusals whose message contains text, or that have one of the codes. The text ""

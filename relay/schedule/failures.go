@@ -29,9 +29,10 @@ type subject struct {
 // record is what a relay knows of a subject that has failed since it last worked.
 type record struct {
 	Isolated
-	firstSent time.Time // when its first failed call began
-	failedAt  time.Time // when its latest one ended
-	own       bool      // others have worked since firstSent, as of the latest failure
+	firstSent  time.Time // when its first failed call began
+	failedAt   time.Time // when its latest one ended
+	own        bool      // others have worked since firstSent, as of the latest failure
+	collisions int       // see Flow.collided
 
 	held       bool // the key's items keep their attempts, and one at a time is sent as a trial
 	pause      time.Duration
@@ -156,6 +157,12 @@ func (f *Flow) Asked(key string, now time.Time) time.Duration {
 
 // Holds reports whether key is held, so that a failure says nothing about the item.
 func (f *Flow) Holds(key string) bool { return f.known(subject{key: key}).held }
+
+// Collides reports whether the latest calls of key have only met those of somebody else.
+func (f *Flow) Collides(key string) bool {
+	r := f.known(subject{key: key})
+	return r.collisions > 0 && r.Failures == 0
+}
 
 // failsAlone reports whether nothing else has failed since the last success. mu must be held.
 func (f *Flow) failsAlone(r *record) bool {

@@ -28,6 +28,12 @@ const freeBackoffs = 4
 // lockedOutAfter is how long other items have to get through, before the repeated refusal of one item counts as the lane's.
 const lockedOutAfter = time.Minute
 
+// A key may be busy collisionsMost times in a row before that counts as a failure. Its item waits for at least shortestCall.
+const (
+	collisionsMost = 20
+	shortestCall   = 10 * time.Millisecond
+)
+
 // Call is a call that has ended.
 type Call struct {
 	Key    string // of its items; "" is none
@@ -93,7 +99,7 @@ func (f *Flow) LearnItems(c Call, items []machine.Item, outcomes []exporter.Outc
 		f.remember(e, f.recordOf(e, i), &n)
 	case health == exporter.Healthy || health == exporter.Busy:
 		f.worked(e)
-		if health == exporter.Busy {
+		if health == exporter.Busy && !f.collided(e, i) {
 			f.remember(e, f.recordOf(e, i), &n)
 		}
 	case health != exporter.NotCalled:
@@ -121,6 +127,21 @@ func (f *Flow) worked(e *ended) {
 	}
 	f.succeeded = e.now
 	f.workedFrom = latest(f.workedFrom, e.began)
+}
+
+// collided reports whether a busy key has probably only met somebody else's call, as the application's for the same customer.
+// That is no failure, and the item is due again when that call has ended.
+func (f *Flow) collided(e *ended, i int) bool {
+	if e.items != nil || e.Key == "" {
+		return false
+	}
+	r := f.recordOf(e, i)
+	if r.collisions++; r.collisions > collisionsMost || r.Failures > 0 {
+		return false
+	}
+	r.failedAt = e.now
+	e.cause.After = cmp.Or(e.cause.After, f.jitter(max(cmp.Or(f.limit.usual, ProbeEvery), shortestCall)))
+	return true
 }
 
 // timedOut reports whether a call has failed for lack of time, so that the destination may still be working on it.
