@@ -10,7 +10,8 @@ import (
 
 // Stripe takes events by two routes, single calls and a stream of batches. Nothing says that one recognises the other's
 // identifiers. So AN ITEM'S FIRST CLAIM STORES ITS ROUTE, AND EVERY REPEAT TAKES THAT ROUTE. Only two things free it again:
-// the sums clear the item (T13), or it was meant for the stream, and is handed back before any attempt (T3).
+// the sums clear the item (T13), or it was meant for the stream, and is handed back or quarantined before any attempt
+// (T3, T6).
 //
 // A lost history may have chosen a route for an item that has none here. Age.LostRoute says what becomes of it.
 

@@ -85,6 +85,13 @@ func newCaller(db DB, order Order, options []string) caller {
 			c.Heads = []int64{4, 6}
 		case "rest":
 			c.HeadsEnd = 9
+		case "routes":
+			c.Routing.Usual = SingleCall
+		case "lost_routes":
+			c.Routing.MayOverflow = true
+			home.LostUntil = time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
+		case "overflow":
+			c.Routing.Overflow = &Overflow{Calls: 1, Busy: []string{"cus_1 tokens"}, Meters: map[string]string{"tokens": "tokens"}}
 		default:
 			panic("newCaller doesn't know the option " + option)
 		}
@@ -134,11 +141,26 @@ func settleMethods(ctx context.Context) []method {
 	}
 }
 
+// routeOptions returns the selections of a lane with routes. Only an unordered lane overflows, and only in a claim by ids.
+func routeOptions(m method, order Order) (all [][]string) {
+	further := []string{"others", "bookmark"}
+	if order == BestEffort {
+		further = append(further, "lost_routes")
+		if m.name == "claim best_effort" || m.name == "due best_effort" {
+			further = append(further, "gaps", "mapping", "overflow")
+		}
+	}
+	for _, options := range subsets(further...) {
+		all = append(all, append(options, "routes"))
+	}
+	return all
+}
+
 // variantsOf calls a method with every selection of the options, and returns each text that it has sent once. A text is
 // named after the options that it needs.
 func variantsOf(m method, order Order) (variants []sentStatement) {
 	seen := map[string]bool{}
-	for _, options := range subsets(variantOptions...) {
+	for _, options := range append(subsets(variantOptions...), routeOptions(m, order)...) {
 		db := &recorder{}
 		from := newCaller(db, order, options)
 		m.call(from.store, from.claimer)

@@ -70,7 +70,7 @@ func newItems(n int) []machine.Item {
 func TestStream(t *testing.T) {
 	s, base := newSandbox(t, sandbox.Config{})
 	stream := newStreamTo(t, base.cfg.URL, nil)
-	if got := stream.Limits(); got.Concurrency != 8 || got.Batch != 100 || got.Timeout != 30*time.Second {
+	if got := stream.Limits(); got.Concurrency != 64 || got.Batch != 100 || got.Timeout != 30*time.Second {
 		t.Errorf("limits %+v", got)
 	}
 	if _, keyed := exporter.Exporter(stream).(exporter.Keyed); keyed {

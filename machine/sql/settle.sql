@@ -73,6 +73,7 @@ UPDATE weir.deliveries d
        attempts = d.attempts - 1,
        first_attempt_at = CASE WHEN s.first THEN NULL ELSE d.first_attempt_at END,
        mapping_id = CASE WHEN s.first THEN NULL ELSE d.mapping_id END,
+       streamed = CASE WHEN s.first THEN nullif(d.streamed, true) ELSE d.streamed END,
        lease_owner = NULL,
        lease_expires_at = NULL,
        quarantine_reason = s.reason,
