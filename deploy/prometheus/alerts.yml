@@ -26,6 +26,12 @@ groups:
           and max by (database, exporter) (weir_lane_bills) == 0
           unless on (database) weir_problems{code="paused.deadline", level="fail"}
 
+      - record: weir:lane:awaiting_sums
+        # After a failover, a few items wait for Stripe's sums, which may take until their hour is over.
+        expr: |
+          max by (database, exporter) (weir_oldest_open_age_seconds) < 3 * 3600
+          and on (database) weir_problems{code="old.awaiting_sums"}
+
   - name: weir-items
     rules:
       - record: weir:uncertain_items
@@ -166,7 +172,7 @@ groups:
       - alert: WeirBehind
         expr: |
           max by (database, exporter) (weir_oldest_open_age_seconds) > 300
-          unless on (database, exporter) weir:lane:resting
+          unless on (database, exporter) (weir:lane:resting or weir:lane:awaiting_sums)
           unless on (database) weir:database:paging
           unless on (database, exporter) weir:lane:paging
           unless on (database, exporter) ALERTS{alertname=~"WeirLineHalted|WeirBlocked", alertstate="firing"}
@@ -189,7 +195,7 @@ groups:
         expr: |
           max by (database, exporter) (deriv(weir_oldest_open_age_seconds[15m])) > 0.5
           and max by (database, exporter) (weir_oldest_open_age_seconds) > 60
-          unless on (database, exporter) weir:lane:resting
+          unless on (database, exporter) (weir:lane:resting or weir:lane:awaiting_sums)
           unless on (database) weir:database:paging
           unless on (database, exporter) weir:lane:paging
           unless on (database, exporter) ALERTS{alertname=~"WeirLineHalted|WeirBlocked", alertstate="firing"}

@@ -12,6 +12,15 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirInvoicesNotCompared",alertstate="firing"})', eval_time: 24h30m, exp_samples: [{value: 1}]}
 
+  - name: items that wait for the sums after a failover page nobody for three hours
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x200}
+      - {series: 'weir_problems{code="old.awaiting_sums",level="warn"}', values: 1x200}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname=~"WeirBehind|WeirFallingBehind"})', eval_time: 170m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="WeirBehind",alertstate="firing"})', eval_time: 195m, exp_samples: [{value: 1}]}
+
   - name: WeirRetentionFails
     interval: 1m
     input_series:

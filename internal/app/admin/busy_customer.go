@@ -54,7 +54,7 @@ func (l *Lane) streamFailure() string {
 
 // adviseOnBusyCustomer adds the cures to the delay of such a lane, unless that has another cause.
 func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
-	if age < busyCustomerAfter || !l.waitsForBusyCustomer() && l.streamFailure() == "" {
+	if age < busyCustomerAfter || l.AwaitsSums || !l.waitsForBusyCustomer() && l.streamFailure() == "" {
 		return
 	}
 	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+

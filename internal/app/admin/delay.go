@@ -19,6 +19,8 @@ const (
 	outageAfter = time.Minute
 	// longPause is how long a paused lane or a failing key is left to recover by itself.
 	longPause = time.Hour
+	// sumsTake is how long an item may wait for the provider's sums after a failover, as in weir:lane:awaiting_sums.
+	sumsTake = 3 * time.Hour
 	// keysOfAPause is how many failing keys open the breaker.
 	keysOfAPause = 5
 )
@@ -98,7 +100,7 @@ func (p progress) delay(now time.Time) *Delay {
 			d.Text = fmt.Sprintf("Lane `%s` keeps %s, although it has sent other items meanwhile.", p.Lane, d.Brief)
 		}
 		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
-	case age <= behindAfter && p.failing == 0:
+	case p.failing == 0 && (age <= behindAfter || p.AwaitsSums && age < sumsTake): // the latter has a problem of its own
 		return nil
 	case age <= behindAfter:
 		d.Level, d.By, d.Text = health.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)

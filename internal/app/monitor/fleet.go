@@ -62,6 +62,8 @@ func (r Relay) Does() string {
 		return "sends nothing from this copy"
 	case r.Report.Stream.Mode == replication.Streaming:
 		return "streams, leads"
+	case r.Report.Stream.Mode == replication.Standby && r.Report.standsByInAllLanes():
+		return "stands by, ready to lead"
 	case r.Report.Stream.Mode == replication.Standby:
 		return "delivers, ready to lead"
 	}
@@ -198,6 +200,8 @@ type Backlog struct {
 	Since  *time.Time `json:"since"`
 	Source string     `json:"source"`
 	Closes *time.Time `json:"closes"`
+	// AwaitsSums reports that First is an old item, which waits for the provider's sums.
+	AwaitsSums bool `json:"awaits_sums,omitempty"`
 	// Open is counted only for lanes that no relay has, up to MostOpen.
 	Open int64 `json:"open,omitempty"`
 	// HaltedBy is the item behind which the lane stands still until a person has settled it, or 0.
@@ -227,6 +231,7 @@ WITH RECURSIVE waiting (lane, below, n) AS (
                           ORDER BY d.exporter LIMIT 1) d
 )
 SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
+       (SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') FROM weir.deliveries d WHERE d.id = u.id) AS awaits_sums,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
        CASE WHEN l.lane = ANY ($4::text[])

@@ -87,7 +87,8 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+sanitize.Argument(o.Code)
 		switch o.Code {
 		case machine.CodeAwaitingSums:
-			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them; if they stay, raise reconcile.read_allowance",
+			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them. After a failover, that takes 15 minutes "+
+				"to two hours; if they stay, raise reconcile.read_allowance",
 				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
 		case machine.CodeAlreadyCounted:
 			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,

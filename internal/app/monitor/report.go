@@ -28,6 +28,15 @@ type Report struct {
 	Usage *count.Status `json:"usage,omitempty"`
 }
 
+func (r *Report) standsByInAllLanes() bool {
+	for _, l := range r.Lanes {
+		if !l.StandsBy {
+			return false
+		}
+	}
+	return len(r.Lanes) > 0
+}
+
 // Stream is how a relay reads the log.
 type Stream struct {
 	Mode   replication.Mode `json:"mode"` // "" if it is configured to poll
