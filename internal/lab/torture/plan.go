@@ -18,7 +18,7 @@ type Plan struct {
 	Relays int
 	Order  machine.Order
 	Pooler string // mode of the PgBouncer before the relays; "" without one
-	Stream bool   // send by the meter event stream
+	Stream bool   // send all by the meter event stream, and not only what would wait
 	Live   bool   // the mode of the keys and the items is live, not test
 	// Snapshot keeps an old snapshot open during the strikes.
 	Snapshot bool

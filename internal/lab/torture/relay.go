@@ -113,16 +113,20 @@ func (w *world) laneYAML(caller int, lane laneConfig) string {
 	if lane.nextVersion {
 		version = `version: "2", accepted_versions: ["1"]`
 	}
+	stream := "auto"
+	if w.plan.Stream {
+		stream = "true"
+	}
 	return fmt.Sprintf(`    stripe:
       key: %s
       url: http://%s
-      stream: %t
+      stream: %s
       rate: -1
       concurrency: 16
       timeout: %s
       rate_limit_delay: 150ms
       mapping: {%s, features: {%[6]s: {meter: %[6]s}}}
-`, w.plan.secretKey(caller), w.provider.address, w.plan.Stream, callTimeout, version, meters[0])
+`, w.plan.secretKey(caller), w.provider.address, stream, callTimeout, version, meters[0])
 }
 
 // owner returns the lease_owner of a relay's process.
