@@ -4,6 +4,8 @@
 // A connection always leads to the primary, even after a failover. It gives up on a host that stays silent. And it has
 // the settings that weir's statements rely on, whatever ALTER ROLE … SET or ALTER DATABASE … SET say.
 //
+// Unless the user has set sslmode, a connection to another host than this one needs TLS.
+//
 // There is one list of settings, and one statement that makes them. A session is weir's own if the connection's
 // cancel key names its process. If not, weir connects again, with a random token in the startup packet. A session that
 // has started with that token is weir's own too: a gateway has passed the connection on, and only replaced the key.

@@ -24,6 +24,7 @@ type files struct {
 func (s *server) rereadFiles(config *pgconn.Config) {
 	fresh, err := pgconn.ParseConfig(s.url)
 	if err == nil {
+		requireTLS(fresh, s.url)
 		s.files.Store(&files{config: fresh, client: clientCertificate(s.url)})
 		replace(config, fresh)
 		return

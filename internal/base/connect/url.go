@@ -48,6 +48,7 @@ func parse(url string) (*pgxpool.Config, error) {
 	}
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, 10*time.Second)
 	config.ConnConfig.DialFunc = dialer().DialContext
+	requireTLS(&config.ConnConfig.Config, url)
 	return config, nil
 }
 

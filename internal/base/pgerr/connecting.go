@@ -43,6 +43,9 @@ func unanswered(err error) string {
 		return "this machine trusts no authority that signed the server's certificate: name the authority in {setting} with sslrootcert=FILE"
 	case errors.As(err, &other):
 		return "the server's certificate is for another host name: use that name in {setting}"
+	case declinedTLS(err):
+		return "the server offers no TLS, so weir hasn't sent it the password: turn on ssl at the server or the pooler; " +
+			"or, only if you trust the network between, add sslmode=disable to {setting}"
 	case errors.As(err, &name):
 		return "no address is known for the host: correct its name in {setting}, or fix the DNS"
 	case errors.As(err, &dial) && dial.Op == "dial":
@@ -54,6 +57,16 @@ func unanswered(err error) string {
 			"(SHOW POOLS in its console; RESUME, or raise its pool size), or a server that hangs"
 	}
 	return ""
+}
+
+// declinedTLS reports whether a server has declined TLS, and there was no attempt without. The driver's error has no type.
+func declinedTLS(err error) bool {
+	failed, ok := errors.AsType[*pgconn.ConnectError](err)
+	if !ok || !strings.Contains(failed.Error(), "server refused TLS connection") {
+		return false
+	}
+	plain := func(way *pgconn.FallbackConfig) bool { return way.TLSConfig == nil }
+	return !slices.ContainsFunc(failed.Config.Fallbacks, plain)
 }
 
 // fill replaces the placeholders of a fix, so that it can be pasted: it names the role that was refused.
