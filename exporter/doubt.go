@@ -20,6 +20,20 @@ func (o Outcome) OrUncertain(item *machine.Item, repeat bool) Outcome {
 	return o
 }
 
+// InOrder returns o as it holds in a lane with an order. Later items would overtake one that is given up, so a refusal
+// that is Mendable only uses an attempt, and the item keeps its place. Don't call it for an item's last attempt.
+func (o Outcome) InOrder() Outcome {
+	if !o.Mendable {
+		return o
+	}
+	o.Kind = Retry
+	o.Cost = machine.Counted
+	if o.Health == Healthy {
+		o.Health = Busy // a refusal is no success, and no sign of an outage
+	}
+	return o
+}
+
 // longestWait is how long an item waits for room at most, between two attempts.
 const longestWait = 5 * time.Minute
 

@@ -209,4 +209,7 @@ type Outcome struct {
 	All bool
 	// Cost is what the attempt counts for. Only for Retry.
 	Cost machine.Cost
+	// Mendable reports that this attempt was refused, and that the same item may be taken once somebody has fixed the
+	// destination or the lane's settings. A lane with an order tries such an item again: see InOrder.
+	Mendable bool
 }

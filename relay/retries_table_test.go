@@ -219,7 +219,13 @@ func (m *retryManual) checkRejection(t *testing.T, row retryRow) {
 	figures(t, row.again, "never")
 	figures(t, row.givesUp, "at once. The item is rejected, or uncertain if an earlier call may have arrived")
 	statuses := namedStatuses(row.happens)
-	if defaults := *webhook.Defaults().RejectStatuses; fmt.Sprint(statuses) != fmt.Sprint(defaults) {
+	var defaults []int
+	for status := 400; status < 600; status++ {
+		if webhookAnswering(t, status, "").Deliver(t.Context(), webhookMessage(true))[0].Kind == exporter.Rejected {
+			defaults = append(defaults, status)
+		}
+	}
+	if fmt.Sprint(statuses) != fmt.Sprint(defaults) {
 		t.Errorf("the default of reject_statuses is %v, but the manual says %q", defaults, row.happens)
 	}
 	for _, status := range statuses {

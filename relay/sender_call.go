@@ -206,6 +206,9 @@ func (s *sender) deliverTo(ctx context.Context, e exporter.Exporter, items []mac
 		if k := outcomes[i].Kind; k == 0 || k > exporter.Quarantined {
 			outcomes[i] = unknown(codeBadAnswer, fmt.Sprintf("outcome of kind %d", k))[0]
 		}
+		if s.ordered() && items[i].Attempts < s.store.Policy().MaxAttempts {
+			outcomes[i] = outcomes[i].InOrder()
+		}
 		if o := &outcomes[i]; o.Detail != "" && s.config.Redact != nil {
 			o.Detail = s.config.Redact(o.Detail)
 		}

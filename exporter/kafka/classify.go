@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/exporter/internal/route"
+	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/machine"
 )
@@ -164,7 +165,7 @@ func classify(err error, doubtful bool) exporter.Outcome {
 	case o.Kind == exporter.Retry:
 		o.Cost = machine.Unsent
 	}
-	return o
+	return verdict.Mendable(o)
 }
 
 // code names the cause: by Kafka's own name, if it has one.

@@ -98,7 +98,7 @@ func refused(r *response) bool {
 
 // classify returns the outcome that a response means. A refusal becomes uncertain if an earlier attempt may have been stored.
 func classify(item *machine.Item, r response) exporter.Outcome {
-	o := rules.Of(r)
+	o := verdict.Mendable(rules.Of(r))
 	if r.err == nil {
 		o.Ref = fmt.Sprintf("%s/%d", r.ack.Stream, r.ack.Sequence)
 		return o

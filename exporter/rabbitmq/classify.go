@@ -82,7 +82,7 @@ func unsent(covers func(*response) bool) func(*response) bool {
 
 // classify returns the outcome that a response means.
 func classify(r response) exporter.Outcome {
-	o := rules.Of(r)
+	o := verdict.Mendable(rules.Of(r))
 	if o.Kind != exporter.Accepted && r.err != nil {
 		o.Detail = sanitize.Answer(r.err.Error())
 	}

@@ -141,7 +141,7 @@ func (r *response) cause() string {
 
 // classify returns the outcome that a response means for an entry.
 func (e *Exporter) classify(n *entry, r response) exporter.Outcome {
-	o := rules.Of(r)
+	o := verdict.Mendable(rules.Of(r))
 	if e.route.Varies() && slices.Contains([]string{codeMissing, codeForbidden, codeKey}, o.Code) {
 		return route.Hold(n.item, exporter.Healthy, o.Code, fmt.Sprintf("SQS takes nothing for the queue %s: %s", n.queue, o.Detail))
 	}

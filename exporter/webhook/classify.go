@@ -53,7 +53,9 @@ var rejection = verdict.HTTP{
 // classify returns the outcome that a response means.
 func (e *Exporter) classify(a transmit.Response) exporter.Outcome {
 	if slices.Contains(e.settings.rejections(), strconv.Itoa(a.Status)) {
-		return verdict.OfHTTP(rejection, a, 0)
+		o := verdict.OfHTTP(rejection, a, 0)
+		o.Mendable = !e.settings.choosesRejections()
+		return o
 	}
 	return verdict.OfHTTP(rules, a, e.settings.RateLimitDelay)
 }

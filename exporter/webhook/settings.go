@@ -18,8 +18,8 @@ func Type() exporter.Type {
 
 // Settings say where a lane's items go, and in which form.
 type Settings struct {
-	// Address to which items are sent, https://…. Required. It isn't treated as a secret: put those into token or secret.
-	URL string `yaml:"url"`
+	// Address to which items are sent, https://…. Required. weir shows and stores neither its path nor its query.
+	URL string `yaml:"url" form:"secret_path"`
 	// Signing secret, whsec_… as in Standard Webhooks, such as echo whsec_$(openssl rand -base64 32) makes. To replace it, add
 	// the new one on a second line, let the receiver use it, and then remove the old one: both sign. Empty: requests aren't
 	// signed.
@@ -29,7 +29,7 @@ type Settings struct {
 	// Form of the request. standard: the body is the payload, as in Standard Webhooks. cloudevents: the body is a CloudEvent
 	// with the payload as its data. cloudevents_binary: the body is the payload, and the event's attributes are headers.
 	Format Format `yaml:"format" oneof:"standard cloudevents cloudevents_binary"`
-	// Source of the CloudEvents. Keep it: source and id together identify an event.
+	// Source of the CloudEvents. Source and id together identify an event, so a change needs weir adopt --lane.
 	Source string `yaml:"source"`
 	// Type of the CloudEvents. Empty: the item's subject_kind, such as usage.
 	EventType string `yaml:"event_type"`
@@ -38,8 +38,8 @@ type Settings struct {
 	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
 	// have seen. false: the item becomes uncertain, and a person decides.
 	Repeat bool `yaml:"repeat"`
-	// Statuses that reject an item, which later items then overtake. In a lane with an order, write [] or none: 400, 413 and
-	// 422 are then tried again like 500.
+	// Statuses that reject an item at once, so that later items overtake it; [] or none for no status. auto: 400, 413 and
+	// 422, but a lane with an order tries the item again until its attempts end.
 	RejectStatuses *[]string `yaml:"reject_statuses"`
 	// Largest body. Items with a larger one are rejected; envelopes are quarantined.
 	MaxBody int64 `yaml:"max_body"`
@@ -73,18 +73,22 @@ func Defaults() *Settings {
 	return &Settings{
 		Format: Standard, Source: "/weir", Repeat: true, MaxBody: 1 << 20,
 		Timeout: 15 * time.Second, RateLimitDelay: 30 * time.Second,
-		RejectStatuses: new(usualRejections()),
+		RejectStatuses: &[]string{automatic},
 	}
 }
 
-// usualRejections returns the statuses that speak of one body.
-func usualRejections() []string { return []string{"400", "413", "422"} }
+// automatic is the word of RejectStatuses that leaves the choice to weir, as nil does.
+const automatic = "auto"
 
-// rejections returns the statuses that reject an item. Settings that leave the field nil have the usual ones.
+func (s *Settings) choosesRejections() bool {
+	return s.RejectStatuses != nil && !slices.Equal(*s.RejectStatuses, []string{automatic})
+}
+
+// rejections returns the statuses that reject an item.
 func (s *Settings) rejections() []string {
 	switch {
-	case s.RejectStatuses == nil:
-		return usualRejections()
+	case !s.choosesRejections():
+		return []string{"400", "413", "422"} // they speak of one body
 	case slices.Equal(*s.RejectStatuses, []string{"none"}): // an empty variable would count as unset
 		return nil
 	}

@@ -37,6 +37,7 @@ func Problemf(code, format string, args ...any) *Problem {
 // Outcome returns the outcome of an item that wasn't sent because of the problem.
 func (p *Problem) Outcome(item *machine.Item) exporter.Outcome {
 	o := exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: p.Detail}
+	o.Mendable = p.Code == CodeOff
 	switch {
 	case p.Code == codeSettings: // no item is at fault, so the lane pauses
 		o.Kind = exporter.Retry

@@ -99,8 +99,11 @@ func Unlisted(item *machine.Item) exporter.Outcome {
 //
 // health is Healthy if the destination said so, and else NotCalled. why ends with what to do.
 func Hold(item *machine.Item, health exporter.Health, code, why string) exporter.Outcome {
+	o := exporter.Outcome{Kind: exporter.Quarantined, Health: health, Code: code, Mendable: true}
 	if !item.FirstAttempt {
-		return exporter.Outcome{Kind: exporter.Uncertain, Health: health, Code: code, Detail: sanitize.Answer("an earlier attempt may have arrived; now " + why)}
+		o.Kind = exporter.Uncertain
+		why = "an earlier attempt may have arrived; now " + why
 	}
-	return exporter.Outcome{Kind: exporter.Quarantined, Health: health, Code: code, Detail: sanitize.Answer(why + ", then requeue the item")}
+	o.Detail = sanitize.Answer(why)
+	return o
 }

@@ -46,3 +46,9 @@ func (t Table[R]) Codes(others ...string) []string {
 	slices.Sort(others)
 	return slices.Compact(others)
 }
+
+// Mendable returns o as it holds at a broker. What a broker refuses, it may take once a limit or a rule has changed.
+func Mendable(o exporter.Outcome) exporter.Outcome {
+	o.Mendable = o.Kind == exporter.Rejected && o.Health == exporter.Healthy
+	return o
+}

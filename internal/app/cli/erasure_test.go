@@ -10,7 +10,7 @@ import (
 // The manual's statement erases one tenant's finished messages with the receiver's answers, and no other item.
 func TestErasingATenantsMessages(t *testing.T) {
 	t.Parallel()
-	s := newOrderShop(t, machine.PerKey)
+	s := newOrderShop(t, machine.PerKey, "reject_statuses: [400]")
 	s.db.Exec(t, `
 INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload)
 VALUES ('events', 'globex', 'order-1/paid', 'test', '1', '{}')`)

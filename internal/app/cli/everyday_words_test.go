@@ -23,7 +23,7 @@ func TestErrorsShowLanesAndTimes(t *testing.T) {
 
 func TestRejectedMessageFromDoctorToReplay(t *testing.T) {
 	t.Parallel()
-	s := newOrderShop(t, machine.PerKey)
+	s := newOrderShop(t, machine.PerKey, "reject_statuses: [400]")
 	s.refuseWith(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadRequest) })
 	s.deliver("a/v1")
 	s.refuseWith(nil)
@@ -46,7 +46,7 @@ func TestRejectedMessageFromDoctorToReplay(t *testing.T) {
 // A rejected message isn't called unbilled because an item for Stripe waits beside it.
 func TestStatusTellsMessagesFromBills(t *testing.T) {
 	t.Parallel()
-	s := newOrderShop(t, machine.PerKey)
+	s := newOrderShop(t, machine.PerKey, "reject_statuses: [400]")
 	s.refuseWith(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadRequest) })
 	s.deliver("a/v1")
 	s.run("status").wants(exitOK, "Not delivered until somebody acts: 1 item.")

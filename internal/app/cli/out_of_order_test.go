@@ -23,15 +23,16 @@ type orderShop struct {
 	got     []string         // the subjects of the messages that it has taken
 }
 
-func newOrderShop(t *testing.T, order machine.Order) *orderShop {
+// newOrderShop returns a shop. settings are more of its webhook's, as in "repeat: false".
+func newOrderShop(t *testing.T, order machine.Order, settings ...string) *orderShop {
 	t.Helper()
 	s := &orderShop{}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	s.cli, s.db = onDatabase(t)
 	s.env = append(s.env, "WEIR_HTTP_LISTEN=off")
-	const lane = "lanes: {events: {type: webhook, order: %s, webhook: {url: %q, format: cloudevents, networks: [127.0.0.0/8]}}}"
-	configure(t, s.cli, fmt.Sprintf(lane, order, server.URL))
+	const lane = "lanes: {events: {type: webhook, order: %s, webhook: {url: %q, format: cloudevents, networks: [127.0.0.0/8], %s}}}"
+	configure(t, s.cli, fmt.Sprintf(lane, order, server.URL, strings.Join(settings, ", ")))
 	return s
 }
 
@@ -79,7 +80,7 @@ func (s *orderShop) keepsOrder(args ...string) {
 
 func TestReplaceCountsTheLaterItemsOfAKey(t *testing.T) {
 	t.Parallel()
-	s := newOrderShop(t, machine.PerKey)
+	s := newOrderShop(t, machine.PerKey, "reject_statuses: [400]")
 	s.refuseWith(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadRequest) })
 	s.deliver("a/paid", "b/paid", "c/paid", "c/shipped")
 	s.refuseWith(nil)

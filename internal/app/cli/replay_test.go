@@ -141,7 +141,7 @@ UPDATE weir.deliveries SET order_key = 'a', next_attempt_at = now() WHERE id = 2
 
 func TestRejectedCopyIsNotCopiedAgain(t *testing.T) {
 	t.Parallel()
-	s := newOrderShop(t, machine.PerKey)
+	s := newOrderShop(t, machine.PerKey, "reject_statuses: [400]")
 	s.deliver("a/v1", "a/v2")
 	confirm := []string{"replay", "--yes", tokenIn(s.run("replay", "1").stdout), "--reason", "restored"}
 	s.run(confirm...).wants(exitOK)

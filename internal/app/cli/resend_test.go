@@ -117,7 +117,7 @@ func TestMessagesThatAreRejectedAgainKeepTheirOrder(t *testing.T) {
 	t.Cleanup(server.Close)
 	c, db := onDatabase(t)
 	c.env = append(c.env, "WEIR_HTTP_LISTEN=off")
-	const lane = "lanes: {events: {type: webhook, order: per_key, webhook: {url: %q, format: cloudevents, networks: [127.0.0.0/8]}}}"
+	const lane = "lanes: {events: {type: webhook, order: per_key, webhook: {url: %q, format: cloudevents, reject_statuses: [400], networks: [127.0.0.0/8]}}}"
 	configure(t, c, fmt.Sprintf(lane, server.URL))
 	db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload, source, order_key)
