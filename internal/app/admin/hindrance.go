@@ -30,6 +30,11 @@ func (db *Database) next(ctx context.Context, r *machine.Record, fate Fate) (lin
 	if lines == nil {
 		lines = Advice(r, fate)
 	}
+	if err == nil {
+		var warning []string
+		warning, err = db.warnOvertaken(ctx, r, fate)
+		lines = append(warning, lines...)
+	}
 	if err != nil {
 		lines = append(lines, "That may not be all, since its lane couldn't be read: "+sanitize.Detail(err.Error()))
 	}

@@ -184,6 +184,9 @@ type Group struct {
 	Oldest time.Time     `json:"oldest"`
 	Fate   Fate          `json:"-"` // only an Overview sets it
 
+	// Overtaken is set by Todo, if later messages have passed some of the items in a lane with an order.
+	Overtaken *Overtaken `json:"overtaken,omitempty"`
+
 	settled bool           // its usage is written off; likewise
 	first   health.Subject // of its first item
 	value   string         // likewise
@@ -199,6 +202,8 @@ func (g Group) Commands() []string {
 	selection := " --state " + string(g.State) + " --reason-code " + sanitize.Argument(g.Code)
 	replace := "weir replace" + selection + " " + changeFor(g.Code)
 	switch {
+	case g.Overtaken != nil && g.Overtaken.Items > 0:
+		return g.overtakenCommands()
 	case g.Mend == mendRepeat:
 		return []string{command(ifSetBack, "abandon%s", selection), command(ifNewEvent, "requeue%s", selection)}
 	case g.Mend == mendPayload:

@@ -25,6 +25,8 @@ type OutOfOrder struct {
 
 	// EndsAtNewest reports that the action then sends the newest message of each such key again.
 	EndsAtNewest bool `json:"ends_at_newest,omitempty"`
+
+	ids []int64 // of Items; a stored preview lacks them
 }
 
 // Warning says what would happen, and why that matters.
@@ -196,6 +198,7 @@ func (o *OutOfOrder) addLane(
 			o.ExampleLater = later.id
 		}
 		o.Items++
+		o.ids = append(o.ids, it.id)
 	}
 	return err
 }

@@ -128,10 +128,13 @@ func ApplyUnseen(ctx context.Context, a *kit.App, p *admin.Preview, mayBillTwice
 	if p.Held > 0 {
 		return action.Inputf(first, "for items that weir hold has held", p.Verb())
 	}
+	if p.OutOfOrder != nil {
+		printOutOfOrder(a.Stderr, p.OutOfOrder)
+		return action.Inputf(first, "for items that would arrive out of order", p.Verb())
+	}
 	for _, item := range p.LeftOut() {
 		a.Stderr.Say("item %d: %s", item.ID, item.Problem)
 	}
-	printOutOfOrder(a.Stderr, p.OutOfOrder)
 	result := unseen{Action: p.Action, Lane: p.Lane, Hour: p.Hour}
 	done := &machine.Act{}
 	if p.Ready > 0 {

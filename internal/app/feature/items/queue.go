@@ -94,6 +94,9 @@ func printGroup(w kit.Text, g admin.Group, now time.Time) {
 	}
 	w.Say("\n%s: %s in %s. %s was enqueued %s ago.\n  %s. %s.",
 		g.Code, g.Counted(), lanes+strings.Join(g.Lanes, ", "), oldest, units.Age(now.Sub(g.Oldest)), g.Words, g.Mend)
+	if g.Overtaken != nil {
+		w.Say("  OUT OF ORDER: %s", g.Overtaken.Warning())
+	}
 	if g.State == machine.Uncertain {
 		w.Say("  Act now.")
 	}
