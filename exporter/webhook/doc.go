@@ -13,5 +13,6 @@
 //   - Id and body are the same in all attempts. Timestamp and signature are those of the attempt.
 //   - A request leaves at most once for each attempt, and no redirect is followed.
 //   - The address is checked when it is dialled, so no name can lead into a network that isn't allowed.
+//   - No outcome, finding or place has the path or the query of the URL.
 //   - A response that may be the fault of the URL or of all requests refuses no item.
 package webhook

@@ -3,6 +3,8 @@ package webhook
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -89,13 +91,22 @@ func (e *Exporter) Key(item *machine.Item) string {
 	return item.Source + "\x00" + item.OrderKey
 }
 
-// Place implements exporter.Placed.
+// Place implements exporter.Placed. It has a digest for the path, which may be the receiver's secret.
 func (e *Exporter) Place() map[string]string {
 	u, err := url.Parse(e.settings.URL)
 	if err != nil {
 		return nil // Validate refuses it
 	}
-	return map[string]string{"url": strings.ToLower(u.Host) + u.EscapedPath()}
+	path := u.EscapedPath()
+	if len(path) > len("/") {
+		sum := sha256.Sum256([]byte(path))
+		path = fmt.Sprintf("/...%x", sum[:4])
+	}
+	place := map[string]string{"url": strings.ToLower(u.Host) + path}
+	if e.settings.Format != Standard { // with another source, a receiver takes a repeat for a new event
+		place["source"] = e.settings.Source
+	}
+	return place
 }
 
 // Scope implements exporter.Scoped.
@@ -140,13 +151,15 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item, m *envelope.Mes
 	if m.Enveloped && response.Status == http.StatusRequestHeaderFieldsTooLarge {
 		o := envelope.Problemf(envelope.CodeHeadersTooLarge, "the receiver responds with 431: raise its limit for headers").Outcome(item)
 		o.Health = exporter.Healthy
+		o.Mendable = true
 		return o
 	}
 	if response.Status >= http.StatusMultipleChoices { // a refusal may quote the request
 		token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 		secrets := append(e.settings.messages().Secrets(m), token)
 		secrets = append(secrets, strings.Fields(e.settings.Secret.Reveal())...) // the receiver knows the signing keys too
-		response.Body = []byte(redact.Response(string(response.Body), secrets...))
+		secrets = append(secrets, redact.AddressTokens(r.URL)...)
+		response.Body = []byte(redact.Response(redact.WithoutAddress(string(response.Body), r.URL), secrets...))
 	}
 	return e.classify(response)
 }

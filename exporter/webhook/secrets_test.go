@@ -1,8 +1,10 @@
 package webhook
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strings"
 	"testing"
 
@@ -29,5 +31,35 @@ func TestRefusalThatQuotesTheToken(t *testing.T) {
 				t.Fatalf("after %d bytes: %+v", before, o)
 			}
 		}
+	}
+}
+
+// Many servers quote the path that they don't know.
+func TestRefusalThatQuotesTheAddress(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		escaped := strings.ReplaceAll(r.URL.Path, "/", `\/`)
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprintf(w, "no orders at %s or %s, hook %s, key %s", r.RequestURI, escaped, path.Base(r.URL.Path), r.FormValue("sig"))
+	}))
+	defer server.Close()
+	e := connect(t, local(server.URL+"/orders/QZ7KW9XV5JQ2?sig=ZZ8WW%2F5KK3VV"))
+	o := e.Deliver(t.Context(), []machine.Item{newItem(`{}`)})[0]
+	if said := fmt.Sprint(o.Detail, e.Place(), e.Check(t.Context())); strings.ContainsAny(said, "QZWXVJ") {
+		t.Errorf("got %s", said)
+	}
+	if !strings.Contains(o.Detail, "no orders at") {
+		t.Errorf("the reason is lost: %s", o.Detail)
+	}
+}
+
+func TestPlaceTellsPathsAndSourcesApart(t *testing.T) {
+	place := func(path, source string) string {
+		s := local("http://127.0.0.1:1" + path)
+		s.Format = CloudEvents
+		s.Source = source
+		return fmt.Sprint(connect(t, s).Place())
+	}
+	if first := place("/a", "/weir"); first == place("/b", "/weir") || first == place("/a", "/shop") || first != place("/a?key=new", "/weir") {
+		t.Errorf("only the path and the source must change %s", first)
 	}
 }

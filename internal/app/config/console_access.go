@@ -48,7 +48,19 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 // ConsoleUsers returns the lines of http.console.users, or of its file.
 func (c *Config) ConsoleUsers() (*Rotating, error) {
 	s := &c.HTTP.Console
-	return c.rotating(s.Users, "http.console.users_file", s.UsersFile, c.learnUsers)
+	users, err := c.rotating(s.Users, "http.console.users_file", s.UsersFile, c.learnUsers)
+	if err != nil || users.read == nil {
+		return users, err
+	}
+	read := users.read
+	users.read = func() (Secret, error) {
+		found, err := read()
+		if errors.Is(err, errEmpty) { // the last user was removed
+			return "", nil
+		}
+		return found, err
+	}
+	return users, nil
 }
 
 // User is a line of http.console.users.

@@ -81,14 +81,16 @@ var (
 	keyword   = regexp.MustCompile(`^[a-z_][a-z0-9_.]*$`)
 )
 
-// shownURL returns an HTTP URL for messages: without password and query.
-func shownURL(address string) string {
+// shownURL returns an HTTP URL for messages: without password and query, and without a secret path.
+func shownURL(address string, secretPath bool) string {
 	u, err := url.Parse(address)
 	switch {
 	case address == "":
 		return ""
 	case err != nil, u.Scheme != "http" && u.Scheme != "https", u.Host == "", torn(address) != "", !plainHost.MatchString(u.Host):
 		return strings.Trim(redact.Quote(address), `"`)
+	case secretPath:
+		return redact.Address(u)
 	}
 	u.RawQuery = ""
 	return u.Redacted()

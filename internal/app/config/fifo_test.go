@@ -2,22 +2,27 @@ package config_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // A FIFO queue keeps only the order in which the lane sends.
-func TestFIFOQueueWithoutAnOrder(t *testing.T) {
+func TestFIFOQueueHasAnOrder(t *testing.T) {
 	for _, tt := range []struct {
-		order, queue string
-		warns        bool
-	}{{"best_effort", "usage.fifo", true}, {"per_key", "usage.fifo", false}, {"best_effort", "usage", false}} {
-		c, err := loadList(t, fmt.Sprintf("lanes: {events: {type: sqs, order: %s, sqs: {queue_url: 'http://127.0.0.1:1/1/%s'}}}", tt.order, tt.queue))
+		setting, queue string
+		want           machine.Order
+	}{
+		{"", "usage.fifo", machine.PerKey},
+		{"order: best_effort,", "usage.fifo", machine.BestEffort},
+		{"", "usage", machine.BestEffort},
+	} {
+		c, err := loadList(t, fmt.Sprintf("lanes: {events: {type: sqs, %s sqs: {queue_url: 'http://127.0.0.1:1/1/%s'}}}", tt.setting, tt.queue))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(c.Warnings(), "\n"); strings.Contains(got, "lanes.events.order") != tt.warns {
-			t.Errorf("%+v: got %q", tt, got)
+		if got := c.Lanes["events"].Order; got != tt.want {
+			t.Errorf("%+v: got %s", tt, got)
 		}
 	}
 }

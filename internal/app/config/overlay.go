@@ -175,6 +175,9 @@ func (o *overlay) lane(n *yaml.Node, path string) *Lane {
 	if l.Settings == nil { // a wrong type in the settings is refused before, and l has the default
 		o.refuse(Origin{}, path+".type", "is missing: "+setting.Known(l.Type, o.typeNames()).Error())
 	}
+	if l.fifo() && o.Origin(path+".order").Kind == "" {
+		l.Order = machine.PerKey
+	}
 	own := len(o.settings)
 	for _, t := range others {
 		o.section(t.Settings(), given[t.Name], path+"."+t.Name)
@@ -182,6 +185,12 @@ func (o *overlay) lane(n *yaml.Node, path string) *Lane {
 	set := slices.DeleteFunc(o.settings[own:], func(s leaf) bool { return s.from.Kind == "" })
 	o.settings = o.settings[:own+len(set)]
 	return l
+}
+
+// fifo reports whether the lane sends to a queue that keeps the order in which messages arrive.
+func (l *Lane) fifo() bool {
+	queue, ok := l.Settings.(interface{ FIFO() bool })
+	return ok && queue.FIFO()
 }
 
 func (o *overlay) section(s exporter.Settings, n *yaml.Node, path string) {
@@ -251,6 +260,9 @@ func (o *overlay) assign(s *leaf, text string) {
 		o.secrets.Add(text)
 	case DSN:
 		o.secrets.Add(DSN(text).secrets()...)
+	}
+	if s.hasSecretPath() {
+		o.secrets.AddAddress(text)
 	}
 	if err := s.set(text); err != nil {
 		o.refuse(s.from, s.path, err.Error())

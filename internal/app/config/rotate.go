@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -60,6 +61,8 @@ func (r *Rotating) tell(found Secret, err error) {
 	}
 }
 
+var errEmpty = errors.New("is empty: write the secret into it")
+
 // rotating returns given, or if that is empty, the contents of file. setting is the name of the setting that names the file.
 func (c *Config) rotating(given Secret, setting, file string, check func(Secret) error) (*Rotating, error) {
 	if given != "" || file == "" {
@@ -72,7 +75,7 @@ func (c *Config) rotating(given Secret, setting, file string, check func(Secret)
 		}
 		found := Secret(strings.TrimSpace(string(text)))
 		if found == "" {
-			return "", fmt.Errorf("%s %s: is empty: write the secret into it", setting, shownPath(file))
+			return "", fmt.Errorf("%s %s: %w", setting, shownPath(file), errEmpty)
 		}
 		if err := check(found); err != nil {
 			return "", fmt.Errorf("%s %s: %w", setting, shownPath(file), err)

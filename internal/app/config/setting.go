@@ -25,6 +25,12 @@ type leaf struct {
 	from  Origin
 }
 
+// automatic is the value of a *bool that is nil.
+const automatic = "auto"
+
+// hasSecretPath reports whether the setting is an address whose path and query may be a secret.
+func (l *leaf) hasSecretPath() bool { return l.field.Tag.Get("form") == "secret_path" }
+
 // set parses text into the field. An int64 is a size in bytes.
 func (l *leaf) set(text string) error {
 	switch p := l.value.Addr().Interface().(type) {
@@ -41,6 +47,12 @@ func (l *leaf) set(text string) error {
 		return parsed(p, text, func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) }, "is not a time: write it like 2026-01-01T00:00:00Z")
 	case *bool:
 		return parsed(p, text, strconv.ParseBool, "must be true or false")
+	case **bool: // nil is auto
+		if *p = nil; text == automatic {
+			return nil
+		}
+		*p = new(bool)
+		return parsed(*p, text, strconv.ParseBool, "must be true, false or "+automatic)
 	case *int:
 		return parsed(p, text, strconv.Atoi, "must be a whole number")
 	case *float64:
@@ -103,6 +115,11 @@ func (l *leaf) text() string {
 		return strings.Join(v, ", ")
 	case *[]string:
 		return strings.Join(*cmp.Or(v, new([]string)), ", ")
+	case *bool:
+		if v == nil {
+			return automatic
+		}
+		return strconv.FormatBool(*v)
 	case time.Time:
 		if v.IsZero() {
 			return ""
@@ -115,7 +132,7 @@ func (l *leaf) text() string {
 		case strings.HasSuffix(l.path, "_file"):
 			return shownPath(v)
 		case strings.HasSuffix(l.path, "url"):
-			return shownURL(v)
+			return shownURL(v, l.hasSecretPath())
 		case l.field.Tag.Get("form") == "headers": // a table has one line for each setting
 			return strings.ReplaceAll(strings.TrimSpace(v), "\n", " | ")
 		}

@@ -14,7 +14,7 @@ import (
 type Tracing struct {
 	// Where an OpenTelemetry collector takes traces by OTLP over HTTP, such as http://localhost:4318/v1/traces. Empty: the
 	// relay records no spans.
-	URL string `yaml:"url"`
+	URL string `yaml:"url" form:"secret_path"`
 	// Headers for the collector, such as its credentials: Name: value, each on a line.
 	Headers Secret `yaml:"headers"`
 	// File that holds the headers. Use it instead of headers. weir reads it again when it changes.

@@ -74,9 +74,6 @@ func (c *Config) warnLane(name string, l *Lane, warn warner) {
 			warn(section, "%v", err)
 		}
 	}
-	if q, ok := l.Settings.(interface{ FIFO() bool }); ok && q.FIFO() && l.Order == machine.BestEffort {
-		warn(at+".order", "is best_effort, so items may overtake each other on their way to the FIFO queue: set it to per_key")
-	}
 	if c.Account(name).streams && !c.readsReports(name) {
 		warn(section+".stream", "is true, but nothing reads Stripe's error reports, which alone name the events that it drops: "+
 			"set poll_error_reports to true, or set up their webhook")
@@ -155,7 +152,7 @@ func (c *Config) warnConnections(warn warner) {
 }
 
 const unprotected = "somebody in the network may read and change the traffic with %s: add sslmode=verify-full, and sslrootcert if the server's " +
-	"certificate is self-signed; sslmode=prefer, the default, and require don't verify the server"
+	"certificate is self-signed; the default and sslmode=require encrypt, but don't verify the server"
 
 // unverified returns the hosts of a connection string whose certificates aren't verified. Connections on this machine need none.
 func unverified(dsn DSN) []string {
