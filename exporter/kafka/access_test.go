@@ -2,9 +2,13 @@ package kafka
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"encoding/pem"
+	"io"
+	"net"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -75,7 +79,7 @@ func TestTLS(t *testing.T) {
 	}
 	defer c.Close()
 	s := Defaults()
-	s.Brokers, s.Topic, s.TLS = c.ListenAddrs(), topic, true
+	s.Brokers, s.Topic, s.TLS = c.ListenAddrs(), topic, new(true)
 	if o := deliver(t, connect(t, s), newItem(`{}`))[0]; o.Cost != machine.Unsent || o.Health != exporter.Unreachable {
 		t.Errorf("with an unknown authority: got %+v", o)
 	}
@@ -91,5 +95,42 @@ func TestCheckWithoutABroker(t *testing.T) {
 	c.Close()
 	if f := e.Check(t.Context())[0]; f.Severity != exporter.Error {
 		t.Errorf("got %+v", f)
+	}
+}
+
+// withoutTLS hangs up at a TLS handshake, as Kafka does: it takes the first bytes for the size of a huge request.
+type withoutTLS struct{ net.Conn }
+
+func (c withoutTLS) Write(p []byte) (int, error) {
+	const handshake = 0x16
+	if p[0] == handshake {
+		return 0, io.EOF
+	}
+	return c.Conn.Write(p)
+}
+
+// A broker on another host that has no TLS gets the password only if the user has said so.
+func TestPasswordNeedsTLS(t *testing.T) {
+	c := newFake(t)
+	for _, tls := range []*bool{nil, new(false)} {
+		s := c.settings()
+		local := s.Brokers[0]
+		s.Brokers = []string{"kafka.weir.test:9092"}
+		s.TLS = tls
+		e := connect(t, s)
+		e.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address == s.Brokers[0] {
+				address = local
+			}
+			conn, err := new(net.Dialer).DialContext(ctx, network, address)
+			return withoutTLS{conn}, err
+		}
+		o := deliver(t, e, newItem(`{}`))[0]
+		if tls == nil && (o.Cost != machine.Unsent || !strings.Contains(o.Detail, "tls: false")) {
+			t.Errorf("by default: got %+v", o)
+		}
+		if tls != nil && o.Kind != exporter.Accepted {
+			t.Errorf("with tls: false: got %+v", o)
+		}
 	}
 }

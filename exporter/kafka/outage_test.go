@@ -33,7 +33,7 @@ func TestListedBrokersAreFrozen(t *testing.T) {
 		options := []kfake.Opt{kfake.NumBrokers(1), kfake.SeedTopics(1, topic)}
 		if encrypted {
 			options = append(options, kfake.TLS(&tls.Config{Certificates: own.TLS.Certificates}))
-			s.TLS = true
+			s.TLS = new(true)
 			s.CA = exporter.NewSecret(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate().Raw})))
 		}
 		c := kfake.MustCluster(options...)

@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/weir-relay/weir/internal/base/secure"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // connectTime limits opening a connection, with its TLS handshake.
@@ -23,7 +26,7 @@ func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn,
 	ctx, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
 	c, err := e.dial(ctx, network, address)
-	if err != nil || !e.settings.TLS {
+	if err != nil || !e.settings.encrypts(address) {
 		return c, err
 	}
 	config, err := secure.Client(e.settings.CA.Reveal(), e.settings.Certificate.Reveal())
@@ -37,9 +40,30 @@ func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn,
 	encrypted := tls.Client(c, config)
 	if err := encrypted.HandshakeContext(ctx); err != nil {
 		c.Close()
+		if e.settings.TLS == nil && !errors.As(err, new(*tls.CertificateVerificationError)) {
+			// The client would replace a wrapped io.EOF by its own words.
+			err = fmt.Errorf("no TLS (%v): turn it on at the broker, or in a network that you trust, set tls: false", err)
+		}
 		return nil, err
 	}
 	return encrypted, nil
+}
+
+// encrypts reports whether connections to a broker use TLS. Each broker is judged by itself, since one on this host may
+// name others.
+func (s *Settings) encrypts(address string) bool {
+	if s.TLS != nil {
+		return *s.TLS
+	}
+	return s.hasCertificates() || s.SASL != "none" && remote(address)
+}
+
+func (s *Settings) hasCertificates() bool { return s.CA.IsSet() || s.Certificate.IsSet() }
+
+// remote reports whether an address is on another host than this one.
+func remote(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && !setting.Loopback(host)
 }
 
 // mechanism returns how to log in, or nil. It asks for the credentials at each login.

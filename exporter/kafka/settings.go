@@ -28,8 +28,8 @@ type Settings struct {
 	Topic string `yaml:"topic"`
 	// Each subject_kind that {kind} may stand for. Items of other kinds are quarantined.
 	Kinds []string `yaml:"kinds"`
-	// Whether to connect with TLS.
-	TLS bool `yaml:"tls"`
+	// Whether to connect with TLS. auto: with ca or certificate, and with sasl to brokers on other hosts than this one.
+	TLS *bool `yaml:"tls"`
 	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
 	// weir's own certificate and its key, as PEM, if the server asks for one.
@@ -96,7 +96,7 @@ func (s *Settings) Validate() error {
 		wrong.Check(topic == "" || topics.MatchString(topic), "topic", "%s is not a topic: use letters, digits, '.', '_' and '-'", topic)
 	}
 	wrong.Certificates(s.CA, s.Certificate)
-	wrong.Check(s.TLS || !s.CA.IsSet() && !s.Certificate.IsSet(), "tls", "is false, but there is a certificate: set it to true, or remove ca and certificate")
+	wrong.Check(s.TLS == nil || *s.TLS || !s.hasCertificates(), "tls", "is false, but there is a certificate: remove tls, or ca and certificate")
 	s.validateLogin(&wrong)
 	wrong.Check(s.MaxMessage >= 1<<10 && s.MaxMessage <= 100<<20, "max_message", "%d: must be from 1KiB to 100MiB", s.MaxMessage)
 	wrong.Check(s.Batch > 0, "batch", "%d: must be at least 1", s.Batch)
@@ -134,11 +134,8 @@ func (s *Settings) validateLogin(wrong *valid.Problems) {
 // Warnings implements exporter.Doubtful.
 func (s *Settings) Warnings() error {
 	var doubts setting.Problems
-	away := slices.ContainsFunc(s.Brokers, func(b string) bool {
-		host, _, err := net.SplitHostPort(b)
-		return err == nil && !setting.Loopback(host)
-	})
-	doubts.Check(s.TLS || !away, "tls", "is false: items and passwords are sent to the brokers unencrypted")
+	exposed := slices.ContainsFunc(s.Brokers, func(b string) bool { return remote(b) && !s.encrypts(b) })
+	doubts.Check(!exposed, "tls", "isn't true: items, and any password, are sent to the brokers unencrypted")
 	return doubts.Err()
 }
 

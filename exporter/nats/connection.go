@@ -3,6 +3,7 @@ package nats
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -56,6 +57,9 @@ func (e *Exporter) connect() (any, error) {
 		c.Conn = last.Conn
 	} else {
 		conn, err := e.dial()
+		if errors.Is(err, nats.ErrSecureConnWanted) {
+			return nil, fmt.Errorf("%w: turn on TLS at the server, or in a network that you trust, write nats:// and tls: false", err)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -78,6 +82,7 @@ func (e *Exporter) dial() (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	access = append(access, e.options...)
 	return nats.Connect(strings.Join(e.settings.Servers, ","), append(access,
 		nats.Name("weir"), nats.NoReconnect(), nats.IgnoreDiscoveredServers(), nats.Timeout(dialTime), nats.FlusherTimeout(dialTime),
 		nats.PingInterval(pingEvery), nats.MaxPingsOutstanding(2),

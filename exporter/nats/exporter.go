@@ -19,6 +19,7 @@ import (
 
 // Exporter publishes items to one stream. It is safe for concurrent use.
 type Exporter struct {
+	options    []nats.Option // with which tests dial
 	settings   Settings
 	connecting singleflight.Group
 	current    atomic.Pointer[connection] // nil before the first; it may have ended

@@ -19,8 +19,7 @@ func Type() exporter.Type {
 
 // Settings say to which stream a lane's items go, and how to get there.
 type Settings struct {
-	// Addresses of servers, nats://host:4222. With tls://, weir refuses connections that aren't encrypted. Name several servers
-	// of a cluster: weir connects to any of them. Required.
+	// Addresses of servers, nats://host:4222. Name several servers of a cluster: weir connects to any of them. Required.
 	Servers []string `yaml:"servers"`
 	// Name of the JetStream stream. Required.
 	Stream string `yaml:"stream"`
@@ -41,6 +40,9 @@ type Settings struct {
 	Password exporter.Secret `yaml:"password"`
 	// Content of a credentials file, as nsc makes it: the user's JWT and seed.
 	Credentials exporter.Secret `yaml:"credentials"`
+	// Whether to refuse connections without TLS. auto: with tls://, ca or certificate, and if weir logs in to a server on
+	// another host than this one.
+	TLS *bool `yaml:"tls"`
 	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
 	// weir's own certificate and its key, as PEM, if the server asks for one.
@@ -101,6 +103,7 @@ func (s *Settings) Validate() error {
 	wrong.Check(!s.Credentials.IsSet() || !s.Password.IsSet(), "credentials", "can't be used together with password: keep one of them")
 	wrong.Secret("credentials", s.Credentials, checkCredentials)
 	wrong.Certificates(s.CA, s.Certificate)
+	wrong.Check(s.TLS == nil || *s.TLS || !s.hasCertificates(), "tls", "is false, but there is a certificate: remove tls, or ca and certificate")
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
 	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()
@@ -111,7 +114,7 @@ func (s *Settings) Warnings() error {
 	var doubts setting.Problems
 	for _, server := range s.Servers {
 		u, err := url.Parse(server)
-		if err == nil && u.Scheme == "nats" && !setting.Loopback(u.Hostname()) && !s.CA.IsSet() && !s.Certificate.IsSet() {
+		if err == nil && u.Scheme == "nats" && !setting.Loopback(u.Hostname()) && !s.requiresTLS() {
 			doubts.Check(false, "servers", "items are sent to %s unencrypted, unless the server refuses that: write tls:// if it can", setting.Text(u.Host))
 		}
 	}

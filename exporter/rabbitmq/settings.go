@@ -3,11 +3,13 @@ package rabbitmq
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/valid"
+	"github.com/weir-relay/weir/internal/base/setting"
 )
 
 // Type makes lanes of type rabbitmq.
@@ -75,6 +77,9 @@ func (s *Settings) Validate() error {
 	wrong.Check(s.User != "", "user", "is missing: set the user as whom weir logs in")
 	wrong.Check(s.Password.IsSet(), "password", "is missing: set it, or password_file")
 	wrong.Certificates(s.CA, s.Certificate)
+	exposed := whole && u.Scheme == "amqp" && !setting.Loopback(u.Hostname())
+	expectsTLS := s.Certificate.IsSet() || s.CA.IsSet() && !strings.HasPrefix(s.ManagementURL, "https:")
+	wrong.Check(!exposed || !expectsTLS, "url", "has amqp://, which sends the password unencrypted in spite of the certificate: write amqps://, or remove ca and certificate")
 	wrong.Check(len(s.Exchange) <= maxShort, "exchange", "is longer than %d bytes", maxShort)
 	s.route().Validate(&wrong.Problems, "routing_key")
 	wrong.Check(!slices.ContainsFunc(s.route().Names(), func(key string) bool { return len(key) > maxShort }), "routing_key", "is longer than %d bytes", maxShort)

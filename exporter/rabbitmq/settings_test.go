@@ -19,6 +19,7 @@ func TestValidate(t *testing.T) {
 		"url: is missing":          func(s *Settings) { s.URL = "" },
 		"url: is not an address":   func(s *Settings) { s.URL = "https://rabbit.example.com/" },
 		"url: has a user in it":    func(s *Settings) { s.URL = "amqps://weir:hunter2@rabbit.example.com/" },
+		"url: has amqp://":         func(s *Settings) { s.URL, s.CA = "amqp://rabbit.example.com/", exporter.NewSecret("hunter2") },
 		"user: is missing":         func(s *Settings) { s.User = "" },
 		"password: is missing":     func(s *Settings) { s.Password = exporter.Secret{} },
 		"exchange: is longer than": func(s *Settings) { s.Exchange = strings.Repeat("x", 256) },
