@@ -132,6 +132,9 @@ func TestSessionsFollowTheFileOfUsers(t *testing.T) {
 	}
 	me.get("/keys").is(403)
 	s.reader().get("/keys").has("You: support, role operate")
+
+	saveFile(t, file, "")
+	pgtest.Eventually(t, time.Minute, func() bool { return s.reader().get("/keys").Status == 403 })
 }
 
 func TestProxyNamesTheUser(t *testing.T) {

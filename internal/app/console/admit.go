@@ -49,9 +49,9 @@ func (c *Console) admit(r *http.Request) error {
 // signedIn passes on the requests of known users, and of their forms only those that the console has made for them.
 func (c *Console) signedIn(next http.Handler) http.Handler {
 	return c.handle(func(w http.ResponseWriter, r *http.Request) error {
-		u, ok := c.identify(r)
+		u, ok, err := c.identify(r)
 		if !ok {
-			c.askToSignIn(w, r)
+			c.askToSignIn(w, r, err)
 			return nil
 		}
 		if !u.Bearer {

@@ -27,6 +27,7 @@ type Console struct {
 	menu         []menuEntry
 	templates    map[string]*template.Template
 	users        *config.Rotating
+	sessions     *openSessions // of the door
 	invitation   *invitation   // nil without Invite
 	reading      chan struct{} // a value for each page that is being read
 	feeds        feeds

@@ -11,6 +11,7 @@
 //
 // Invariants:
 //   - A GET changes nothing in the database.
+//   - After Sign out, no console takes the session's cookie: see openSessions.
 //   - The console has at most 8 connections of its own, so it can't take a relay's. While nobody looks, it asks the
 //     database nothing.
 //   - What is unknown is shown as unknown, never as 0 or as the last value.
@@ -40,8 +41,7 @@
 //     page. It adds up the queue's items, and names their tenants, whenever they have changed. No footer counts those
 //     queries.
 //   - It serves 8 pages, 100 live tabs, and 4 previews or actions at once, and 60 previews an hour for each user.
-//   - If a changed users or certificate file is invalid, empty or gone, weir logs that and keeps what it had. To remove
-//     the last user, put # before their line.
+//   - If a changed users or certificate file is invalid or gone, weir logs that and keeps what it had.
 //   - http.console.redact hides the listed payload keys from the role read, also in weir's errors and in other people's
 //     searches. A window's subject still has a digest of its dimensions, and people's reasons stay visible.
 //

@@ -10,24 +10,25 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
-// identify finds out who has sent a request: by the proxy's word, by a token, or by a session.
-func (c *Console) identify(r *http.Request) (web.User, bool) {
+// identify finds out who has sent a request: by the proxy's word, by a token, or by a session. It returns an error
+// if the session can't be looked up.
+func (c *Console) identify(r *http.Request) (web.User, bool, error) {
 	if names := r.Header.Values(c.Settings.Proxy.UserHeader); len(names) > 0 && c.proxied(r) {
 		// With two, the proxy has added its header to one of the client's.
-		return c.proxyUser(r, names[0]), len(names) == 1 && names[0] != ""
+		return c.proxyUser(r, names[0]), len(names) == 1 && names[0] != "", nil
 	}
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		if known, ok := c.byToken(token); ok {
-			return web.User{Name: known.Name, Role: known.Role, Bearer: true}, true
+			return web.User{Name: known.Name, Role: known.Role, Bearer: true}, true, nil
 		}
 	}
 	if name, token, ok := r.BasicAuth(); ok {
 		if known, ok := c.byToken(token); ok && known.Name == name {
-			return web.User{Name: known.Name, Role: known.Role}, true
+			return web.User{Name: known.Name, Role: known.Role}, true, nil
 		}
 	}
-	known, ok := c.bySession(r)
-	return web.User{Name: known.Name, Role: known.Role, Session: true}, ok
+	known, ok, err := c.bySession(r)
+	return web.User{Name: known.Name, Role: known.Role, Session: true}, ok, err
 }
 
 func (c *Console) proxyUser(r *http.Request, name string) web.User {

@@ -58,7 +58,11 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page web.Route)
 			return nil
 		}
 		last = f.next(ctx, last, read)
-		if u, ok := c.door.identify(r); last == nil || !ok || u.Role != role {
+		if last == nil {
+			return nil
+		}
+		// An open page goes on while the database is down, to say so.
+		if u, ok, err := c.door.identify(r); !ok && err == nil || u.Role != role {
 			return nil
 		}
 		event, err := json.Marshal(last.without(sent))

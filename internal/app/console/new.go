@@ -49,6 +49,7 @@ func New(ctx context.Context, with Config) (*Console, error) {
 		read.Close()
 		return nil, err
 	}
+	c.sessions = &openSessions{read: read[0].Pool, write: act[0].Pool, own: map[string]time.Time{}}
 	c.Life, c.end = context.WithCancel(ctx)
 	c.close = func() { read.Close(); act.Close() }
 	if label := with.Settings.Label(); label != "" || with.Settings.Labels() == nil {

@@ -19,19 +19,34 @@ import (
 
 const sessionLength = 12 * time.Hour
 
-// newSession returns the value of a session's cookie. The user's own token signs it, so nothing is stored: every console
-// with the same users accepts it, until it ends or the token is removed.
+// newSession returns the value of a session's cookie. The user's own token signs it, so it ends with that token. It holds
+// only while openSessions has it.
 func newSession(u config.User, until time.Time) string {
 	claim := fmt.Sprintf("%d-%s", until.Unix(), rand.Text())
 	return claim + "." + signature(u.Token.Reveal(), "session "+claim)
 }
 
-func (c *Console) bySession(r *http.Request) (config.User, bool) {
+// bySession returns the user of an open session. After an error, nobody knows whether the user has signed out.
+func (c *Console) bySession(r *http.Request) (u config.User, open bool, err error) {
+	cookie := c.sentCookie(r)
+	if u, open = c.signerOf(cookie); open { // strangers cause no query
+		open, err = c.sessions.has(r.Context(), cookie)
+	}
+	return u, open, err
+}
+
+// sentCookie returns the value of the console's cookie, or "".
+func (c *Console) sentCookie(r *http.Request) string {
 	cookie, err := r.Cookie(c.cookie(r, "").Name)
 	if err != nil {
-		return config.User{}, false
+		return ""
 	}
-	claim, signed, _ := strings.Cut(cookie.Value, ".")
+	return cookie.Value
+}
+
+// signerOf returns the user who has signed a cookie, unless it has expired.
+func (c *Console) signerOf(cookie string) (config.User, bool) {
+	claim, signed, _ := strings.Cut(cookie, ".")
 	seconds, _, _ := strings.Cut(claim, "-")
 	if until, err := strconv.ParseInt(seconds, 10, 64); err != nil || time.Now().Unix() >= until {
 		return config.User{}, false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 type signInForm struct {
@@ -21,14 +22,18 @@ func (c *Console) signInView(status int, form signInForm) *frame {
 	return &frame{View: &web.View{Template: "signin", Title: "Sign in", Status: status, Data: form}}
 }
 
-// askToSignIn answers a request of somebody unknown.
-func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request) {
+// askToSignIn answers a request of somebody unknown. lookup is why their session couldn't be looked up, or nil.
+func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, lookup error) {
 	form := signInForm{Title: "Sign in to see this page.", Next: r.URL.RequestURI()}
 	if r.Method == http.MethodPost {
 		form = signInForm{Title: "Your session has ended. Nothing was done."}
 		if from, err := url.Parse(r.Referer()); err == nil {
 			form.Next = "/" + strings.TrimPrefix(from.RequestURI(), c.Settings.BasePath)
 		}
+	}
+	if lookup != nil {
+		c.Log.Warn("a session of the console can't be looked up", "error", pgerr.Text(lookup))
+		form.Title = "The database doesn't confirm your session, so nothing was done. Try again, or sign in to see why."
 	}
 	if r.Method == http.MethodPost || r.Header.Get("Authorization") != "" {
 		c.logRefusal(r, "It has no session and no known token.")
@@ -43,7 +48,7 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request) {
 
 func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) {
 	code, next := r.FormValue("code"), r.FormValue("next")
-	_, known := c.identify(r)
+	_, known, _ := c.identify(r) // a new session needs no database
 	switch {
 	case known:
 		c.Redirect(w, r, inside(next))
@@ -69,11 +74,23 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 
 func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.User, next string) {
 	c.Log.Info("signed in to the console", "user", u.Name, "role", u.Role, "from", r.RemoteAddr)
-	http.SetCookie(w, c.cookie(r, newSession(u, time.Now().Add(sessionLength))))
+	until := time.Now().Add(sessionLength)
+	cookie := newSession(u, until)
+	invited := c.invitation != nil && u == c.invitation.user // no other process knows this user
+	if invited || c.sessions.share(r.Context(), cookie, until) != nil {
+		cookie = newSession(u, until) // the first one may be stored after all
+		c.sessions.keep(cookie, until)
+	}
+	http.SetCookie(w, c.cookie(r, cookie))
 	c.Redirect(w, r, inside(next))
 }
 
 func (c *Console) signOut(w http.ResponseWriter, r *http.Request) error {
+	if _, signed := c.door.signerOf(c.sentCookie(r)); signed {
+		if err := c.door.sessions.end(r.Context(), c.sentCookie(r)); err != nil {
+			return web.NotDone("You are still signed in. Try again, or have your token changed.", err)
+		}
+	}
 	cookie := c.cookie(r, "")
 	cookie.MaxAge = -1
 	http.SetCookie(w, cookie)
