@@ -62,7 +62,7 @@ func askWhich(w http.ResponseWriter, _ *http.Request) {
 // wouldn't fix a database that is down, and would disturb the others.
 func (served sites) probe(check func(*relay.Relay) error) http.HandlerFunc {
 	anyOf := func(asked ...*site) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
+		return func(w http.ResponseWriter, r *http.Request) {
 			var failed error
 			for _, s := range asked {
 				err := s.check(check)
@@ -75,7 +75,7 @@ func (served sites) probe(check func(*relay.Relay) error) http.HandlerFunc {
 				}
 				failed = errors.Join(failed, err)
 			}
-			http.Error(w, failed.Error(), http.StatusServiceUnavailable)
+			unavailable(w, r, failed)
 		}
 	}
 	return served.route(anyOf(served...), func(s *site) http.HandlerFunc { return anyOf(s) })
@@ -101,7 +101,7 @@ func audit(look func(context.Context) (checkpoint.AuditResult, error)) http.Hand
 		defer cancel()
 		finding, err := look(ctx)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			unavailable(w, req, err)
 			return
 		}
 		writeJSON(w, map[string]any{
@@ -118,31 +118,34 @@ func (s *site) audit(ctx context.Context) (checkpoint.AuditResult, error) {
 	return now.relay.Audit(ctx)
 }
 
-func (s *site) serveStatus(w http.ResponseWriter, _ *http.Request) {
+func (s *site) serveStatus(w http.ResponseWriter, r *http.Request) {
 	if now := s.now.Load(); now.relay == nil {
-		http.Error(w, now.err.Error(), http.StatusServiceUnavailable)
+		unavailable(w, r, now.err)
 	} else {
-		writeJSON(w, servedStatus(now.relay.Status()))
+		writeStatus(w, r, servedStatus(now.relay.Status()))
 	}
 }
 
-func (served sites) serveStatus(w http.ResponseWriter, _ *http.Request) {
+func (served sites) serveStatus(w http.ResponseWriter, req *http.Request) {
 	type entry struct {
 		Database string        `json:"database"`
+		Healthy  bool          `json:"healthy"`
 		Error    string        `json:"error,omitempty"` // why its /healthz fails
 		Status   *servedStatus `json:"status,omitempty"`
 	}
 	entries := make([]entry, len(served))
 	for i, s := range served {
 		entries[i].Database = s.Label
-		if err := s.check((*relay.Relay).Health); err != nil {
+		err := s.check((*relay.Relay).Health)
+		entries[i].Healthy = err == nil
+		if err != nil {
 			entries[i].Error = err.Error()
 		}
 		if r := s.now.Load().relay; r != nil {
 			entries[i].Status = new(servedStatus(r.Status()))
 		}
 	}
-	writeJSON(w, map[string][]entry{"databases": entries})
+	writeStatus(w, req, map[string][]entry{"databases": entries})
 }
 
 // gather returns the metrics of the process together with those of its databases.
