@@ -25,6 +25,17 @@ func (s *orderShop) hasTaken(subjects ...string) {
 	}
 }
 
+// obey previews a command, and confirms it as the preview says.
+func (s *orderShop) obey(args []string) {
+	s.t.Helper()
+	preview := s.run(args...).wants(exitOK).stdout
+	yes := []string{args[0], "--yes", "--token", tokenIn(preview), "--reason", "advised"}
+	if strings.Contains(preview, "Add --may-arrive-twice") {
+		yes = append(yes, "--may-arrive-twice")
+	}
+	s.run(yes...).wants(exitOK)
+}
+
 func TestBadDeployKeepsTheOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range []machine.Order{machine.PerKey, machine.PerSource, machine.StopTheLine} {
@@ -63,7 +74,7 @@ func TestRefusedItemReleasesItsKeyInTheEnd(t *testing.T) {
 		for line := range strings.Lines(s.run("queue").stdout) {
 			command, why, _ := strings.Cut(line, "#")
 			if args, ok := strings.CutPrefix(strings.TrimSpace(command), "weir "); ok && !strings.Contains(why, "every message") {
-				s.confirm("advised", strings.Fields(args)...).wants(exitOK)
+				s.obey(strings.Fields(args))
 			}
 		}
 		s.deliver()

@@ -51,7 +51,7 @@ func TestRejectedMessagesAreSentAgain(t *testing.T) {
 			t.Cleanup(server.Close)
 			c, db := onDatabase(t)
 			c.env = append(c.env, "WEIR_HTTP_LISTEN=off")
-			configure(t, c, fmt.Sprintf("lanes: {events: {type: webhook, order: %s, webhook: {url: %q, format: cloudevents, networks: [127.0.0.0/8]}}}", order, server.URL))
+			configure(t, c, fmt.Sprintf("lanes: {events: {type: webhook, order: %s, webhook: {url: %q, format: cloudevents, reject_statuses: [400], networks: [127.0.0.0/8]}}}", order, server.URL))
 			comesTo := func(items int, where string) {
 				t.Helper()
 				pgtest.Eventually(t, time.Minute, func() error {
