@@ -36,7 +36,7 @@ func (d *invoicedDay) upgradeEdge(kind string) {
 func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {seats: {aggregate: max, write_off_up_to: 0}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, write_off_up_to: 0}}}")
 	sub := d.subscribe(0, "c", "classic", "seats")
 	d.use(time.Hour, "c", "seats", 15)
 	d.sendAt(2 * time.Hour)
@@ -48,7 +48,7 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	d.compareNow()
 	d.invoiceProblem("invoice.differs cus_c 5")
 
-	d.configure("usage: {meters: {seats: {aggregate: max, write_off_up_to: 5}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, write_off_up_to: 5}}}")
 	d.compareNow()
 	d.invoiceProblem("")
 	var got struct{ Months []invoice.Month }
@@ -83,7 +83,7 @@ func TestDraftThatACancellationLeaves(t *testing.T) {
 func TestPolicyWaivesAPeakThatGoesOn(t *testing.T) {
 	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 5}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, carry_forward: true, write_off_up_to: 5}}}")
 	sub := d.subscribe(0, "c", "flexible", "seats")
 	d.use(time.Hour, "c", "seats", 4)
 	d.sendAt(2 * time.Hour)
@@ -101,7 +101,7 @@ func TestPolicyWaivesAPeakThatGoesOn(t *testing.T) {
 func TestPolicyCarriesADroppedCarryOfAPeak(t *testing.T) {
 	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {seats: {aggregate: max, carry_forward: true, write_off_up_to: 0}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, carry_forward: true, write_off_up_to: 0}}}")
 	sub := d.subscribe(0, "c", "classic", "seats")
 	d.db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)

@@ -17,6 +17,7 @@ CREATE TABLE weir.home (
     copied       boolean NOT NULL GENERATED ALWAYS AS (weir.copied(written_at)) STORED,
     absent       tstzrange,
     destinations jsonb NOT NULL DEFAULT '{}'::jsonb,
+    addresses    text[] NOT NULL DEFAULT '{}'::text[],                       -- each host:port in the URLs of recent relays, the latest first
 
     CONSTRAINT home_pkey PRIMARY KEY (one),
     CONSTRAINT home_one_check CHECK (one)

@@ -22,6 +22,14 @@ CREATE TABLE weir.meters (
     -- that, and would make an item each second also while none is accepted.
     early_every     interval,
 
+    -- Relays keep these three equal in all rows of a meter. The last two are only for meters with levels.
+    repeat          boolean NOT NULL DEFAULT false,                          -- of last and max: each period begins with the latest level
+    scheduled       boolean NOT NULL DEFAULT false,                          -- only weir run --once has had the meter lately
+    missing_since   timestamptz,                                             -- no relay has had it in its settings since; its levels wait
+
+    -- A person has ended the meter's levels at this time. If the meter returns, it gets a new row.
+    ended_at        timestamptz,
+
     CONSTRAINT meters_pkey PRIMARY KEY (meter, valid_from),
     CONSTRAINT meters_account_has_up_to_255_plain_characters CHECK ((account COLLATE "C") ~ '^[!-~]{0,255}$'),
     CONSTRAINT meters_aggregate_check CHECK (aggregate = ANY (ARRAY['sum', 'count', 'last', 'max', 'unique',
