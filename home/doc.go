@@ -17,6 +17,10 @@
 //	a standby was promoted, or an upgrade    continue; items from the old history count as attempted
 //	a restore, a template, a dump, a clone   send nothing until a person adopts the copy (weir adopt)
 //
+// A snapshot has the history of its original. So the row also has the addresses in the relays' URLs. If a relay's URL
+// has none of them, the server was started or promoted since a relay last worked, and that was over 15 minutes ago, a
+// person decides too.
+//
 // Safety depends on "count as attempted". The row keeps the gaps: the times between the last relay seen and the moment
 // a copy became home, in which another history may have continued alone. An item's horizon then begins not with its
 // first attempt in this copy, but with the first such moment after the item was inserted, or after the usage itself,

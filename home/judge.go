@@ -12,6 +12,15 @@ import (
 // Judge returns why the server isn't the one in the row of weir.home: a failover or a restore, for example. name is
 // the setting home, or "". horizon is how long the provider surely remembers what it received.
 func Judge(r Record, s Server, name string, horizon time.Duration) Kind {
+	kind := judgeHistory(r, s, name, horizon)
+	if kind.Goes() && r.leftElsewhere(s, horizon) {
+		return Elsewhere
+	}
+	return kind
+}
+
+// judgeHistory is Judge by what the database and its server know, whatever their address.
+func judgeHistory(r Record, s Server, name string, horizon time.Duration) Kind {
 	was, is := r.History, s.History
 	absent := !r.SeenAt.IsZero() && s.Now.Sub(r.SeenAt) > horizon
 	switch {
@@ -59,11 +68,14 @@ const (
 	Template   Kind = "template"   // another database of the same server: CREATE DATABASE … TEMPLATE, or a dump
 	Dump       Kind = "dump"       // a dump, a subscription, pg_createsubscriber
 	Renamed    Kind = "renamed"    // the setting home differs from the row's
+	Elsewhere  Kind = "elsewhere"  // an old snapshot, or the original after a move: the address is new
 )
 
 // Goes reports whether relays continue by themselves. Otherwise the original may be alive beside the copy, and a person
 // decides.
-func (k Kind) Goes() bool { return !slices.Contains([]Kind{Restore, Template, Dump, Renamed}, k) }
+func (k Kind) Goes() bool {
+	return !slices.Contains([]Kind{Restore, Template, Dump, Renamed, Elsewhere}, k)
+}
 
 // explanations finish the sentence "this database …".
 var explanations = map[Kind]string{
@@ -77,6 +89,7 @@ var explanations = map[Kind]string{
 	Dump:       "is a copy that was made by a dump or a subscription",
 	Unrecorded: "has no row in weir.home that identifies it",
 	Renamed:    "belongs to another home than the one in this configuration",
+	Elsewhere:  "may be an old snapshot: it was started at an address that its relays never used, and none has worked in it for a while",
 }
 
 func (k Kind) String() string { return explanations[k] }
@@ -110,6 +123,8 @@ type Record struct {
 	Lost    string    // as in machine.Home
 	// Absent is as in machine.Home. It includes the time since SeenAt, if that is long.
 	Absent machine.Span
+	// Addresses are those by which recent relays were configured to reach the database, each as host:port.
+	Addresses []string
 }
 
 // Server is the server that a relay is connected to.
@@ -117,6 +132,8 @@ type Server struct {
 	History History
 	Now     time.Time
 	Started time.Time // when the server was started
+	// Addresses are those in the URL that leads to it; none if they aren't known.
+	Addresses []string
 	// Reason is why its timeline began, from the server's history file; "" if nobody could ask.
 	Reason string
 	// Attended is the SeenAt that this process last wrote: an older one in the row means that the row was rolled back.
@@ -148,3 +165,15 @@ func (r Record) left() time.Time {
 func (r Record) unattended(s Server, horizon time.Duration) bool {
 	return !r.left().IsZero() && s.Now.Sub(r.left()) > pause(horizon) && s.Started.After(r.left())
 }
+
+// leftElsewhere reports whether the relays were last seen a while ago, at other addresses and on another run of a server.
+// A server that has kept running since they left is the same by any address, such as a pooler's.
+func (r Record) leftElsewhere(s Server, horizon time.Duration) bool {
+	if r.SeenAt.IsZero() || len(r.Addresses) == 0 || len(s.Addresses) == 0 || slices.ContainsFunc(s.Addresses, r.knows) {
+		return false
+	}
+	keptRunning := r.History == s.History && !s.Started.After(r.SeenAt)
+	return !keptRunning && s.Now.Sub(r.SeenAt) > pause(horizon)
+}
+
+func (r Record) knows(address string) bool { return slices.Contains(r.Addresses, address) }

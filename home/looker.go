@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -16,7 +17,7 @@ import (
 
 // Looker compares the row of weir.home with the server that it is connected to.
 type Looker struct {
-	DB      machine.DB
+	DB      machine.DB    // if it has a method Addresses, as a relay's pool does, those are compared too
 	Name    string        // the setting home, or ""
 	Horizon time.Duration // how long the provider surely remembers what it received
 	// Attended is what Attend last returned to this process, or zero.
@@ -45,7 +46,7 @@ SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''),
        coalesce((SELECT range_agg(g)::text FROM unnest(h.gaps) g WHERE NOT lower_inf(g)), '{}'),
        ` + machine.HistorySQL + `, clock_timestamp(), pg_postmaster_start_time(),
        CASE WHEN h.seen_at IS NULL THEN coalesce(` + edgesSQL + ` < h.since, false) ELSE false END,
-       ` + absentSQL("$1::float8") + `
+       ` + absentSQL("$1::float8") + `, h.addresses
   FROM (SELECT) one
   LEFT JOIN weir.home h ON true`
 
@@ -55,10 +56,11 @@ func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 	var was, is string
 	err = fetch.Rows(ctx, l.DB, "home", readSQL, pause(l.Horizon).Seconds()).
 		One(&was, &r.Copied, &r.Name, (*zeronull.Timestamptz)(&r.Since), (*zeronull.Timestamptz)(&r.SeenAt),
-			&r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent)
+			&r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent, &r.Addresses)
 	if err != nil {
 		return r, s, err
 	}
+	s.Addresses = l.addresses()
 	r.Absent = machine.Span{From: absent.Lower, To: absent.Upper}
 	if was != "" {
 		if r.History, err = parseHistory(was); err != nil {
@@ -67,6 +69,14 @@ func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 	}
 	s.History, err = parseHistory(is)
 	return r, s, err
+}
+
+// addresses returns those that DB is configured with, never nil.
+func (l Looker) addresses() []string {
+	if pool, ok := l.DB.(interface{ Addresses() []string }); ok {
+		return pool.Addresses()
+	}
+	return []string{}
 }
 
 // Home returns the part of the row that a store needs.
@@ -119,18 +129,20 @@ func (l Looker) Adopt(ctx context.Context, f Finding, by machine.Operator) error
 // ErrMoved is returned if the row or the server has changed since Look: look again. Test with errors.Is.
 var ErrMoved = errors.New("home: the database has changed since it was checked, or was adopted meanwhile")
 
-// Attend records that a relay works in home, and returns the recorded time.
+// Attend records that a relay works in home, and by which addresses. It returns the recorded time. The row keeps the
+// latest 32 addresses of other relays, which may reach the database in another way.
 //
 // Errors: ErrMoved.
 func (l Looker) Attend(ctx context.Context, home machine.Home) (at time.Time, err error) {
 	err = fetch.Rows(ctx, l.DB, "home: attend", `
 UPDATE weir.home h
    SET seen_at = greatest(seen_at, clock_timestamp()), name = CASE WHEN name = '' THEN $2 ELSE name END, written_at = now(),
-       absent = `+absentSQL("$3::float8")+`
+       absent = `+absentSQL("$3::float8")+`,
+       addresses = $4::text[] || ARRAY(SELECT a FROM unnest(addresses) a WHERE a <> ALL ($4::text[]) LIMIT 32)
  WHERE history = $1
    AND NOT copied
    AND `+machine.HistorySQL+` = $1
-RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds()).One(&at)
+RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds(), l.addresses()).One(&at)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = fmt.Errorf("home: attend: %w", ErrMoved)
 	}
@@ -144,6 +156,11 @@ type Finding struct {
 	Kind   Kind
 	// Unasked is why the server could not tell the reason of its timeline; nil if it could, or if that wasn't needed.
 	Unasked error
+}
+
+// NewAddress reports whether the server is reached by an address that Attend has yet to record.
+func (f Finding) NewAddress() bool {
+	return slices.ContainsFunc(f.Server.Addresses, func(a string) bool { return !f.Record.knows(a) })
 }
 
 // Look reads the row and the server, and judges the difference. It changes nothing.

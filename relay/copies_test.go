@@ -124,6 +124,9 @@ func testCopies(t *testing.T, bin postgres.Binaries, installed []postgres.Binari
 				return
 			}
 			execute(t, c.url, fmt.Sprintf(ageSQL, aDay))
+			if c.kind.Goes() { // as if the original's name led to it
+				execute(t, c.url, `UPDATE weir.home SET addresses = ARRAY['127.0.0.1:' || current_setting('port')]`)
+			}
 			c.test(t, provider.later(aDay))
 		})
 	}

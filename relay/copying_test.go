@@ -115,6 +115,8 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 	}
 	volume := keep(original.Clone(ctx, nil))
 	copies = append(copies, copied{what: "volume", url: volume.URL("app"), kind: home.Rewound})
+	drill := keep(original.Clone(ctx, nil))
+	copies = append(copies, copied{what: "volume at another address", url: drill.URL("app"), kind: home.Elsewhere})
 	twin := keep(original.Clone(ctx, nil))
 	copies = append(copies, copied{what: "volume, and a relay at once", url: twin.URL("app"), kind: home.Same, young: true})
 

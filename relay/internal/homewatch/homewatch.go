@@ -178,7 +178,7 @@ func (h *Watch) check(ctx context.Context) error {
 		return nil
 	}
 	at := found.Record.Home()
-	if found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
+	if found.NewAddress() || found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
 		// This comes before any item is sent, so that a copy made a moment later shows that a relay worked here.
 		if err := h.attend(ctx, at); errors.Is(err, home.ErrMoved) {
 			h.Suspect() // check again
