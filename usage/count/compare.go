@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/count/internal/store"
 )
@@ -36,14 +34,19 @@ func (c *Counter) compare(ctx context.Context) error {
 	if !first && string(text) == c.plans && time.Since(c.compared) < compareEvery {
 		return nil
 	}
+	if first && c.Admit != nil {
+		if err := c.Admit(ctx); err != nil {
+			return err
+		}
+	}
 	mine := func(d Difference) bool { return d.Relay == plans[0].Relay }
-	found, err := c.differences(ctx, plans)
+	found, outdated, err := c.differences(ctx, text)
 	if err != nil {
 		return err
 	}
 	var changed int64
-	if slices.ContainsFunc(found, mine) {
-		changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:])
+	if outdated || slices.ContainsFunc(found, mine) {
+		changed, err = c.store(ctx, plans)
 		if machine.IsLocked(err) {
 			c.log().Warn("this relay's meters aren't stored, since somebody has locked weir.meters; usage is counted by those in force",
 				"retry_in", compareEvery, "error", store.Blame(ctx, c.DB, err, "weir.meters"))
@@ -51,7 +54,7 @@ func (c *Counter) compare(ctx context.Context) error {
 			return err
 		}
 		// Also if nothing has changed: another relay may have stored the same meanwhile.
-		if found, err = c.differences(ctx, plans); err != nil {
+		if found, _, err = c.differences(ctx, text); err != nil {
 			return err
 		}
 	}
@@ -63,15 +66,37 @@ func (c *Counter) compare(ctx context.Context) error {
 	return nil
 }
 
-func (c *Counter) differences(ctx context.Context, plans []Plan) (found []Difference, err error) {
-	if db, ok := c.DB.(machine.DB); ok {
-		return Differences(ctx, db, plans)
+// store writes this relay's meters, and what all relays say about levels. It returns how many meters have changed.
+func (c *Counter) store(ctx context.Context, plans []Plan) (changed int64, err error) {
+	changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:])
+	if err != nil {
+		return 0, err
 	}
-	err = store.Reading(ctx, c.DB, func(tx pgx.Tx) error {
-		found, err = Differences(ctx, tx, plans)
+	held, err := NotePlans(ctx, c.DB, plans, c.once)
+	for _, meter := range held {
+		c.log().Info("no running relay has this meter, so its levels are held", "meter", meter, "hint", "see weir status")
+	}
+	return changed, err
+}
+
+// compareSQL is differencesSQL, and a row without a relay if there is more to store. One statement asks for both, since
+// an idle relay runs it too.
+var compareSQL = differencesSQL + `
+ UNION ALL
+SELECT '', '', '', false, false, false
+ WHERE EXISTS (SELECT FROM weir.meters m JOIN (` + wantedSQL + `) w USING (meter) WHERE w.returns OR ` + outdatedSQL + `)
+ ORDER BY 1, 2`
+
+// differences compares plans, in JSON, with weir.meters. outdated reports that levels are to be held or resumed.
+func (c *Counter) differences(ctx context.Context, plans []byte) (found []Difference, outdated bool, err error) {
+	err = store.Querying(ctx, c.DB, func(db Queryer) error {
+		found, err = readDifferences(ctx, db, compareSQL, string(plans), c.once)
 		return err
 	})
-	return found, err
+	if len(found) > 0 && found[0].Meter == "" {
+		return found[1:], true, err
+	}
+	return found, false, err
 }
 
 // tell logs the differences that are new.

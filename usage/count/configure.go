@@ -68,6 +68,12 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 		if m.Shadow {
 			rows[len(rows)-1]["shadow"] = true
 		}
+		if m.Repeat {
+			rows[len(rows)-1]["repeat"] = true
+		}
+		if m.KeepsRepeat {
+			rows[len(rows)-1]["keeps_repeat"] = true
+		}
 	}
 	text, _ := json.Marshal(rows) // texts, numbers and maps of them: it can't fail
 	return text
@@ -77,7 +83,7 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 const planSQL = `(
        meter text, aggregate text, width interval, every interval, grace interval, dimensions text[], max_series int, exporter text,
        account text, mode text, mapping_version text, payload jsonb, needs_customer bool, shadow bool, unit interval,
-       expire_after interval, early_every interval)`
+       expire_after interval, early_every interval, repeat bool, keeps_repeat bool)`
 
 // settings returns the SQL of a row's settings, as people call them. Equal objects are equal settings.
 func settings(row string) string {
@@ -92,23 +98,25 @@ func settings(row string) string {
 
 // configureSQL stores the settings of $1 that are new, unless a plan in $2 has those that are stored. What a change
 // means for usage that is counted already can't be had, so another way of counting begins with the next full hour. All
-// else holds at once.
+// else holds at once. A meter whose levels were ended returns with the next full hour too.
 var configureSQL = `
 WITH latest AS (` + store.LatestSQL + `
 )
 INSERT INTO weir.meters AS m (meter, valid_from, aggregate, width, every, grace, dimensions, max_series, exporter, account, mode,
-                              mapping_version, payload, needs_customer, unit, expire_after, early_every)
+                              mapping_version, payload, needs_customer, unit, expire_after, early_every, repeat)
 SELECT g.meter,
        CASE WHEN n.meter IS NULL THEN '-infinity'
             WHEN n.valid_from > now()
-              OR (n.aggregate, n.width, n.dimensions, n.unit, n.expire_after) IS NOT DISTINCT FROM
+              OR n.ended_at IS NULL
+             AND (n.aggregate, n.width, n.dimensions, n.unit, n.expire_after) IS NOT DISTINCT FROM
                  (g.aggregate, g.width, g.dimensions, g.unit, g.expire_after) THEN n.valid_from
             ELSE date_bin('1 hour', now(), '2000-01-01Z') + interval '1 hour' END,
        g.aggregate, g.width, g.every, g.grace, g.dimensions, g.max_series, g.exporter, g.account, g.mode, g.mapping_version, g.payload,
-       g.needs_customer, g.unit, g.expire_after, g.early_every
+       g.needs_customer, g.unit, g.expire_after, g.early_every, CASE WHEN g.keeps_repeat THEN n.repeat ELSE g.repeat END IS TRUE
   FROM jsonb_to_recordset($1::text::jsonb) AS g ` + planSQL + `
   LEFT JOIN latest n ON n.meter = g.meter
  WHERE n.meter IS NULL
+    OR n.mode = g.mode AND n.ended_at IS NOT NULL
     OR n.mode = g.mode
    AND ` + settings("n") + ` <> ` + settings("g") + `
    AND NOT EXISTS (SELECT FROM jsonb_to_recordset($2::text::jsonb) AS p (meters jsonb)
@@ -116,10 +124,20 @@ SELECT g.meter,
                     WHERE o.meter = g.meter AND ` + settings("o") + ` = ` + settings("n") + `)
     ON CONFLICT (meter, valid_from) DO UPDATE
    SET (aggregate, width, every, grace, dimensions, max_series, exporter, account, mode, mapping_version, payload, needs_customer, unit,
-        expire_after, early_every)
+        expire_after, early_every, ended_at)
      = (excluded.aggregate, excluded.width, excluded.every, excluded.grace, excluded.dimensions, excluded.max_series, excluded.exporter,
         excluded.account, excluded.mode, excluded.mapping_version, excluded.payload, excluded.needs_customer, excluded.unit,
-        excluded.expire_after, excluded.early_every)`
+        excluded.expire_after, excluded.early_every, NULL)`
+
+// returningSQL has all series of the ended meters among $1 computed again, since the levels that were recorded after
+// the end will count.
+const returningSQL = `
+UPDATE weir.accruals
+   SET stale_from = '-infinity', next_at = now()
+ WHERE meter = ANY (ARRAY(SELECT meter
+                            FROM jsonb_to_recordset($1::text::jsonb) AS g ` + planSQL + `
+                            JOIN (` + store.LatestSQL + `) n USING (meter, mode)
+                           WHERE n.ended_at IS NOT NULL))`
 
 // shadowSQL puts the new meters of $1 into shadow mode that ask for it. For a known meter the setting changes nothing: a
 // line that a deploy adds or loses must neither stop billing, nor bill what another reporter has.
@@ -129,6 +147,9 @@ SELECT g.meter, '', '-infinity'
   FROM jsonb_to_recordset($1::text::jsonb) AS g ` + planSQL + `
  WHERE g.shadow AND NOT EXISTS (SELECT FROM weir.meters m WHERE m.meter = g.meter)
     ON CONFLICT DO NOTHING`
+
+// lockMetersSQL lets one relay write at a time: of two that start together, the second one sees what the first has stored.
+const lockMetersSQL = `SET LOCAL lock_timeout = '2s'; LOCK TABLE weir.meters IN SHARE ROW EXCLUSIVE MODE`
 
 // Configure writes the settings of meters, from Describe, into weir.meters, and returns how many have changed. Another
 // aggregate, window, unit, expiry or list of dimensions holds from the next full hour on, all else at once. Meters that
@@ -140,11 +161,13 @@ func Configure(ctx context.Context, db DB, meters json.RawMessage, others []Plan
 		return 0, fmt.Errorf("configure meters: %w", err)
 	}
 	err = store.Writing(ctx, db, func(tx pgx.Tx) error {
-		// One relay at a time: of two that start together, the second one sees what the first has stored.
-		if _, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '2s'; LOCK TABLE weir.meters IN SHARE ROW EXCLUSIVE MODE`); err != nil {
+		if _, err := tx.Exec(ctx, lockMetersSQL); err != nil {
 			return err
 		}
 		if _, err := tx.Exec(ctx, shadowSQL, string(meters)); err != nil {
+			return err
+		}
+		if _, err := tx.Exec(ctx, returningSQL, string(meters)); err != nil {
 			return err
 		}
 		tag, err := tx.Exec(ctx, configureSQL, string(meters), string(text))
@@ -207,8 +230,7 @@ SELECT p.relay, g.meter, CASE WHEN g.shadow THEN 'shadow is false, not true' ELS
   FROM jsonb_to_recordset($1::text::jsonb) AS p (relay text, meters jsonb)
  CROSS JOIN LATERAL jsonb_to_recordset(p.meters) AS g ` + planSQL + `
  CROSS JOIN LATERAL (SELECT bool_or(route IS NULL) AS ever, bool_and(route IS NULL AND NOT isfinite(at)) AS always FROM weir.cutovers WHERE meter = g.meter) s
- WHERE CASE WHEN g.shadow THEN s.ever IS NOT TRUE AND EXISTS (SELECT FROM weir.meters m WHERE m.meter = g.meter) ELSE s.always END
- ORDER BY 1, 2`
+ WHERE CASE WHEN g.shadow THEN s.ever IS NOT TRUE AND EXISTS (SELECT FROM weir.meters m WHERE m.meter = g.meter) ELSE s.always END`
 
 // Differences compares the plans of living relays with the settings in force.
 func Differences(ctx context.Context, db machine.DB, plans []Plan) ([]Difference, error) {
@@ -216,7 +238,11 @@ func Differences(ctx context.Context, db machine.DB, plans []Plan) ([]Difference
 	if err != nil {
 		return nil, fmt.Errorf("compare meters: %w", err)
 	}
-	rows := fetch.Rows(ctx, db, "compare meters", differencesSQL, string(text))
+	return readDifferences(ctx, db, differencesSQL+" ORDER BY 1, 2", string(text))
+}
+
+func readDifferences(ctx context.Context, db fetch.DB, sql string, args ...any) ([]Difference, error) {
+	rows := fetch.Rows(ctx, db, "compare meters", sql, args...)
 	return fetch.Fields(rows, func(d *Difference) []any {
 		return []any{&d.Relay, &d.Meter, &d.What, &d.mode, &d.shadow, &d.billed}
 	})

@@ -25,6 +25,8 @@ type Counter struct {
 	// now. The relay's settings are written into weir.meters before the first cut, as far as no other relay needs those
 	// that are there. Nil: no meters are configured.
 	Plans func() []Plan
+	// Admit is called before the relay's settings are first written, if it is set. While it fails, nothing is counted.
+	Admit func(context.Context) error
 	// Prepare is called before each cut, if it is set. Without a Label, it is also called when anything has committed, and
 	// Sparing leaves the cut out.
 	Prepare func(context.Context)
@@ -49,7 +51,8 @@ type Counter struct {
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
-	largeRows int // 0: the usual number
+	largeRows int  // 0: the usual number
+	once      bool // Once runs, not Run
 
 	mu     sync.Mutex
 	status Status

@@ -61,8 +61,9 @@ type Meter struct {
 	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks. With
 	// usage.customers_query or usage.customers_from, it is always table.
 	Customers string `yaml:"customers" oneof:"tenant table"`
-	// Whether a meter with the aggregate last or max begins each billing period with its latest level, until that is 0
-	// or the subscription ends. Otherwise a period without a new row bills nothing.
+	// What the rows of a meter with the aggregate last or max are. true: levels, such as seats. Each billing period begins
+	// with the latest one, until that is 0 or the subscription ends. false: samples. A period without a row bills
+	// nothing. A new meter must say which. Without this line, one that exists keeps its rule.
 	Repeat bool `yaml:"repeat"`
 	// Whether relays bill usage that has missed its invoice in the current period, if it costs no more there.
 	// Without write_off_up_to, that is only usage of a sum, count or time_weighted that came after the invoice was
@@ -71,6 +72,9 @@ type Meter struct {
 	// The largest quantity that relays write off for one billing period, if usage couldn't reach the line and isn't
 	// carried forward. Empty: a person decides, with weir invoices late.
 	WriteOffUpTo string `yaml:"write_off_up_to"`
+
+	// KeepsRepeat reports that the settings leave Repeat out, so that the stored rule holds.
+	KeepsRepeat bool
 }
 
 // DefaultMeter returns the settings of a meter that has none.
@@ -83,6 +87,9 @@ func (m *Meter) SetDefaults() { *m = DefaultMeter() }
 
 // SendsEarly reports whether the meter's usage is sent as soon as it is counted, since Every is under a minute.
 func (m Meter) SendsEarly() bool { return m.Every > 0 && m.Every < emit.EarlyBelow }
+
+// MayRepeat reports whether the meter's rows can be levels as well as samples.
+func (m Meter) MayRepeat() bool { return m.Aggregate == "last" || m.Aggregate == "max" }
 
 func (m Meter) unit() time.Duration { return cmp.Or(m.Unit, time.Hour) }
 
@@ -139,7 +146,7 @@ func (m Meter) validate() error {
 	wrong.Check(m.ExpireAfter == 0 || m.Aggregate == store.Weighted, "expire_after",
 		"is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
-	wrong.Check(!m.Repeat || m.Aggregate == "last" || m.Aggregate == "max", "repeat",
+	wrong.Check(!m.Repeat || m.MayRepeat(), "repeat",
 		"only a level can be repeated: remove it, or use the aggregate last or max")
 	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
 	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)

@@ -18,6 +18,8 @@ import (
 //
 // It returns an error if usage is left uncounted, or if rows differ from what was counted. It does the rest all the same.
 func (c *Counter) Once(ctx context.Context) error {
+	c.once = true
+	defer func() { c.once = false }()
 	err := c.countAll(ctx)
 	if ended := store.ExecAlone(ctx, c.DB, endedSQL); ended != nil {
 		return cmp.Or(err, fmt.Errorf("find windows that have ended: %w", ended))

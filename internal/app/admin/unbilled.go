@@ -147,6 +147,7 @@ var kindsWithParts = []string{"held", "invoice", "reason", "queue"}
 var problemTitles = map[string]string{
 	"usage.no_meters":   "No relay counts raw usage",
 	"trouble.counting":  "A relay can't count usage",
+	"usage.levels_held": "No relay has the meter of these levels",
 	"usage.source":      "A source of usage can't be counted",
 	unbilled.DriftCode:  unbilled.DriftWords,
 	"tables.unpriced":   "Rows lack the price that they look up",

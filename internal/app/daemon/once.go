@@ -52,6 +52,7 @@ func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.
 	if len(c.Usage.Meters) > 0 {
 		plans := []count.Plan{{Relay: "weir test", Meters: describeMeters(c, nil)}}
 		counter := &count.Counter{Cutter: count.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
+		counter.Admit = func(ctx context.Context) error { return c.CheckMeters(ctx, db) }
 		payers := func(ctx context.Context) error {
 			return readPayers(ctx, db, newMirror(c, db), slices.Collect(maps.Keys(c.Lanes)))
 		}

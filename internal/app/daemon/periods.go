@@ -21,6 +21,7 @@ type calendar struct {
 	*work
 	learners []*periods.Learner
 	repeated []string // meters
+	unread   []string // meters that keep their stored rule, until that is read
 	interval time.Duration
 
 	failing, conflicts *prometheus.GaugeVec
@@ -53,9 +54,11 @@ func (w *work) keepCalendar() {
 	for name := range sorted.Map(c.Usage.Meters) {
 		if c.Usage.Meters[name].Repeat {
 			k.repeated = append(k.repeated, name)
+		} else if c.KeepsRepeat(name) {
+			k.unread = append(k.unread, name)
 		}
 	}
-	if len(k.learners)+len(k.repeated) == 0 {
+	if len(k.learners)+len(k.repeated)+len(k.unread) == 0 {
 		return
 	}
 	w.enqueue = append(w.enqueue, k.learnOnce, k.repeat)
@@ -155,6 +158,14 @@ func (k *calendar) besideOldRelay(lane string) bool {
 }
 
 func (k *calendar) repeat(ctx context.Context) (err error) {
+	if len(k.unread) > 0 {
+		var stored map[string]count.Meter
+		if stored, err = count.ReadStored(ctx, k.Pool); err == nil {
+			samples := func(meter string) bool { return !stored[meter].Repeat }
+			k.repeated = append(k.repeated, slices.DeleteFunc(k.unread, samples)...)
+			k.unread = nil
+		}
+	}
 	for _, meter := range k.repeated {
 		err = errors.Join(err, count.RepeatLevels(ctx, k.Pool, meter))
 	}

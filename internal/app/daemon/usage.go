@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/relay"
@@ -25,7 +28,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 	c := w.Settings
 	plans := func() []count.Plan { return monitor.Plans(w.relay.Relays()) }
 	if len(c.Usage.Meters) == 0 {
-		u := &uncounted{db: w.Pool, plans: plans, log: w.log}
+		u := &uncounted{db: w.Pool, plans: plans, log: w.log, holdLevels: levelHolder(w.Pool)}
 		w.metrics.Add(metric.Scraped(func(m metric.Scrape) { usageFails(m, u.found.Load()) }))
 		w.jobs = append(w.jobs, job.Job{Name: "uncounted", First: uncountedFirst, Every: uncountedEvery, Run: u.look})
 		w.enqueue = append(w.enqueue, u.once)
@@ -35,6 +38,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
+	counter.Admit = func(ctx context.Context) error { return c.CheckMeters(ctx, w.Pool) } // if the start couldn't
 	counter.Position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
 	counter.Moved = polled.moved
 	counter.Streamed = streamed
@@ -89,6 +93,26 @@ type uncounted struct {
 	plans func() []count.Plan
 	log   *slog.Logger
 	found atomic.Bool
+
+	holdLevels func(context.Context, []count.Plan) // may be nil
+}
+
+// levelHolder returns what holds the levels of meters that no relay has, for a relay without a counter. That bills no
+// levels anyway, but a person has to be asked. It writes only if the relays have changed, or once an hour.
+func levelHolder(db count.DB) func(context.Context, []count.Plan) {
+	var noted []count.Plan
+	var at time.Time
+	same := func(a, b count.Plan) bool { return a.Relay == b.Relay && bytes.Equal(a.Meters, b.Meters) }
+	return func(ctx context.Context, plans []count.Plan) {
+		if slices.EqualFunc(plans, noted, same) && time.Since(at) < time.Hour {
+			return
+		}
+		// The role need not write meters. After another error, the next look tries again.
+		if _, err := count.NotePlans(ctx, db, plans, false); err == nil || pgerr.Missing(err) {
+			noted = plans
+			at = time.Now()
+		}
+	}
 }
 
 // A deploy may start the relay that counts after this one, so the first look comes after a while.
@@ -109,6 +133,9 @@ func (u *uncounted) look(ctx context.Context) error {
 	plans := u.plans()
 	if plans == nil {
 		return job.ErrNotDue // the other relays aren't known now
+	}
+	if u.holdLevels != nil {
+		u.holdLevels(ctx, plans)
 	}
 	found, err := count.Uncounted(ctx, u.db, plans)
 	if err != nil {
@@ -151,8 +178,9 @@ func describeMeters(c *config.Config, modes map[string]string) json.RawMessage {
 	for name, m := range meters {
 		if c.Promises(m.Lane).LimitsSeries {
 			m.MaxSeries = cmp.Or(m.MaxSeries, count.StripeSeries)
-			meters[name] = m
 		}
+		m.KeepsRepeat = c.KeepsRepeat(name)
+		meters[name] = m
 	}
 	return count.Describe(meters, addresses)
 }

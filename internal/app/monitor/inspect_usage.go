@@ -78,15 +78,18 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return err
 	}
 	if !metered {
-		uncounted, err := count.Uncounted(ctx, in.DB, nil)
-		if uncounted {
+		p, err := count.ReadProgress(ctx, in.DB)
+		if slices.ContainsFunc(p.Sources, func(s count.SourceProgress) bool { return s.Uncounted }) {
 			found := in.Add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
 			found.Unbilled = true
 		}
 		if pgerr.Missing(err) { // without meters, the role need not read usage
 			return nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return in.addHeldLevels(ctx, p)
 	}
 	differences, err := in.meterDifferences(ctx, relays)
 	if err != nil {
@@ -104,6 +107,9 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return err
 	}
 	in.addDrift(ctx, p)
+	if err := in.addHeldLevels(ctx, p); err != nil {
+		return err
+	}
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":

@@ -1,5 +1,6 @@
 -- Begins each tenant's periods of a meter with its latest level: the current period, and those that have begun since the
 -- last time, which weir.audits has. Nothing is repeated after the last learnt edge, or between two subscriptions.
+-- Nor is a level that a person has ended.
 --
 -- A last value gets a window without rows, unless the period has a window. It is a series of its own with the level 0,
 -- so it sends the sum of the others, and late rows correct that as usual.
@@ -31,6 +32,8 @@ WITH RECURSIVE lap AS (
                 ELSE json_build_object('since', since, 'began', coalesce(began, now()), 'after', tenant_key) END
       FROM lap, (SELECT tenant_key FROM turns ORDER BY n DESC LIMIT 1) latest
         ON CONFLICT (kind) DO UPDATE SET at = excluded.at, result = excluded.result
+), ended AS MATERIALIZED (
+    SELECT coalesce(max(ended_at), '-infinity') AS at FROM weir.meters WHERE meter = :meter
 ), tenants AS (
     SELECT tenant_key FROM turns
      UNION
@@ -57,6 +60,7 @@ WITH RECURSIVE lap AS (
                        AND y.since > p.begins AND y.since < p.ends AND y.paying IS NOT FALSE
                        AND y.customer <> coalesce((weir.payer(t.tenant_key, m.exporter, :meter, p.begins)).customer, '')) paid
      WHERE m.valid @> CASE m.aggregate WHEN 'last' THEN now() WHEN 'max' THEN p.begins END AND m.valid_from < p.until
+       AND m.ended_at IS NULL
        AND NOT EXISTS (SELECT FROM weir.tenants s WHERE s.tenant_key = t.tenant_key AND s.state = 'moved' OFFSET 0)
        AND NOT EXISTS (SELECT FROM weir.edges e
                         WHERE e.tenant_key = t.tenant_key AND e.at = p.anchor AND e.learnt ? :meter
@@ -73,7 +77,7 @@ WITH RECURSIVE lap AS (
       FROM periods p, LATERAL (
            SELECT min((latest).names) FILTER (WHERE newest) AS names
              FROM weir.last_levels(tenant_key, :meter, since, 'infinity')
-           HAVING bool_or(level <> 0)) l
+           HAVING bool_or(level <> 0 AND (latest).last_at >= (TABLE ended))) l
      WHERE aggregate = 'last'
        AND NOT EXISTS (SELECT FROM weir.windows
                         WHERE tenant_key = p.tenant_key AND meter = :meter AND aggregate = 'last'
@@ -97,6 +101,7 @@ WITH RECURSIVE lap AS (
            WINDOW series AS (PARTITION BY dimensions)
             ORDER BY dimensions, earliest < p.begins DESC, at DESC, lowered, level DESC) l
      WHERE p.aggregate = 'max' AND l.last_at < p.begins -- else it has yet to be divided
+       AND l.at >= extract(epoch FROM (TABLE ended))
 )
 INSERT INTO weir.windows AS w (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total,
                                names, first_at, last_at, last, since, next_at)

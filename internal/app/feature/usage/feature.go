@@ -11,7 +11,7 @@ func Feature() kit.Feature {
 	return kit.Feature{Pages: pages, Templates: templates, Desks: desks, Commands: kit.Commands{
 		kit.Usage: {
 			statusCommand(), auditCommand(), seriesCommand(), explainCommand(), metersCommand(), modeCommand(),
-			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(),
+			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(), endLevelsCommand(),
 			settleCommand(), repeatsCommand(), rebillCommand(), adoptCommand(), moveCommand(), shardCommand(),
 		},
 	}}

@@ -23,6 +23,9 @@ import (
 // If the meter has expire_after, a trigger of weir.levels follows each reading with a level of 0 at its end, and removes
 // that when a newer reading comes in time. All else takes it for an ordinary level.
 //
+// While no relay has the meter in its settings, its series rest: they keep their stale_from, and aren't due. Any change
+// of weir.meters wakes them.
+//
 // Invariant: before a series' stale_from, its windows of the last 35 days add up to level × time.
 
 var (

@@ -25,6 +25,8 @@ type Progress struct {
 	Drift []string `json:"drift"`
 	// Waiting are the windows that have something to emit, by source, meter and reason.
 	Waiting []Waiting `json:"waiting"`
+	// HoldsLevels reports that a meter with levels has left the settings of all relays, and nobody has ended them.
+	HoldsLevels bool `json:"-"`
 }
 
 // SourceProgress is how far the rows of a source are counted.
@@ -38,6 +40,8 @@ type SourceProgress struct {
 	Problem string `json:"problem,omitempty"`
 	// Missed is the entry of Progress.Drift about the writes to an attached table that weir has missed, or "".
 	Missed string `json:"-"`
+
+	holdsLevels bool // comes with the cursor, which saves a statement
 }
 
 // Relation returns the table or view that has the rows.
@@ -61,7 +65,8 @@ SELECT source, rows, cut_at, ` + store.StateSQL + `,
        OR EXISTS (SELECT FROM pg_snapshot_xip(snapshot) running (xid)
                    WHERE pg_visible_in_snapshot(running.xid, pg_current_snapshot())
                      AND running.xid = (SELECT xact FROM %[1]s WHERE xact >= running.xid ORDER BY xact LIMIT 1)),
-       coalesce(failure, '')
+       coalesce(failure, ''),
+       EXISTS (SELECT FROM weir.meters WHERE missing_since IS NOT NULL AND ended_at IS NULL)
   FROM weir.cursors
  WHERE source = $1`
 
@@ -99,6 +104,7 @@ func ReadProgress(ctx context.Context, db store.Queryer) (p Progress, err error)
 			return p, fmt.Errorf("usage of %s: %w", store.Relation(source), err)
 		}
 		p.Sources = append(p.Sources, s)
+		p.HoldsLevels = s.holdsLevels
 	}
 	if p.Drift, err = readDrift(ctx, db, p.Sources); err != nil {
 		return p, fmt.Errorf("usage: %w", err)
@@ -124,7 +130,7 @@ func progress(ctx context.Context, db store.Queryer, source string) (s SourcePro
 	var failure string
 	read := func(rows string) error {
 		return db.QueryRow(ctx, fmt.Sprintf(cursorSQL, rows), source).
-			Scan(&s.Source, &s.Rows, &s.CutAt, &state, &s.Uncounted, &failure)
+			Scan(&s.Source, &s.Rows, &s.CutAt, &state, &s.Uncounted, &failure, &s.holdsLevels)
 	}
 	if s.Problem == "" {
 		err = read(store.Relation(source))

@@ -70,8 +70,8 @@ func (w *Warning) describe(at string, number int64) {
 		w.Problem = fmt.Sprintf("%s since %s with a dimension that is empty, longer than 100 characters or has spaces around it: its items will be quarantined", whose, at)
 		w.Fix = "correct the producer; then, unless somebody has done one of these, either take the usage back and record it again, or replace the quarantined items"
 	case "ended_level":
-		w.Problem = fmt.Sprintf("%s whose level ended with a change of the meter's aggregate or dimensions, noticed at %s", whose, at)
-		w.Fix = "unless you have done so, record each level again, dated at the hour of the change; this warning ends after 7 days"
+		w.Problem = fmt.Sprintf("%s whose level ended with a change of the meter's aggregate or dimensions, or by weir usage end-levels, noticed at %s", whose, at)
+		w.Fix = "unless you have done so, record each level that still holds again, dated at the hour of the change; this warning ends after 7 days"
 	case "future":
 		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s: it is missing from the current bill", whose, at)
 		w.Fix = "check the producer's clock and unit of time, then correct the usage, unless its time is right or somebody has done so: see Corrections in docs/billing/usage.md. " +

@@ -95,7 +95,7 @@ WITH RECURSIVE settings AS MATERIALIZED (
                         WHEN l.total <> 0 AND NOT l.holds OR l.void THEN 'ended_level' END AS warning
               FROM picked p
               LEFT JOIN LATERAL (
-                   SELECT c.total, EXISTS (SELECT FROM settings s WHERE s.meter = p.meter AND s.era <= c.at AND p.reached >= s.valid_from AND p.reached < s.valid_to) AS holds,
+                   SELECT c.total, EXISTS (SELECT FROM settings s WHERE s.meter = p.meter AND s.era <= c.at AND p.reached < s.valid_to) AS holds,
                           c.level <> 0 AND EXISTS (SELECT FROM settings s WHERE s.meter = p.meter AND c.at >= s.valid_from AND c.at < s.valid_to AND s.names <> c.names) AS void
                      FROM weir.levels c
                     WHERE (c.tenant_key, c.meter, c.dimensions) = (p.tenant_key, p.meter, p.dimensions) AND c.at < p.reached

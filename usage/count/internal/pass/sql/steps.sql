@@ -21,7 +21,8 @@ WITH settings AS MATERIALIZED (
            greatest(d.reached, p.since, g.part, CASE WHEN p.until <= now() + interval '2 minutes' THEN p.until END) AS reached,
            least(g.ends, g.part + g.every, CASE WHEN p.until <= now() + interval '2 minutes' THEN p.until ELSE p.until - interval '2 minutes' END) AS next_at,
            (SELECT true FROM weir.tenants t WHERE t.tenant_key = d.tenant_key AND t.state = 'moved') IS NOT NULL
-           OR d.meter NOT IN (SELECT meter FROM weir.meters) AS rests -- until the tenant or the meter comes back
+           OR d.meter NOT IN (SELECT meter FROM weir.meters)
+           OR d.meter IN (SELECT meter FROM weir.meters WHERE missing_since IS NOT NULL AND ended_at IS NULL) AS rests -- until the tenant or the meter comes back
       FROM due d
       LEFT JOIN settings s ON s.meter = d.meter AND now() >= s.valid_from AND now() < s.valid_to,
            weir.period(d.tenant_key, d.meter, now()) p,

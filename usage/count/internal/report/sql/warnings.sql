@@ -13,9 +13,11 @@ WITH waiting AS MATERIALIZED (
       FROM weir.windows
      WHERE next_at IS NULL AND to_at > now() - interval '3 hours'
 ), meters AS MATERIALIZED (
-    SELECT DISTINCT ON (meter) meter, aggregate, max_series, exporter, expire_after FROM weir.meters ORDER BY meter, valid_from DESC
+    SELECT DISTINCT ON (meter) meter, aggregate, max_series, exporter, expire_after, repeat, missing_since
+      FROM weir.meters
+     ORDER BY meter, valid_from DESC
 ), quiet AS MATERIALIZED (
-    SELECT meter FROM meters WHERE aggregate <> 'time_weighted' -- a level may be recorded only when it changes
+    SELECT meter FROM meters WHERE aggregate <> 'time_weighted' AND NOT repeat -- a level may be recorded only when it changes
     EXCEPT
     SELECT meter FROM recent WHERE last_at BETWEEN now() - interval '3 hours' AND now() + interval '1 hour'
 ), active AS ( -- the hours in which a quiet meter is known to have had usage
@@ -64,7 +66,7 @@ WITH waiting AS MATERIALIZED (
      UNION ALL
     SELECT warning, meter, tenant_key, max(warned_at), count(*)
       FROM weir.accruals
-     WHERE warned_at > now() - interval '7 days'
+     WHERE warned_at > now() - interval '7 days' AND meter NOT IN (SELECT meter FROM meters WHERE missing_since IS NOT NULL)
      GROUP BY warning, meter, tenant_key
 )
 (SELECT kind, meter, tenant_key, at, number, CASE WHEN place = 10 THEN alike - place ELSE 0 END
@@ -79,5 +81,5 @@ WITH waiting AS MATERIALIZED (
  UNION ALL -- no finding: readings.go looks at these meters
 SELECT 'has_levels', meter, '', now(), 0, 0
   FROM meters m
- WHERE aggregate = 'time_weighted'
+ WHERE aggregate = 'time_weighted' AND missing_since IS NULL
    AND EXISTS (SELECT FROM weir.accruals a WHERE a.meter = m.meter AND (a.next_at IS NOT NULL OR m.expire_after IS NOT NULL))

@@ -1,0 +1,102 @@
+package config
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/usage/count"
+)
+
+// This file refuses settings of meters that would make a wrong bill, and that only the stored meters tell from good ones.
+
+// ErrMeters is wrapped by the error with which CheckMeters refuses the settings. Test with errors.Is.
+var ErrMeters = errors.New("usage.meters could bill wrongly")
+
+// CheckMeters returns an error if relays must not store usage.meters in the database, or if that can't be read.
+func (c *Config) CheckMeters(ctx context.Context, db count.Queryer) error {
+	if len(c.Usage.Meters) == 0 {
+		return nil
+	}
+	stored, err := count.ReadStored(ctx, db)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for name := range sorted.Map(c.Usage.Meters) {
+		errs = append(errs, c.undecided(name, stored), c.lostLine(name, stored), c.sharedLevel(name, stored))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("%w: %w", ErrMeters, err)
+	}
+	return nil
+}
+
+// KeepsRepeat reports whether a meter could repeat its levels, and its settings don't say whether it does.
+func (c *Config) KeepsRepeat(meter string) bool {
+	m := c.Usage.Meters[meter]
+	return m.MayRepeat() && !m.Repeat && !c.writes(meter, "repeat")
+}
+
+// writes reports whether a setting of a meter is written out, even if with its default.
+func (c *Config) writes(meter, setting string) bool {
+	return c.Origin("usage.meters."+meter+"."+setting).Kind != ""
+}
+
+// undecided refuses a new meter of which nobody has said whether its rows are levels or samples.
+func (c *Config) undecided(name string, stored map[string]count.Meter) error {
+	if !c.KeepsRepeat(name) || stored[name].MayRepeat() {
+		return nil
+	}
+	return fmt.Errorf(`the new meter %s must say what a billing period without a row bills. `+
+		`Add "repeat: true" if its rows are levels that stay until they change, such as seats: the latest one is billed again. `+
+		`Add "repeat: false" if they are samples: nothing is billed`, name)
+}
+
+// lostLine refuses a default that would change how a meter counts. Without its "unit: 730h", it would bill 730 times
+// as much.
+func (c *Config) lostLine(name string, stored map[string]count.Meter) error {
+	was, known := stored[name]
+	m := c.Usage.Meters[name]
+	if !known {
+		return nil
+	}
+	type line struct{ setting, was, is string }
+	lines := []line{{"aggregate", was.Aggregate, m.Aggregate}}
+	if was.Aggregate == "time_weighted" && m.Aggregate == was.Aggregate {
+		lines = append(lines,
+			line{"unit", units.Duration(was.Unit), units.Duration(m.Unit)},
+			line{"expire_after", units.Duration(was.ExpireAfter), units.Duration(m.ExpireAfter)})
+	}
+	for _, l := range lines {
+		if l.was != l.is && !c.writes(name, l.setting) {
+			return fmt.Errorf(`the meter %s has lost a line. Add "%s: %s" to bill it as before, `+
+				`or "%[2]s: %[4]s" to change that from the next full hour`, name, l.setting, l.was, l.is)
+		}
+	}
+	return nil
+}
+
+// sharedLevel refuses a last value that goes to the same meter of a provider as other usage, since that meter keeps one
+// value for a customer. Two meters that go there already may serve different customers; weir doctor reports them.
+func (c *Config) sharedLevel(name string, stored map[string]count.Meter) error {
+	m := c.Usage.Meters[name]
+	if m.Aggregate != "last" || !c.Bills(m.Lane) {
+		return nil
+	}
+	unchanged := func(name string) bool {
+		was, is := stored[name], c.Usage.Meters[name]
+		return was.Aggregate == is.Aggregate && was.Lane == is.Lane && was.Event == is.Event && was.Feature == is.Feature
+	}
+	for other, o := range sorted.Map(c.Usage.Meters) {
+		shares := other != name && o.Lane == m.Lane && c.Event(other) == c.Event(name)
+		told := o.Aggregate == "last" && other < name
+		if shares && !told && !(unchanged(name) && unchanged(other)) {
+			return fmt.Errorf("the meters %s and %s both go to %s, which bills only the last value that it gets: "+
+				"give each its own event", name, other, c.Event(name))
+		}
+	}
+	return nil
+}

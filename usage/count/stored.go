@@ -1,0 +1,32 @@
+package count
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/usage/count/internal/store"
+)
+
+const storedSQL = `
+SELECT meter, aggregate, extract(epoch FROM coalesce(unit, '1 hour'))::bigint,
+       extract(epoch FROM coalesce(expire_after, '0'))::bigint, repeat, exporter,
+       coalesce(payload ->> 'meter', ''), coalesce(payload ->> 'feature', '')
+  FROM (` + store.LatestSQL + `) m`
+
+// ReadStored returns the meters that relays have stored, by name. Of each it has Aggregate, Unit, ExpireAfter, Repeat,
+// Lane, Event and Feature.
+func ReadStored(ctx context.Context, db Queryer) (map[string]Meter, error) {
+	stored := map[string]Meter{}
+	var name string
+	var m Meter
+	var unitSeconds, expirySeconds int64
+	columns := []any{&name, &m.Aggregate, &unitSeconds, &expirySeconds, &m.Repeat, &m.Lane, &m.Event, &m.Feature}
+	err := fetch.Rows(ctx, db, "read the meters", storedSQL).Each(columns, func() error {
+		m.Unit = time.Duration(unitSeconds) * time.Second
+		m.ExpireAfter = time.Duration(expirySeconds) * time.Second
+		stored[name] = m
+		return nil
+	})
+	return stored, err
+}
