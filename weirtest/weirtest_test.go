@@ -46,7 +46,7 @@ func TestEachTestStartsEmpty(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	for aggregate, want := range map[string]any{"sum": "7.5", "count": 2, "max": 5, "last": 2.5} {
-		config := configured(t, "usage: {meters: {api: {event: tokens, aggregate: "+aggregate+"}}}")
+		config := configured(t, "usage: {meters: {api: {event: tokens, repeat: false, aggregate: "+aggregate+"}}}")
 		w := weirtest.New(t, db.URL(), config)
 		db.Exec(t, `SELECT weir.record_usage('cus_1', 'api', 5, 'first')`)
 		w.AssertBilled("cus_2", "tokens", 0)

@@ -20,7 +20,7 @@ import (
 // Stripe bills what was ordered, while the coordinator crashes, a worker is added, and shards move.
 func exactBill(s *scene) {
 	s.setUp()
-	config := s.documented("databases:") + "    users: {aggregate: unique}\n    stored: {aggregate: last}\n" +
+	config := s.documented("databases:") + "    users: {aggregate: unique}\n    stored: {aggregate: last, repeat: false}\n" +
 		"reconcile: {interval: 1s}\nlanes: {stripe: {type: stripe, stripe: {rate: -1}}}\n"
 	s.configure(config)
 	relay := s.relay()

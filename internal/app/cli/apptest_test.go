@@ -14,7 +14,7 @@ import (
 func TestUsageSoFarBeforeAnyRelay(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
-	configure(t, c, `usage: {meters: {a: {}, b: {aggregate: count}, c: {aggregate: max}, d: {aggregate: last},
+	configure(t, c, `usage: {meters: {a: {}, b: {aggregate: count}, c: {aggregate: max, repeat: false}, d: {aggregate: last, repeat: false},
   e: {aggregate: unique}, f: {aggregate: time_weighted}}}`)
 	db.Exec(t, `CREATE VIEW public.start AS SELECT date_trunc('month', now() - interval '3 hours', 'UTC') AS at;
 		INSERT INTO weir.usage (tenant_key, meter, value, key, at)

@@ -112,6 +112,8 @@ var uses = map[string]use{
 	"weir adopt --lane NAME":                      {given: func(*scene) map[string]string { return map[string]string{"NAME": "stripe"} }, says: "nothing to adopt"},
 	"weir requeue --reason-code REASON":           {given: quarantined, says: "Would requeue 1 item", then: "1 item moved"},
 
+	"weir usage end-levels storage": {given: removedStorage, says: "time_weighted", then: "have ended"},
+
 	"weir usage settle --table TABLE --why missed": {given: missedRow, says: "Nothing was changed", then: "acme"},
 	"weir usage settle --table TABLE --why REASON": {given: missedRow, says: "Nothing was changed", then: "acme"},
 

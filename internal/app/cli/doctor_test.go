@@ -213,6 +213,6 @@ func TestDoctorComparesStripesClock(t *testing.T) {
 	behind.Store(int64(time.Minute))
 	configure(t, c, "usage: {meters: {m: {}}}")
 	c.run("doctor").wants(exitOK)
-	configure(t, c, "usage: {meters: {m: {aggregate: max}}}")
+	configure(t, c, "usage: {meters: {m: {aggregate: max, repeat: false}}}")
 	c.run("doctor").wants(exitFindings, "max and unique may be billed twice")
 }

@@ -78,7 +78,7 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 	db.Exec(t, message)
 	c.run("test", "billed").wants(exitOK, "700")
 
-	edit("images: {}", "a: {aggregate: last}\n    b: {aggregate: last, event: a}\n    messages: {aggregate: unique}")
+	edit("images: {}", "a: {aggregate: last, repeat: false}\n    b: {aggregate: last, repeat: false, event: a}\n    messages: {aggregate: unique}")
 	c.run("migrate", "up").wants(exitFailed, "its own event")
 	c.run("usage", "attach", "public.messages").wants(exitFailed, "--map key=")
 }

@@ -38,7 +38,7 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newInvoicedDay(t, tt.readings)
-			d.configure("usage: {meters: {seats: {aggregate: " + tt.aggregate + "}}}")
+			d.configure("usage: {meters: {seats: {repeat: false, aggregate: " + tt.aggregate + "}}}")
 			use := func(at time.Duration, value int) {
 				d.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, key, at) VALUES ('cus_c', 'seats', $1, 'ann', $2)`, value, d.zero.Add(at))
 			}
@@ -81,7 +81,7 @@ func TestMaximumLoweredAfterAPriceChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newInvoicedDay(t, tt.readings)
-			d.configure("usage: {meters: {seats: {aggregate: max}}}")
+			d.configure("usage: {meters: {seats: {aggregate: max, repeat: false}}}")
 			use := func(at time.Duration, value int) {
 				d.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_c', 'seats', $1, $2)`, value, d.zero.Add(at))
 			}

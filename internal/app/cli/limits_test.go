@@ -138,7 +138,7 @@ databases: {eu: {url: %q, poll: true}, us: {url: %q, poll: true}}
 lanes:
   stripe: {stripe: {key: sk_test_weir, url: %q}}
   hooks: {type: webhook, webhook: {url: %q, networks: [127.0.0.1/32]}}
-usage: {meters: {tokens: {}, seats: {aggregate: max, event: tokens}}, ingest: {listen: %q}}
+usage: {meters: {tokens: {}, seats: {aggregate: max, repeat: false, event: tokens}}, ingest: {listen: %q}}
 http: {listen: "off"}
 `, eu.URL(), us.URL(), stripe, hook, address))
 	serves(t, config, "WEIR_USAGE_INGEST_TOKEN="+strings.Repeat("0123456789abcdef", 2), limitSecret)

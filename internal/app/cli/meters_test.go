@@ -130,7 +130,7 @@ func TestMeterWithWrongFormulaGetsNoWindow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newMetered(t, sandbox.Config{Meters: c.before}, "calls: {grace: 1ms, aggregate: "+c.aggregate+"}")
+			m := newMetered(t, sandbox.Config{Meters: c.before}, "calls: {grace: 1ms, repeat: false, aggregate: "+c.aggregate+"}")
 			m.start()
 			old := right
 			old.Status = sandbox.StatusInactive
@@ -210,7 +210,7 @@ func TestMissingMeterIsCreatedAndReconciled(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{otherMeter}},
-		"other: {grace: 1ms}, calls: {grace: 1ms, aggregate: count}, level: {grace: 1ms, aggregate: last, event: seats}")
+		"other: {grace: 1ms}, calls: {grace: 1ms, aggregate: count}, level: {grace: 1ms, aggregate: last, repeat: false, event: seats}")
 	m.env = override(m.env, []string{"WEIR_RECONCILE_ENABLED=true", "WEIR_RECONCILE_INTERVAL=50ms", "WEIR_RECONCILE_REQUESTS_PER_HOUR=1000000"})
 	expect(t, diagnose(m.cli, exitFindings), "lane stripe", doctor.Fail, "meter calls: the account has no meter")
 	m.start()

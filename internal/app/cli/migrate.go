@@ -150,7 +150,7 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act action.Action, wait time.Duration) error {
 	s := db.Settings.Usage.Followed()
 	changes, err := s.ToConfirm(ctx, db)
-	if err := cmp.Or(err, s.RefuseSharedLevels(ctx, db, db.Settings.Event)); err != nil {
+	if err := cmp.Or(err, db.Settings.CheckMeters(ctx, db)); err != nil {
 		return err
 	}
 	outboxes, err := previewOutboxTables(ctx, db)

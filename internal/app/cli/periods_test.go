@@ -47,7 +47,7 @@ reconcile: {interval: 1ms}
 usage:
   meters:
     tokens: {}
-    seats: {aggregate: max}
+    seats: {aggregate: max, repeat: false}
     users: {aggregate: unique}
     disk: {aggregate: last, repeat: true, dimensions: [region]}
 `), 0o600))

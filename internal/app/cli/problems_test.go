@@ -101,7 +101,7 @@ func TestUnbilledUsageShowsEverywhere(t *testing.T) {
 	c.env = append(c.env, "WEIR_CONFIG="+saved(t.TempDir(), "weir.yaml", `
 lanes: {events: {type: 'null'}}
 subscriptions: {orders: {}}
-usage: {meters: {seats: {aggregate: last, lane: events}, stopped: {lane: events}}}`))
+usage: {meters: {seats: {aggregate: last, repeat: false, lane: events}, stopped: {lane: events}}}`))
 	db.Exec(t, `
 CREATE TABLE public.orders (id int, weir_orders xid8 UNIQUE DEFAULT pg_current_xact_id());
 CREATE VIEW weir.subscription_orders AS

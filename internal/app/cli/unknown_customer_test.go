@@ -115,7 +115,7 @@ func TestUsageOfAnUnknownCustomerThatWasRecordedAgainIsNotBilledTwice(t *testing
 
 func TestWindowsOfAnUnknownCustomerGoToTheTenantsNewOne(t *testing.T) {
 	pgtest.Long(t)
-	m := newMisspelt(t, "tokens: {}, seats: {aggregate: max}, disk: {aggregate: last}")
+	m := newMisspelt(t, "tokens: {}, seats: {aggregate: max, repeat: false}, disk: {aggregate: last, repeat: false}")
 	use := func(at time.Duration, value int) {
 		m.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at)
 			SELECT 'acme', unnest('{tokens,seats,disk}'::text[]), $1, $2`, value, m.hour.Add(at))

@@ -23,7 +23,7 @@ func TestUsageIsCorrectedAndWrittenOff(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "seats"}}})
-	configure(t, c, `usage: {meters: {seats: {aggregate: max}}}`)
+	configure(t, c, `usage: {meters: {seats: {aggregate: max, repeat: false}}}`)
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-2 * time.Hour)
 	db.Exec(t, `INSERT INTO weir.edges VALUES ('cus_1', $1), ('cus_1', $2)`, hour, hour.Add(time.Hour))
 	bills := func(want string) {
@@ -58,7 +58,7 @@ func TestUsageIsCorrectedAndWrittenOff(t *testing.T) {
 	if err := db.Pool().QueryRow(t.Context(), `SELECT max_series FROM weir.meters`).Scan(&series); err != nil || series != 100 {
 		t.Errorf("want 100 series for a meter of a Stripe lane, got %d, %v", series, err)
 	}
-	configure(t, c, `usage: {meters: {seats: {aggregate: max, dimensions: [region], max_series: 500}}}`)
+	configure(t, c, `usage: {meters: {seats: {aggregate: max, repeat: false, dimensions: [region], max_series: 500}}}`)
 	if r := c.run("doctor"); !strings.Contains(r.stdout, "Stripe takes only 100") {
 		t.Errorf("weir doctor doesn't warn of 500 series:\n%s", r.stdout)
 	}

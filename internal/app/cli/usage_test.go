@@ -38,7 +38,7 @@ usage:
   interval: 10ms
   meters:
     api: {event: tokens, grace: 1ms}
-    level: {aggregate: last, grace: 1ms}
+    level: {aggregate: last, repeat: false, grace: 1ms}
 `)
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-2 * time.Hour)
 	happens(t, db, hour, "api", "1.25", "2", "-0.25")
@@ -159,12 +159,12 @@ func TestRunRefusesMetersThatTakeNoWindows(t *testing.T) {
 	c, _ := onDatabase(t)
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "daily", EventTimeWindow: sandbox.WindowDay}}})
 	for meter, want := range map[string]string{
-		"calls: {}":                  "usage.meters.calls: Stripe's meter calls has the formula count, and the windows of aggregate sum need sum",
-		"x: {event: daily}":          "usage.meters.x: of all events in one day Stripe's meter daily counts only the latest",
-		"daily: {aggregate: last}":   "usage.meters.daily: Stripe's meter daily has the formula sum, and the windows of aggregate last need last",
-		"calls: {lane: stirpe}":      "usage.meters.calls.lane: there is no lane",
-		"calls: {window: 7m}":        "usage.meters.calls.window: 7m doesn't divide an hour",
-		"calls: {feature: nonsense}": "usage.meters.calls.feature",
+		"calls: {}":         "usage.meters.calls: Stripe's meter calls has the formula count, and the windows of aggregate sum need sum",
+		"x: {event: daily}": "usage.meters.x: of all events in one day Stripe's meter daily counts only the latest",
+		"daily: {aggregate: last, repeat: false}": "usage.meters.daily: Stripe's meter daily has the formula sum, and the windows of aggregate last need last",
+		"calls: {lane: stirpe}":                   "usage.meters.calls.lane: there is no lane",
+		"calls: {window: 7m}":                     "usage.meters.calls.window: 7m doesn't divide an hour",
+		"calls: {feature: nonsense}":              "usage.meters.calls.feature",
 	} {
 		configure(t, c, "usage: {meters: {"+meter+"}}")
 		if r := c.run("run"); r.code == exitOK {

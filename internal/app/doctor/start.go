@@ -15,8 +15,8 @@ import (
 )
 
 // CheckSchema returns an error if weir run can't work with the database: it lacks weir's schema, or the role may not use
-// it. A database that doesn't respond is no error, since it may start later than weir. Other missing grants are only
-// logged, since the relay continues once it has them.
+// it, or usage.meters doesn't fit its meters. A database that doesn't respond is no error, since it may start later than
+// weir. Other missing grants are only logged, since the relay continues once it has them.
 func CheckSchema(ctx context.Context, db relay.DB, c *config.Config, log *slog.Logger) error {
 	afterwards := lanes.Afterwards(c)
 	var present, reconciles, may bool
@@ -41,6 +41,9 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 		return nil
 	}
 	if err := checkVersion(ctx, db, log); err != nil {
+		return err
+	}
+	if err := c.CheckMeters(ctx, db); errors.Is(err, config.ErrMeters) { // after other errors, the counter checks
 		return err
 	}
 	d := &Doctor{Config: c, Afterwards: afterwards, db: db, roles: roles{relay: role}}

@@ -166,26 +166,3 @@ func pastLocks(ctx context.Context, try func() error) error {
 		return true, err
 	})
 }
-
-// RefuseSharedLevels returns an error if two meters with the aggregate last would overwrite each other at the provider,
-// unless the database has both already. event returns a meter's name there.
-func (s Settings) RefuseSharedLevels(ctx context.Context, db fetch.DB, event func(meter string) string) error {
-	const sql = `SELECT count(DISTINCT meter) = 2 FROM weir.meters WHERE meter IN ($1, $2) AND aggregate = 'last'`
-	for a, one := range s.Meters {
-		for b, other := range s.Meters {
-			levels := one.Aggregate == "last" && other.Aggregate == "last"
-			if a >= b || !levels || one.Lane != other.Lane || event(a) != event(b) {
-				continue
-			}
-			stored, err := fetch.Value[bool](ctx, db, "read the meters", sql, a, b)
-			if err != nil {
-				return err
-			}
-			if !stored {
-				return fmt.Errorf("the meters %s and %s both send their last value to %s, which would bill only one "+
-					"of them: give each its own event", a, b, event(a))
-			}
-		}
-	}
-	return nil
-}

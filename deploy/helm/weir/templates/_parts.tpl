@@ -77,7 +77,7 @@ databases:
 {{- with pick $usage "tables" "customers_query" "customers_from" }}
 {{- $meters := dict }}
 {{- range $name, $meter := $usage.meters }}
-{{- $_ := set $meters $name (pick ($meter | default dict) "aggregate" "dimensions" "unit") }}
+{{- $_ := set $meters $name (pick ($meter | default dict) "aggregate" "dimensions" "unit" "expire_after" "repeat") }}
 {{- end }}
 usage: {{ set . "meters" $meters | toJson }}
 {{- end }}

@@ -92,7 +92,7 @@ database: {url: %q}
 replication: {enabled: false}
 http: {listen: "off"}
 lanes: {stripe: {stripe: {key: %s, url: %q}}}
-usage: {meters: {tokens: {}, calls: {aggregate: count}, seats: {aggregate: last}}}
+usage: {meters: {tokens: {}, calls: {aggregate: count}, seats: {aggregate: last, repeat: false}}}
 `, stage.As(stage.RelayRole, database), stage.Key, server.URL), 0o600))
 	return m
 }

@@ -43,7 +43,7 @@ func (w *world) config(role string) string {
 		if w.failover.loses == earlyItems && addsUp(meter) {
 			every = time.Second
 		}
-		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: %s, every: %v, dimensions: [%s]}\n", meter, customers, every, dimensions)
+		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, customers: %s, every: %v, dimensions: [%s], repeat: false}\n", meter, customers, every, dimensions)
 	}
 	if w.failover.loses == earlyItems { // passes keep up with the clock's jumps
 		text.WriteString("  interval: 100ms\n")

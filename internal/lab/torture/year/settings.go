@@ -115,7 +115,7 @@ func (w *world) adapt(u usageSettings) (err error) {
 			own["every"] = scalar(every.String())
 		}
 		if !m.repeat {
-			delete(own, "repeat")
+			own["repeat"] = scalar("false")
 		}
 		switch {
 		case m.aggregate == weighted:
