@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -18,8 +16,7 @@ usage:
   meters: {input_tokens: {}}
   tables: {requests: {tenant: account, at: at, meters: {input_tokens: {value: tokens_in}}}}`
 
-// After a column has changed its unit before the settings, each command says what is left to do, and the refund of
-// docs/billing/changing.md makes the bill right.
+// A column changes its unit before the settings. What the comparison has seen is right at once, and the rest is offered.
 func TestRefundAfterAChangeOfUnit(t *testing.T) {
 	pgtest.Long(t)
 	c, db, edit := withTables(t, requestsSQL, requestsSettings)
@@ -29,24 +26,17 @@ func TestRefundAfterAChangeOfUnit(t *testing.T) {
 	db.Exec(t, `INSERT INTO requests (tokens_in) VALUES (4000)`)
 	c.run("usage", "audit", "--compare").wants(exitFindings)
 	c.run("doctor", "--offline").wants(exitFindings, "Check the settings first")
-	t.Log(c.run("usage", "settle", "--table=requests", "--why=missed").wants(exitOK, "Check the settings first").stdout)
-
-	edit("value: tokens_in", "value: tokens_in / 1000")
-	migrated := c.run("migrate", "up").wants(exitOK, "4,000 of `input_tokens` stay billed", "docs/billing/changing.md").stdout
-	t.Log(migrated)
-	if strings.Contains(migrated, "NOT BILLED") {
-		t.Error("the older rows are still offered")
-	}
-	t.Log(c.run("usage", "audit").wants(exitOK, "4,000 of input_tokens stay billed").stdout)
-
-	times := regexp.MustCompile(`from (\S+) to (\S+),`).FindStringSubmatch(migrated)
-	refund := textOf(repository + "/examples/sql/refund_changed_unit.sql")
-	refund = strings.NewReplacer("2026-03-09T14:00:00Z", times[1], "2026-03-10T09:00:00Z", times[2]).Replace(refund)
-	db.Exec(t, refund+refund)
 	finds(t, db, `SELECT trim_scale(sum(value))::text FROM weir.usage`, "10")
-	if out := c.run("usage", "audit", "--compare").wants(exitOK).stdout; strings.Contains(out, "stay billed") {
-		t.Errorf("after the refund, the audit says\n%s", out)
-	}
+
+	db.Exec(t, `INSERT INTO requests (tokens_in) VALUES (5000)`)
+	edit("value: tokens_in", "value: tokens_in / 1000")
+	c.run("migrate", "up").wants(exitOK, "Billing refunds the excess", "--table requests --why missed")
+	var preview struct{ Token string }
+	settle := []string{"usage", "settle", "--table=requests", "--why=missed"}
+	c.run(append(settle, "--json")...).wants(exitOK, "-4995").json(&preview)
+	c.run(append(settle, "--yes", "--token", preview.Token, "--reason=a new unit")...).wants(exitOK)
+	c.run("usage", "audit", "--compare").wants(exitOK)
+	c.run("test", "billed", "--json").wants(exitOK, `"15"`)
 }
 
 // The record says what an action has billed or given up.

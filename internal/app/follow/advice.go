@@ -73,6 +73,10 @@ var reasons = map[string]reason{
 			advice: "Correct that SQL, or have the application correct the rows. " + ownerMigrates + billsSaved,
 		},
 		causes: map[string]cause{
+			"no_price": {
+				what:   "counters have changed while the lookup in their `value` finds nothing",
+				advice: "Add the price or other value that it looks up, with 0 for what is free. A relay then bills the saved rows.",
+			},
 			"column_gone": {
 				what:   "its SQL in usage.tables names a column that is gone: DETAIL",
 				advice: "Correct the column's name in usage.tables. " + ownerMigrates + billsSaved,
@@ -129,6 +133,10 @@ var reasons = map[string]reason{
 		causes: map[string]cause{
 			"late_price":       {what: "rows were written before the price or other value that they look up"},
 			"earlier_settings": {what: "earlier settings have billed nothing for rows that today's settings bill"},
+			"earlier_unit": {
+				what:   "earlier settings have billed five times or more of what today's give, as after a change of the column's unit",
+				advice: "Billing refunds the excess. If the price has really fallen that far, dismiss it.",
+			},
 			"moved_column": {
 				what:   "a quantity seems to have moved to another column before the settings followed",
 				advice: "Billing adds what today's settings read beyond the earlier bill. If that is a new price, dismiss it.",
@@ -173,6 +181,21 @@ var reasons = map[string]reason{
 			what:   "rows were written the way a restore writes them, so they may be copies",
 			advice: "Dismiss copies of rows that are billed already, and bill new usage.",
 		},
+		causes: map[string]cause{
+			"returned": {
+				what:   "rows have the key and time of billed ones, but another value or tenant",
+				advice: "Their first bill stands, and billing adds a second one. If they were restored, dismiss it.",
+			},
+			"copied": {
+				what:   "old rows were inserted at the very times for which their tenants are billed already",
+				advice: "If they were restored or copied, dismiss it. Bill it only if they are new usage.",
+			},
+			"returned_counter": {
+				what: "billed counters were deleted, and inserted again with at least half of their value",
+				advice: "If they were restored, dismiss it. Billing charges their whole value once more. If the application " +
+					"resets counters by deleting them, set `rows` to `restarting_counters`.",
+			},
+		},
 	},
 	"old": {
 		title:   "Old events look like a data migration",
@@ -180,6 +203,11 @@ var reasons = map[string]reason{
 		causes: map[string]cause{
 			"before_setup": {what: "new rows are dated before weir began to bill the table"},
 			"backfill":     {what: "1,000 or more old events were written in a burst"},
+			"rescaled": {
+				what: "one statement has multiplied the quantities of many events by the same factor",
+				advice: "If their unit has changed, correct the meter's `value` in usage.tables, run `weir migrate up`, and " +
+					"dismiss this. Bill it only if the usage has really changed.",
+			},
 		},
 	},
 	"reset": {

@@ -34,8 +34,6 @@ type Comparison struct {
 	TakenBack string `json:"taken_back,omitempty"`
 	// ChangingRow is the key of an event from before billing began that keeps changing.
 	ChangingRow string `json:"changing_row,omitempty"`
-	// EarlierBillsDismissed reports that a person has accepted what the settings before the present ones have billed.
-	EarlierBillsDismissed bool `json:"earlier_bills_dismissed,omitempty"`
 }
 
 // Result is what a pass has read and found.
@@ -79,8 +77,7 @@ SELECT source, mapping ->> 'table', meter, mapping ->> 'kind' = 'span', coalesce
                   GROUP BY key
                  HAVING count(*) >= 3 AND max(noted_at) > now() - interval '25 hours'
                   ORDER BY key
-                  LIMIT 1), ''),
-       (dismissed_at >= remapped_at) IS TRUE
+                  LIMIT 1), '')
   FROM weir.followed_meters m
   LEFT JOIN weir.comparisons USING (source, meter)
   LEFT JOIN (SELECT source, meter, count(*) AS waiting
@@ -168,8 +165,6 @@ func (c Comparison) agreement() string {
 		return "differs: " + strings.Join(c.differences(), ", ")
 	case !c.Compared():
 		return "not compared"
-	case c.Result.EarlierBills != nil && c.Result.EarlierBills.likelyOvercharge():
-		return "agrees, except for what earlier settings have billed"
 	case c.WaitingFree > 0:
 		return "agrees, except for " + units.Plural(c.WaitingFree, "change") + " of tenants who don't pay"
 	case c.Result.OverBudget || c.Result.FailedRows > 0 || c.Result.LookedUp || c.Result.SettingsFrom != nil:
@@ -274,13 +269,10 @@ func (c Comparison) findings() (all []health.Problem) {
 			"rows of %s from before billing began keep changing, such as `%s`, and bill nothing for `%s`",
 			c.Table, c.ChangingRow, c.Meter))
 	}
-	if p, found := c.StaysBilled(); found && p.Level == health.Warn {
-		all = append(all, p)
-	}
 	if c.TakenBack != "" {
 		all = append(all, health.New("tables.taken_back", health.Info,
 			"`weir usage repeats` lists them, and `weir usage rebill` undoes this",
-			"rows of %s were billed twice, as when they are moved, so weir has taken back %s of `%s` in the last week",
+			"billed rows of %s were inserted again, as when they are moved or restored, so weir has taken back %s of `%s` in the last week",
 			c.Table, c.TakenBack, c.Meter))
 	}
 	return all

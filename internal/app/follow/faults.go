@@ -81,7 +81,7 @@ func (all *Faults) add(f fault) {
 		all.Warnings = append(all.Warnings, Warning{
 			Text: "the meter " + f.Detail + " looks up its value, but the rows of " + f.Source + " are counters or lack " +
 				"a primary key. A refund then has today's price: 100 units that were billed at 2 and cost 3 now refund 300. " +
-				"Usage that lacks its price isn't billed later",
+				"An event without a key that lacks its price isn't billed later",
 			Fix: "store the priced amount in the row and bill that column, or give a table of events a primary key",
 		})
 	}

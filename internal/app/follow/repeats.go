@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Repeat is usage that the comparison has taken back, because its row was billed a second time.
+// Repeat is usage that weir has withheld or taken back, because its row was billed before.
 type Repeat struct {
 	Source     string     `json:"source"`
 	Meter      string     `json:"meter"`

@@ -531,7 +531,7 @@ func TestLockedLookupBlocksNoWrite(t *testing.T) {
 			a.exec(`COMMIT`)
 			a.upkeep()
 			a.bills(want)
-			a.is(`SELECT reason FROM weir.waiting_usage UNION SELECT key FROM weir.spans`, "")
+			a.is(`SELECT reason FROM weir.waiting_usage UNION SELECT key FROM weir.spans WHERE (seen ->> 'until')::timestamptz > now()`, "")
 		})
 	}
 }
@@ -570,8 +570,9 @@ func TestOwnFilter(t *testing.T) {
 func TestUpkeepReadsNoHistory(t *testing.T) {
 	a := newApp(t, plain+chats)
 	a.follow(lookup)
-	a.exec(`INSERT INTO jobs SELECT generate_series(1, 5000), 1;
-		INSERT INTO weir.spans SELECT 'm', i, jsonb_build_object('until', now() - interval '9d') FROM generate_series(1, 5000) i;
+	a.exec(`INSERT INTO jobs SELECT generate_series(1, 5000), 1`)
+	a.upkeep()
+	a.exec(`INSERT INTO weir.spans SELECT 'm', i, jsonb_build_object('until', now() - interval '9d') FROM generate_series(1, 5000) i;
 		ANALYZE; UPDATE chats SET team = 'c'; UPDATE jobs SET ok = false WHERE id = 1`)
 	a.session = a.connect()
 	a.exec(`BEGIN; SELECT weir.review_rows(0); SELECT weir.measure_changes(10)`)

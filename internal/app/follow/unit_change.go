@@ -10,7 +10,6 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -18,13 +17,13 @@ import (
 // This file advises a person whose column has changed its unit before the settings did, as from dollars to cents.
 //
 //	the column changes      the older rows seem to lack 99 times their bill, and the comparison offers that
-//	                        new rows are billed 100-fold, and agree with the table
-//	the settings follow     the next comparison withdraws its offer
-//	                        the rows in between stay billed 100-fold
+//	                        new rows are billed 100-fold, until weir.hold_new_unit takes that back and offers it too
+//	the settings follow     the next comparison withdraws these offers
+//	                        it offers to refund the rows that were billed 100-fold since the one before
 //
-// weir can't tell that from a fault of the triggers, or from a new price. So it bills and refunds nothing by itself.
+// weir can't tell that from a fault of the triggers, or from a new price. So it charges nothing by itself.
 
-const howToRefund = "see Change a column's unit in docs/billing/changing.md, unless somebody has settled it by hand"
+const howToCorrect = "see Corrections in docs/billing/usage.md"
 
 // comparedSQL returns how many rows the last comparison of each of a table's meters has read, and when the settings have
 // changed since, if they have.
@@ -89,9 +88,8 @@ func (b Backlog) doubtAbout(m comparedMeter) string {
 	differing += unread
 	return fmt.Sprintf("Check the settings first, since %d of %d compared rows differ: if the column has another unit "+
 		"or meaning now, correct usage.tables.%s.meters.%s.value and run `weir migrate up`, and the next comparison "+
-		"withdraws this. Rows that were written in between stay billed in the wrong unit until you refund them: %s. "+
-		"Bill this only if the settings are right.",
-		differing, max(differing, m.Rows), b.Source, m.Meter, howToRefund)
+		"withdraws this. Bill this only if the settings are right.",
+		differing, max(differing, m.Rows), b.Source, m.Meter)
 }
 
 // EarlierBills are the compared events that earlier settings have billed at another amount than today's give them.
@@ -103,35 +101,21 @@ type EarlierBills struct {
 	To     time.Time       `json:"to"`    // and of the last
 }
 
-// likelyOvercharge reports whether far more was billed than a lower price would explain. Only that is worth a warning.
-func (e EarlierBills) likelyOvercharge() bool {
-	const factor = 5
-	return e.Billed.GreaterThanOrEqual(e.Value.Mul(decimal.NewFromInt(factor)))
-}
-
 // StaysBilled says what earlier settings have billed otherwise than today's would. It reports whether there is any.
 func (c Comparison) StaysBilled() (p health.Problem, found bool) {
 	if !c.Compared() || c.Result.EarlierBills == nil {
 		return p, false
 	}
 	e := c.Result.EarlierBills
-	fix := "that is right for a new price; if the earlier settings were wrong, refund or bill the difference: " + howToRefund
+	fix := "that is right for a new price; if the earlier settings were wrong, refund or bill the difference: " + howToCorrect
 	p = health.New("tables.earlier_settings", health.Info, fix,
 		"%s of `%s` stay billed for %s of %s from %s to %s, for which today's settings give %s",
 		units.Thousands(e.Billed.String()), c.Meter, units.Plural(e.Rows, "row"), c.Table,
 		e.From.UTC().Format(time.RFC3339), e.To.Add(time.Second).UTC().Format(time.RFC3339),
 		units.Thousands(e.Value.String()))
 	p.Amount = e.Billed.Sub(e.Value).String()
-	if e.likelyOvercharge() && !c.EarlierBillsDismissed {
-		p.Level = health.Warn
-		p.Fix = "this looks like an overcharge by a changed unit; to refund it, " + howToRefund + ". If the bills are right, " +
-			"run `weir usage settle --table " + sanitize.Argument(c.Source) + " --why " + EarlierSettings + " --dismiss`"
-	}
 	return p, true
 }
-
-// EarlierSettings is the reason under which Settle dismisses the warning of StaysBilled, until the settings change again.
-const EarlierSettings = "earlier_settings"
 
 // remappedSQL returns the meters of summed events whose SQL has changed since the last comparison, and whether their
 // table and weir.usage together are small enough to compare while a person waits.
@@ -176,7 +160,7 @@ func (c *Comparer) AfterNewSettings(ctx context.Context, applied []string) (all 
 			all = append(all, p)
 		} else if !table.Compared() {
 			all = append(all, health.New("tables.earlier_settings", health.Info,
-				"if those were wrong, `weir usage audit --compare` says by how much; to refund it, "+howToRefund,
+				"if those were wrong, `weir usage audit --compare` says by how much; to refund it, "+howToCorrect,
 				"what the earlier settings have billed of `%s` for rows of %s stays billed", table.Meter, table.Table))
 		}
 	}

@@ -27,7 +27,7 @@ func (a *app) advises(texts ...string) {
 	}
 }
 
-// Nobody is told to bill what a column's new unit seems to add, and what it has billed in the meantime is named.
+// The bill stays in the old unit, and nobody is told to bill what the new one seems to add.
 func TestColumnChangesItsUnitBeforeTheSettings(t *testing.T) {
 	a := newApp(t, plain)
 	a.follow(events)
@@ -35,22 +35,36 @@ func TestColumnChangesItsUnitBeforeTheSettings(t *testing.T) {
 	a.exec(`ALTER TABLE jobs ALTER n TYPE int USING n * 100`)
 	a.exec(`INSERT INTO jobs (id, n) VALUES (5, 300)`)
 	a.compare()
-	a.advises("Check the settings first, since 4 of 5", "stay billed in the wrong unit", "!Bill the difference")
+	a.bills("a 11 !missed")
+	a.advises("Check the settings first, since 5 of 5", "!Bill the difference")
+	a.exec(`INSERT INTO jobs (id, n) VALUES (6, 450)`)
+	a.compare()
+	a.bills("a 15 !missed")
 
+	a.exec(`INSERT INTO jobs (id, n) VALUES (7, 500)`)
 	a.follow(`tenant: account, at: at, where: ok, meters: {sum: {value: n / 100}}`)
 	a.advises("the settings have changed since", "!Bill the difference")
 	a.compare()
-	a.bills("a 308")
-	a.advises("300 of `sum` stay billed for 1 row", "today's settings give 3", "--why earlier_settings --dismiss")
+	a.compare()
+	a.bills("a 515 !missed")
+	a.advises("Billing refunds the excess", "!Check the settings")
+	a.decide("missed", true)
+	a.compare()
+	a.bills("a 20")
+	a.reports("")
+}
 
-	a.decide(EarlierSettings, false)
-	a.reports("")
+func TestSteepPriceCutIsDismissedOnce(t *testing.T) {
+	a := newApp(t, plain)
+	a.follow(sumOf("n * 10"))
+	a.exec(`INSERT INTO jobs (id, n) VALUES (1, 30)`)
+	a.follow(events)
 	a.compare()
-	a.reports("")
-	a.bills("a 308")
-	a.follow(`tenant: account, at: at, where: ok, meters: {sum: {value: n / 1000.0}}`)
+	a.bills("a 300 !missed")
+	a.decide("missed", false)
 	a.compare()
-	a.reports("earlier_settings")
+	a.bills("a 300")
+	a.reports("")
 }
 
 func TestOrdinaryDifferencesBlameNoUnit(t *testing.T) {

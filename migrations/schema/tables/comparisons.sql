@@ -22,7 +22,6 @@ CREATE TABLE weir.comparisons (
     compared_at  timestamptz,                                                -- when the last pass with a result began
     result       jsonb,                                                      -- the fields of follow.Result
     next_edge    timestamptz,                                                -- the next end of a billing period that isn't learnt from the provider
-    dismissed_at timestamptz,                                                -- a person has accepted the bills of the settings that were replaced by then
 
     CONSTRAINT comparisons_pkey PRIMARY KEY (source, meter)
 );

@@ -10,7 +10,7 @@ CREATE TABLE weir.outbox (
     exporter            text NOT NULL DEFAULT 'stripe',                      -- the lane that sends it
     destination_account text NOT NULL DEFAULT '',                            -- the provider's account; '' is the key's own
     mode                text NOT NULL,                                       -- live or test
-    mapping_version     text NOT NULL,                                       -- the version of the mapping that made the payload
+    mapping_version     text NOT NULL DEFAULT '1',                           -- the version of the mapping that made the payload
     payload             jsonb NOT NULL,                                      -- the financial intent
     order_key           text,                                                -- ordering policies: items with one key keep their order
     source              text,                                                -- ordering policies: the producing context

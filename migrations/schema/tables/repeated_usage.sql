@@ -1,4 +1,4 @@
--- What the comparison has taken back, because a row of a followed table was billed again when it was moved.
+-- What weir has withheld or taken back, because a billed row of a followed table was deleted and inserted again.
 CREATE TABLE weir.repeated_usage (
     source      text COLLATE "C" NOT NULL,
     meter       text COLLATE "C" NOT NULL,

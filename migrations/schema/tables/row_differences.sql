@@ -4,6 +4,8 @@
 --   repriced          a lookup or new settings may explain the difference
 --   late_price        the looked-up value was NULL when the row was written
 --   earlier_settings  those billed nothing for the row
+--   earlier_unit      those billed five times its value or more, which a lower price hardly explains
+--   new_unit          weir.hold_new_unit is about to take most of its usage back
 --   moved_column      a part of its quantity was in a column that those didn't read
 --   reinserted        a repriced row was deleted and inserted again. Its value is what it has cost since
 --   maybe_repeated    a repriced row was billed twice its value, and nothing tells whether it was inserted again

@@ -60,9 +60,6 @@ It also dismisses the warning that a customer has two subscriptions on one meter
 		}
 		selection := action.Selection(verb, *why+" usage", "table", *table, "cause", *cause, "tenant", *tenant)
 		chosen := follow.Selection{Source: *table, Reason: *why, Until: until, Cause: *cause, Tenant: *tenant}
-		if *why == follow.EarlierSettings {
-			return dismissEarlierBills(ctx, a, chosen, *dismiss)
-		}
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.Waiting, error) {
 			settled, err := chosen.Settle(ctx, tx, !*dismiss)
 			a.Action.Note(unbilled.Effect(verb+"ed", follow.Backlog{Reason: *why, Waiting: settled}.Parts()))

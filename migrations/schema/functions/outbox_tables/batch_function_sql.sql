@@ -139,6 +139,6 @@ EXCEPTION WHEN OTHERS THEN
     weir_state := SQLSTATE;
 END
 $body$, weir.prepared_sql(statements.locking, 4, 'weir_moved'), enqueueing,
-        weir.prepared_sql(statements.marking, 4, 'weir_gone'), entry.settings @> '{"unmatched": "hold"}', before, after, deleted);
+        weir.prepared_sql(statements.marking, 4, 'weir_gone'), NOT entry.settings @> '{"unmatched": "skip"}', before, after, deleted);
 END
 $function$;

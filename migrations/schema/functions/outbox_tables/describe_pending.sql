@@ -23,7 +23,7 @@ BEGIN
         EXECUTE counting || format('(%s) IS NOT TRUE', matched) INTO rows;
         RETURN NEXT format('%s of them %s to no lane. A row that meets no item''s where is %s.', rows,
                            CASE rows WHEN 1 THEN 'goes' ELSE 'go' END,
-                           CASE WHEN entry.settings ->> 'unmatched' = 'hold' THEN 'held'
+                           CASE WHEN entry.settings ->> 'unmatched' IS DISTINCT FROM 'skip' THEN 'held'
                                 WHEN entry.settings ? 'set' THEN 'MARKED AND NEVER SENT' ELSE 'DELETED AND NEVER SENT' END);
     END IF;
     FOR part IN SELECT * FROM jsonb_each(entries - entry.name) WHERE to_regclass(value ->> 'table') = to_regclass(entry.relation) LOOP

@@ -32,8 +32,7 @@ BEGIN
     emptied := last_page AND reached = page.rows;
     outcome := CASE WHEN emptied THEN 'done' ELSE 'more' END;
     IF blocked OR done.skipped + done.repeated > 0 THEN
-        unsent := jsonb_build_object('held', done.held, 'repeated', done.repeated, 'skipped', done.skipped,
-                                     'unmatched', entry.settings -> 'unmatched');
+        unsent := jsonb_build_object('held', done.held, 'repeated', done.repeated, 'skipped', done.skipped);
     END IF;
 
     IF held.retried <> '{}' AND emptied THEN
@@ -53,11 +52,11 @@ BEGIN
 
     uncounted_items := uncounted_items + coalesce(cardinality(ids), 0);
     uncounted_skipped := uncounted_skipped + done.skipped;
-    -- Beside an old snapshot, each version of the entry would stay, so mere counts wait. The first skipped row raises a
-    -- problem, and the first moved key lets weir notice a restart of the sequence.
+    -- Beside an old snapshot, each version of the entry would stay, so mere counts wait. The first moved key lets weir
+    -- notice a restart of the sequence.
     IF bloated THEN
         IF (CASE WHEN emptied THEN entry.emptied_at ELSE entry.moved_at END) BETWEEN now() - interval '10 s' AND clock_timestamp()
-           AND undone = entry.undone AND (done.skipped = 0 OR entry.skipped > 0)
+           AND undone = entry.undone
            AND (entry.key_sequence IS NULL OR entry.moved_keys <> '{}' OR coalesce(ids, '{}') = '{}') THEN
             place := move.place;
             look_again := look_again OR reached + uncounted_items + uncounted_skipped > 0;

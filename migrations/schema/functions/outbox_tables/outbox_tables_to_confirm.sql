@@ -33,7 +33,7 @@ BEGIN
         END IF;
         -- A further item that takes all rows can lose none.
         CONTINUE WHEN same_rows
-            AND (stored.settings ->> 'unmatched' = 'hold' AND given ->> 'unmatched' IS DISTINCT FROM 'hold') IS NOT TRUE
+            AND (given ->> 'unmatched' = 'skip' AND stored.settings ->> 'unmatched' IS DISTINCT FROM 'skip') IS NOT TRUE
             AND NOT EXISTS (SELECT
                               FROM jsonb_to_recordset(stored.settings -> 'items') was (name text, lane text, "where" text)
                               FULL JOIN jsonb_to_recordset(given -> 'items') item (name text, lane text, "where" text)

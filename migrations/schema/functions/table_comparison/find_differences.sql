@@ -79,6 +79,8 @@ BEGIN
                     WHEN at < m.remapped_at AND billed = 0 AND NOT varies AND NOT earlier_varies THEN 'earlier_settings'
                     WHEN surplus > 0 THEN 'reinserted'
                     WHEN column_moved THEN 'moved_column'
+                    WHEN at < m.remapped_at AND value > 0 AND billed >= 5 * value AND NOT varies AND NOT earlier_varies
+                     AND m.columns @> (m.earlier -> 'columns') THEN 'earlier_unit'
                     WHEN at < m.remapped_at THEN 'repriced'
                     -- The price came, and then the row rose. Only that rise was billed.
                     WHEN unpriced AND smallest > 0 AND value > billed AND NOT filter_varies THEN 'late_price'

@@ -63,9 +63,9 @@ BEGIN
         IF NOT partial AND c.rows_failed = 0 AND deleted > 0 THEN -- rows that weren't read look deleted too
             summary := summary || jsonb_build_object('deleted', trim_scale(deleted)::text);
         END IF;
+        PERFORM weir.hold_new_unit(m, c);
         PERFORM weir.take_back_repeats(m, c);
         PERFORM weir.offer_differences(m, c.pass, c.began_at);
-        PERFORM weir.withdraw_repeats(m, c);
     END IF;
 
     summary := summary || jsonb_build_object('earlier_bills', weir.find_earlier_bills(m, c));

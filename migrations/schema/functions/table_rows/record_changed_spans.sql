@@ -67,6 +67,7 @@ BEGIN
             PERFORM weir.record_span(old, moment, 'reread');
         END IF;
         IF old.key <> new.key THEN
+            DELETE FROM weir.spans WHERE (meter, key) = (new.meter, new.key) AND seen ->> 'cause' = 'deleted';
             UPDATE weir.spans SET key = new.key, seen = seen || jsonb_build_object('key', new.key)
              WHERE (meter, key) = (old.meter, old.key)
                AND NOT EXISTS (SELECT FROM weir.spans WHERE (meter, key) = (new.meter, new.key));

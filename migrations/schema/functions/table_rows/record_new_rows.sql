@@ -8,7 +8,15 @@ DECLARE
     entries     weir.reading[];
     late_before timestamptz := moment - interval '72 hours'; -- older rows may be a backfill
     late_rows   int := 0;
+    -- While an insert has waited unread, a rise of its row may have been billed. That of an older row has waited too.
+    has_waited   boolean := moment < now();
+    known_before timestamptz := moment - CASE WHEN has_waited THEN interval '24 hours' ELSE interval '1 hour' END;
+    returned     jsonb; -- the keys of counters that were billed before
 BEGIN
+    IF handling = 'usual' AND NOT has_waited
+       AND ((news[1]).kind = 'lifetime_counters' OR (news[1]).kind = 'counters' AND cardinality(news) >= 5) THEN
+        returned := weir.returned_counters(news);
+    END IF;
     FOREACH new IN ARRAY news LOOP
         IF new.kind LIKE '%counters' AND handling <> 'approved' THEN
             CONTINUE WHEN new.paused;
@@ -28,6 +36,15 @@ BEGIN
                         new.reason := 'old';
                     END IF;
                 END IF;
+            END IF;
+            -- A row that was billed before waits. A younger event is left to the comparison, which costs its insert nothing.
+            IF new.kind IN ('sum', 'count') AND new.at < known_before THEN
+                IF weir.billed_before(new.meter, new.key, new.at) IS NOT NULL THEN
+                    new.reason := 'late'; -- for weir.withdraw_returned_rows
+                END IF;
+            ELSIF returned ? new.key THEN
+                new.reason := 'loaded';
+                new.cause := 'returned_counter';
             END IF;
             IF coalesce(new.until, new.at) < late_before THEN
                 late_rows := late_rows + 1;

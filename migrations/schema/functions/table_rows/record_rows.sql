@@ -15,6 +15,7 @@ DECLARE
     waited weir.waiting_usage;
     cause  text := 'unreadable';
     error  text;
+    detail jsonb := '{}';
     theirs text := current_setting('lock_timeout');
 BEGIN
     known.resolved['tenant'] := to_jsonb(format(E'coalesce(weir_known, (%s\n)::text)', weir.mapping_sql(m) ->> 'tenant'));
@@ -33,6 +34,10 @@ BEGIN
     EXCEPTION WHEN OTHERS OR assert_failure THEN
         query := NULL;
         error := CASE WHEN SQLSTATE ~ '^42' THEN SQLERRM ELSE 'SQLSTATE ' || SQLSTATE END; -- others may quote the row
+        IF SQLSTATE = '22W01' THEN -- of weir.missing_price
+            error := NULL;
+            detail := '{"cause": "no_price"}';
+        END IF;
         cause := CASE SQLSTATE WHEN '55P03' THEN 'locked' ELSE cause END;
         IF NOT weir.is_error_of_a_row(SQLSTATE) THEN
             half := 0;
@@ -62,7 +67,7 @@ BEGIN
                 weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, handling);
     ELSIF (handling = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
-        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual'), 'error', error), o, n, moment,
+        SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual'), 'error', error) || detail, o, n, moment,
                (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))
                   FROM pg_attribute WHERE attrelid = relation AND coalesce(news[1], olds[1]) ? attname)
           FROM unnest(olds, news) r (o, n)

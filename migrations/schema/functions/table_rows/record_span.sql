@@ -2,7 +2,7 @@
 -- change says what has happened to the row:
 --
 --   written  it was inserted or updated
---   deleted  it ends now
+--   deleted  it ends now. weir keeps its pieces, so that it goes on from there if it is restored
 --   reread   it is unchanged. If a lookup or new settings give it another value, that holds from now on
 --   adopted  it is unchanged, but its parent has another tenant
 --   moving   a data migration has written it, which can end or start it, but changes no quantity
@@ -30,6 +30,13 @@ BEGIN
     -- Unlike a SELECT, this takes no predicate lock.
     INSERT INTO weir.spans AS s (meter, key) VALUES (n.meter, n.key)
         ON CONFLICT (meter, key) DO UPDATE SET seen = s.seen RETURNING * INTO known;
+    IF known.seen ->> 'cause' = 'deleted' AND change <> 'deleted' THEN
+        known.seen_at := NULL;
+        IF (known.seen ->> 'at')::timestamptz IS DISTINCT FROM n.at THEN -- another row has got its key
+            known.seen := NULL;
+            known.pieces := NULL;
+        END IF;
+    END IF;
     IF moment < now() AND moment < known.seen_at THEN -- the change has waited, and a later one is recorded
         RETURN;
     END IF;
@@ -101,8 +108,11 @@ BEGIN
     SELECT tenant_key, meter, level, since, dimensions, key
       FROM unnest(steps), LATERAL (VALUES (value, at), (0, until)) l (level, since)
      WHERE since < '2200-01-01Z';
-    -- A change that waits needs the pieces, or it would bill the row again.
-    IF change = 'deleted' AND (o.key IS NULL OR NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C")) THEN
+    -- A change that waits is still one of this row, even if it moves the row's start.
+    IF change = 'deleted' AND NOT EXISTS (SELECT FROM weir.waiting_usage WHERE usage ->> 'key' = o.key COLLATE "C") THEN
+        n.cause := 'deleted';
+    END IF;
+    IF change = 'deleted' AND o.key IS NULL THEN
         DELETE FROM weir.spans WHERE (meter, key) = (known.meter, known.key);
     ELSE
         INSERT INTO weir.spans (meter, key) VALUES (n.meter, n.key)

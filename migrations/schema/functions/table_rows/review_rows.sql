@@ -1,5 +1,5 @@
--- Does what a trigger couldn't know yet: it repeats lookups, tells late events from a backfill, and forgets old rows.
--- Up to few late events are billed without waiting for more, and so are those that a flush waits for.
+-- Does what a trigger couldn't know yet: it repeats lookups, tells late events from restored ones and from a backfill,
+-- and forgets old rows. Up to few late events are billed without waiting for more, and so are those that a flush waits for.
 CREATE OR REPLACE FUNCTION weir.review_rows(few integer)
  RETURNS void
  LANGUAGE plpgsql
@@ -14,6 +14,7 @@ DECLARE
     late record;
     run  record;
     ids  bigint[];
+    more boolean; -- weir.billed_rows lacks usage
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
     IF pg_sequence_last_value('weir.announced_change') > pg_snapshot_xmax(pg_current_snapshot())::text::bigint THEN
@@ -22,6 +23,17 @@ BEGIN
     PERFORM weir.record_postponed();
     DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
+    LOOP
+        more := weir.remember_billed_rows(20000);
+        EXIT WHEN NOT more OR clock_timestamp() > statement_timestamp() + interval '5 s';
+    END LOOP;
+    FOR m IN SELECT * FROM weir.followed_meters f
+              WHERE mapping ->> 'kind' IN ('sum', 'count')
+                AND EXISTS (SELECT FROM weir.waiting_usage WHERE (source, reason) = (f.source, 'late')) LOOP
+        PERFORM weir.withdraw_returned_rows(m) WHERE weir.has_primary_key(m);
+        PERFORM weir.hold_copied_rows(m, CASE WHEN more THEN 'infinity' ELSE greatest(complete_from, now() - interval '36 days') END)
+           FROM weir.billed_rows_cursor;
+    END LOOP;
     FOR late IN
         SELECT source, max(rows) AS rows, min(first) AS first, max(last) AS last
           FROM (SELECT source, count(*) AS rows, min(noted_at) AS first, max(noted_at) AS last
@@ -60,7 +72,10 @@ BEGIN
 
     FOR m IN SELECT * FROM weir.followed_meters f WHERE weir.has_lookup(concat(mapping - 'table')) AND weir.is_followed(f) LOOP
         PERFORM set_config('TimeZone', m.mapping ->> 'zone', true);
-        PERFORM weir.read_again(m, '{locked}');
+        PERFORM weir.read_again(m, CASE WHEN EXISTS (SELECT FROM weir.waiting_usage
+                                                      WHERE (source, meter) = (m.source, m.meter) AND columns IS NOT NULL
+                                                        AND usage ->> 'cause' = 'no_price')
+                                        THEN '{locked,unreadable}'::text[] ELSE '{locked}' END);
         CONTINUE WHEN m.mapping ->> 'kind' <> 'span'
                    OR EXISTS (SELECT FROM weir.waiting_usage WHERE source = m.source AND columns IS NOT NULL);
         FOR run IN -- a running row follows its parent

@@ -1,6 +1,5 @@
 -- Bills or dismisses the usage that a followed table has set aside for one reason, up to a time. It returns that usage.
--- Rows that have stopped getting a quantity set nothing aside, but a person dismisses them in the same way. So it is
--- with what earlier settings have billed, for which nothing is returned.
+-- Rows that have stopped getting a quantity set nothing aside, but a person dismisses them in the same way.
 CREATE OR REPLACE FUNCTION weir.settle_waiting(name text, why text, up_to timestamp with time zone, bill boolean)
  RETURNS SETOF weir.waiting_usage
  LANGUAGE plpgsql
@@ -12,11 +11,6 @@ BEGIN
         RAISE EXCEPTION 'rows without a quantity can''t be billed: correct the meter''s value, or add --dismiss if they are meant';
     ELSIF why = 'stopped' THEN
         RETURN QUERY SELECT * FROM weir.accept_empty_rows(name, up_to);
-        RETURN;
-    ELSIF why = 'earlier_settings' AND NOT bill THEN
-        UPDATE weir.comparisons
-           SET dismissed_at = least(up_to, compared_at)
-         WHERE source = name AND result ->> 'earlier_bills' IS NOT NULL;
         RETURN;
     END IF;
     LOCK weir.followed_meters IN EXCLUSIVE MODE;

@@ -24,7 +24,7 @@ WITH named AS (
 ), written (name, privileges) AS (
     VALUES ('usage', '{INSERT}'::text[]), ('row_shares', '{INSERT}'), ('row_notes', '{INSERT}'),
            ('spans', '{SELECT,INSERT,UPDATE,DELETE}'), ('waiting_usage', '{SELECT,INSERT,UPDATE,DELETE}'),
-           ('followed_meters', '{SELECT}'), ('edges', '{SELECT}'), ('announced_change', '{SELECT}')
+           ('followed_meters', '{SELECT}'), ('edges', '{SELECT}'), ('announced_change', '{SELECT}'), ('billed_rows', '{SELECT}')
 )
 SELECT format('GRANT USAGE ON SCHEMA %s TO %s;', id::regnamespace, role)
   FROM schemas WHERE NOT has_schema_privilege(role, id, 'USAGE')
@@ -45,6 +45,6 @@ SELECT format('GRANT %s ON weir.%s TO %s;', string_agg(privilege, ', '), name, r
  UNION ALL
 SELECT DISTINCT format('GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA weir TO %s;', role)
   FROM pg_proc
- WHERE pronamespace = 'weir'::regnamespace AND proname IN ('record_statement', 'record_rows', 'recordable', 'period')
+ WHERE pronamespace = 'weir'::regnamespace AND proname IN ('record_statement', 'record_rows', 'recordable', 'period', 'billed_before')
    AND NOT has_function_privilege(role, oid, 'EXECUTE')
 $function$;

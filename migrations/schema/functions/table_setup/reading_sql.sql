@@ -11,7 +11,7 @@ AS $function$
 DECLARE
     sql      jsonb := weir.mapping_sql(m);
     kind     text := m.mapping ->> 'kind';
-    value    text := format(E'(%s\n)::numeric', sql ->> 'value');
+    value    text := weir.value_sql(m);
     filter   text := format(E'(%s\n)', sql ->> 'where');
     lookup   text := 'NULL';
     excluded text := 'false';

@@ -46,7 +46,7 @@ SELECT format($part$
     END;$part$,
        format(E'(%s\n)::text COLLATE "C", (%s\n)::timestamptz, (%s\n)::jsonb, ARRAY[%s]', min(tenant), min(at),
               min(dimensions),
-              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN coalesce((%s\n)::numeric, %s) %s END, 0)', "where", value,
+              string_agg(format(E'coalesce(CASE WHEN (%s\n) THEN coalesce(%s, %s) %s END, 0)', "where", weir.value_sql(m),
                                 CASE WHEN weir.has_lookup(mapping ->> 'value') THEN -2 ELSE 0 END,
                                 CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
                                      WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
@@ -54,7 +54,12 @@ SELECT format($part$
        (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ') FROM generate_subscripts(meters, 1) i) ||
        CASE WHEN min(kind) LIKE '%counters' THEN
                  CASE WHEN max(remapped_at) IS NOT NULL THEN ' AND 0 < ALL (coalesce(weir_from, ''{}''))' ELSE '' END
-            ELSE format(' AND weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END,
+            ELSE format(' AND weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END ||
+       CASE WHEN min(kind) IN ('counters', 'restarting_counters') THEN ''
+            ELSE format(' AND (TG_OP <> ''INSERT'' OR %s OR coalesce(%s) IS NULL)',
+                        CASE WHEN min(kind) LIKE '%counters' THEN '0 = ALL (weir_to)' ELSE 'weir_r.at >= now() - interval ''1 hour''' END,
+                        string_agg(format('weir.billed_before(%L, weir_r.key, %s)', meter,
+                                          CASE WHEN kind LIKE '%counters' THEN '''infinity''' ELSE 'weir_r.at' END), ', ')) END,
        array_agg(meter), CASE WHEN min(kind) LIKE '%counters' THEN 'clock_timestamp()' ELSE 'weir_r.at' END,
        min($$weir_ignored := set_config('lock_timeout', '10ms', true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),
        min($$weir_ignored := set_config('lock_timeout', weir_wait, true);$$) FILTER (WHERE weir.has_lookup(concat(mapping - 'table'))),

@@ -1,0 +1,76 @@
+-- Adds a portion of the new usage of followed tables to weir.billed_rows, and forgets old events. It reports whether
+-- more is left. The caller must have locked weir.followed_meters, so that no usage is added twice.
+CREATE OR REPLACE FUNCTION weir.remember_billed_rows(portion integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    horizon   constant timestamptz := now() - interval '36 days';
+    present   constant pg_snapshot := pg_current_snapshot();
+    reached   weir.billed_rows_cursor;
+    next_xact xid8;   -- the first that this portion leaves out
+    running   xid8[]; -- earlier ones that haven't ended
+    goal      pg_snapshot;
+    forgotten int;
+BEGIN
+    DELETE FROM weir.billed_rows WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM weir.billed_rows WHERE at < horizon ORDER BY at LIMIT portion));
+    GET DIAGNOSTICS forgotten = ROW_COUNT;
+    IF NOT EXISTS (SELECT FROM weir.followed_meters WHERE mapping ->> 'kind' IN ('sum', 'count', 'counters', 'lifetime_counters')) THEN
+        RETURN forgotten = portion;
+    END IF;
+
+    SELECT * INTO reached FROM weir.billed_rows_cursor;
+    IF NOT FOUND THEN
+        INSERT INTO weir.billed_rows_cursor VALUES (true, '1:1:', '-infinity', '-infinity') RETURNING * INTO reached;
+    ELSIF pg_snapshot_xmax(reached.snapshot) > pg_snapshot_xmax(present) THEN -- a dump has brought another server's ids
+        UPDATE weir.billed_rows_cursor SET snapshot = present, complete_from = now() RETURNING * INTO reached;
+    END IF;
+
+    SELECT xact::text::bigint + 1 INTO next_xact
+      FROM weir.usage WHERE xact >= pg_snapshot_xmax(reached.snapshot) ORDER BY xact OFFSET portion LIMIT 1;
+    next_xact := least(next_xact, pg_snapshot_xmax(present));
+    -- A snapshot doesn't list its own transaction, which may still write usage.
+    running := ARRAY(SELECT x FROM (SELECT pg_snapshot_xip(present) UNION SELECT pg_current_xact_id_if_assigned()) r (x)
+                      WHERE x < next_xact ORDER BY x);
+    goal := format('%s:%s:%s', coalesce(running[1], next_xact), next_xact, array_to_string(running, ','));
+
+    WITH fresh AS MATERIALIZED (
+        SELECT meter, key, at, tenant_key, value, xact
+          FROM (SELECT * FROM weir.usage WHERE xact >= pg_snapshot_xmax(reached.snapshot) AND xact < next_xact
+                 UNION ALL
+                SELECT * FROM weir.usage WHERE xact = ANY (ARRAY(SELECT pg_snapshot_xip(reached.snapshot)))) u
+         WHERE pg_visible_in_snapshot(xact, goal)
+    ), meters AS MATERIALIZED (
+        SELECT source, meter, mapping ->> 'kind' LIKE '%counters' AS counters, weir.has_primary_key(m) AS has_key
+          FROM weir.followed_meters m
+         WHERE mapping ->> 'kind' IN ('sum', 'count', 'counters', 'lifetime_counters')
+    ), remembered AS (
+        -- Rows without a primary key share their key with all others of their time, so no trigger must find them by it.
+        INSERT INTO weir.billed_rows AS b (at, row_hash, tenant_hash, value)
+        SELECT CASE WHEN counters THEN 'infinity' ELSE at END,
+               weir.row_hash(f.meter, CASE WHEN has_key THEN key ELSE concat_ws(' ', key, tenant_key, value, xact) END),
+               (array_agg(hashtext(f.meter || ' ' || tenant_key) ORDER BY value > 0 DESC, xact DESC))[1], sum(value)
+          FROM fresh f
+          JOIN meters m ON m.meter = f.meter AND starts_with(key, source || ':')
+         WHERE CASE WHEN counters THEN has_key ELSE at >= horizon END
+         GROUP BY 1, 2
+            ON CONFLICT (at, row_hash) DO UPDATE
+           SET value = b.value + excluded.value,
+               tenant_hash = CASE WHEN excluded.value >= 0 THEN excluded.tenant_hash ELSE b.tenant_hash END
+    ), removed AS (
+        SELECT max(newest) AS newest FROM weir.usage_partitions WHERE emptied_at IS NOT NULL AND newest > reached.caught_up_at
+    )
+    UPDATE weir.billed_rows_cursor
+       SET snapshot = goal,
+           caught_up_at = CASE WHEN next_xact = pg_snapshot_xmax(present) THEN now() ELSE caught_up_at END,
+           complete_from = greatest(complete_from, horizon, newest)
+      FROM removed
+     WHERE EXISTS (SELECT FROM fresh) OR newest IS NOT NULL; -- an idle relay writes nothing
+
+    RETURN next_xact < pg_snapshot_xmax(present) OR forgotten = portion;
+END
+$function$;
