@@ -53,8 +53,7 @@
 //   - A row stops being pending in the transaction that enqueues its items, and they are made from the version of the row
 //     that this transaction has locked.
 //   - Of several relays, one moves: it holds weir.move_lock from before it reads the page.
-//   - A row leaves only with new items, or with items that are there already, or because the settings let it go, or with
-//     the problem subscription.skipped.
+//   - A row leaves only with new items, or with items that are there already, or because the settings let it go.
 //   - Where keys may recur, an item counts as a row's own only if it has the row's payload and creation time.
 //   - No row is moved once weir.sequence_restarted has seen its sequence give a key again, until key_version changes.
 //   - No row is moved before a visible, pending row with its order_key that comes earlier. Beside many dead rows, a

@@ -65,10 +65,9 @@ type moved struct {
 
 // unsent is about the rows that a move has made no new item of.
 type unsent struct {
-	Held      []Row  `json:"held"`
-	Repeated  int64  `json:"repeated"` // items that were there already
-	Skipped   int64  `json:"skipped"`
-	Unmatched string `json:"unmatched"` // the setting
+	Held     []Row `json:"held"`
+	Repeated int64 `json:"repeated"` // items that were there already
+	Skipped  int64 `json:"skipped"`
 }
 
 func (r moved) more() bool { return r.outcome == "more" }

@@ -75,7 +75,6 @@ type mover struct {
 	announcements announcements
 	backlog       backlog
 	fallbacks     fallbacks
-	skipsLogged   time.Time
 }
 
 const (
@@ -307,11 +306,6 @@ func (m *mover) logUnsent(r unsent) {
 	if r.Repeated > 0 {
 		m.follower.log.Warn("pending rows had their items already, which aren't sent again", "items", r.Repeated,
 			"hint", "a row that is set back to pending keeps its identity; if these are new rows, the setting key or subject_ref repeats")
-	}
-	if r.Skipped > 0 && r.Unmatched == "" && time.Since(m.skipsLogged) > time.Hour {
-		m.skipsLogged = time.Now()
-		m.follower.log.Warn("rows met no item's where, and have left the table unsent", "rows", r.Skipped,
-			"hint", "set unmatched to hold or skip, and run weir migrate up", "problem", "subscription.skipped")
 	}
 }
 

@@ -1,8 +1,10 @@
 package subscription
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // These tests defend one rule: a row leaves in silence only as a new item, or if the settings let it go.
@@ -23,25 +25,41 @@ $$`)
 func TestRowThatMeetsNoWhere(t *testing.T) {
 	const typo = `, "where": "kind = 'payed'"`
 	w := outbox(t).plain()
-	w.configure(plainSettings+`, "unmatched": "hold"`, typo)
+	w.configure(plainSettings, typo)
 	w.exec(`SELECT emit('a', 1), emit('a', 2), emit('b', 3)`)
 	w.sends("")
 	w.holds(2, "meets no item's where")
 	w.configure(plainSettings, "")
 	w.sends("1 2 3")
 
-	for _, c := range []struct {
-		setting  string
-		reported bool
-	}{{`, "unmatched": "skip"`, false}, {"", true}} {
-		w.configure(plainSettings+c.setting, typo)
-		w.exec(`SELECT emit('a', 4)`)
-		w.sends("")
-		logged := strings.Contains(w.log.String(), "subscription.skipped")
-		if s := w.status(); s.Waiting != 0 || s.Unmatched != c.reported || logged != c.reported {
-			t.Errorf("with %q: %+v, and the log has:\n%s", c.setting, s, w.log)
+	w.configure(plainSettings+`, "unmatched": "skip"`, typo)
+	w.exec(`SELECT emit('a', 4)`)
+	w.sends("")
+	if s := w.status(); s.Waiting != 0 || s.Held != 0 || s.Skipped != 1 {
+		t.Errorf("after skipping a row: %+v", s)
+	}
+}
+
+// The upgrade renews the functions of an entry that exists.
+func TestUpgradeHoldsRowsThatMeetNoWhere(t *testing.T) {
+	pgtest.Long(t)
+	url := pgtest.Migrated(t).URL()
+	w := withOutbox(t, url).plain()
+	w.configure(plainSettings, `, "where": "kind = 'payed'"`)
+	for upgraded := true; upgraded; {
+		if err := migrations.Down(t.Context(), url); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.app.QueryRow(t.Context(), `SELECT to_regclass('weir.billed_rows') IS NOT NULL`).Scan(&upgraded); err != nil {
+			t.Fatal(err)
 		}
 	}
+	if err := migrations.Up(t.Context(), url); err != nil {
+		t.Fatal(err)
+	}
+	w.exec(`SELECT emit('a', 1)`)
+	w.sends("")
+	w.holds(1, "meets no item's where")
 }
 
 func TestRestartedSequenceLosesNoRow(t *testing.T) {

@@ -312,7 +312,8 @@ CREATE TABLE public."Parts" (id int, part int, payload text, PRIMARY KEY (id, pa
 CREATE TABLE public.part_1 PARTITION OF public."Parts" FOR VALUES IN (1);
 CREATE TABLE public.part_2 PARTITION OF public."Parts" FOR VALUES IN (2);
 INSERT INTO public."Parts" VALUES (2, 1, '{"n": 2}'), (1, 2, '{"n": 1}'), (3, 1, '{"n": 3}'), (4, 2, '{"n": 4}')`)
-	w.configure(`, "table": "public.\"Parts\"", "pending": "id < 4", "order_by": "id", "order_key": "NULL", "set": null`, `, "where": "id <> 3"`)
+	w.configure(`, "table": "public.\"Parts\"", "pending": "id < 4", "order_by": "id", "order_key": "NULL", "set": null,
+		"unmatched": "skip"`, `, "where": "id <> 3"`)
 	w.sends("1 2")
 	w.has(`SELECT array_agg(id) FROM public."Parts"`, "{4}")
 	w.has(`SELECT array_agg(tablename) FROM pg_publication_tables WHERE pubname = 'weir_inserts'`, "{Parts}")

@@ -22,7 +22,6 @@ SELECT coalesce(json_agg(json_build_object(
            'held', (SELECT count(*) FROM held WHERE subscription = t.name),
            'sample', ARRAY(SELECT json_build_object('key', left(key, 200), 'error', error)
                              FROM held WHERE subscription = t.name ORDER BY since, key LIMIT 10),
-           'unmatched', t.skipped > 0 AND NOT t.settings ? 'unmatched',
            'unattended', t.moved_at < now() - make_interval(secs => $1),
            'behind', t.emptied_at < now() - make_interval(secs => $1))), '[]')
   FROM weir.outbox_tables t, weir.outbox_table_state(t.name, measure => $2) state`

@@ -32,8 +32,6 @@ type Status struct {
 	Table string `json:"table,omitempty"`
 	// Oldest is the time of that table's oldest pending row. It is nil if none is pending, or if the table has no times.
 	Oldest *time.Time `json:"oldest_pending_at,omitempty"`
-	// Unmatched reports that the table's rows were skipped, although no setting says that they may be.
-	Unmatched bool `json:"unmatched,omitempty"`
 }
 
 // Pending says in words how many rows of an outbox table are pending, and how old they are.

@@ -323,7 +323,7 @@ BEGIN
     weir_skipped := 0;
     IF weir_added.wanted <> weir_moved THEN
         weir_skipped := cardinality(weir_moved) - (SELECT count(DISTINCT n) FROM unnest(weir_added.wanted) n);
-        IF weir_skipped > 0 AND 'f' THEN
+        IF weir_skipped > 0 AND 't' THEN
             RAISE EXCEPTION 'the row meets no item''s where: correct that setting, leave such rows out in pending, or set unmatched: skip';
         END IF;
     END IF;

@@ -143,21 +143,6 @@ func TestOutboxTableFromStartToEnd(t *testing.T) {
 	c.run("migrate", "remove", "--lose-unsent", "--json").wants(exitOK, "weir_inserts").json(&removal)
 }
 
-// Rows that no setting lets go are a problem, until a person has chosen. The filter may be intended, so doctor passes.
-func TestSkippedRowsAreAProblem(t *testing.T) {
-	table := blocks(t, repository+ownOutboxPage, "## A table for high volume")[0].text
-	c, db, edit := withTables(t, table, nullLanes+`subscriptions:
-  outbox: {table: public.outbox, order_by: id, order_key: tenant, after_move: delete, items: {events: {where: kind = 'payed'}}}`)
-	db.Exec(t, `INSERT INTO outbox (tenant, kind, payload) VALUES ('acme', 'paid', '{}')`)
-	confirmMigration(c, "1 of them goes to no lane")
-	c.run("run", "--once").wants(exitOK)
-	c.run("doctor", "--offline").wants(exitOK, "1 row of public.outbox met no item's where")
-	c.run("subscriptions").wants(exitFindings, "unmatched")
-	edit("items:", "unmatched: skip, items:")
-	c.run("migrate", "up").wants(exitOK, "Applied")
-	c.run("subscriptions").wants(exitOK)
-}
-
 func TestOutboxTablesOfTwoDatabases(t *testing.T) {
 	t.Parallel()
 	volume := blocks(t, repository+ownOutboxPage, "## A table for high volume")

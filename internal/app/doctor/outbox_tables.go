@@ -21,7 +21,7 @@ func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscript
 	for _, s := range all {
 		entry, follows := entries[s.Name]
 		switch {
-		case s.Table == "" || s.Problem != "" || s.Held > 0 || s.Unmatched || slices.Contains(differing, s.Name):
+		case s.Table == "" || s.Problem != "" || s.Held > 0 || slices.Contains(differing, s.Name):
 		case !follows:
 			d.add(check, Note, "", "%s isn't in this configuration: another relay has to empty %s", s.Name, s.Table)
 		case entry.Table == "":

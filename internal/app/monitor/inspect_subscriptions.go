@@ -33,11 +33,6 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 			in.Add("subscription.pending", health.Info, "weir subscriptions shows whether their number falls",
 				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())
 		}
-		if s.Unmatched {
-			fix := "check each where, set subscriptions." + s.Name + ".unmatched to hold or skip, and run weir migrate up"
-			in.Add("subscription.skipped", health.Warn, fix,
-				"subscription %s: %s of %s met no item's where, and will never be sent", s.Name, units.Plural(s.Skipped, "row"), s.Table)
-		}
 		if s.Held > 0 {
 			found := in.Add("subscription.held", health.Warn, "correct the rows or their mapping; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))

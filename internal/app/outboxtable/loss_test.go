@@ -25,7 +25,8 @@ func TestPreviewSaysWhereRowsGo(t *testing.T) {
 		settings Settings
 		preview  []string
 	}{
-		{with("k = 'paid'", ""), []string{"events gets 2 of them", "1 of them goes to no lane", "DELETED"}},
+		{with("k = 'paid'", ""), []string{"events gets 2 of them", "1 of them goes to no lane", "is held"}},
+		{with("k = 'paid'", "skip"), []string{"1 of them goes to no lane", "DELETED"}},
 		{with("k = 'paid'", "hold"), nil},
 		{with("k = 'payed'", "hold"), []string{"events gets 0 of them", "3 of them go to no lane", "is held"}},
 		{with("k = 'payed'", "skip"), []string{"DELETED"}},

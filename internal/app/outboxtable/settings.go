@@ -53,7 +53,7 @@ type Entry struct {
 	// subject_ref, so a pending row is sent as a new event, unless weir recognises it as one that was sent. 0 is the same as 1.
 	KeyVersion int `yaml:"key_version"`
 	// What becomes of a row that meets no item's where. With hold it stays pending. With skip it is marked or deleted, and
-	// never sent. Empty: it is skipped, and weir warns of that.
+	// never sent. Empty: hold.
 	Unmatched string `yaml:"unmatched" oneof:"hold skip"`
 	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
 	TimeZone string          `yaml:"time_zone"`
@@ -79,7 +79,8 @@ type Item struct {
 	SubjectRef string `yaml:"subject_ref" form:"sql"`
 	// The items' mode, live or test. A billing provider's lane needs the one of its key. Empty, for other lanes: live.
 	Mode string `yaml:"mode" oneof:"live test"`
-	// The items' mapping_version, as plain text. Empty: 1.
+	// The items' mapping_version, as plain text. It is part of their identity, so weir doesn't recognise the repeat of a
+	// row that it has sent under another. Empty: 1.
 	MappingVersion string `yaml:"mapping_version"`
 	// SQL of the provider's account that the item is for. Empty: the key's own.
 	DestinationAccount string `yaml:"destination_account" form:"sql"`

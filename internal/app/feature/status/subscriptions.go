@@ -49,10 +49,6 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 		if s.Table != "" && s.Waiting > 0 {
 			w.Say("\n%s: %s has %s.", s.Name, s.Table, s.Pending())
 		}
-		if s.Unmatched {
-			w.Say("\n%s has skipped %s that met no item's where. Check each where, and set unmatched to hold or skip.",
-				s.Name, units.Plural(s.Skipped, "row"))
-		}
 		switch {
 		case s.Held == 0:
 		case s.Table != "":
@@ -65,6 +61,6 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 			w.Say("  %s: %s", r.Key, r.Error)
 		}
 	}
-	troubled := slices.DeleteFunc(all, func(s subscription.Status) bool { return s.Held == 0 && s.Problem == "" && !s.Unmatched })
+	troubled := slices.DeleteFunc(all, func(s subscription.Status) bool { return s.Held == 0 && s.Problem == "" })
 	return kit.Findings(len(troubled))
 }
