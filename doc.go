@@ -94,14 +94,13 @@
 //
 //	func orderPlaced(id string) outbox.Item {
 //		return outbox.Item{
-//			Exporter:       "events", // the lane
-//			TenantKey:      "acme",
-//			SubjectKind:    "order.placed",
-//			SubjectRef:     id,
-//			Mode:           "test", // "live" in production
-//			MappingVersion: "1",
-//			OrderKey:       id,
-//			Payload:        map[string]string{"order": id},
+//			Exporter:    "events", // the lane
+//			TenantKey:   "acme",
+//			SubjectKind: "order.placed",
+//			SubjectRef:  id,
+//			Mode:        "test", // "live" in production
+//			OrderKey:    id,
+//			Payload:     map[string]string{"order": id},
 //		}
 //	}
 //

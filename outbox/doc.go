@@ -2,10 +2,9 @@
 // transaction.
 //
 //	receipts, err := outbox.Enqueue(ctx, tx, outbox.Item{
-//		TenantKey:      "acme",
-//		SubjectRef:     "usage:api:2025-01-31T12:00:00Z",
-//		Mode:           "live",
-//		MappingVersion: "1",
+//		TenantKey:  "acme",
+//		SubjectRef: "usage:api:2025-01-31T12:00:00Z",
+//		Mode:       "live",
 //		Payload: map[string]string{
 //			"customer": "cus_Q1", "meter": "api_requests", "value": "12.5", "timestamp": "2025-01-31T12:00:00Z",
 //		},

@@ -44,11 +44,10 @@ func ExampleEnqueue() {
 			return err
 		}
 		_, err := outbox.Enqueue(ctx, tx, outbox.Item{
-			TenantKey:      "t_northwind",
-			SubjectRef:     "usage:request:req_7",
-			Mode:           "live",
-			MappingVersion: "2025-01",
-			Payload:        usage("1", receivedAt),
+			TenantKey:  "t_northwind",
+			SubjectRef: "usage:request:req_7",
+			Mode:       "live",
+			Payload:    usage("1", receivedAt),
 		})
 		return err
 	})
@@ -96,11 +95,10 @@ func ExampleEnqueueSQL() {
 
 	hour := time.Date(2025, time.January, 31, 12, 0, 0, 0, time.UTC)
 	item := outbox.Item{
-		TenantKey:      "t_northwind",
-		SubjectRef:     "usage:hour:2025-01-31T12:00:00Z",
-		Mode:           "live",
-		MappingVersion: "2025-01",
-		Payload:        usage("12", hour),
+		TenantKey:  "t_northwind",
+		SubjectRef: "usage:hour:2025-01-31T12:00:00Z",
+		Mode:       "live",
+		Payload:    usage("12", hour),
 	}
 	_, err = outbox.EnqueueSQL(ctx, tx, item)
 	if errors.Is(err, outbox.ErrPayloadMismatch) { // it was enqueued with 10 requests
@@ -139,10 +137,9 @@ func ExampleEnqueueSQL() {
 // The identifier is known before anything is written. It is the one that the provider sees.
 func ExampleIdentifier() {
 	fmt.Println(outbox.Identifier(outbox.Item{
-		TenantKey:      "t_northwind",
-		SubjectRef:     "usage:request:1",
-		Mode:           "live",
-		MappingVersion: "2025-01",
+		TenantKey:  "t_northwind",
+		SubjectRef: "usage:request:1",
+		Mode:       "live",
 	}))
-	// Output: weir_dad0a064e2791d3fdcda10f22c384665df92c882be54bb4b12e47919b20f7dce
+	// Output: weir_b921418916346a0c44a8bfc3803ffe50ff2979ec4533ad5c2b64f06a3ca7196c
 }

@@ -28,8 +28,9 @@ type Item struct {
 	DestinationAccount string `json:"destination_account,omitempty"`
 	// Mode is "live" or "test".
 	Mode string `json:"mode"`
-	// MappingVersion is the version of the rules that made the payload. 1 to 63 characters.
-	MappingVersion string `json:"mapping_version"`
+	// MappingVersion names the lane's mapping of features that the payload is for. Up to 63 characters. Defaults to "1".
+	// An event that is enqueued again under another version is sent again, so never take it from a release's number.
+	MappingVersion string `json:"mapping_version,omitempty"`
 
 	// Payload is what to send: anything that marshals to a JSON object. A json.RawMessage reaches Postgres unchanged,
 	// with all digits of its numbers. A float64 has at most 17 digits, so prefer strings for amounts.
@@ -91,5 +92,6 @@ const separator = "\x1f"
 func (it Item) withDefaults() Item {
 	it.SubjectKind = cmp.Or(it.SubjectKind, "usage")
 	it.Exporter = cmp.Or(it.Exporter, "stripe")
+	it.MappingVersion = cmp.Or(it.MappingVersion, "1")
 	return it
 }

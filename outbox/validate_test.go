@@ -66,7 +66,6 @@ func TestValidateRefuses(t *testing.T) {
 		"long account":        {with(func(it *Item) { it.DestinationAccount = strings.Repeat("a", 256) }), "destination_account"},
 		"no mode":             {with(func(it *Item) { it.Mode = "" }), "mode"},
 		"mode":                {with(func(it *Item) { it.Mode = "production" }), "mode"},
-		"no mapping":          {with(func(it *Item) { it.MappingVersion = "" }), "mapping_version"},
 		"long mapping":        {with(func(it *Item) { it.MappingVersion = strings.Repeat("m", 64) }), "mapping_version"},
 		"long order key":      {with(func(it *Item) { it.OrderKey = strings.Repeat("o", 256) }), "order_key"},
 		"long source":         {with(func(it *Item) { it.Source = strings.Repeat("s", 256) }), "source"},

@@ -20,8 +20,9 @@ type view struct {
 
 // The columns that a view must have, and those that it may have. All but key and xact are those of weir.outbox.
 var (
-	required = []string{"key", "xact", "tenant_key", "subject_ref", "mode", "mapping_version", "payload"}
-	optional = []string{"subject_kind", "exporter", "destination_account", "order_key", "source", "traceparent", "quarantine_reason"}
+	required = []string{"key", "xact", "tenant_key", "subject_ref", "mode", "payload"}
+	optional = []string{"subject_kind", "exporter", "destination_account", "mapping_version", "order_key", "source", "traceparent",
+		"quarantine_reason"}
 )
 
 func viewName(subscription string) string {

@@ -3,8 +3,8 @@
 \out /dev/null
 
 -- One item that needs a person, since no mapping has its feature.
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-SELECT 'cus_1', 'export:1', 'test', '1', jsonb_build_object('customer', 'cus_1', 'feature', 'exports', 'value', 1, 'timestamp', now())
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+SELECT 'cus_1', 'export:1', 'test', jsonb_build_object('customer', 'cus_1', 'feature', 'exports', 'value', 1, 'timestamp', now())
  WHERE NOT EXISTS (SELECT FROM weir.outbox WHERE subject_ref = 'export:1');
 
 -- Twice a second: an item, and twenty rows of raw usage.
@@ -14,8 +14,8 @@ WITH request AS (
     INSERT INTO weir.usage (tenant_key, meter, value)
     SELECT customer, 'tokens', 1 + floor(random() * 2000) FROM request, generate_series(1, 20)
 )
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-SELECT customer, 'request:' || gen_random_uuid(), 'test', '1',
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+SELECT customer, 'request:' || gen_random_uuid(), 'test',
        jsonb_build_object('customer', customer, 'meter', 'api_requests', 'value', 1, 'timestamp', now())
   FROM request
 \watch 0.5

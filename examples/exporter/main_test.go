@@ -49,7 +49,7 @@ func TestExample(t *testing.T) {
 	if err := relay.Start(); err != nil {
 		t.Fatal(err)
 	}
-	db.Exec(t, `INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('archive', 't', '1', 'live', '1', '{"value": "3"}')`)
+	db.Exec(t, `INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, payload) VALUES ('archive', 't', '1', 'live', '{"value": "3"}')`)
 	pgtest.Eventually(t, time.Minute, func() error {
 		var state, identifier string
 		if err := db.Pool().QueryRow(t.Context(), `SELECT state, identifier FROM weir.items`).Scan(&state, &identifier); err != nil || state != "accepted" {

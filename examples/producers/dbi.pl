@@ -8,7 +8,7 @@ sub finish {
     $db->begin_work if $db->{AutoCommit}; # without AutoCommit, a transaction is always open
     eval {
         $db->do('UPDATE jobs SET done = true WHERE id = ?', undef, $id);
-        $db->do(q{SELECT weir.enqueue(?, ?, 'live', '1', ?)}, undef,
+        $db->do(q{SELECT weir.enqueue(?, ?, 'live', payload => ?)}, undef,
             $tenant, "job:$id", JSON::PP->new->encode($payload));
         $db->commit;
     } or do {

@@ -7,5 +7,5 @@ from django.db import connection, transaction
 def finish(tenant, job_id, payload):
     with transaction.atomic(), connection.cursor() as cursor:
         Job.objects.filter(id=job_id).update(done=True)
-        cursor.execute("SELECT weir.enqueue(%s, %s, 'live', '1', %s::jsonb)",
+        cursor.execute("SELECT weir.enqueue(%s, %s, 'live', payload => %s::jsonb)",
                        [tenant, f"job:{job_id}", json.dumps(payload)])

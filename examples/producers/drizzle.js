@@ -7,6 +7,6 @@ async function finish(db, tenant, id, payload) {
   await db.transaction(async (tx) => {
     await tx.update(jobs).set({ done: true }).where(eq(jobs.id, id))
     await tx.execute(sql`
-      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', '1', ${JSON.stringify(payload)}::text::jsonb)`)
+      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', payload => ${JSON.stringify(payload)}::text::jsonb)`)
   })
 }

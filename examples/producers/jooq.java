@@ -4,6 +4,6 @@
 void finish(DSLContext db, String tenant, String id, String payload) {
     db.transaction(tx -> {
         tx.dsl().update(JOBS).set(JOBS.DONE, true).where(JOBS.ID.eq(id)).execute();
-        tx.dsl().fetch("SELECT weir.enqueue(?, ?, 'live', '1', CAST(? AS jsonb))", tenant, "job:" + id, payload);
+        tx.dsl().fetch("SELECT weir.enqueue(?, ?, 'live', payload => CAST(? AS jsonb))", tenant, "job:" + id, payload);
     });
 }

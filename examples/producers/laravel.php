@@ -7,7 +7,7 @@ function finish(string $tenant, string $id, array $payload): void
 {
     DB::transaction(function () use ($tenant, $id, $payload) {
         DB::table('jobs')->where('id', $id)->update(['done' => true]);
-        DB::statement("SELECT weir.enqueue(?, ?, 'live', '1', ?)",
+        DB::statement("SELECT weir.enqueue(?, ?, 'live', payload => ?)",
             [$tenant, "job:$id", json_encode((object) $payload, JSON_THROW_ON_ERROR)]);
     });
 }

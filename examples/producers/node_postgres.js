@@ -6,7 +6,7 @@ async function finish(pool, tenant, id, payload) {
   try {
     await client.query("BEGIN")
     await client.query("UPDATE jobs SET done = true WHERE id = $1", [id])
-    await client.query("SELECT weir.enqueue($1, $2, 'live', '1', $3)", [tenant, `job:${id}`, JSON.stringify(payload)])
+    await client.query("SELECT weir.enqueue($1, $2, 'live', payload => $3)", [tenant, `job:${id}`, JSON.stringify(payload)])
     await client.query("COMMIT")
   } catch (error) {
     await client.query("ROLLBACK")

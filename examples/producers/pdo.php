@@ -7,7 +7,7 @@ function finish(PDO $db, string $tenant, string $id, array $payload): void
     $db->beginTransaction();
     try {
         $db->prepare('UPDATE jobs SET done = true WHERE id = ?')->execute([$id]);
-        $db->prepare("SELECT weir.enqueue(?, ?, 'live', '1', ?)")
+        $db->prepare("SELECT weir.enqueue(?, ?, 'live', payload => ?)")
             ->execute([$tenant, "job:$id", json_encode((object) $payload, JSON_THROW_ON_ERROR)]);
     } catch (Throwable $error) {
         $db->rollBack();

@@ -4,6 +4,6 @@ async function finish(prisma, tenant, id, payload) {
   await prisma.$transaction(async (tx) => {
     await tx.job.update({ where: { id }, data: { done: true } })
     await tx.$queryRaw`
-      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', '1', ${JSON.stringify(payload)}::text::jsonb)`
+      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', payload => ${JSON.stringify(payload)}::text::jsonb)`
   })
 }

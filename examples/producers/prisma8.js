@@ -4,7 +4,7 @@ async function finish(db, tenant, id, payload) {
   await db.transaction(async (tx) => {
     await tx.orm.public.Job.where({ id }).updateFirst({ done: true })
     const enqueue = tx.raw.sql`
-      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', '1', ${JSON.stringify(payload)}::text::jsonb)`
+      SELECT weir.enqueue(${tenant}, ${"job:" + id}, 'live', payload => ${JSON.stringify(payload)}::text::jsonb)`
     await tx.execute(enqueue.affectedCount().build())
   })
 }

@@ -4,5 +4,5 @@
 \set ON_ERROR_STOP on
 BEGIN;
 UPDATE jobs SET done = true WHERE id = :'id';
-SELECT weir.enqueue(:'tenant', 'job:' || :'id', 'live', '1', :'payload');
+SELECT weir.enqueue(:'tenant', 'job:' || :'id', 'live', payload => :'payload');
 COMMIT;

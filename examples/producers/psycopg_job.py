@@ -7,5 +7,5 @@ from psycopg.types.json import Jsonb
 def finish(conn, tenant, job_id, payload):
     with conn.transaction():
         conn.execute("UPDATE jobs SET done = true WHERE id = %s", [job_id])
-        conn.execute("SELECT weir.enqueue(%s, %s, 'live', '1', %s)", [tenant, f"job:{job_id}", Jsonb(payload)])
+        conn.execute("SELECT weir.enqueue(%s, %s, 'live', payload => %s)", [tenant, f"job:{job_id}", Jsonb(payload)])
     conn.commit()

@@ -5,6 +5,6 @@ def finish(tenant, id, payload)
   Job.transaction do
     Job.where(id: id).update_all(done: true)
     Job.connection.execute(
-      Job.sanitize_sql(["SELECT weir.enqueue(?, ?, 'live', '1', ?)", tenant, "job:#{id}", payload.to_json]))
+      Job.sanitize_sql(["SELECT weir.enqueue(?, ?, 'live', payload => ?)", tenant, "job:#{id}", payload.to_json]))
   end
 end

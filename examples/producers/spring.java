@@ -5,7 +5,7 @@ class Jobs {
     static void finish(TransactionTemplate transaction, JdbcTemplate jdbc, String tenant, String id, String payload) {
         transaction.execute(status -> {
             jdbc.update("UPDATE jobs SET done = true WHERE id = ?", id);
-            return jdbc.queryForObject("SELECT weir.enqueue(?, ?, 'live', '1', ?::jsonb)", Long.class,
+            return jdbc.queryForObject("SELECT weir.enqueue(?, ?, 'live', payload => ?::jsonb)", Long.class,
                 tenant, "job:" + id, payload);
         });
     }

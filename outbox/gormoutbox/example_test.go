@@ -31,13 +31,12 @@ func ExampleEnqueue() {
 			return err
 		}
 		_, err := gormoutbox.Enqueue(tx, outbox.Item{
-			Exporter:       "events", // the lane
-			TenantKey:      "acme",
-			SubjectKind:    "order.placed",
-			SubjectRef:     order.ID,
-			Mode:           "test", // "live" in production
-			MappingVersion: "1",
-			Payload:        map[string]string{"order": order.ID},
+			Exporter:    "events", // the lane
+			TenantKey:   "acme",
+			SubjectKind: "order.placed",
+			SubjectRef:  order.ID,
+			Mode:        "test", // "live" in production
+			Payload:     map[string]string{"order": order.ID},
 		})
 		return err
 	})

@@ -31,6 +31,7 @@ func (*Enqueue) correct(context.Context, func(context.Context) (pgx.Tx, error), 
 
 func (e *Enqueue) check(r *Record[outbox.Item]) error {
 	Complete(&r.Item, e.Defaults)
+	r.Item.MappingVersion = cmp.Or(r.Item.MappingVersion, "1") // put compares it, and copies it into the table
 	return e.Sendable(r.Item)
 }
 
@@ -48,7 +49,7 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 	for i, it := range items {
 		if version, ok := others[i]; ok {
 			done[i].refused = fmt.Sprintf("exists with the mapping_version %s, which a spreadsheet may have saved as %s: "+
-				"write %[1]s, or to send the item again, a version that is another number", version, it.MappingVersion)
+				"write %[1]s", version, it.MappingVersion)
 			continue
 		}
 		items[len(sent)] = it

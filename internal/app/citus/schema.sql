@@ -120,7 +120,8 @@ RETURNS boolean LANGUAGE sql AS $$
 SELECT weir_citus.record_usage_here(weir_citus.required(tenant_key), meter, value, event_id, at, dimensions, key, source)
 $$;
 
-CREATE OR REPLACE FUNCTION weir_citus.enqueue(tenant_key :tenant_type, subject_ref text, mode text, mapping_version text, payload jsonb,
+CREATE OR REPLACE FUNCTION weir_citus.enqueue(tenant_key :tenant_type, subject_ref text, mode text,
+                                              mapping_version text DEFAULT '1', payload jsonb DEFAULT NULL,
                                               subject_kind text DEFAULT 'usage', exporter text DEFAULT 'stripe', destination_account text DEFAULT '',
                                               order_key text DEFAULT NULL, source text DEFAULT NULL, traceparent text DEFAULT NULL,
                                               quarantine_reason text DEFAULT NULL)

@@ -33,7 +33,7 @@ the other lines are still enqueued. A payload that Stripe would always refuse is
 
 To send existing items somewhere else, you can also enqueue the output of weir list --json.`,
 		Example: `  weir enqueue usage.ndjson
-  weir enqueue usage.csv --mode live --mapping-version 2025-01 --errors bad.ndjson
+  weir enqueue usage.csv --mode live --errors bad.ndjson
   psql -c "COPY (…) TO STDOUT CSV HEADER" | weir enqueue - --dry-run`,
 		Args: cobra.MaximumNArgs(1),
 		On:   kit.NoDatabase,
@@ -47,7 +47,7 @@ To send existing items somewhere else, you can also enqueue the output of weir l
 	c.StringVar(&d.Exporter, "exporter", "", "exporter for lines without one (default: stripe)")
 	c.StringVar(&d.DestinationAccount, "destination-account", "", "destination_account for lines without one")
 	c.StringVar(&d.Mode, "mode", "", "mode for lines without one: live or test")
-	c.StringVar(&d.MappingVersion, "mapping-version", "", "mapping_version for lines without one")
+	c.StringVar(&d.MappingVersion, "mapping-version", "", "mapping_version for lines without one (default: 1)")
 	c.StringVar(&d.Source, "source", "", "source for lines without one")
 	return c
 }
