@@ -194,7 +194,7 @@ func TestBillInCents(t *testing.T) {
 		},
 
 		"dropped by a cheaper price": {price: twoCents, form: classicMode, story: droppedBy(oneCent, ""), cents: 9000},
-		"dropped by a dearer price":  {form: classicMode, story: droppedBy(twoCents, ""), books: books{Waived: 9000}},
+		"dropped by a dearer price":  {form: classicMode, story: droppedBy(twoCents, ""), books: books{Asked: 9000}},
 		"dropped together with its coupon": {
 			form: classicMode, coupon: "percent_off=100&duration=forever", story: droppedBy(oneCent, "discounts="),
 			books: books{Free: 9000},
@@ -212,6 +212,7 @@ func TestBillInCents(t *testing.T) {
 		"cancelled without an invoice, back, and upgraded": {
 			cents: 400, books: books{Waived: 9700},
 			story: func(r *rig, sub object) {
+				r.choice = "waive"
 				r.use("9000", hour)
 				r.cancelNow(sub, 2*hour, "")
 				sub = r.post(3*hour, "/v1/subscriptions", "customer="+r.customer+"&items[0][price]="+r.price("tokens", oneCent))
@@ -222,7 +223,7 @@ func TestBillInCents(t *testing.T) {
 			},
 		},
 		"dropped, and the period has paid for its dear tier": {
-			price: twoTiers(1000, 5, 1), form: classicMode, cents: 6000, books: books{Waived: 1000},
+			price: twoTiers(1000, 5, 1), form: classicMode, cents: 6000, books: books{Asked: 1000},
 			story: func(r *rig, sub object) {
 				r.use("1000", hour)
 				r.reprice(sub, 2*hour, twoTiers(1000, 5, 1), "")
@@ -379,7 +380,7 @@ func TestBillOnceTheOpenLineIsCheaper(t *testing.T) {
 				  FROM weir.invoice_lines l WHERE l.unsettled`)
 			r.settle("sk_test_weir")
 			r.pays(2500)
-			r.hasBooks(books{Waived: 700})
+			r.hasBooks(books{Asked: 700})
 		})
 	}
 }

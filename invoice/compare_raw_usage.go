@@ -192,12 +192,14 @@ func (c *comparison) addLevels(ctx context.Context) error {
 	slices.SortStableFunc(found, func(a, b finding) int { return b.at.Compare(a.at) })
 	levels := map[*tally]decimal.Decimal{}
 	senders := map[*tally][][2]string{} // databases and meters
+	changed := map[*tally]time.Time{}   // when each got its level
 	seen := map[finding]bool{}
 	for _, f := range found {
 		if of := (finding{line: f.line, tenant: f.tenant, meter: f.meter}); !seen[of] {
 			seen[of] = true
 			levels[f.line] = levels[f.line].Add(f.amount)
 			senders[f.line] = append(senders[f.line], [2]string{f.database, f.meter})
+			changed[f.line] = ledger.Later(changed[f.line], f.at, f.line.Start)
 		}
 	}
 	for t, level := range levels {
@@ -207,6 +209,7 @@ func (c *comparison) addLevels(ctx context.Context) error {
 		}
 		if !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
 			t.addLacking(cause, level)
+			t.facts.Missed = t.facts.Missed.including(changed[t])
 		}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/reconcile"
 )
 
@@ -60,11 +61,15 @@ func (t *tally) answersFor(twins []*tally) bool {
 }
 
 // unexplained returns what the line has too much, or what it lacks although other lines bill some quantities. Usage that
-// is known to have missed it only counts above the limit for write-offs.
+// is known to have missed it doesn't count if it is a remainder within the limit for write-offs.
 func (t *tally) unexplained(beside []decimal.Decimal, limit decimal.Decimal) decimal.Decimal {
 	r := read(t)
 	sure, _ := t.choices()
 	missed := r.value(nil).Sub(r.value(sure))
+	line := settle.Invoiced{Span: settle.Span{End: t.End}, Quantity: decimal.Sum(t.Quantity, beside...)}
+	if !settle.IsRemainder(missed, t.facts.Missed.Start, line) {
+		limit = decimal.Zero
+	}
 	causes, _ := r.explain()
 	var excess decimal.Decimal
 	for _, c := range causes {

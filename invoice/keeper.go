@@ -33,8 +33,12 @@ type Keeper struct {
 	// WriteOffUpTo is as in Config.
 	WriteOffUpTo map[string]decimal.Decimal
 	// Unprorated and Uninvoiced say what the standing policy does with usage that a change without proration, or a
-	// cancellation without an invoice, has left unbilled: "waive", "carry" or "ask". "": it writes off within its limit.
+	// cancellation without an invoice, has left unbilled: "waive", "carry" or "ask". "": it asks, except about a
+	// late remainder within its limit.
 	Unprorated, Uninvoiced string
+	// These are the same, without "carry", for usage that a classic change of price has dropped or that came late, if no
+	// other line can take it, and for that of an invoice which is void or stays a draft.
+	Dropped, Late, Void, Draft string
 
 	worksFor  time.Duration // before it pauses; 0 for half the lease
 	mostItems int           // stands for itemsAtOnce and itemsInPortion, unless it is 0
@@ -89,6 +93,10 @@ func (k *Keeper) policy(meter string) settle.Policy {
 	p := settle.Policy{Carry: slices.Contains(k.CarryForward, meter), Choices: map[settle.Cause]settle.Choice{
 		settle.Unprorated: settle.Choice(k.Unprorated),
 		settle.Uninvoiced: settle.Choice(k.Uninvoiced),
+		settle.Dropped:    settle.Choice(k.Dropped),
+		settle.Late:       settle.Choice(k.Late),
+		settle.Voided:     settle.Choice(k.Void),
+		settle.Drafted:    settle.Choice(k.Draft),
 	}}
 	p.Limit.Decimal, p.Limit.Valid = k.WriteOffUpTo[meter]
 	return p

@@ -35,9 +35,9 @@ func TestLevelInTheMinuteOfANewPrice(t *testing.T) {
 		cents         int64
 		books         books
 	}{
-		"falls, and stays lower": {flushed: 38, last: 44, books: books{Waived: 44}},
-		"falls, and ends higher": {flushed: 38, last: 60, books: books{Waived: 60}},
-		"rises":                  {flushed: 70, last: 80, books: books{Waived: 80}},
+		"falls, and stays lower": {flushed: 38, last: 44, books: books{Asked: 44}},
+		"falls, and ends higher": {flushed: 38, last: 60, books: books{Asked: 60}},
+		"rises":                  {flushed: 70, last: 80, books: books{Asked: 80}},
 		"falls, and is invoiced": {flushed: 38, last: 44, cancellation: "invoice_now=true", cents: 50, books: books{Asked: -6}},
 		"rises, and is invoiced": {flushed: 70, last: 80, cancellation: "invoice_now=true", cents: 60, books: books{Waived: 20}},
 	} {

@@ -381,5 +381,5 @@ func TestEndOfAContractEndsAWait(t *testing.T) {
 	}
 	r.dayPasses()
 	r.round(k)
-	r.hasBooks(books{Waived: 700})
+	r.hasBooks(books{Asked: 700})
 }

@@ -22,12 +22,12 @@ func TestCarryToAnInvoiceThatAPauseGivesUp(t *testing.T) {
 	}{
 		"no carry":         {},
 		"taken back":       {late: []string{"300", "-300"}},
-		"within the limit": {late: []string{"300"}, want: books{Waived: 300}},
+		"within the limit": {late: []string{"300"}, want: books{Asked: 300}, listed: "300 void"},
 		"above the limit":  {late: []string{"10001"}, want: books{Asked: 10_001}, listed: "10001 void"},
 		"a credit":         {late: []string{"-300"}, want: books{Asked: -300}, listed: "-300 credit"},
 
 		"uncollectible, no carry": {pause: "mark_uncollectible"},
-		"uncollectible, usage":    {pause: "mark_uncollectible", late: []string{"300"}, want: books{Waived: 300}},
+		"uncollectible, usage":    {pause: "mark_uncollectible", late: []string{"300"}, want: books{Asked: 300}, listed: "300 void"},
 		"uncollectible, a credit": {pause: "mark_uncollectible", late: []string{"-300"}, want: books{Asked: -300}, listed: "-300 credit"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -54,7 +54,7 @@ func TestUninvoicedPeriodRecordsItsLevel(t *testing.T) {
 			level(tt.last, 6*hour, 6*hour)
 			r.cancelNow(sub, 8*hour, "")
 			r.settle(fullKey)
-			r.hasBooks(books{Waived: tt.recorded})
+			r.hasBooks(books{Asked: tt.recorded})
 		})
 	}
 }

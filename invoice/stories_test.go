@@ -113,7 +113,7 @@ func TestSettledInCents(t *testing.T) {
 			r.reprice(sub, today+hour, oneCent, "")
 		}},
 		"the same level again, and gone without an invoice": {
-			meter: "seats", cents: 200, books: books{Waived: 200},
+			meter: "seats", cents: 200, books: books{Asked: 200},
 			story: func(r *rig, sub object) {
 				r.use("200", hour)
 				r.use("200", day+time.Second)
@@ -134,7 +134,7 @@ func TestSettledInCents(t *testing.T) {
 			r.send("3", 2*hour, present)
 		}},
 		"a credit on a line that is waived with as much usage": {
-			books: books{Waived: 500, Asked: -500},
+			choice: "waive", books: books{Waived: 500, Asked: -500},
 			story: func(r *rig, sub object) {
 				const at = day + 2*hour
 				const credit = `{"customer": %q, "meter": "tokens", "value": "-500", "timestamp": %d}`
@@ -151,7 +151,7 @@ func TestSettledInCents(t *testing.T) {
 			r.settle("rk_test_subscriptions")
 			r.carried("-5000 5000")
 		}},
-		"a carry, and then a void": {cents: 1000, books: books{Waived: 1000}, story: func(r *rig, sub object) {
+		"a carry, and then a void": {cents: 1000, books: books{Asked: 1000}, story: func(r *rig, sub object) {
 			r.update(sub, hour, "default_payment_method="+invoicing.Declined)
 			r.use("300", hour)
 			r.update(sub, 2*day, "default_payment_method=pm_card_visa")
@@ -269,7 +269,7 @@ func TestSettledInCents(t *testing.T) {
 			r.expire("500", day)
 		}},
 		"unpaid, with little usage": {
-			interval: "week", age: 47 * day, books: books{Waived: 40},
+			interval: "week", age: 47 * day, books: books{Asked: 40},
 			story: func(r *rig, sub object) {
 				r.update(sub, 8*day, "default_payment_method="+invoicing.Declined)
 				r.use("10", 13*day)
@@ -277,7 +277,7 @@ func TestSettledInCents(t *testing.T) {
 			},
 		},
 		"a level that is corrected after 44 days": {
-			meter: "seats", interval: "month", age: 45 * day, cents: 47, books: books{Waived: 8},
+			meter: "seats", interval: "month", age: 45 * day, cents: 47, books: books{Asked: 8},
 			story: func(r *rig, _ object) {
 				r.use("47", 11*day)
 				r.expire("55", 12*day)

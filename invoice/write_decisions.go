@@ -172,8 +172,8 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 	}
 	if v.Reversed == "" && !made.WrittenOff.Equal(made.Free) {
 		setting := "write_off_up_to is " + p.Limit.Decimal.String()
-		if cause := plan.line.facts.Gap.Cause; p.Choices[cause] == settle.Waive {
-			setting = "usage.unbilled." + string(cause) + " is waive"
+		if cause := plan.line.debt().Cause; p.ChoiceFor(cause) == settle.Waive {
+			setting = "usage.unbilled." + string(cause.Rule().Choice) + " is waive"
 		}
 		waiver := setting + ", and " + shortfall
 		if v.Why() != "" {

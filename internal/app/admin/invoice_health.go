@@ -68,14 +68,6 @@ var lineFaults = map[invoice.Code]lineFault{
 		what: "is billed by two lines",
 		fix:  "Cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off %[1]s`.",
 	},
-	"draft": {
-		what: "is on an invoice that remains a draft",
-		fix:  "Finalize the draft and run `weir invoices`, or waive the usage with `weir invoices write-off %[1]s`.",
-	},
-	"void": {
-		what: "isn't billed, since its invoice is void, as after an upgrade whose payment was declined",
-		fix:  "If the customer owes it, run `weir invoices carry %[1]s`. Otherwise run `weir invoices write-off --waived %[1]s`.",
-	},
 	"no_price": {
 		what: "isn't billed, since the subscription has no price for it",
 		fix:  "Add the price, or take the meter off the tenant's `meters`. " + billByHand,
@@ -102,6 +94,29 @@ var sharedFaults = map[invoice.Code]lineFault{
 		what: "isn't billed, since a subscription was cancelled without a last invoice",
 		fix:  "To have Stripe bill such usage, cancel with `invoice_now=true`. Set `usage.unbilled.uninvoiced`" + orByCustomer,
 	},
+	"dropped": {
+		what: "isn't billed, since a new price in classic billing mode has dropped it",
+		fix: "To have Stripe bill such usage, change prices in flexible billing mode, or at the end of a period. " +
+			carryOrWaive + "`usage.unbilled.dropped`" + toWaive,
+	},
+	lateUsage: {
+		what: "came too late for its invoice",
+		fix:  carryOrWaive + "`usage.unbilled.late`" + toWaive,
+	},
+	onVoid: {
+		what: "isn't billed, since its invoice is void, as after an upgrade whose payment was declined",
+		fix:  carryOrWaive + "`usage.unbilled.void`" + toWaive,
+	},
+	onDraft: {
+		what: "is on an invoice that remains a draft",
+		fix: "Finalize each draft and run `weir invoices`, or waive a customer's usage as in `weir invoices write-off %[1]s`. " +
+			"If you never collect such drafts, set `usage.unbilled.draft`" + toWaive,
+	},
+	unknownCause: {
+		what: "is on no invoice",
+		fix: "`weir invoices late` lists the amounts. Bill each by hand if it is owed, and write it off, " +
+			"as in `weir invoices write-off %[1]s`.",
+	},
 	refund: {
 		what: "is billed too much, and weir can't give it back on another line",
 		fix:  "`weir invoices late` lists the amounts. Refund each, and run `weir invoices write-off --billed-by-hand %[1]s`.",
@@ -110,6 +125,15 @@ var sharedFaults = map[invoice.Code]lineFault{
 
 const (
 	refund       = "refund"
+	lateUsage    = "late"
+	onVoid       = "void"
+	onDraft      = "draft"
+	unknownCause = "no_line"
+
+	carryOrWaive = "`weir invoices late` lists the amounts. If a customer owes one, `weir invoices carry %[1]s` shows whether " +
+		"it can be carried, and what it would cost now. Otherwise run `weir invoices write-off --waived %[1]s`. " +
+		"If you give up all such usage, set "
+	toWaive      = " to waive: relays then write off any amount, for each meter with a `write_off_up_to`."
 	orByCustomer = " to waive or carry, or settle each customer that `weir invoices late` lists, " +
 		"as in `weir invoices write-off --waived %[1]s`."
 )
@@ -148,7 +172,7 @@ func (b wrongBill) problem() health.Problem {
 	fix += " " + SettledByHand
 	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For %s, %s of `%s` %s.",
 		linesDiffer(b.lines), whom, b.lacks.Abs(), b.Meter, fault.what)
-	if b.note != "" && b.fault == otherDifference {
+	if b.note != "" && slices.Contains([]invoice.Code{otherDifference, "dropped", lateUsage, unknownCause}, b.fault) {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
 	}
 	if len(b.refunds) > 0 {
@@ -219,14 +243,14 @@ func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
 		}
 		of := wrongBill{Subject: health.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter}, fault: otherDifference}
 		for _, c := range l.Causes {
-			if _, named := lineFaults[c.Code]; named {
+			if _, named := lineFaults[c.Code]; named || c.Code == onVoid || c.Code == onDraft {
 				of.fault = c.Code
 			}
 		}
 		if strings.HasPrefix(l.PolicyNote, settle.RefundDue) {
 			of.fault = refund
-		} else if _, shared := sharedFaults[invoice.Code(l.Origin)]; shared && l.Open().IsPositive() {
-			of.fault = invoice.Code(l.Origin)
+		} else if l.Open().IsPositive() {
+			of.fault = cmp.Or(faultOfCause(&l), of.fault)
 		}
 		if _, shared := sharedFaults[of.fault]; shared {
 			of.Customer = ""
@@ -248,6 +272,15 @@ func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
 		bills[i].lacks = bills[i].lacks.Add(l.Open())
 	}
 	return bills
+}
+
+// faultOfCause returns the shared fault of usage that waits for the seller's choice for its cause, or else "".
+func faultOfCause(l *invoice.Stored) invoice.Code {
+	cause := cmp.Or(settle.Cause(l.Origin), settle.Late)
+	if cause == settle.Unprorated || cause == settle.Uninvoiced || strings.HasSuffix(l.PolicyNote, settle.MoreThanARemainder) {
+		return cmp.Or(invoice.Code(cause.Rule().Choice), unknownCause)
+	}
+	return ""
 }
 
 // invoicesFor is how long a comparison of invoices counts as recent.

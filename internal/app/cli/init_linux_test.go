@@ -42,8 +42,8 @@ func TestInitAsks(t *testing.T) {
 	const endOfInput = "\x04"
 	for _, step := range []struct{ typed, shown, tables string }{
 		{endOfInput, "--old-job yes below", ""},
-		{"maybe\ny\nyes\nNo\nyes\nno\n", "--unprorated waive --uninvoiced carry --old-job yes --apply", ""},
-		{"no\nno\nyes\nno\nyes\n", "uninvoiced: waive", "requests"},
+		{"maybe\ny\nyes\nNo\nyes\nno\nyes\nno\n", "--unprorated waive --uninvoiced carry --dropped waive --old-job yes --apply", ""},
+		{"no\nno\nyes\nno\nyes\nno\nyes\n", "void: waive", "requests"},
 	} {
 		if shown := c.atTerminal(step.typed, "init"); !strings.Contains(shown, step.shown) {
 			t.Errorf("after %q, the screen lacks %q:\n%s", step.typed, step.shown, shown)
@@ -59,7 +59,7 @@ func TestInitAsksWhereItIsUnsure(t *testing.T) {
 		CREATE TABLE calls (team_id int, tokens int, created_at timestamptz);
 		CREATE TABLE machines (team_id int, user_id int, cpus int, started_at timestamptz, stopped_at timestamptz)`, "")
 	const endOfInput = "\x04"
-	args := []string{"init", "--old-job=no", "--unprorated=ask", "--uninvoiced=ask"}
+	args := []string{"init", "--old-job=no", "--unprorated=ask", "--uninvoiced=ask", "--dropped=ask", "--void=ask"}
 	const want = "--table public.machines --tenant user_id --customer public.users.stripe_customer_id " +
 		"--at started_at --until stopped_at --meter cpus_hours=cpus"
 	shown := c.atTerminal("9\nyes\n2\n2\n\n2\n"+endOfInput, args...)

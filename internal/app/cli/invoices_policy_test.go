@@ -46,9 +46,9 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	d.use(4*time.Hour, "c", "seats", 10)
 	d.sendAt(5 * time.Hour)
 	d.compareNow()
-	d.invoiceProblem("invoice.differs cus_c 5")
+	d.invoiceProblem("invoice.dropped cus_c 5")
 
-	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, write_off_up_to: 5}}}")
+	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, write_off_up_to: 0}}, unbilled: {dropped: waive}}")
 	d.compareNow()
 	d.invoiceProblem("")
 	var got struct{ Months []invoice.Month }
@@ -58,7 +58,7 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	}
 }
 
-// A cancellation stops the renewal's draft from finalizing. Above the limit, that needs a person.
+// A cancellation stops the renewal's draft from finalizing. That needs a person.
 func TestDraftThatACancellationLeaves(t *testing.T) {
 	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
@@ -79,11 +79,12 @@ func TestDraftThatACancellationLeaves(t *testing.T) {
 }
 
 // In flexible mode a maximum goes on at the new price, so no line has what an upgrade without proration drops.
-// The seller may have meant to waive it.
+// The seller has chosen to waive it.
 func TestPolicyWaivesAPeakThatGoesOn(t *testing.T) {
 	pgtest.Long(t)
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, carry_forward: true, write_off_up_to: 5}}}")
+	d.configure(`usage: {unbilled: {unprorated: waive},
+  meters: {seats: {aggregate: max, repeat: false, carry_forward: true, write_off_up_to: 5}}}`)
 	sub := d.subscribe(0, "c", "flexible", "seats")
 	d.use(time.Hour, "c", "seats", 4)
 	d.sendAt(2 * time.Hour)

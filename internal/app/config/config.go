@@ -144,13 +144,22 @@ type Usage struct {
 	Unbilled     Unbilled      `yaml:"unbilled"`
 }
 
-// Unbilled says what the standing policy does with usage that the application may have told Stripe to drop.
+// Unbilled says what the standing policy does with usage that no invoice bills, for each cause.
 type Unbilled struct {
 	// What relays do with the usage of a price that was changed or removed without proration: waive it, carry it if it
-	// costs no more, or ask you. Unset, they write off up to write_off_up_to, and ask about more.
+	// costs no more, or ask you. Unset, they ask, except about a late remainder within write_off_up_to.
 	Unprorated string `yaml:"unprorated"`
 	// The same for the usage of a subscription that was cancelled without a last invoice.
 	Uninvoiced string `yaml:"uninvoiced"`
+	// What relays do with usage that a new price in classic mode has dropped, if they can't carry it: waive any amount, or
+	// ask you. Unset, they ask, except about a late remainder within write_off_up_to.
+	Dropped string `yaml:"dropped"`
+	// The same for usage that came too late for its invoice.
+	Late string `yaml:"late"`
+	// What relays do with the usage of a void invoice: waive any amount, or ask you. Unset, they ask.
+	Void string `yaml:"void"`
+	// The same for the usage of an invoice that stays a draft for over four days.
+	Draft string `yaml:"draft"`
 }
 
 // Followed returns the settings that weir migrate up applies.

@@ -120,6 +120,11 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 	const noChoice = "%s: need waive, carry or ask"
 	wrong.Check(slices.Contains(choices, unbilled.Unprorated), "usage.unbilled.unprorated", noChoice, unbilled.Unprorated)
 	wrong.Check(slices.Contains(choices, unbilled.Uninvoiced), "usage.unbilled.uninvoiced", noChoice, unbilled.Uninvoiced)
+	waivable := map[string]string{"dropped": unbilled.Dropped, "late": unbilled.Late, "void": unbilled.Void, "draft": unbilled.Draft}
+	for cause, choice := range sorted.Map(waivable) {
+		known := slices.Contains([]string{"", "waive", "ask"}, choice)
+		wrong.Check(known, setting.Path("usage.unbilled."+cause), "%s: need waive or ask", choice)
+	}
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		at := setting.Path("usage.meters." + name)
 		_, ok := c.Lanes[m.Lane]

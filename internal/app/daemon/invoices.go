@@ -57,6 +57,10 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 			WriteOffUpTo: lanes.WriteOffLimits(c, l.name),
 			Unprorated:   c.Usage.Unbilled.Unprorated,
 			Uninvoiced:   c.Usage.Unbilled.Uninvoiced,
+			Dropped:      c.Usage.Unbilled.Dropped,
+			Late:         c.Usage.Unbilled.Late,
+			Void:         c.Usage.Unbilled.Void,
+			Draft:        c.Usage.Unbilled.Draft,
 		})
 	}
 	return k

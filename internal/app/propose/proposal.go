@@ -42,6 +42,8 @@ type Answers struct {
 	WriteOff    string  `json:"write_off_up_to,omitempty"`
 	Unprorated  string  `json:"unprorated,omitempty"`
 	Uninvoiced  string  `json:"uninvoiced,omitempty"`
+	Dropped     string  `json:"dropped,omitempty"`
+	Void        string  `json:"void,omitempty"`
 	OldJob      string  `json:"old_job"`
 
 	AllowNoBills bool `json:"-"`
@@ -130,7 +132,7 @@ func (a Answers) pairs() (pairs []string) {
 		Flags("--customer", a.Customer, "--customers-from", a.View),
 		Flags("--at", a.At, "--until", a.Until, "--rows", a.Rows),
 		Flags("--day", a.Day, "--period-start", a.PeriodStart, "--period-end", a.PeriodEnd), a.RowFlags(),
-		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced),
+		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced, "--dropped", a.Dropped, "--void", a.Void),
 		Flags("--aggregate", a.Aggregate, "--key", a.Key, "--expire-after", a.ExpireAfter),
 		Flags("--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))
 	for pair := range slices.Chunk(args, 2) {

@@ -40,7 +40,7 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
 		set(usage, "merge_after", "36d", "then an hour's confirmed items become one, to save disk")
 	}
-	choices := Flags("unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced)
+	choices := Flags("unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced, "dropped", p.Dropped, "void", p.Void)
 	for pair := range slices.Chunk(choices, 2) {
 		unbilled := entry(usage, "unbilled", "What becomes of usage that you have Stripe drop: waive, carry or ask.")
 		set(unbilled, pair[0], pair[1], "")
@@ -122,7 +122,7 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 		set(own, "every", "5m", "send this often, so that a cancellation misses little")
 	}
 	set(own, "carry_forward", "true", "bill usage that missed its invoice on the next one, at no higher cost")
-	set(own, "write_off_up_to", small, "otherwise write off up to this quantity; more needs you")
+	set(own, "write_off_up_to", small, "otherwise write off a late remainder up to this quantity; more needs you")
 }
 
 // AggregateOf returns what a new meter bills.

@@ -1,6 +1,7 @@
 package settle
 
 import (
+	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -16,13 +17,13 @@ type Account struct {
 	Unbalanced bool
 }
 
-// Choice is what a seller wants for usage that may have been dropped on purpose.
+// Choice is what a seller wants for all unbilled usage of one cause.
 type Choice string
 
-// The choices. Without one, such usage is written off within the limit, and a person is asked above it.
+// The choices. Without one, the remainder of a bill is written off within the limit, and a person is asked about more.
 const (
-	Waive Choice = "waive" // write it off, whatever the limit is
-	Carry Choice = "carry" // treat it like late usage
+	Waive Choice = "waive" // write off what the cause doesn't let a line take, whatever the limit is
+	Carry Choice = "carry" // carry it like late usage; only for Unprorated and Uninvoiced
 	Ask   Choice = "ask"   // ask a person, however little it is, unless it is free
 )
 
@@ -31,10 +32,13 @@ type Policy struct {
 	Carry bool // the setting carry_forward
 	// Limit is the setting write_off_up_to: the most units that are written off for a billing period. Without one,
 	// only Debt.Late is settled. It doesn't limit what is carried or free: with a limit
-	// of 250, 400 late units are all carried if they fit the open line.
+	// of 250, 400 late units are all carried if they fit the open line. It only covers a remainder: see remainder.go.
 	Limit   decimal.NullDecimal
-	Choices map[Cause]Choice // only for Unprorated and Uninvoiced
+	Choices map[Cause]Choice // by Rule.Choice
 }
+
+// ChoiceFor returns the seller's choice for the usage of a cause, or "".
+func (p Policy) ChoiceFor(c Cause) Choice { return p.Choices[c.Rule().Choice] }
 
 // State is what becomes of the undecided part of a debt.
 type State int
@@ -59,22 +63,29 @@ type Verdict struct {
 	Reversed         string // why an earlier decision is taken back, or ""
 	// OnlyAboveLimit means that a person is asked, and that a higher limit would have the rest written off.
 	OnlyAboveLimit bool
+	// NoRemainder means that a person is asked, and that only the choice Waive would have the rest written off.
+	NoRemainder bool
 }
 
-// AboveLimit ends the Why of a verdict that is OnlyAboveLimit.
-const AboveLimit = "the meter's write_off_up_to is too low for relays to write it off"
+// These end the Why of a verdict that is OnlyAboveLimit or NoRemainder.
+const (
+	AboveLimit         = "the meter's write_off_up_to is too low for relays to write it off"
+	MoreThanARemainder = "it is more than the late remainder of a bill, so relays don't write it off unasked"
+)
 
 // Why tells users why the rest isn't carried, or is "".
 func (v Verdict) Why() string {
-	why := v.Obstacle.shown()
-	switch {
-	case !v.OnlyAboveLimit:
-		return why
-	case why == "":
-		return AboveLimit
-	default:
-		return why + "; " + AboveLimit
+	var parts []string
+	if why := v.Obstacle.shown(); why != "" {
+		parts = append(parts, why)
 	}
+	if v.OnlyAboveLimit {
+		parts = append(parts, AboveLimit)
+	}
+	if v.NoRemainder {
+		parts = append(parts, MoreThanARemainder)
+	}
+	return strings.Join(parts, "; ")
 }
 
 // StoppedBy returns the verdict that holds instead if the decision's items can't be made: see Unsendable.

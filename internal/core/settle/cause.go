@@ -43,6 +43,10 @@ type Rule struct {
 	Gap    string // begins the names of its gaps; "" if the usage has a line
 	Owed   bool   // the usage is a debt
 	Priced bool   // the provider shows what it would have cost, so a part of it may turn out to be free
+	// Choice is the cause whose setting in usage.unbilled covers this one. There is none where weir can't tell the cause.
+	Choice Cause
+	// OnInvoice means that an invoice has had the usage, so none of it came too late.
+	OnInvoice bool
 
 	// These are as in an Obstacle. A debt whose rule has no Effect is carried, within the bound.
 	Effect  Effect
@@ -63,9 +67,9 @@ var rules = map[Cause]Rule{
 	// carried to April's line, and so is a correction of -100.
 	//
 	// An anchor reset, or a cancellation with an invoice, ends the period early. What misses that invoice is late too.
-	Late: {Gap: noLine, Owed: true, Priced: true},
+	Late: {Gap: noLine, Owed: true, Priced: true, Choice: Late},
 	// A yearly line is still open, but 500 units are too old for the provider. They go to that line with today's time.
-	Expired: {Gap: "expired", Owed: true},
+	Expired: {Gap: "expired", Owed: true, Choice: Late},
 
 	// A flexible price change with proration. 900 are used before the change and 50 after it. Each price bills its
 	// part, so there is no debt. If the first part is an invoice item without a quantity, weir can't compare it.
@@ -77,13 +81,13 @@ var rules = map[Cause]Rule{
 		Why: "an invoice item without a quantity may have billed it" + byHand,
 	},
 	Unshown: {
-		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
+		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true, Choice: Late,
 		Why: "it came as its price ended, and the invoice doesn't show whether it has it",
 	},
 
 	// A classic price change. Stripe bills only the 50 after the change. The 900 before it are carried an hour later.
 	// Of a peak of 10 before the change and 7 after it, 3 are carried on the period's last day.
-	Dropped: {Gap: noLine, Owed: true, Priced: true},
+	Dropped: {Gap: noLine, Owed: true, Priced: true, Choice: Dropped},
 	Interim: {
 		Gap: noLine, Owed: true, Effect: NeedsPerson,
 		Why: "a threshold invoice has billed a part of its period",
@@ -98,7 +102,7 @@ var rules = map[Cause]Rule{
 	// A flexible change without proration, or a removed price. Stripe drops the 900, and the seller may have meant
 	// that. Policy.Choices says what happens. The choice Carry lifts the obstacle.
 	Unprorated: {
-		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry,
+		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry, Choice: Unprorated,
 		Why: "its price was removed or changed without proration" + waives,
 	},
 	// This is the usage after the removal. See Place.Under for when it is Unpriced instead.
@@ -109,7 +113,7 @@ var rules = map[Cause]Rule{
 
 	// A cancellation without an invoice. Stripe drops the last period's 900. Policy.Choices says what happens.
 	Uninvoiced: {
-		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry,
+		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry, Choice: Uninvoiced,
 		Why: "its subscription ended without invoicing it" + waives,
 	},
 	// A credit of 500 was carried to such a period. It isn't waived with the usage: see Survey.separateCredits.
@@ -124,13 +128,13 @@ var rules = map[Cause]Rule{
 	Pause: {Gap: "pause", Why: "it is from a pause, and free on purpose"},
 
 	// A void invoice, or a draft that has stalled. The policy never carries the 900 that it had.
-	// It writes them off within the limit, or else asks a person.
+	// It asks a person, unless the seller has chosen to waive such usage.
 	Voided: {
-		Gap: "void", Owed: true, Priced: true, Effect: NoCarry,
+		Gap: "void", Owed: true, Priced: true, Effect: NoCarry, Choice: Voided, OnInvoice: true,
 		Why: "its invoice is void, by hand or since an update wasn't paid",
 	},
 	Drafted: {
-		Gap: "draft", Owed: true, Effect: NoCarry, Refuses: true,
+		Gap: "draft", Owed: true, Effect: NoCarry, Refuses: true, Choice: Drafted, OnInvoice: true,
 		Why: "its invoice remains a draft, and may yet be finalized",
 	},
 
@@ -138,7 +142,7 @@ var rules = map[Cause]Rule{
 	// and count as Billed. 300 that were carried to it are a debt again. A carried -300 become a Credit.
 	// If it is kept as a draft, the 900 count as Pause, and the 300 as Drafted.
 	VoidedCarry: {
-		Gap: "void", Owed: true, Effect: NoCarry,
+		Gap: "void", Owed: true, Effect: NoCarry, Choice: Voided, OnInvoice: true,
 		Why: "it was carried to an invoice that was voided or marked uncollectible at once, as while collection is paused",
 	},
 

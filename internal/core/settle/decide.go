@@ -101,7 +101,7 @@ func (s *settlement) decide() (State, Obstacle) {
 
 // causeObstacle returns the obstacle of the debt's cause, unless the seller has chosen to carry such usage.
 func (s *settlement) causeObstacle() Obstacle {
-	if s.policy.Choices[s.debt.Cause] == Carry {
+	if s.policy.ChoiceFor(s.debt.Cause) == Carry {
 		return Obstacle{}
 	}
 	if s.debt.Findings.Item != NoItem { // the item says better why there is no line
@@ -310,7 +310,7 @@ func (s *settlement) noteGrounds(split Split, own, open Line) {
 	s.verdict.NewCost = s.verdict.NewCost.Add(cost)
 }
 
-// patience is how long a debt above the limit waits for a subscription to bill again.
+// patience is how long a debt that the limit doesn't cover waits for a subscription to bill again.
 const patience = 80 * day
 
 // settleRest deals with what is neither carried nor free. It waits while a line may still take that. Then it writes
@@ -347,7 +347,10 @@ func (s *settlement) settleRest(obstacle Obstacle) State {
 	case d.Cause == Unknown && s.policy.Carry && open.Subscribed: // a permission may be all that is missing
 		return Asking
 	case !s.mayWriteOff():
-		s.verdict.OnlyAboveLimit = s.owed.IsPositive() && s.policy.Choices[d.Cause] != Ask
+		if s.owed.IsPositive() && s.policy.ChoiceFor(d.Cause) != Ask {
+			s.verdict.OnlyAboveLimit = s.onlyRemainder()
+			s.verdict.NoRemainder = !s.verdict.OnlyAboveLimit
+		}
 		return Asking
 	}
 	s.waive(s.owed)
@@ -361,7 +364,7 @@ func (s *settlement) mayWriteOff() bool {
 		// and April hasn't, the customer has paid for them only once.
 		return s.owed.Add(s.waived).GreaterThanOrEqual(s.debt.Shifted)
 	}
-	switch s.policy.Choices[s.debt.Cause] {
+	switch s.policy.ChoiceFor(s.debt.Cause) {
 	case Ask:
 		return false
 	case Waive:
@@ -371,17 +374,17 @@ func (s *settlement) mayWriteOff() bool {
 	}
 }
 
-// withinLimit reports whether the customer owes something, and the period stays within the limit if that is written
+// withinLimit reports whether the customer owes a remainder, and the period stays within the limit if that is written
 // off. With a limit of 150 and 100 waived before, 50 more are within it, and 51 aren't. What the seller has chosen to
 // waive doesn't count.
 func (s *settlement) withinLimit() bool {
-	if !s.owed.IsPositive() {
+	if !s.owed.IsPositive() || !s.onlyRemainder() {
 		return false
 	}
 	total := s.waived.Add(s.owed).Mul(decimal.NewFromInt(max(s.debt.Unit, 1)))
 	for i := range s.account.Debts {
 		other := &s.account.Debts[i]
-		if other == s.debt || !other.inPeriodOf(&s.debt.Place) || s.policy.Choices[other.Cause] == Waive {
+		if other == s.debt || !other.inPeriodOf(&s.debt.Place) || s.policy.ChoiceFor(other.Cause) == Waive {
 			continue
 		}
 		b := other.balance()

@@ -264,7 +264,7 @@ func TestVolumeDiscountCountsEarlierCarries(t *testing.T) {
 			debt.Cause = Late
 		}
 		account := Account{Debts: []Debt{debt}, Open: &Opening{Obstacle: noSubscription}}
-		policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(n(10_000))}
+		policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(n(10_000)), Choices: map[Cause]Choice{Dropped: Waive}}
 		verdicts, made := Decide(account, policy, time.Now())
 		got := verdicts[0]
 		asks := got.State == Asking && got.Obstacle == volumeDiscountMissed && made[0].Empty()

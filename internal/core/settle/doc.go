@@ -27,6 +27,7 @@
 //	obstacle.go  all else that speaks against a carry
 //	surplus.go   usage that the application may have reported again itself
 //	decide.go    the policy, in four steps; preview.go is the same for a person
+//	remainder.go what the limit for write-offs covers
 //	bound.go     how much of a debt is free, and how much the open line may bill
 //	proceeds.go  what a carry has brought in; it decides nothing
 //	refund.go    a credit that no line can take
@@ -35,7 +36,7 @@
 // For example, a plan includes 1,000 units, and each further one costs 1 cent. March has billed 800, and 700 more come
 // late. 200 of them are free. The other 500 would have cost 500 cents, and can cost no more in April, so they are
 // carried. If April's price were 2 cents, none would be carried: the policy would wait until April's last day, and then
-// write off the 500 if they are within its limit, or else ask a person.
+// write off the 500 if they are only a remainder and within its limit, or else ask a person.
 //
 // # Invariants
 //
@@ -44,6 +45,7 @@
 //   - Decisions are only added. One is reversed only if its debt shrinks, or if a carry loses its grounds before it is
 //     invoiced.
 //   - The cause decides what the policy may do. An unknown term is never free or carried.
+//   - Without the seller's choice for its cause, no usage is waived that the provider had in time.
 //   - The most that a carry can add to the open line <= what it and the free usage would have added to their own. A
 //     price that rounds to packs may exceed that by one pack for the whole line. A credit is the mirror image.
 //   - If a correction then puts that line into another tier, the customer is owed what the carry has cost beyond that.

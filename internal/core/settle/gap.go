@@ -22,6 +22,8 @@ type Gap struct {
 	Covered decimal.Decimal `json:"covered,omitzero"`
 	// Beside is what the period's lines bill, and its earlier gaps owe apart from credits.
 	Beside decimal.Decimal `json:"beside,omitzero"`
+	// Remainder is the part of Total that the limit may cover: see remainder.go.
+	Remainder decimal.Decimal `json:"remainder,omitzero"`
 	// Peak means that it has a maximum or unique keys, so that later usage may cover it.
 	Peak bool `json:"peak,omitempty"`
 	// Of is the gap that has the items of one with the cause Credit.
@@ -30,6 +32,7 @@ type Gap struct {
 	latest  time.Time
 	timely  Usage                      // the latest level that wasn't passed on
 	certain Usage                      // the same, before the minute in which the price ended
+	bulk    Usage                      // the latest level that is no part of Remainder
 	carried map[string]decimal.Decimal // by Usage.From
 }
 
@@ -146,6 +149,7 @@ func (s *Survey) Add(u Usage, p Place) *Gap {
 		g.Total = u.Amount
 		g.latest = u.At
 	}
+	s.noteRemainder(g, u, &p)
 	if !u.PassedOn && !u.At.Before(g.timely.At) {
 		g.timely = u
 	}

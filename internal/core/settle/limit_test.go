@@ -19,7 +19,7 @@ func TestVerdictNamesALimitThatIsTooLow(t *testing.T) {
 	}{
 		"within the limit":  {owed: 100, cause: Late},
 		"above the limit":   {owed: 101, cause: Late, names: true},
-		"never invoiced":    {owed: 101, cause: Uninvoiced, names: true},
+		"never invoiced":    {owed: 101, cause: Uninvoiced},
 		"the seller asks":   {owed: 101, cause: Uninvoiced, choice: Ask},
 		"a refund":          {owed: -101, cause: Late},
 		"a person's anyway": {owed: 101, cause: Late, findings: Findings{MeterGuessed: true}},

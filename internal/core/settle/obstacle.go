@@ -13,7 +13,7 @@ const (
 	NoEffect       Effect = iota // the policy goes on
 	AwaitsTier                   // the open line is too dear now, but may reach a cheaper tier before its last day
 	AwaitsLine                   // no open line can take the usage, but a later one may
-	NoCarry                      // the usage is free, is written off within the limit, or else needs a person
+	NoCarry                      // the usage is free, is written off if the policy allows, or else needs a person
 	NeedsPerson                  // the policy decides nothing, however small the amount is
 	AwaitsProvider               // nothing is decided and nobody is called, however long the obstacle lasts
 	SkipsRound                   // nothing is decided in this round. If that lasts for a day or two, a person is called

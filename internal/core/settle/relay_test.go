@@ -187,6 +187,7 @@ func (w *world) compare() *settle.Survey {
 			d.Amount = units(total - l.Quantity.IntPart())
 		}
 		d.Invoiced = l.Quantity
+		d.Start = w.missedSince(l.Invoiced)
 		w.store(d)
 		if l.Void || !l.revoked {
 			s.Lines = append(s.Lines, l.Invoiced)
@@ -214,6 +215,36 @@ func (w *world) compare() *settle.Survey {
 	}
 	slices.SortStableFunc(w.rows, func(a, b *row) int { return a.Used.Start.Compare(b.Used.Start) })
 	return s
+}
+
+// missedSince returns the time of the earliest item that came too late for a line, or else the line's start.
+func (w *world) missedSince(l settle.Invoiced) (since time.Time) {
+	for _, it := range w.items {
+		if l.Has(it.At) && !it.Accepted.Before(l.Fixed) && (since.IsZero() || it.At.Before(since)) {
+			since = it.At
+		}
+	}
+	return cmp.Or(since, l.Start)
+}
+
+// mayBeRemainder reports whether an amount of a row may be usage of a line's last day that came late, or a tenth of
+// its bill. surelyRemainder reports that it is.
+func (w *world) mayBeRemainder(r *row, amount int64) bool {
+	if r.Lined {
+		return 10*amount <= r.Invoiced.IntPart() || r.Closes.Sub(r.Start) <= day
+	}
+	return r.Cause != settle.Voided && r.Cause != settle.Drafted &&
+		slices.ContainsFunc(w.items, func(it settle.Usage) bool { return r.Used.Has(it.At) && r.missedItsEnd(it) })
+}
+
+func (w *world) surelyRemainder(r *row, amount int64) bool {
+	other := func(it settle.Usage) bool { return r.Used.Has(it.At) && !r.missedItsEnd(it) }
+	return w.mayBeRemainder(r, amount) && (r.Lined || !slices.ContainsFunc(w.items, other))
+}
+
+func (r *row) missedItsEnd(it settle.Usage) bool {
+	end := cmp.Or(r.End, r.Closes)
+	return end.Sub(it.At) <= day && end.Sub(it.Accepted) < 2*time.Minute
 }
 
 func (p plan) quote(quantity decimal.Decimal) settle.Quote {
@@ -272,6 +303,9 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 	}
 	policy := settle.Policy{Carry: true, Limit: decimal.NewNullDecimal(units(limit))}
 	policy.Choices = map[settle.Cause]settle.Choice{settle.Unprorated: w.Unprorated, settle.Uninvoiced: w.Uninvoiced}
+	for _, cause := range w.Waives {
+		policy.Choices[cause] = settle.Waive
+	}
 	verdicts, made := settle.Decide(a, policy, w.now)
 	for i, r := range w.rows {
 		r.state = verdicts[i].State
@@ -291,8 +325,11 @@ func (w *world) decide(s *settle.Survey) (decided bool) {
 		more := made[i].WrittenOff.Sub(made[i].Free).IntPart()
 		if verdicts[i].Reversed == "" {
 			r.waived += more
-			if more < 0 || more > limit && policy.Choices[r.Cause] != settle.Waive {
+			unasked := policy.ChoiceFor(r.Cause) != settle.Waive
+			if more < 0 || more > limit && unasked {
 				w.fail("the policy writes off %d", more)
+			} else if more > 0 && unasked && !w.mayBeRemainder(r, more) {
+				w.fail("%d are waived, which is more than a remainder", more)
 			}
 		}
 	}
@@ -324,8 +361,10 @@ func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
 	case r.open() < 0, v.Why() == settle.RefundDue:
 		w.asked["a refund"] = true
 		r.refundAsked = r.refundAsked || r.open() < 0 && strings.HasPrefix(v.Why(), settle.RefundDue)
-	case policy.Choices[r.Cause] == settle.Ask:
+	case policy.ChoiceFor(r.Cause) == settle.Ask:
 		w.asked["the seller's choice"] = true
+	case policy.ChoiceFor(r.Cause) != settle.Waive && !w.surelyRemainder(r, r.open()+r.waived):
+		w.asked["more than a remainder: "+string(r.Cause)] = true
 	case unbilled > limit:
 		w.asked["more than the limit: "+string(r.Cause)] = true
 	default:

@@ -48,7 +48,8 @@ type story struct {
 	Steep                  bool // a dear tier costs four times as much as a cheap one, and not twice
 	Capped                 bool // some prices charge nothing beyond their first tier
 	Unprorated, Uninvoiced settle.Choice
-	Readings               uint8 // a bit for each
+	Waives                 []settle.Cause // other causes, for which the seller has chosen settle.Waive
+	Readings               uint8          // a bit for each
 	Steps                  []step
 }
 
@@ -82,6 +83,11 @@ func draw(seed uint64) story {
 	s.Steps[0].Act = "subscribe"
 	s.Steep = r.IntN(3) == 0
 	s.Capped = r.IntN(4) == 0
+	for _, cause := range []settle.Cause{settle.Late, settle.Dropped, settle.Voided, settle.Drafted} {
+		if r.IntN(3) == 0 {
+			s.Waives = append(s.Waives, cause)
+		}
+	}
 	return s
 }
 

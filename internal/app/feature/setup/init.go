@@ -80,10 +80,13 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.Final, "final", "", "`condition` that a row meets once it is complete; it is added to --where")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
-		"`quantity` to write off if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
+		"`quantity` of late usage to write off if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
 	c.StringVar(&given.Unprorated, "unprorated", "",
 		"`choice` for usage that a change without proration drops: waive, carry or ask")
 	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "the same `choice` for a cancellation without an invoice")
+	c.StringVar(&given.Dropped, "dropped", "",
+		"`choice` for usage that a new price in classic mode drops, if it would cost more there: waive or ask")
+	c.StringVar(&given.Void, "void", "", "the same `choice` for the usage of a void invoice")
 	c.StringVar(&given.OldJob, "old-job", "",
 		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
 	c.BoolVar(&given.AllowNoBills, "allow-no-bills", false,
@@ -96,6 +99,7 @@ var quantity = regexp.MustCompile(`^(\d+(\.\d+)?)?$`)
 
 func check(a propose.Answers) error {
 	choices := []string{"", "waive", "carry", "ask"}
+	uncarried := []string{"", "waive", "ask"}
 	expireAfter, noDuration := units.ParseDuration(cmp.Or(a.ExpireAfter, "0"))
 	switch {
 	case noDuration != nil || expireAfter != 0 && expireAfter < time.Minute:
@@ -104,6 +108,8 @@ func check(a propose.Answers) error {
 		return action.Inputf("--key and --expire-after are for readings: use --aggregate time_weighted, without --until")
 	case !slices.Contains(choices, a.Unprorated), !slices.Contains(choices, a.Uninvoiced):
 		return action.Inputf("--unprorated and --uninvoiced: write waive, carry or ask")
+	case !slices.Contains(uncarried, a.Dropped), !slices.Contains(uncarried, a.Void):
+		return action.Inputf("--dropped and --void: write waive or ask")
 	case !slices.Contains([]string{"", "yes", "no"}, a.OldJob):
 		return action.Inputf("--old-job: write yes or no")
 	case !slices.Contains([]string{"", "sum", "max", "last", "time_weighted"}, a.Aggregate):
@@ -145,14 +151,16 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		return action.Inputf("if a job reports this usage today, both would bill it: add --old-job yes or --old-job no")
 	}
 	stripe := s.provider == provider.Stripe.Name
-	choose := func(choice *string, change string) {
+	choose := func(choice *string, change, otherwise string) {
 		if *choice == "" && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
 			answer := ask(ctx, "If you "+change+", do you mean to waive the usage so far?")
-			*choice = map[string]string{"yes": "waive", "no": "carry"}[answer]
+			*choice = map[string]string{"yes": "waive", "no": otherwise}[answer]
 		}
 	}
-	choose(&given.Unprorated, "change a price without proration")
-	choose(&given.Uninvoiced, "cancel a subscription without an invoice")
+	choose(&given.Unprorated, "change a price without proration", "carry")
+	choose(&given.Uninvoiced, "cancel a subscription without an invoice", "carry")
+	choose(&given.Dropped, "move a subscription in classic billing mode to a higher price", "")
+	choose(&given.Void, "void an invoice", "")
 	p, err := s.plan(ctx, given)
 	if err != nil {
 		return err
