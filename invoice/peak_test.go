@@ -16,6 +16,10 @@ func (r *rig) sendCounted(at time.Duration) {
 		r.db.Exec(r, `UPDATE weir.windows SET next_at = now()`)
 		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(r.Context()))
 	}
+	r.sendPending(at)
+}
+
+func (r *rig) sendPending(at time.Duration) {
 	const pending = `SELECT id FROM weir.deliveries WHERE state = 'pending' ORDER BY id`
 	for _, id := range ok(fetch.Values[int64](r.Context(), r.db.Pool(), "read", pending)) {
 		item := r.claim(id, at)

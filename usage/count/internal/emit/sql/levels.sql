@@ -51,7 +51,8 @@ SELECT due.place::text, next_item.*
        )
        SELECT CASE WHEN owed.level = due.written_off THEN NULL
                    WHEN owed.level = sent.level AND due.from_at <= sent.from_at AND echo.at IS NULL THEN NULL
-                   WHEN owed.level = 0 AND due.rows = 0 AND sent.stamp IS NULL THEN NULL -- an empty line bills 0
+                   -- An empty line bills 0. But only its item tells later passes that a line is vacated.
+                   WHEN owed.level = 0 AND due.rows = 0 AND sent.stamp IS NULL AND due.source <> '_repeat' THEN NULL
                    ELSE owed.level END AS level,
               owed.at AS used_at, sent.stamp AS previous_at, echo.at AS echo_at, (owed.level = sent.level) IS TRUE AS unchanged
          FROM sent, owed, echo
