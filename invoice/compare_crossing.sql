@@ -84,13 +84,17 @@ short_windows AS (
      UNION ALL
     SELECT n, at, 'period', w, false FROM further_periods
 )
--- A row names its meter only if the fault may yet be repaired.
+-- A row names its meter only if the fault may yet be repaired. What a sum had sent before the bound's minute is on the
+-- right side, and no part of the amount.
 SELECT (m.w).tenant_key, a.address, a.mapping_version, m.at, m.n,
        CASE WHEN waits_to_be_divided OR edge_may_yet_be_learnt THEN (m.w).meter ELSE '' END,
-       m.at, m.crosses_bound, abs((m.w).total)::text AS amount
+       m.at, m.crosses_bound, abs(coalesce(nullif((m.w).total - sent_before, 0), (m.w).total))::text AS amount
   FROM misfits m, weir.address(m.w) a, LATERAL (
        SELECT (m.w).torn_at IS NOT NULL AS waits_to_be_divided,
-              m.kind IS NULL AND m.at > now() - interval '2 hours' AS edge_may_yet_be_learnt) fact
+              m.kind IS NULL AND m.at > now() - interval '2 hours' AS edge_may_yet_be_learnt,
+              (SELECT sum(i.value) FROM weir.window_items(m.w) i
+                WHERE (m.w).aggregate IN ('sum', 'count')
+                  AND greatest(i.made, i.at) < date_trunc('minute', m.at, 'UTC')) AS sent_before) fact
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
    AND (m.w).total <> 0
  ORDER BY m.n, m.at, amount

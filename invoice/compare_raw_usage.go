@@ -161,7 +161,7 @@ func (c *comparison) doubtBounds(ctx context.Context) error {
 		total := f.amount
 		why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
 		if f.flag {
-			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so a window with a total of %s may have usage of both sides", at.UTC().Format(time.RFC3339), total)
+			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so %s may be usage of either side", at.UTC().Format(time.RFC3339), total)
 		}
 		switch l := f.line; l.Status {
 		case Equal:
