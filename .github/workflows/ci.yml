@@ -51,8 +51,7 @@ jobs:
           - {name: chaos, command: make chaos SEEDS=10}
           - {name: shards, command: make shards SEEDS=10}
           - {name: stories, command: make stories STORIES=1000000}
-          - name: invoices # lists the faults of internal/lab/torture/invoices/known_faults.go, and fails for any other
-            command: go run ./internal/lab/torture/cmd -invoices -allow-known -seeds 50 -start "$START"
+          - {name: invoices, command: make invoices SEEDS=50}
           - {name: invoices-metronome, command: make invoices SEEDS=50 METRONOME=1}
           - {name: year, command: make year SEEDS=4 EVERY=30}
           - {name: year-metronome, command: make year SEEDS=4 EVERY=30 METRONOME=1}

@@ -13,7 +13,7 @@ import (
 func TestBusyInvoiceSeeds(t *testing.T) {
 	pgtest.Long(t)
 	arena := simulate(t, invoices.Options{Program: build(t)})
-	for _, seed := range []uint64{3300011, 3300015} {
+	for _, seed := range []uint64{3300011, 3300015, 5300028, 5300044} {
 		result, err := arena.Run(t.Context(), seed)
 		if err != nil {
 			t.Error(err)

@@ -50,7 +50,6 @@ func main() {
 	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes, and merge nothing; with -shards, always set the pace")
 	merge := flag.String("merge", "drawn", "with -invoices or -year, usage.merge_after: drawn, never, or compare to play both")
 	part := flag.String("part", "", "with -invoices, the only part of each seed: periods or recovery; empty: both")
-	allowKnown := flag.Bool("allow-known", false, "with -invoices, list wrong lines of a known kind instead of failing for them")
 	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
 	var story year.Story
 	flag.IntVar(&story.Days, "days", 365, "with -year, how long customers come and go; below 90, periods are weeks")
@@ -81,7 +80,7 @@ func main() {
 	}
 	k := faults
 	if *simulate {
-		o := invoices.Options{Plain: *plain, Merging: merging, AllowKnown: *allowKnown}
+		o := invoices.Options{Plain: *plain, Merging: merging}
 		if *metronome {
 			o.Provider = invoices.Metronome
 		}
@@ -153,7 +152,6 @@ func simulation(s invoices.Options, part string) kind {
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := invoices.Open(ctx, invoices.Options{
 			Program: o.Program, Provider: s.Provider, Plain: s.Plain, Merging: s.Merging, Dir: o.Dir, Keep: o.Keep,
-			AllowKnown: s.AllowKnown,
 		})
 		if err != nil {
 			return arena{}, err

@@ -20,8 +20,6 @@ type Options struct {
 	Dir string
 	// Keep keeps the files of seeds that pass.
 	Keep bool
-	// AllowKnown lists the lines with a fault of known_faults.go in the Result, instead of failing for them.
-	AllowKnown bool
 	// Schema are statements that run after the migrations. For mutants.
 	Schema []string
 }

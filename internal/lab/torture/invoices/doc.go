@@ -66,5 +66,4 @@
 // # Failure
 //
 // A seed that fails leaves a file with its story, weir's log, and the rows, windows and items of each wrong line.
-// known_faults.go has the kinds of wrong lines that aren't fixed yet. They fail a seed too, unless Options.AllowKnown is set.
 package invoices

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
@@ -69,11 +68,7 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 		}
 		fail := func(err error) {
 			w.explain(ctx, err, l)
-			if known := w.knownAs(err, o, before); known != "" && w.arena.options.AllowKnown {
-				result.Known = append(result.Known, known)
-			} else {
-				wrong = append(wrong, err)
-			}
+			wrong = append(wrong, err)
 		}
 		problem := w.verdict(o, before)
 		if o.billed.replaces != "" {
@@ -237,7 +232,6 @@ type Result struct {
 	Hasty       int // lines that end seconds after a flush
 	Overcharged int // cents that customers pay too much for a meter, before any refund
 
-	Known   []string // wrong lines that Options.AllowKnown has let pass
 	Merges  stage.Merges
 	Outcome stage.Outcome
 }
@@ -246,7 +240,7 @@ func (r Result) String() string {
 	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried, %d regenerated, %d shared with the old job, %d time-weighted, %d explained; %d crossings, %d totals so far; "+
 		"%d lines after a flush, %d cents overcharged, %d calls for a person; %v",
 		r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried, r.Regenerated, r.Shared, r.Weighted, r.Explained, r.Crossings, r.Totals,
-		r.Hasty, r.Overcharged, r.Outcome.Calls, r.Merges) + strings.Join(append([]string{""}, r.Known...), "\n")
+		r.Hasty, r.Overcharged, r.Outcome.Calls, r.Merges)
 }
 
 // billedTwice returns what was carried from the invoice that a line's has replaced, and is neither taken back nor listed. Relays

@@ -135,6 +135,9 @@ func (p *plan) known(b bound) time.Time {
 // alone doesn't say what the lines around it can have then.
 func (p *plan) blurred(l *line, b bound) bool {
 	known, from, earlier := p.known(b), b.at.Truncate(time.Minute), time.Duration(0)
+	if !b.inserted && !b.needs.IsZero() && known.Sub(b.at) > eventsStay { // Stripe has forgotten when the price changed
+		known = p.runs[len(p.runs)-1].at.Add(time.Second)
+	}
 	if l.meter.name == weighted {
 		earlier = reach
 	}
