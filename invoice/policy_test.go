@@ -104,7 +104,7 @@ func TestStandingPolicy(t *testing.T) {
 		},
 		"without proration": {
 			change: func(r *rig, sub object) { r.upgrade(sub, at, "proration_behavior=none") },
-			want:   "carried 0, off 107, policy 0, person 0",
+			want:   "carried 0, off 0, policy 0, person 1",
 		},
 		"as much in the new price's first minute as misses its end": {
 			change: upgrade,
@@ -134,14 +134,14 @@ func TestStandingPolicy(t *testing.T) {
 		"cancellation":       {change: cancel, want: "carried 0, off 7, policy 0, person 0"},
 		"above the limit":    {change: cancel, last: "151", want: "carried 0, off 0, policy 0, person 1"},
 		"a refund is due":    {change: cancel, last: "-7", want: "carried 0, off 0, policy 0, person 1"},
-		"without an invoice": {change: leave, want: "carried 0, off 107, policy 0, person 0"},
+		"without an invoice": {change: leave, want: "carried 0, off 0, policy 0, person 1"},
 		"back, not yet invoiced": {
 			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(3*day, "") },
-			want: "carried 0, off 107, policy 0, person 0",
+			want: "carried 0, off 0, policy 0, person 1",
 		},
 		"back and invoiced": {
 			change: leave, then: func(r *rig, _ object) { r.subscribeAgain(day, "") },
-			want: "carried 0, off 107, policy 0, person 0",
+			want: "carried 0, off 0, policy 0, person 1",
 		},
 		"a level, and gone twice": {
 			meter: "seats", change: leave,
@@ -150,7 +150,7 @@ func TestStandingPolicy(t *testing.T) {
 				r.send("20", 5*hour, 5*hour)
 				r.cancelNow(sub, 6*hour, "")
 			},
-			want: "carried 0, off 27, policy 0, person 0",
+			want: "carried 0, off 0, policy 0, person 2",
 		},
 		"still under way": {
 			change: cancel, then: func(r *rig, _ object) { r.enqueue("2", hour) },
@@ -169,7 +169,7 @@ func TestStandingPolicy(t *testing.T) {
 				ok(0, r.store.Abandon(r.Context(), item.ID, machine.Rejected, machine.Operator{Actor: "weir", Reason: "gone"}))
 				r.request("DELETE", 3*hour, "/v1/customers/"+r.customer, "")
 			},
-			want: "carried 0, off 109, policy 0, person 0",
+			want: "carried 0, off 0, policy 0, person 1",
 		},
 		"trial ended early": {
 			form: "trial_period_days=1", last: "-7",
@@ -296,7 +296,7 @@ func TestStandingPolicyAtMetronome(t *testing.T) {
 	r := newContracted(t, contracts.Invoicing{})
 	for value, terms := range map[string]contracts.Contract{"5": {}, "7": {To: r.zero.Add(week)}} {
 		r.contract(terms, nil, contracts.Product{})
-		r.send(r.customer, value, "a", day, week+25*hour)
+		r.send(r.customer, value, "a", week-hour, week+25*hour)
 	}
 	k := r.keeper(0, "tokens")
 	k.WriteOffUpTo = map[string]decimal.Decimal{"tokens": decimal.NewFromInt(7)}
@@ -379,6 +379,8 @@ func TestComingInvoiceUndoesNoDecision(t *testing.T) {
 	r.upgrade(second, 5*hour, "")
 	k := r.withPolicy()
 	k.CarryForward = nil
+	k.Uninvoiced = "waive"
+	k.Dropped = "waive"
 	r.policyDoes(k, "carried 0, off 130, policy 0, person 0")
 	r.cancelNow(second, present, "")
 	r.policyDoes(k, "carried 0, off 130, policy 0, person 0")
@@ -392,6 +394,7 @@ func TestReopenedWriteOffIsNotCarried(t *testing.T) {
 	r.upgrade(sub, 2*hour, "")
 	k := r.withPolicy()
 	k.CarryForward = nil
+	k.Dropped = "waive"
 	r.policyDoes(k, "carried 0, off 100, policy 0, person 0")
 	k = r.withPolicy()
 	r.send("-30", hour, present)

@@ -3,6 +3,7 @@ package year
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // audit compares a bill's invoices and weir's records with the model.
@@ -123,12 +124,15 @@ func (a *audit) checkWriteOffs() {
 		var included int64
 		limited := true
 		asks := true
+		noRemainder := stranded == 0 // no line has an invoice, or usage on its last day
 		for _, l := range c {
 			lost := a.w.loss(a.bill, c, l)
 			stranded += lost.stranded
 			included += lost.included
-			limited = limited && a.w.choices[l.fate] != waive
+			limited = limited && a.w.choices[l.cause()] != waive
 			asks = asks && a.w.choices[l.fate] == ask
+			recent := func(r row) bool { return l.has(r.at) && l.to.Sub(r.at) < day+time.Hour }
+			noRemainder = noRemainder && l.fate != invoiced && !slices.ContainsFunc(a.usage, recent)
 		}
 		r := a.records[c.final()]
 		writtenOff := r.waived + r.byPerson + a.w.refunded[c.final()]
@@ -140,7 +144,7 @@ func (a *audit) checkWriteOffs() {
 			a.object("%d of %s are called free, but only %d are included", r.free, period, included)
 		case writtenOff < 0:
 			a.object("the policy has written off a credit of %d of %s", -writtenOff, period)
-		case limited && r.waived > a.w.limits[a.meter], asks && r.waived > 0:
+		case limited && r.waived > a.w.limits[a.meter], (asks || limited && noRemainder) && r.waived > 0:
 			a.object("the policy has waived %d of %s without asking", r.waived, period)
 		}
 		stranded = max(stranded-max(unbilled, 0), 0)

@@ -32,6 +32,9 @@ func draw(seed uint64, s Story) *plan {
 	if !s.Metronome && seed%2 == 0 {
 		p.choices = map[fate]choice{unprorated: pick(d, waive, carry, ask), uninvoiced: pick(d, waive, carry, ask)}
 	}
+	if s.Mistake == "" {
+		p.answer(seed)
+	}
 	p.meters = []meter{
 		{name: attached, aggregate: sum, allowance: 100},
 		{name: "bytes", aggregate: sum, allowance: 100},
@@ -61,6 +64,17 @@ func draw(seed uint64, s Story) *plan {
 	}
 	slices.SortFunc(p.runs, func(a, b run) int { return a.at.Compare(b.at) })
 	return p
+}
+
+// answer has three sellers in four waive what no line can take of dropped usage, and two of them late usage too. One of
+// those waives all that it hasn't chosen to bill. The fourth has given no answer.
+func (p *plan) answer(seed uint64) {
+	if p.choices == nil {
+		p.choices = map[fate]choice{}
+	}
+	for _, cause := range [][]fate{{dropped, late}, {dropped, late, unprorated, uninvoiced}, {dropped}, nil}[seed%4] {
+		p.choices[cause] = waive
+	}
 }
 
 // drawWaits gives most sums and counts an every of a minute or less. The others keep that of weir init.

@@ -217,21 +217,26 @@ func (w *world) reason(b *bill, c cycle, amount int64) string {
 		return ""
 	}
 	stranded := inherited
-	cause := "late"
+	cause := late
+	remainder := inherited == 0
 	for _, l := range c {
 		lost := w.loss(b, c, l)
 		if w.choices[l.fate] == ask && lost.missed+inherited > 0 {
 			return string(l.fate) + " and set to ask"
 		}
-		if w.choices[l.fate] != waive {
+		if w.choices[l.cause()] != waive {
 			stranded += lost.stranded
+			remainder = remainder && (lost.stranded == 0 || w.missesOnlyRemainder(b, c, l))
 		}
 		if l.fate != invoiced {
-			cause = string(l.fate)
+			cause = l.fate
 		}
 	}
 	if stranded > w.limits[b.meter] {
-		return cause + " above the limit"
+		return string(cause) + " above the limit"
+	}
+	if stranded > 0 && !remainder {
+		return string(cause) + " beyond a remainder"
 	}
 	return ""
 }

@@ -88,7 +88,7 @@ type plan struct {
 	rules    invoicing.Rules
 	lag      time.Duration   // until the provider has processed an event
 	view     bool            // the application says who pays in a view, and not in weir.customers
-	choices  map[fate]choice // the seller's; without one, the limit decides
+	choices  map[fate]choice // the seller's; without one, the limit covers a remainder
 	meters   []meter
 	waits    map[meter]time.Duration // the setting every, where the seller has chosen one
 	runs     []run
@@ -280,7 +280,17 @@ const (
 	dropped    fate = "dropped"    // by a price change in classic mode
 	unprorated fate = "unprorated" // left by a flexible change without proration
 	uninvoiced fate = "uninvoiced" // left by a cancellation without an invoice
+
+	late fate = "late" // of the usage that misses an invoiced line
 )
+
+// cause returns why some of the line's usage may be on no invoice.
+func (l *line) cause() fate {
+	if l.fate == invoiced {
+		return late
+	}
+	return l.fate
+}
 
 // waivable reports whether the seller may have meant to waive the usage.
 func (f fate) waivable() bool { return f == unprorated || f == uninvoiced }

@@ -171,6 +171,24 @@ func (p *plan) loss(b *bill, c cycle, l *line) loss {
 	return lost
 }
 
+// missesOnlyRemainder reports whether all that a line can miss is plainly the remainder of its bill: late usage of its
+// last day, or a tenth of a sum.
+func (p *plan) missesOnlyRemainder(b *bill, c cycle, l *line) bool {
+	if l.fate != invoiced {
+		return false
+	}
+	old := slices.ContainsFunc(b.usage, func(r row) bool {
+		counts := l.has(r.at) || !l.meter.adds() && r.at.Before(l.to)
+		return counts && !l.onLastDay(r) && !p.timely(r, l, b.usage)
+	})
+	if !old || !l.meter.adds() {
+		return !old
+	}
+	return 10*p.loss(b, c, l).missed <= p.readings(cycle{l}, b.usage)[0].least
+}
+
+func (l *line) onLastDay(r row) bool { return l.has(r.at) && l.to.Sub(r.at) < day }
+
 // highestDebt returns the most that the level of a line without an invoice can seem to owe, until it is corrected.
 func (c cycle) highestDebt(l *line, rows []row) int64 {
 	debt := c.debt(l, rows)
