@@ -47,7 +47,7 @@ func main() {
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
-	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes, and merge nothing; with -shards, always set the pace")
+	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes, make no slips, and merge nothing; with -shards, always set the pace")
 	merge := flag.String("merge", "drawn", "with -invoices or -year, usage.merge_after: drawn, never, or compare to play both")
 	part := flag.String("part", "", "with -invoices, the only part of each seed: periods or recovery; empty: both")
 	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
@@ -57,6 +57,7 @@ func main() {
 	flag.BoolVar(&story.Restless, "restless", false, "with -year, bill only levels, and change prices often")
 	flag.IntVar(&story.Every, "every", 1, "with -year, weir runs on one in so many of the quiet days")
 	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price or forgotten")
+	slips := flag.String("slips", "", "with -year, the operator's slips, separated by commas: "+fmt.Sprint(year.Slips)+", or none; empty: drawn")
 	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
 	databases := flag.Int("databases", 3, "with -shards, how many databases")
 	servers := flag.Int("servers", 2, "with -shards, how many servers they lie on")
@@ -90,7 +91,8 @@ func main() {
 		story.Plain = *plain
 		story.Merging = merging
 		story.Mistake = year.Mistake(*mistake)
-		k = business(story)
+		story.Slips = parseSlips(*slips)
+		k = business(story, *slips)
 	} else if *chaos {
 		k = blows
 	} else if *sharded {
@@ -110,6 +112,21 @@ func main() {
 	if failed > 0 {
 		os.Exit(1)
 	}
+}
+
+// parseSlips returns Story.Slips for the flag's value, or exits.
+func parseSlips(list string) (slips []year.Slip) {
+	if list == "none" {
+		return []year.Slip{}
+	}
+	for name := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {
+		if !slices.Contains(year.Slips, year.Slip(name)) {
+			fmt.Fprintf(os.Stderr, "torture: -slips has %q: use none, or some of %v\n", name, year.Slips)
+			os.Exit(2)
+		}
+		slips = append(slips, year.Slip(name))
+	}
+	return slips
 }
 
 // arena runs seeds one after the other, on a server of its own.
@@ -189,7 +206,7 @@ func playParts(ctx context.Context, a *invoices.Arena, seed uint64, part string)
 }
 
 // business returns the kind in which nothing breaks, and a person is needed only for decisions.
-func business(s year.Story) kind {
+func business(s year.Story, slips string) kind {
 	open := func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := year.Open(ctx, year.Options{Program: o.Program, Dir: o.Dir, Keep: o.Keep})
 		if err != nil {
@@ -200,8 +217,8 @@ func business(s year.Story) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -plain=%t -merge %s",
-		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, s.Plain, s.Merging)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -slips=%s -plain=%t -merge %s",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, slips, s.Plain, s.Merging)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

@@ -114,7 +114,7 @@ func (w *world) record(ctx context.Context, until time.Time) error {
 					if due(r.recorded) && r.stops {
 						batch.Queue(usageSQL, r.tenant, m.name, "0", r.recorded, r.key, "{}")
 					}
-				case !due(r.recorded):
+				case !due(r.recorded), r.enqueued:
 				case m.name == attached:
 					batch.Queue(requestSQL, r.tenant, r.value, r.at)
 				default:

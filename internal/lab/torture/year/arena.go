@@ -188,6 +188,7 @@ func (w *world) steps(ctx context.Context) (all []step) {
 			return nil
 		}})
 	}
+	all = append(all, w.slipSteps(ctx)...)
 	slices.SortStableFunc(all, func(a, b step) int { return a.at.Compare(b.at) })
 	return slices.DeleteFunc(all, func(s step) bool { return s.at.After(w.end()) })
 }

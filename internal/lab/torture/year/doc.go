@@ -10,6 +10,9 @@
 // flushed just before a change. Most seeds merge items after two days or more, and late rows and corrections follow.
 // One such seed in four sets reconcile.requests_per_hour. All others confirm at the default pace.
 //
+// Such a story also has about half of the operator's slips: see Slip. They change nothing of what a customer owes, and
+// need no person. Only if weir refuses new settings does one take them back.
+//
 // The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //
 //	plan ─▶ Postgres ◀─▶ weir run --once ─▶ sandbox ─▶ finalized lines ─┐

@@ -59,6 +59,7 @@ func draw(seed uint64, s Story) *plan {
 		p.plant()
 	} else if !s.Plain {
 		p.drawBusy(dice{rand.New(rand.NewPCG(seed, 2))})
+		p.drawSlips(dice{rand.New(rand.NewPCG(seed, 3))})
 		p.mergeAfter = s.Merging.After(seed)
 		p.setsPace = stage.SetsPace(seed)
 	}

@@ -22,8 +22,10 @@ type Story struct {
 	Accounts int
 	// Restless accounts all pay for levels, peaks and keys. They change prices and correct rows far more often.
 	Restless bool
-	// Plain leaves out flushes, floats, rows that are dated ahead, busy windows and merging.
+	// Plain leaves out flushes, floats, rows that are dated ahead, busy windows, merging and slips.
 	Plain bool
+	// Slips are the operator's slips, as far as they fit the seed. Nil: the seed draws them.
+	Slips []Slip
 	// Merging defaults to stage.MergeAsDrawn.
 	Merging stage.Merging
 	// Mistake is planted, unless it is empty. The seed ends when it is found. Such a story is plain.
@@ -94,6 +96,7 @@ type plan struct {
 	runs     []run
 	flushes  map[time.Time][]string // tenants, by the run that serves them
 	accounts []*account
+	slips    map[Slip]time.Time
 
 	mergeAfter time.Duration // usage.merge_after
 	setsPace   bool          // see world.once
@@ -216,6 +219,7 @@ type row struct {
 	digits        string // the decimals of a float, with their point
 	region        int
 	starts, stops bool // the level changes at its start, and at its end
+	enqueued      bool // it is an outbox row, which a slip writes
 }
 
 func (p *plan) weekly() bool { return p.Days < 90 }

@@ -1,0 +1,164 @@
+package year
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+)
+
+// This file commits the slips that slips.go has drawn.
+
+const (
+	deleteRowsSQL = `
+CREATE TABLE public.backup AS SELECT * FROM public.requests WHERE tenant = '` + restorer + `';
+DELETE FROM public.requests WHERE tenant = '` + restorer + `'`
+	restoreRowsSQL = `INSERT INTO public.requests SELECT * FROM public.backup`
+
+	eventSQL = `jsonb_build_object('customer', 'cus_` + repeater + `', 'meter', 'bytes', 'value', '1734', 'timestamp', $2::timestamptz)`
+
+	enqueueSQL = `
+INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload)
+VALUES ($1, '` + repeater + `', 'request:1', 'live', '1', ` + eventSQL + `)`
+	repeatSQL = `
+INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, payload)
+VALUES ($1, '` + repeater + `', 'request:1', 'live', ` + eventSQL + `)
+    ON CONFLICT DO NOTHING`
+)
+
+// slipSteps returns what the operator and the deployments do. The model doesn't count on the runs among these steps.
+func (w *world) slipSteps(ctx context.Context) (all []step) {
+	for _, slip := range Slips {
+		at, drawn := w.slips[slip]
+		if !drawn {
+			continue
+		}
+		add := func(after time.Duration, what string, do func() error) {
+			all = append(all, step{at: at.Add(after), what: "slip: " + what, do: func() error {
+				if err := w.record(ctx, at.Add(after)); err != nil {
+					return err
+				}
+				return do()
+			}})
+		}
+		once := func() error {
+			w.once(ctx, run{at: w.server.Clock.Now()})
+			return nil
+		}
+		switch slip {
+		case RenamedLane:
+			add(0, "the lane is renamed", func() error { return w.deploy(ctx, w.renameLane) })
+		case NamedAccount:
+			add(0, "stripe.account is set", func() error { return w.deploy(ctx, nameAccount) })
+		case Handover:
+			update := `UPDATE ` + w.payers() + ` SET customer = $1 WHERE tenant_key = $2`
+			add(-time.Minute, "a run before the handover", once)
+			add(0, "a tenant is handed over", func() error { return w.exec(ctx, update, "cus_"+taker, handed) })
+		case MissingMeter:
+			var own any
+			add(-time.Minute, "a run with the meter", once)
+			add(0, "a meter leaves the settings", func() error {
+				return w.editSettings(func(s section) {
+					meters := s.at("usage", "meters")
+					own = meters["machines"]
+					delete(meters, "machines")
+				})
+			})
+			add(40*time.Minute, "a run without the meter", func() error {
+				_, _, err := w.command(ctx, "run", "--once")
+				w.note("the run may ask for the meter: %v", err)
+				return nil
+			})
+			add(50*time.Minute, "the meter returns", func() error {
+				return w.editSettings(func(s section) { s.at("usage", "meters")["machines"] = own })
+			})
+		case RestoredRows:
+			add(0, "rows are deleted", func() error { return w.exec(ctx, deleteRowsSQL) })
+			add(30*time.Minute, "a run without the rows", once)
+			add(time.Hour, "the rows are restored", func() error { return w.exec(ctx, restoreRowsSQL) })
+		case Repeat:
+			add(0, "an event is enqueued", func() error { return w.exec(ctx, enqueueSQL, w.lane(), at) })
+			add(time.Minute, "a run with the event", once)
+			add(2*time.Minute, "the event is repeated", func() error { return w.exec(ctx, repeatSQL, w.lane(), at) })
+		}
+	}
+	return all
+}
+
+func (w *world) renameLane(s section) {
+	const name = "billing"
+	lanes := s.at("lanes")
+	lanes.at(w.lane())["type"] = w.lane()
+	lanes[name] = lanes[w.lane()]
+	delete(lanes, w.lane())
+	meters := s.at("usage", "meters")
+	for meter := range meters {
+		meters.at(meter)["lane"] = name
+	}
+}
+
+func nameAccount(s section) {
+	lanes := s.at("lanes")
+	for name := range lanes {
+		lanes.at(name, "stripe")["account"] = sandbox.DefaultAccount
+	}
+}
+
+// deploy changes the settings, migrates and runs weir. If weir refuses, a person is called, and takes the change back.
+func (w *world) deploy(ctx context.Context, change func(section)) error {
+	before, err := os.ReadFile(w.settingsFile())
+	if err != nil {
+		return err
+	}
+	if err := w.editSettings(change); err != nil {
+		return err
+	}
+	_, _, err = w.command(ctx, "migrate", "up", "--database-url", w.server.URL())
+	if err == nil {
+		_, _, err = w.command(ctx, "run", "--once")
+	}
+	if err == nil {
+		return nil
+	}
+	w.note("weir refuses the settings: %v", err)
+	w.result.Outcome.Calls++
+	w.result.Calls["refused settings"]++
+	return os.WriteFile(w.settingsFile(), before, 0o600)
+}
+
+// section is a part of weir's settings.
+type section map[string]any
+
+// at returns a section below this one, and adds it if it is missing.
+func (s section) at(path ...string) section {
+	for _, key := range path {
+		if s[key] == nil {
+			s[key] = section{}
+		}
+		s = s[key].(section) // the decoder gives a mapping the type of the one above it
+	}
+	return s
+}
+
+func (w *world) settingsFile() string { return filepath.Join(w.server.Folder, "weir.yaml") }
+
+func (w *world) editSettings(change func(section)) error {
+	text, err := os.ReadFile(w.settingsFile())
+	if err != nil {
+		return err
+	}
+	var s section
+	if err := yaml.Unmarshal(text, &s); err != nil {
+		return fmt.Errorf("weir's settings: %w", err)
+	}
+	change(s)
+	if text, err = yaml.Marshal(s); err != nil {
+		return err
+	}
+	return os.WriteFile(w.settingsFile(), text, 0o600)
+}
