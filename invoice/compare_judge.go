@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/shopspring/decimal"
 
@@ -82,6 +83,9 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		t.Causes = causes
 		t.facts.Rounded = !explained && t.Truncated && t.fractions
 	}
+	if explained {
+		t.facts.Missed = cmp.Or(t.timeOf(causes), t.facts.Missed)
+	}
 	t.foreign = len(t.cells) == 0
 	t.facts.Divided = r.divided || t.Roundings > 0
 	for _, c := range t.Causes {
@@ -99,6 +103,16 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 	default:
 		t.Causes = append(t.Causes, Cause{Code: Swallowed, Quantity: sum.Neg(), Why: meanings[Swallowed]})
 	}
+}
+
+// timeOf returns when the usage of some causes was, without that of stuck items. It is zero if no item tells.
+func (t *tally) timeOf(causes []Cause) (all Span) {
+	for _, c := range causes {
+		if s, known := t.times[c.group]; known && !slices.Contains(stuck, c.Code) {
+			all = all.including(s.Start).including(s.End.Add(-time.Minute))
+		}
+	}
+	return all
 }
 
 // judgeReplaced sets the status of a line that is void, or whose usage another invoice has counted again. The line

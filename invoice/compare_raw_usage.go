@@ -209,7 +209,7 @@ func (c *comparison) addLevels(ctx context.Context) error {
 		}
 		if !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
 			t.addLacking(cause, level)
-			t.facts.Missed = t.facts.Missed.including(changed[t])
+			t.times[group{code: cause, sure: true}] = Span{}.including(changed[t])
 		}
 	}
 	return err

@@ -69,6 +69,7 @@ type tally struct {
 	formula    reconcile.Formula
 	cells      map[class]ledger.Total
 	groups     map[group]*Cause // with their items
+	times      map[group]Span   // of their usage
 	unreadable string           // an item that may belong to the line, or ""
 	credited   bool             // a correction was carried into it
 	refunds    bool             // a total below 0 is owed to the customer, unless it corrects unlined
@@ -86,7 +87,10 @@ type tally struct {
 }
 
 func newTally(r *Result) *tally {
-	return &tally{Result: r, formula: r.facts.Formula, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
+	return &tally{
+		Result: r, formula: r.facts.Formula,
+		cells: map[class]ledger.Total{}, groups: map[group]*Cause{}, times: map[group]Span{},
+	}
 }
 
 // from returns the time from which usage before the line is of its invoice's period, and on no other line.
@@ -197,6 +201,7 @@ func (t *tally) note(g group, it *ledger.Entry) {
 	}
 	if it.Lacking == "" {
 		c.add(it)
+		t.times[g] = t.times[g].including(it.At)
 	}
 }
 

@@ -30,8 +30,9 @@ func TestLinesOfTwoReporters(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &Result{Line: Line{Start: start, End: end, Drafted: end, Fixed: end, Quantity: decimal.NewFromInt(tt.quantity)}, Status: NotCompared}
-			line := &tally{Result: r, formula: reconcile.Sum, cells: map[class]ledger.Total{}, groups: map[group]*Cause{},
-				reported: &reported{amount: decimal.NewFromInt(100), whole: tt.whole}}
+			line := newTally(r)
+			line.formula = reconcile.Sum
+			line.reported = &reported{amount: decimal.NewFromInt(100), whole: tt.whole}
 			line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: reconcile.Usage{At: sent, Value: decimal.NewFromInt(10)}})
 			if tt.unsent != 0 {
 				line.add(&ledger.Entry{State: machine.Pending, Usage: reconcile.Usage{At: sent, Value: decimal.NewFromInt(tt.unsent)}})

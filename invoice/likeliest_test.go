@@ -16,7 +16,8 @@ func TestAnUncertainItemIsTheLikelierCause(t *testing.T) {
 	end := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
 	sent, five := end.Add(-time.Minute), decimal.NewFromInt(5)
 	r := &Result{Line: Line{Start: end.AddDate(0, -1, 0), End: end, Drafted: end, Fixed: end.Add(time.Hour), Quantity: five}, Status: NotCompared}
-	line := &tally{Result: r, formula: reconcile.Sum, cells: map[class]ledger.Total{}, groups: map[group]*Cause{}}
+	line := newTally(r)
+	line.formula = reconcile.Sum
 	usage := reconcile.Usage{At: end.Add(-time.Hour), Value: five}
 	line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: usage})
 	line.add(&ledger.Entry{State: machine.Uncertain, Attempted: sent, Usage: usage})

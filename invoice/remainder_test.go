@@ -97,6 +97,15 @@ func TestLimitCoversOnlyTheRemainderOfABill(t *testing.T) {
 			cents: 3000,
 			want:  books{Waived: 12_000},
 		},
+		"the last minute, after an old upload that was just in time": {
+			story: func(r *rig, sub object) {
+				r.send("3000", day, ends-90*time.Second)
+				r.cancelNow(sub, ends, "invoice_now=true")
+				r.send("12000", ends-2*time.Minute, ends+30*time.Second)
+			},
+			cents: 3000,
+			want:  books{Waived: 12_000},
+		},
 		"nothing but the last minute, and no invoice": {
 			story: func(r *rig, sub object) { r.cancelNow(sub, ends, ""); lastMinute(r) },
 			want:  books{Waived: 12_000},

@@ -10,7 +10,7 @@ import (
 //
 // So no usage is carried while the provider has more than weir has sent. weir can't tell
 // what the surplus is for, and its size doesn't matter. With a surplus of 1, 300 late units
-// are written off within the limit, or else a person is asked.
+// are written off if the policy allows, or else a person is asked.
 //
 // Relays keep looking for a surplus until a carry's line ends. If 300 late units are carried,
 // and the application then reports them too, the carry is taken back. A surplus that comes
