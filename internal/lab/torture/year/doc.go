@@ -11,7 +11,7 @@
 // One such seed in four sets reconcile.requests_per_hour. All others confirm at the default pace.
 //
 // Such a story also has about half of the operator's slips: see Slip. They change nothing of what a customer owes, and
-// need no person. Only if weir refuses new settings does one take them back.
+// need a person only to end the levels of a meter that has left, or to take back settings that weir refuses.
 //
 // The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //
@@ -31,8 +31,8 @@
 //   - Each unit is invoiced, free, written off or listed, and only one of these.
 //   - A line has all usage that a run could send in time, and none that is free or of a later period.
 //   - Nothing is written off that was in time, or that an open line could take at no higher rate.
-//   - The policy keeps to its limit, and waives no period unasked that was simply left without an invoice. It writes off
-//     no credit, and calls free only what a price includes.
+//   - The policy keeps to its limit, and waives no period unasked that was simply left without an invoice. It writes
+//     off no credit, and calls free only what a price includes.
 //   - weir doctor fails only for a refund, if what no line can take exceeds the limit or a bill's remainder, or if the
 //     seller has chosen to be asked. The stage's clock and autovacuum don't count.
 //   - No item waits for a person at the end.

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // This file commits the slips that slips.go has drawn.
@@ -57,7 +58,6 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 			add(0, "stripe.account is set", func() error { return w.deploy(ctx, nameAccount) })
 		case Handover:
 			update := `UPDATE ` + w.payers() + ` SET customer = $1 WHERE tenant_key = $2`
-			add(-time.Minute, "a run before the handover", once)
 			add(0, "a tenant is handed over", func() error { return w.exec(ctx, update, "cus_"+taker, handed) })
 		case MissingMeter:
 			var own any
@@ -77,6 +77,12 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 			add(50*time.Minute, "the meter returns", func() error {
 				return w.editSettings(func(s section) { s.at("usage", "meters")["machines"] = own })
 			})
+		case EndedMeter:
+			add(-time.Minute, "a run with the meter", once)
+			add(0, "a meter leaves the settings for good", func() error {
+				return w.editSettings(func(s section) { delete(s.at("usage", "meters"), "machines") })
+			})
+			add(day, "its levels are ended", func() error { return w.endLevels(ctx, "machines") })
 		case RestoredRows:
 			add(0, "rows are deleted", func() error { return w.exec(ctx, deleteRowsSQL) })
 			add(30*time.Minute, "a run without the rows", once)
@@ -88,6 +94,19 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 		}
 	}
 	return all
+}
+
+// endLevels is a person's answer to the question what has become of a meter.
+func (w *world) endLevels(ctx context.Context, meter string) error {
+	w.result.Outcome.Calls++
+	w.result.Calls["a meter that has left"]++
+	args := []string{"usage", "end-levels", meter, "--database-url", stage.As(stage.OperatorRole, w.server.URL())}
+	var shown struct{ Token string }
+	if err := w.ask(ctx, &shown, args...); err != nil {
+		return err
+	}
+	_, err := w.operate(ctx, append(args, "--yes", "--token", shown.Token, "--reason", byPerson)...)
+	return err
 }
 
 func (w *world) renameLane(s section) {

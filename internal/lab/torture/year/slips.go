@@ -18,13 +18,14 @@ const (
 	NamedAccount Slip = "account"  // stripe.account is set to the account that the key has always had
 	Handover     Slip = "handover" // a tenant gets another customer within an hour, and nobody flushes
 	MissingMeter Slip = "meter"    // a meter leaves the settings while a level runs, and returns
+	EndedMeter   Slip = "ended"    // it leaves them for good, and its price stays
 	SteadySeats  Slip = "seats"    // nobody records a level again after the first period
 	RestoredRows Slip = "restore"  // a followed table's billed rows are deleted, and restored an hour later
 	Repeat       Slip = "repeat"   // a new deployment repeats an outbox row, and leaves out its mapping_version
 )
 
 // Slips lists them all.
-var Slips = []Slip{RenamedLane, NamedAccount, Handover, MissingMeter, SteadySeats, RestoredRows, Repeat}
+var Slips = []Slip{RenamedLane, NamedAccount, Handover, MissingMeter, EndedMeter, SteadySeats, RestoredRows, Repeat}
 
 // slipTimes has each slip's time of night. None lasts until the day's first moment, which is at 03:00 or later.
 var slipTimes = map[Slip]time.Duration{
@@ -32,6 +33,7 @@ var slipTimes = map[Slip]time.Duration{
 	RenamedLane:  10 * time.Minute,
 	NamedAccount: 20 * time.Minute,
 	MissingMeter: 30 * time.Minute,
+	EndedMeter:   40 * time.Minute,
 	Handover:     90 * time.Minute,
 	RestoredRows: 110 * time.Minute,
 }
@@ -62,7 +64,7 @@ func (p *plan) drawSlips(d dice) {
 		}
 		if drawn && p.fits(slip) {
 			p.slips[slip] = p.moment(k).Truncate(day).Add(day + slipTimes[slip])
-			p.addVictims(slip, p.slips[slip])
+			p.addVictims(slip, k, p.slips[slip])
 		}
 	}
 }
@@ -74,12 +76,14 @@ func (p *plan) fits(slip Slip) bool {
 		return !p.Metronome
 	case RenamedLane, RestoredRows:
 		return p.view
+	case EndedMeter:
+		return p.slips[MissingMeter].IsZero()
 	}
 	return true
 }
 
-// addVictims adds the accounts that a slip at a time puts at risk.
-func (p *plan) addVictims(slip Slip, at time.Time) {
+// addVictims adds the accounts that a slip puts at risk, at a time after the k-th moment.
+func (p *plan) addVictims(slip Slip, k int, at time.Time) {
 	first := p.moment(0).Add(time.Hour)
 	switch slip {
 	case RenamedLane, NamedAccount:
@@ -107,6 +111,13 @@ func (p *plan) addVictims(slip Slip, at time.Time) {
 			r.stops = hour == 1
 			a.use(a.meters[0], r)
 		}
+	case EndedMeter: // nobody records the end of this level, and no period that begins later owes any of it
+		a := p.addSteady("host", k+1, "machines")
+		for _, other := range p.accounts {
+			delete(other.rows, a.meters[0])
+		}
+		since := at.Truncate(day)
+		a.use(a.meters[0], row{tenant: a.name, key: "machine", at: since, recorded: at, value: at.Unix() - since.Unix(), starts: true})
 	case SteadySeats:
 		a := p.addSteady("steady", 0, "seats", "projects")
 		for _, m := range a.meters {
