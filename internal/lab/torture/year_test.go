@@ -32,7 +32,7 @@ func TestWeeksWithAMistake(t *testing.T) {
 	pgtest.Long(t)
 	program := build(t)
 	for provider, mistakes := range map[string][]year.Mistake{
-		"stripe":    {year.Overlap, year.Draft, year.NoPrice, year.Forgotten},
+		"stripe":    {year.Overlap, year.Draft, year.NoPrice, year.Forgotten, year.Unsubscribed},
 		"metronome": {year.Overlap, year.NoPrice, year.Forgotten},
 	} {
 		t.Run(provider, func(t *testing.T) {

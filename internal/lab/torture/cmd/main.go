@@ -56,7 +56,7 @@ func main() {
 	flag.IntVar(&story.Accounts, "accounts", 0, "with -year, how many accounts; 0: as suits the days")
 	flag.BoolVar(&story.Restless, "restless", false, "with -year, bill only levels, and change prices often")
 	flag.IntVar(&story.Every, "every", 1, "with -year, weir runs on one in so many of the quiet days")
-	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price or forgotten")
+	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price, forgotten or unsubscribed")
 	slips := flag.String("slips", "", "with -year, the operator's slips, separated by commas: "+fmt.Sprint(year.Slips)+", or none; empty: drawn")
 	sharded := flag.Bool("shards", false, "run seeds with several databases instead; -strikes and -relays don't apply")
 	databases := flag.Int("databases", 3, "with -shards, how many databases")

@@ -40,6 +40,12 @@ func (w *world) install(ctx context.Context, url string) error {
 	if err := w.configure(ctx, url); err != nil {
 		return err
 	}
+	if w.Mistake != Unsubscribed {
+		freeTier := func(s section) { s.at("usage", "unbilled")["free"] = []string{"no_subscription"} }
+		if err := w.editSettings(freeTier); err != nil {
+			return err
+		}
+	}
 	args := []string{"migrate", "up"}
 	if !w.view {
 		args = []string{

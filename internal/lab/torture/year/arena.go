@@ -45,7 +45,7 @@ func Open(ctx context.Context, o Options) (*Arena, error) {
 
 // Run plays a seed. The error has all its findings.
 func (a *Arena) Run(ctx context.Context, seed uint64, s Story) (Result, error) {
-	if s.Days < 1 || s.Mistake != "" && codes[s.Mistake] == "" || s.Mistake == Draft && s.Metronome {
+	if s.Days < 1 || s.Mistake != "" && codes[s.Mistake] == "" || (s.Mistake == Draft || s.Mistake == Unsubscribed) && s.Metronome {
 		return Result{}, fmt.Errorf("there is no story %+v", s)
 	}
 	w := a.newWorld(seed, s)

@@ -409,6 +409,10 @@ func (p *plan) plant() {
 	case Forgotten:
 		s.told = time.Time{}
 		p.evident = start
+	case Unsubscribed:
+		s.missing = true
+		a.habit = keeps
+		p.evident = start.Add(day)
 	}
 	p.accounts = append(p.accounts, a)
 	deadline := p.evident.Add(day)

@@ -41,6 +41,8 @@ const (
 	Draft     Mistake = "draft"     // a cancellation stops an invoice from being finalized; only at Stripe
 	NoPrice   Mistake = "price"     // a payer's subscription lacks a meter
 	Forgotten Mistake = "forgotten" // the application never names a subscriber's customer
+	// Unsubscribed is a customer whose subscription is never created, in a company without a free tier; only at Stripe.
+	Unsubscribed Mistake = "unsubscribed"
 )
 
 const (
@@ -165,6 +167,7 @@ type subscription struct {
 	meters   []meter
 	flexible bool
 	mayPause bool // its trial ends in a pause unless it has a card
+	missing  bool // the application never creates it
 	payment  payment
 	told     time.Time // when the application says that the account pays; zero if it never does
 	periods  []period

@@ -62,10 +62,11 @@ type problem struct{ Level, Code, What, Fix string }
 
 // codes has the problem that names each mistake.
 var codes = map[Mistake]string{
-	Overlap:   "invoice.billed_twice",
-	Draft:     "invoice.draft",
-	NoPrice:   "invoice.no_price",
-	Forgotten: "payers.unnamed",
+	Overlap:      "invoice.billed_twice",
+	Draft:        "invoice.draft",
+	NoPrice:      "invoice.no_price",
+	Forgotten:    "payers.unnamed",
+	Unsubscribed: "invoice.free_or_owed",
 }
 
 // staged are the problems that the stage really has: Postgres's clock jumps, and the story vacuums instead of it.

@@ -140,6 +140,9 @@ func (s *stripe) reprice(sub *subscription, c *contract, t tariff, form url.Valu
 }
 
 func (s *stripe) steps(sub *subscription) (all []step) {
+	if sub.missing {
+		return nil
+	}
 	c := &contract{}
 	add := func(at time.Time, what string, do func() error) { all = append(all, step{at: at, what: what, do: do}) }
 	add(sub.start(), "subscription, "+string(sub.payment), func() error {
