@@ -109,7 +109,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 	w.Say("")
 	PrintSlot(w, s.Slot)
 	for _, r := range s.Relays {
-		w.Say("relay %s: version %s, seen %s ago, sends %s", r.Owner, r.Version, ago(r.SeenAt),
+		w.Say("relay %s: version %s, seen %s ago, runs %s", r.Owner, r.Version, ago(r.SeenAt),
 			strings.Join(slices.Sorted(maps.Keys(r.Lanes)), ", "))
 	}
 	PrintRelay(w, s.Relay)
