@@ -136,7 +136,11 @@ func (p *plan) laneSettings(url string) (settings string, allowance int) {
 	if p.provider == Metronome {
 		return fmt.Sprintf("{type: metronome, metronome: {token: %s, url: %q, mode: live, concurrency: 4}}", metronomes.Token, url), 10_000_000
 	}
-	return fmt.Sprintf("{stripe: {key: %s, url: %q, stream: %t, concurrency: 4, rate: 100000}}", stage.Key, url, p.stream), 0
+	stream := "auto"
+	if p.stream {
+		stream = "true"
+	}
+	return fmt.Sprintf("{stripe: {key: %s, url: %q, stream: %s, concurrency: 4, rate: 100000}}", stage.Key, url, stream), 0
 }
 
 // cutover hands a meter to weir, or back to the old job.
