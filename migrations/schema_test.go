@@ -64,7 +64,7 @@ func TestLacksAreNamedAndMended(t *testing.T) {
 		`CREATE OR REPLACE FUNCTION weir.refuse_update() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'`,
 		`DROP VIEW weir.items`,
 		`ALTER TABLE weir.inbox SET UNLOGGED`,
-		`ALTER TABLE weir.relays DROP COLUMN version`,
+		`ALTER TABLE weir.relays DROP COLUMN started_at`,
 	} {
 		db.Exec(t, harm)
 		lacks, err := migrations.Lacks(t.Context(), pool)
@@ -72,7 +72,7 @@ func TestLacksAreNamedAndMended(t *testing.T) {
 			t.Errorf("%s: nothing is said to be missing: %v", harm, err)
 		}
 		for _, p := range lacks {
-			if strings.Contains(p.Name, "relays.version") {
+			if strings.Contains(p.Name, "relays.started_at") {
 				db.Exec(t, `TRUNCATE weir.relays`)
 			}
 			db.Exec(t, p.Statement)
