@@ -47,6 +47,10 @@ func TestTestStripe(t *testing.T) {
 	c.run("test", "stripe", "--save", file).
 		wants(exitFindings, "differs      stream_repeat:", "112 instead of 111", "could bill a batch twice", "Please report")
 
+	c = stripeToTest(t, sandbox.Config{Behaviour: sandbox.Behaviour{SeparateRoutes: true}}, func(*http.Request) {})
+	c.run("test", "stripe", "--save", file).
+		wants(exitOK, "differs      stream_after_single:", "counted it twice", "The bill stays right", "relies on none")
+
 	c = stripeToTest(t, sandbox.Config{ProcessingDelay: time.Hour}, func(*http.Request) {})
 	c.run("test", "stripe", "--save", file, "--wait", "1ms", "--json").
 		wants(exitFailed, `"verdict": "not checked"`, "says nothing about a bill")

@@ -9,13 +9,34 @@ type assumption struct {
 	effect string // what it does to a bill if Stripe differs, unless the finding says so itself
 
 	harmless bool // the bill is right either way, so a run may pass without checking it
+
+	relied reliance
+}
+
+// reliance says which lanes rely on an assumption. For the others, weir avoids the case, so no verdict fails the run.
+type reliance int
+
+const (
+	byEveryLane  reliance = iota
+	byStreamOnly          // lanes with stream: true. The others stream positive integers at most
+	byNoLane
+)
+
+// avoidedBy reports whether a lane never meets the case.
+func (r reliance) avoidedBy(streamOnly bool) bool {
+	return r == byNoLane || r == byStreamOnly && !streamOnly
 }
 
 // The assumptions that others need.
 const (
-	eventCounted = "event"
-	hourKept     = "hour"
-	batchCounted = "stream"
+	eventCounted       = "event"
+	hourKept           = "hour"
+	fractionKept       = "fraction"
+	negativeCounted    = "correction"
+	eventCancelled     = "cancellation"
+	batchCounted       = "stream"
+	batchRepeatIgnored = "stream_repeat"
+	batchReported      = "stream_report"
 )
 
 var assumptions = []assumption{
@@ -46,7 +67,7 @@ var assumptions = []assumption{
 		effect: "The oldest usage of a backlog or an import would not be billed.",
 	},
 	{
-		name:   "fraction",
+		name:   fractionKept,
 		claim:  "A value with decimals counts exactly",
 		needs:  hourKept,
 		judge:  func(o *observation) finding { return o.sum(fractionHour, "2.25", "2.25", o.fraction) },
@@ -67,14 +88,14 @@ var assumptions = []assumption{
 		effect: "A retry after a lost reply or a crash could bill usage twice. Don't bill with this version of weir.",
 	},
 	{
-		name:   "correction",
+		name:   negativeCounted,
 		claim:  "A negative value lowers the sum",
 		needs:  hourKept,
 		judge:  func(o *observation) finding { return o.sum(correctionHour, "5", "7", o.charge, o.correction) },
 		effect: "Customers would pay for usage that you have corrected. Use credit notes instead of corrections.",
 	},
 	{
-		name:   "cancellation",
+		name:   eventCancelled,
 		claim:  "A cancellation takes its event out of the sum",
 		needs:  hourKept,
 		judge:  judgeCancellation,
@@ -125,28 +146,76 @@ var assumptions = []assumption{
 		claim:  "The stream takes a batch of 100 events in test mode, and each counts",
 		needs:  hourKept,
 		judge:  judgeBatch,
-		effect: "A lane with stream: true could lose usage, or bill it wrongly. Leave the stream off.",
+		effect: "Usage that takes the stream could be lost, or billed wrongly. Set stream: false.",
 	},
 	{
-		name:   "stream_repeat",
+		name:   batchRepeatIgnored,
 		claim:  "An event that is repeated on the stream counts once",
 		needs:  batchCounted,
 		judge:  judgeStreamRepeat,
-		effect: "With stream: true, a retry could bill a batch twice, or lose its new events. Leave the stream off.",
+		effect: "A retry could bill a batch twice, or lose its new events. Set stream: false.",
 	},
 	{
 		name:   "stream_mixed",
 		claim:  "A bad event on the stream doesn't harm the rest of its batch",
 		needs:  batchCounted,
 		judge:  judgeMixedBatch,
-		effect: "With stream: true, one unknown customer could leave other customers' usage unbilled. Leave the stream off.",
+		effect: "One unknown customer could leave other customers' usage unbilled. Set stream: false.",
 	},
 	{
-		name:  "stream_report",
+		name:  batchReported,
 		claim: "An error report names the bad event of a batch",
 		judge: judgeBatchReport,
-		effect: "With stream: true, usage that Stripe drops would stay unbilled while its item looks delivered. " +
+		effect: "Usage that the stream drops would stay unbilled while its item looks delivered. " +
 			"Only the comparison with Stripe's sums would show which, so keep reconciling on.",
+	},
+	{
+		name:  "stream_after_single",
+		claim: "An event of a single call counts once if it is repeated on the stream",
+		needs: batchRepeatIgnored,
+		judge: judgeOtherRoute,
+		effect: "The bill stays right: weir repeats an item only by the route that it took first, " +
+			"also after a change of the setting stream.",
+
+		relied: byNoLane,
+	},
+	{
+		name:  "stream_cancellation",
+		claim: "A cancellation, which is a single call, takes a streamed event out of the sum",
+		needs: eventCancelled,
+		judge: judgeStreamCancellation,
+		effect: "Customers would pay for cancelled events that took the stream, which they may by default. " +
+			"Send a negative value instead of a cancellation, or set stream: false.",
+	},
+	{
+		name:  "stream_zero",
+		claim: "The stream takes the value 0 without an error",
+		needs: batchCounted,
+		judge: judgeStreamZero,
+		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
+			"a meter with the formula last could bill a value that has fallen to 0. Don't set stream: true.",
+
+		relied: byStreamOnly,
+	},
+	{
+		name:  "stream_negative",
+		claim: "A negative value on the stream lowers the sum",
+		needs: negativeCounted,
+		judge: judgeStreamNegative,
+		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
+			"customers would pay for usage that you have corrected. Don't set stream: true.",
+
+		relied: byStreamOnly,
+	},
+	{
+		name:  "stream_fraction",
+		claim: "A value with decimals on the stream counts exactly",
+		needs: fractionKept,
+		judge: judgeStreamFraction,
+		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
+			"usage with decimals would be billed wrongly, or not at all. Don't set stream: true.",
+
+		relied: byStreamOnly,
 	},
 	{
 		name:   "outage_check",

@@ -54,8 +54,9 @@ type tamper func(c call, next func(call) answer) answer
 // scene is an account in a sandbox that takes a minute to count, as Stripe does. Its time is that of synctest, so
 // every run has the default waits.
 type scene struct {
-	config sandbox.Config
-	tamper tamper
+	config     sandbox.Config
+	tamper     tamper
+	streamOnly bool // the lane has stream: true
 
 	sandbox  *sandbox.Sandbox
 	requests []string
@@ -111,8 +112,9 @@ func (s *scene) run(t *testing.T, interruptAfter time.Duration) (report *Report)
 			ctx, cancel = context.WithCancel(ctx)
 			time.AfterFunc(interruptAfter, cancel)
 		}
+		key := stripe.Key(s.config.Keys[0].Secret)
 		check, err := New(Config{
-			Lane:     stripe.Config{Key: stripe.Key(s.config.Keys[0].Secret), URL: "http://127.0.0.1:1", Transport: s},
+			Lane:     stripe.Config{Key: key, URL: "http://127.0.0.1:1", Transport: s, Stream: s.streamOnly},
 			Wait:     DefaultWait,
 			Progress: func(sentence string) { s.progress = append(s.progress, sentence) },
 		})
@@ -259,8 +261,9 @@ func restricted(allow ...string) scene {
 
 const (
 	day      = 24 * time.Hour
-	pastSums = "backlog fraction repeat correction cancellation near_future stream stream_repeat stream_mixed"
-	ofStream = "stream_repeat stream_mixed stream_report"
+	pastSums = "backlog fraction repeat correction cancellation near_future stream stream_repeat stream_mixed " + ofRoutes
+	ofRoutes = "stream_after_single stream_cancellation stream_zero stream_negative stream_fraction"
+	ofStream = "stream_repeat stream_mixed stream_report " + ofRoutes
 	noStream = ofStream + " stream_outage_check"
 )
 
@@ -339,19 +342,19 @@ func TestEachAssumptionBroken(t *testing.T) {
 			differ: "hour", unchecked: pastSums,
 		},
 		"backlog dropped":   {scene: scene{tamper: byTimestamp(-35*day, -day, dropsSilently)}, differ: "backlog"},
-		"fractions refused": {scene: behaves(sandbox.Behaviour{WholeNumbersOnly: true}), differ: "fraction"},
-		"fractions cut":     {scene: scene{tamper: changeRequests(events, `2\.25`, "2")}, differ: "fraction"},
+		"fractions refused": {scene: behaves(sandbox.Behaviour{WholeNumbersOnly: true}), differ: "fraction", unchecked: "stream_fraction"},
+		"fractions cut":     {scene: scene{tamper: changeRequests(events, `2\.25`, "2")}, differ: "fraction", unchecked: "stream_fraction"},
 		"repeat in other words": {
 			scene:  scene{tamper: changeReplies("already exists with identifier", "is known as")},
 			differ: "repeat_reply",
 		},
 		"repeats billed": {
 			scene:  scene{config: sandbox.Config{UniquenessWindow: -1}},
-			differ: "repeat_reply repeat stream_repeat",
+			differ: "repeat_reply repeat stream_repeat", unchecked: "stream_after_single",
 		},
-		"sign ignored":      {scene: scene{tamper: changeRequests(events, `=-2`, "=2")}, differ: "correction"},
-		"negatives ignored": {scene: scene{tamper: changeRequests(events, `=-2`, "=0")}, differ: "correction"},
-		"negatives refused": {scene: scene{tamper: answerInstead(events, `=-2`, refusal("Must be positive"))}, differ: "correction"},
+		"sign ignored":      {scene: scene{tamper: changeRequests(events, `=-2`, "=2")}, differ: "correction", unchecked: "stream_negative"},
+		"negatives ignored": {scene: scene{tamper: changeRequests(events, `=-2`, "=0")}, differ: "correction", unchecked: "stream_negative"},
+		"negatives refused": {scene: scene{tamper: answerInstead(events, `=-2`, refusal("Must be positive"))}, differ: "correction", unchecked: "stream_negative"},
 		"cancellation without effect": {
 			scene: scene{tamper: func(c call, next func(call) answer) answer {
 				if c.URL.Path != adjustments {
@@ -360,15 +363,15 @@ func TestEachAssumptionBroken(t *testing.T) {
 				identifier := regexp.MustCompile(`weir_[0-9a-f]{64}`).FindString(c.body)
 				return answer{status: 200, body: `{"object": "billing.meter_event_adjustment", "cancel": {"identifier": "` + identifier + `"}}`}
 			}},
-			differ: "cancellation",
+			differ: "cancellation", unchecked: "stream_cancellation",
 		},
 		"cancellation refused": {
 			scene:  scene{tamper: answerInstead(adjustments, "", refusal("Not supported"))},
-			differ: "cancellation", unchecked: "cancellation_repeat",
+			differ: "cancellation", unchecked: "cancellation_repeat stream_cancellation",
 		},
 		"cancellation in another shape": {
 			scene:  scene{tamper: answerInstead(adjustments, "", answer{status: 200, body: `{"object": "adjustment"}`})},
-			differ: "cancellation", unchecked: "cancellation_repeat",
+			differ: "cancellation", unchecked: "cancellation_repeat stream_cancellation",
 		},
 		"second cancellation in other words": {
 			scene:  scene{tamper: changeReplies("has already been cancelled", "is void")},
@@ -383,24 +386,34 @@ func TestEachAssumptionBroken(t *testing.T) {
 		"any meter accepted": {scene: behaves(sandbox.Behaviour{UnknownMeter: ledger.Async}), differ: "unknown_meter"},
 		"no reports": {
 			scene:  scene{tamper: answerInstead(reports, "", answer{status: 200, body: `{"data": []}`})},
-			differ: "unknown_customer stream_report",
+			differ: "unknown_customer stream_report", unchecked: "stream_zero",
 		},
 		"reports name something else": {
 			scene:  scene{tamper: changeReplies(`"request":\{"identifier":"\w+"`, `"request":{"identifier":"req_1"`)},
-			differ: "unknown_customer stream_report",
+			differ: "unknown_customer stream_report", unchecked: "stream_zero",
 		},
 		"stream in live mode only": {scene: behaves(sandbox.Behaviour{StreamLiveOnly: true}), differ: "stream", unchecked: noStream},
 		"stream counts nothing": {
 			scene:  scene{tamper: answerInstead(stream, "", answer{status: 200, body: "{}"})},
 			differ: "stream", unchecked: ofStream,
 		},
-		"stream bills repeats": {scene: behaves(sandbox.Behaviour{StreamDuplicates: ledger.BillDuplicates}), differ: "stream_repeat"},
+		"stream bills repeats": {
+			scene:  behaves(sandbox.Behaviour{StreamDuplicates: ledger.BillDuplicates}),
+			differ: "stream_repeat", unchecked: "stream_after_single",
+		},
+		"routes kept apart":        {scene: behaves(apart), differ: "stream_after_single"},
+		"streamed event not found": {scene: scene{tamper: cancelsNoStreamed(true)}, differ: "stream_cancellation"},
+		"stream reports zero":      {scene: scene{tamper: streamReports("0")}, differ: "stream_zero"},
+		"stream ignores the sign":  {scene: scene{tamper: changeRequests(stream, `"-2"`, `"2"`)}, differ: "stream_negative"},
+		"stream cuts fractions":    {scene: scene{tamper: changeRequests(stream, `2\.25`, "2")}, differ: "stream_fraction"},
 		"stream drops a whole batch": {
 			scene:  scene{tamper: changeRequests(stream, `,\{[^{]*\{[^{]*"value":"8"\}[^{]*\}\]`, "]")},
 			differ: "stream_mixed",
 		},
-		"reports name the batch": {scene: behaves(sandbox.Behaviour{ReportsNameRequests: true}), differ: "stream_report"},
-		"check forbidden":        {scene: scene{tamper: answerInstead(events, singleCheck, forbidden)}, differ: "outage_check"},
+		"reports name the batch": {
+			scene: behaves(sandbox.Behaviour{ReportsNameRequests: true}), differ: "stream_report", unchecked: "stream_zero",
+		},
+		"check forbidden": {scene: scene{tamper: answerInstead(events, singleCheck, forbidden)}, differ: "outage_check"},
 		"empty batch unreadable": {
 			scene:  scene{tamper: answerInstead(stream, streamCheck, answer{status: 400, body: "Bad request"})},
 			differ: "stream_outage_check",
@@ -427,7 +440,8 @@ func TestNotChecked(t *testing.T) {
 		says      string
 	}{
 		"no cancelling": {
-			scene: restricted(events, "/v2/"), unchecked: "cancellation cancellation_repeat", says: "write meter event adjustments",
+			scene: restricted(events, "/v2/"), unchecked: "cancellation cancellation_repeat stream_cancellation",
+			says: "write meter event adjustments",
 		},
 		"no API v2": {
 			scene: restricted(events, adjustments), unchecked: "unknown_customer stream " + noStream, says: "Stripe sandbox",

@@ -4,7 +4,7 @@
 //	create a customer and a meter
 //	send events until the sums have one      a new meter may refuse or drop the first ones
 //	send the cases                           each in an hour of its own, so that each has its own sum
-//	cancel an event, once the sums have it
+//	cancel an event of each route            once the sums have them
 //	check for an outage, as a lane does
 //	send the last event
 //	read sums and reports until every assumption is decided
@@ -23,6 +23,7 @@
 //   - Only the run's own customer and meter are changed.
 //   - An assumption holds only by a reply, a sum or a report that would be different if it didn't.
 //   - A sum is only judged if the assumption that it rests on holds, so that one cause makes one line differ.
+//   - A case that weir avoids with the lane's settings is reported, and never fails the run.
 //
 // If the context ends or a step fails, Run still cleans up, and judges what it has seen.
 package stripecheck

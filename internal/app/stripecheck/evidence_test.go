@@ -2,6 +2,7 @@ package stripecheck
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -58,7 +59,7 @@ func TestNothingHoldsWithoutEvidence(t *testing.T) {
 		"repeat answered from Stripe's stored reply": {
 			tamper: answerSome("[value]=6&", 2, 1+attempts, answer{status: 502, body: "Bad gateway"}), unchecked: "repeat_reply repeat",
 		},
-		"cancelled event never counted": {tamper: dropsMistake, unchecked: "cancellation"},
+		"cancelled event never counted": {tamper: dropsMistake, unchecked: "cancellation stream_cancellation"},
 		"near future accepted and dropped": {
 			tamper: byTimestamp(time.Minute, 5*time.Minute, changeRequests(events, `\[value\]=\d+`, "[value]=0")),
 			differ: "near_future",
@@ -67,9 +68,10 @@ func TestNothingHoldsWithoutEvidence(t *testing.T) {
 			tamper: byTimestamp(10*time.Minute, day, answerInstead(events, "", keyInUse)), differ: "future",
 		},
 		"first of two streamed copies dropped": {
-			tamper: answerSome(`{"events":`, 2, 2, answer{status: http.StatusOK, body: "{}"}), differ: "stream_repeat",
+			tamper: answerSome(`{"events":`, 2, 2, answer{status: http.StatusOK, body: "{}"}),
+			differ: "stream_repeat", unchecked: "stream_after_single",
 		},
-		"bad event refused, so no report": {tamper: refusesStrangers, unchecked: "stream_report"},
+		"bad event refused, so no report": {tamper: refusesStrangers, unchecked: "stream_report stream_zero"},
 		"check fails":                     {tamper: answerInstead(events, singleCheck, serverError), unchecked: "outage_check"},
 		"check only meets a lock": {
 			tamper:    answerInstead(events, singleCheck, answer{status: 429, body: `{"error": {"code": "lock_timeout"}}`}),
@@ -86,6 +88,8 @@ func TestNothingHoldsWithoutEvidence(t *testing.T) {
 func TestWhichUncheckedLinesFailTheRun(t *testing.T) {
 	revoked := answer{status: 401, body: `{"error": {"type": "invalid_request_error", "message": "Invalid API Key"}}`}
 	firewall := answer{status: 403, body: "<p>Blocked</p>"}
+	negativeFails := answerInstead(stream, `"-2"`, serverError)
+	const bothCancellations = "cancellation stream_cancellation"
 	for name, c := range map[string]struct {
 		scene    scene
 		unproven string
@@ -94,10 +98,15 @@ func TestWhichUncheckedLinesFailTheRun(t *testing.T) {
 		"no permission for v2":      {scene: restricted(events, adjustments)},
 		"nothing to report":         {scene: scene{tamper: refusesStrangers}},
 		"second cancellation fails": {scene: scene{tamper: answerSome("type=cancel", 2, 1+attempts, serverError)}},
-		"key revoked, cancel":       {scene: scene{tamper: answerInstead(adjustments, "", revoked)}, unproven: "cancellation"},
-		"key revoked, stream":       {scene: scene{tamper: answerInstead(stream, "", revoked)}, unproven: "stream " + noStream},
-		"one event forbidden":       {scene: scene{tamper: answerInstead(events, "=-2", forbidden)}, unproven: "correction"},
-		"event never counted":       {scene: scene{tamper: dropsMistake}, unproven: "cancellation"},
+		"key revoked, cancel":       {scene: scene{tamper: answerInstead(adjustments, "", revoked)}, unproven: bothCancellations},
+		"key revoked, stream": {
+			scene:    scene{tamper: answerInstead(stream, "", revoked)},
+			unproven: "stream stream_repeat stream_mixed stream_report stream_cancellation stream_outage_check",
+		},
+		"a negative value fails on the stream": {scene: scene{tamper: negativeFails}},
+		"the same with stream: true":           {scene: scene{tamper: negativeFails, streamOnly: true}, unproven: "stream_negative"},
+		"one event forbidden":                  {scene: scene{tamper: answerInstead(events, "=-2", forbidden)}, unproven: "correction"},
+		"event never counted":                  {scene: scene{tamper: dropsMistake}, unproven: bothCancellations},
 		"a firewall blocks reports": {
 			scene: scene{tamper: answerInstead(reports, "", firewall)}, unproven: "unknown_customer stream_report",
 		},
@@ -121,6 +130,7 @@ func TestShortOutageAtEachCall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("many runs")
 	}
+	dispensable := []string{"cancellation_repeat", "stream_after_single", "stream_zero", "stream_negative", "stream_fraction"}
 	for _, works := range []bool{false, true} {
 		for first := 1; ; first++ {
 			outage := during(8*time.Second, func(c call, next func(call) answer) answer {
@@ -144,7 +154,7 @@ func TestShortOutageAtEachCall(t *testing.T) {
 				break
 			}
 			unchecked := named(report, NotChecked)
-			proven := unchecked == "" || unchecked == "cancellation_repeat"
+			proven := unchecked == "" || slices.Contains(dispensable, unchecked)
 			if report.Count(Differs) > 0 || proven != (len(report.Unproven()) == 0) {
 				t.Errorf("from call %d, work done %t: differ: %q; not checked: %q; unproven: %q",
 					first, works, named(report, Differs), unchecked, report.Unproven())

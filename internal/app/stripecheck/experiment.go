@@ -57,6 +57,7 @@ func (x *experiment) usageIn(hour hoursAgo, value string) fields {
 func (x *experiment) run(ctx context.Context) error {
 	x.began = x.now()
 	x.deadline = time.Now().Add(x.config.Wait)
+	x.seen.streamOnly = x.config.Lane.Stream
 	x.seen.patience = max(leastPatience, x.config.Wait/3)
 	x.seen.sums = map[hoursAgo]decimal.Decimal{}
 	x.seen.reports = map[string]*evidence.ErrorReport{}
@@ -69,7 +70,8 @@ func (x *experiment) run(ctx context.Context) error {
 	x.sendUsage(ctx)
 	x.sendRefusable(ctx)
 	x.sendBatches(ctx)
-	x.cancelMistake(ctx, countingTook)
+	x.compareRoutes(ctx)
+	x.cancelMistakes(ctx, countingTook)
 	x.checkForOutage(ctx)
 	x.sendMixedBatch(ctx) // late, so that its failure has a report of its own: a report names only samples
 	x.awaitVerdicts(ctx)
@@ -164,6 +166,32 @@ func (x *experiment) sendBatches(ctx context.Context) {
 	o.streamedAgain = x.deliver(ctx, x.stream, claimedAgain(twice), x.claimed(x.usageIn(streamRepeatHour, "10")))
 }
 
+// compareRoutes tries on the stream what no source promises for it: an identifier that a single call has taken, an event
+// that a single call will cancel, and values that aren't positive integers.
+func (x *experiment) compareRoutes(ctx context.Context) {
+	o := &x.seen
+	if !o.batch.accepted() {
+		return
+	}
+	o.sentSingly = x.send(ctx, x.usageIn(otherRouteHour, "10"))
+	if o.sentSingly.accepted() {
+		o.otherRoute = x.deliver(ctx, x.stream, o.sentSingly.item, x.claimed(x.usageIn(otherRouteHour, "2")))
+	}
+	o.streamMistake = x.sendBatch(ctx, streamCancelHour, "1", "10")
+	o.streamZero = x.sendBatch(ctx, streamZeroHour, "0", "9")
+	o.streamNegative = x.sendBatch(ctx, streamNegativeHour, "-2", "7")
+	o.streamFraction = x.sendBatch(ctx, streamFractionHour, "2.25")
+}
+
+// sendBatch sends an event for each value on the stream.
+func (x *experiment) sendBatch(ctx context.Context, hour hoursAgo, values ...string) delivery {
+	var items []machine.Item
+	for _, value := range values {
+		items = append(items, x.claimed(x.usageIn(hour, value)))
+	}
+	return x.deliver(ctx, x.stream, items...)
+}
+
 // fullBatch is the most events that a lane sends in one call.
 const fullBatch = 100
 
@@ -182,9 +210,9 @@ func (x *experiment) sendMixedBatch(ctx context.Context) {
 	}
 }
 
-// cancelMistake cancels an event twice. It first gives Stripe time to count the event: before that, Stripe may not
-// find it, and a sum without it proves nothing.
-func (x *experiment) cancelMistake(ctx context.Context, countingTook time.Duration) {
+// cancelMistakes cancels a single event twice, and then a streamed one. It first gives Stripe time to count the events:
+// before that, Stripe may not find them, and a sum without them proves nothing.
+func (x *experiment) cancelMistakes(ctx context.Context, countingTook time.Duration) {
 	o := &x.seen
 	if !o.mistaken.accepted() {
 		return
@@ -193,16 +221,24 @@ func (x *experiment) cancelMistake(ctx context.Context, countingTook time.Durati
 	if countingTook > 0 {
 		until = time.Now().Add(countingTook + o.patience)
 	}
-	x.poll(ctx, "the sums to have the event that will be cancelled", until, func() bool {
+	x.poll(ctx, "the sums to have the events that will be cancelled", until, func() bool {
 		x.readSums(ctx)
 		o.mistakeCounted = o.sums[cancelHour].Equal(decimal.NewFromInt(11))
-		return o.mistakeCounted
+		o.streamMistakeCounted = o.sums[streamCancelHour].Equal(decimal.NewFromInt(11))
+		return o.mistakeCounted && (o.streamMistakeCounted || !o.streamMistake.accepted())
 	})
-	cancel := fields{Meter: x.name, Cancel: o.mistaken.item.Identifier(), ReceivedAt: o.mistaken.item.ClaimedAt.Unix()}
-	o.cancellation = x.send(ctx, cancel)
-	if o.cancellation.accepted() {
-		o.cancelsAgain = x.deliver(ctx, x.single, claimedAgain(o.cancellation.item))
+	o.cancellation = x.cancel(ctx, o.mistaken.item)
+	if !o.cancellation.accepted() {
+		return
 	}
+	o.cancelsAgain = x.deliver(ctx, x.single, claimedAgain(o.cancellation.item))
+	if o.streamMistake.accepted() {
+		o.streamCancellation = x.cancel(ctx, o.streamMistake.item)
+	}
+}
+
+func (x *experiment) cancel(ctx context.Context, event machine.Item) delivery {
+	return x.send(ctx, fields{Meter: x.name, Cancel: event.Identifier(), ReceivedAt: event.ClaimedAt.Unix()})
 }
 
 // awaitVerdicts sends the last event, and reads sums and reports until waiting can decide nothing more.

@@ -69,7 +69,8 @@ func judge(o *observation) []Result {
 			f = restsOn(needed.Name)
 		}
 		results[i] = Result{Name: a.name, Assumption: a.claim, Verdict: f.verdict, Detail: f.detail, pending: f.pending}
-		results[i].excused = f.excused || a.harmless || byName[f.restsOn].excused
+		results[i].Avoided = a.relied.avoidedBy(o.streamOnly)
+		results[i].excused = f.excused || a.harmless || results[i].Avoided || byName[f.restsOn].excused
 		if f.verdict == Differs {
 			results[i].Effect = cmp.Or(f.effect, a.effect)
 		}
@@ -307,12 +308,18 @@ func judgeRepeat(o *observation) finding {
 }
 
 func judgeCancellation(o *observation) finding {
-	_, none := unanswered(o.cancellation)
-	if !none && !o.cancellation.accepted() && !o.mistakeCounted {
-		return notChecked("Stripe refused it, but may not have processed the event yet: %s", o.cancellation.Detail)
+	return o.cancelled(cancelHour, o.mistakeCounted, o.cancellation, o.kept, o.mistaken)
+}
+
+// cancelled holds if a cancellation has taken 1 out of the 11 that were sent for an hour. counted reports whether the
+// sums had all of that before.
+func (o *observation) cancelled(hour hoursAgo, counted bool, cancellation delivery, sent ...delivery) finding {
+	_, none := unanswered(cancellation)
+	if !none && !cancellation.accepted() && !counted {
+		return notChecked("Stripe refused it, but may not have processed the event yet: %s", cancellation.Detail)
 	}
-	f := o.sum(cancelHour, "10", "11", o.kept, o.mistaken, o.cancellation)
-	if f.verdict == Holds && !o.mistakeCounted {
+	f := o.sum(hour, "10", "11", append(sent, cancellation)...)
+	if f.verdict == Holds && !counted {
 		f.verdict = NotChecked
 		f.detail = "The sums didn't have the event before it was cancelled." + waitLonger
 	}
@@ -361,7 +368,7 @@ func judgeBatch(o *observation) finding {
 	}
 	f := differs("Stripe refuses the stream with this key: %s", d.Detail)
 	f.effect = "No bill would be wrong, but a lane with stream: true can't send with this key. " +
-		"So you can't try the stream before live mode. " + needsSandbox
+		"So you can't try the stream before live mode, where weir uses it unless you set stream: false. " + needsSandbox
 	return f
 }
 
@@ -385,7 +392,7 @@ func judgeMixedBatch(o *observation) finding {
 
 // judgeBatchReport expects no report from a stream that counts nothing.
 func judgeBatchReport(o *observation) finding {
-	if !o.batch.accepted() || judgeBatch(o).verdict == Differs {
+	if o.streamFails() {
 		return restsOn(batchCounted)
 	}
 	f := o.refusedOrReported(o.mixedBatch)

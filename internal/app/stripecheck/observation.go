@@ -25,7 +25,12 @@ const (
 	batchHour
 	streamRepeatHour
 	mixedBatchHour
-	oldestRecentHour = mixedBatchHour
+	otherRouteHour
+	streamCancelHour
+	streamZeroHour
+	streamNegativeHour
+	streamFractionHour
+	oldestRecentHour = streamFractionHour
 
 	backlogHour hoursAgo = 34 * 24
 )
@@ -38,7 +43,8 @@ const (
 
 // observation is what an experiment has seen so far.
 type observation struct {
-	meter account.Meter
+	streamOnly bool // the lane has stream: true
+	meter      account.Meter
 
 	first     delivery        // the latest of the events that wait for the new meter
 	firstSent int64           // how many of them Stripe has accepted, or may have despite an error
@@ -57,6 +63,12 @@ type observation struct {
 	cancellation, cancelsAgain delivery
 	mistakeCounted             bool // the sums had the mistaken event before it was cancelled
 	last                       delivery
+
+	sentSingly, otherRoute                     delivery // one event, as a single call and then in a batch
+	streamMistake                              delivery // its first event is the one to cancel
+	streamMistakeCounted                       bool
+	streamCancellation                         delivery
+	streamZero, streamNegative, streamFraction delivery // the first event of each has that value
 
 	probe, streamProbe probe
 

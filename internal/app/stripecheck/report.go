@@ -24,6 +24,8 @@ type Result struct {
 	Verdict    Verdict `json:"verdict"`
 	Detail     string  `json:"detail,omitempty"` // what Stripe did, or why that isn't known
 	Effect     string  `json:"effect,omitempty"` // on a bill; only if it differs
+	// Avoided reports that weir doesn't rely on the assumption with the lane's settings, so no verdict fails the run.
+	Avoided bool `json:"avoided,omitempty"`
 
 	pending bool // waiting may decide it
 	excused bool // the run may pass although it isn't checked
@@ -58,6 +60,16 @@ func (r *Report) Count(v Verdict) (n int) {
 	return n
 }
 
+// Broken returns how many assumptions differ although the lane relies on them.
+func (r *Report) Broken() (n int) {
+	for _, result := range r.Results {
+		if result.Verdict == Differs && !result.Avoided {
+			n++
+		}
+	}
+	return n
+}
+
 // SawUsage reports whether Stripe's sums have shown any of the usage. If not, the run proves nothing about a bill.
 func (r *Report) SawUsage() bool {
 	return slices.ContainsFunc(r.Results, func(result Result) bool {
@@ -76,8 +88,10 @@ func (r *Report) Unproven() (names []string) {
 	return names
 }
 
-// Unfinished reports whether more time might have decided an assumption.
-func (r *Report) Unfinished() bool { return anyPending(r.Results) }
+// Unfinished reports whether more time might have decided an assumption that the lane relies on.
+func (r *Report) Unfinished() bool {
+	return slices.ContainsFunc(r.Results, func(result Result) bool { return result.pending && !result.Avoided })
+}
 
 func anyPending(results []Result) bool {
 	return slices.ContainsFunc(results, func(r Result) bool { return r.pending })

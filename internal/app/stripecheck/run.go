@@ -21,7 +21,8 @@ const DefaultWait = 15 * time.Minute
 
 // Config says which account to check.
 type Config struct {
-	// Lane gives the key, the account, the addresses, the timeout and the transport. Its other fields are ignored.
+	// Lane gives the key, the account, the addresses, the timeout and the transport. Its Stream decides which
+	// differences fail the run, and its other fields are ignored.
 	Lane stripe.Config
 	// Wait limits how long the run waits for Stripe's sums and error reports, in all.
 	Wait time.Duration

@@ -32,9 +32,10 @@ invoices.
 Each assumption holds, differs, or is not checked, as when the key lacks a permission. Stripe's
 replies are saved without secrets, for a bug report.
 
-The exit code is 3 if an assumption differs. Otherwise it is 1 if the test ended early, saw no
-usage in Stripe's sums, or couldn't clean up. It is also 1 if a check that protects a bill
-couldn't be made, unless only a permission was missing.`,
+The exit code is 3 if an assumption differs that weir relies on with the lane's settings: some
+only matter with stream: true. Otherwise it is 1 if the test ended early, saw no usage in Stripe's
+sums, or couldn't clean up. It is also 1 if a check that protects a bill couldn't be made, unless
+only a permission was missing.`,
 		Example: `  WEIR_STRIPE_KEY=sk_test_… weir test stripe`,
 		On:      kit.SettingsOnly,
 		Run:     o.run,
@@ -79,15 +80,15 @@ func (o *stripeOptions) run(ctx context.Context, a *kit.App) error {
 	}
 	if unsaved != nil {
 		a.Stderr.Say("Stripe's replies couldn't be saved: %s", kit.ErrorLine(unsaved))
-	} else if report.Count(stripecheck.Differs) > 0 {
+	} else if report.Broken() > 0 {
 		w.Say("Please report this as a bug of weir, with the file %s. It has Stripe's replies, without secrets.", name)
 	} else {
 		w.Say("Stripe's replies are in %s, without secrets.", name)
 	}
 
 	switch {
-	case report.Count(stripecheck.Differs) > 0:
-		return kit.Findings(report.Count(stripecheck.Differs))
+	case report.Broken() > 0:
+		return kit.Findings(report.Broken())
 	case ended != nil && ctx.Err() != nil:
 		return errors.New("the test was interrupted")
 	case ended != nil:
@@ -150,4 +151,7 @@ func printResults(w kit.Text, report *stripecheck.Report) {
 	fmt.Fprintln(w)
 	w.Say("Assumptions that hold: %d, differ: %d, not checked: %d.",
 		report.Count(stripecheck.Holds), report.Count(stripecheck.Differs), report.Count(stripecheck.NotChecked))
+	if report.Count(stripecheck.Differs) > 0 && report.Broken() == 0 {
+		w.Say("With this lane's settings, weir relies on none of those that differ.")
+	}
 }

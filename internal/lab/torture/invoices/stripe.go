@@ -29,6 +29,7 @@ type offer struct {
 
 func newStripe(p *plan, now func() time.Time) *stripe {
 	config := sandbox.Config{Clock: now, Invoicing: p.rules, ProcessingDelay: p.lag}
+	config.Behaviour.SeparateRoutes = true
 	config.Behaviour.FloatSums = p.floatSums
 	for _, m := range p.meters {
 		formula := sum

@@ -45,6 +45,7 @@ type contract struct {
 
 func newStripe(p *plan, now func() time.Time) *stripe {
 	config := sandbox.Config{Clock: now, Invoicing: p.rules, ProcessingDelay: p.lag}
+	config.Behaviour.SeparateRoutes = true
 	for _, m := range p.meters {
 		formula := sum
 		if m.aggregate == last {
