@@ -96,7 +96,7 @@ func TestTestStripeFailsWithoutEvidence(t *testing.T) {
 	}
 	args := []string{"test", "stripe", "--save", filepath.Join(t.TempDir(), "replies.json")}
 	cancelWith("rk_test_weir").run(args...).wants(exitOK, "not checked  cancellation:")
-	cancelWith("sk_test_revoked").run(args...).wants(exitFailed, "couldn't be made: cancellation.")
+	cancelWith("sk_test_revoked").run(args...).wants(exitFailed, "couldn't be made: cancellation, stream_cancellation.")
 }
 
 // Ctrl-C also ends the tee that reads the output, and a terminal that closes sends SIGHUP.
