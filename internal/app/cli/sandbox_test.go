@@ -75,6 +75,44 @@ func TestSandbox(t *testing.T) {
 	}
 }
 
+// With --limits, a customer's second call is refused for as long as the first one's response takes.
+func TestSandboxTakesOneCallForACustomer(t *testing.T) {
+	t.Parallel()
+	for flags, status := range map[string]int{"--limits": 429, "--limits --concurrency 409": 409} {
+		t.Run(flags, func(t *testing.T) {
+			var running sync.WaitGroup
+			defer running.Wait()
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			var stdout, stderr output
+			args := strings.Fields("sandbox --listen 127.0.0.1:0 --meter m --response-time 1h " + flags)
+			running.Go(func() { run(ctx, args, strings.NewReader(""), &stdout, &stderr, nil) })
+			var base string
+			pgtest.Eventually(t, 10*time.Second, func() bool {
+				base = regexp.MustCompile(`http://[\d.]+:\d+`).FindString(stderr.String())
+				return base != ""
+			})
+			answered := make(chan int, 2)
+			for range 2 {
+				form := "event_name=m&payload[stripe_customer_id]=cus_1&payload[value]=3"
+				request, err := http.NewRequestWithContext(ctx, http.MethodPost, base+"/v1/billing/meter_events", strings.NewReader(form))
+				must(err)
+				request.Header.Set("Authorization", "Bearer sk_live_weir")
+				running.Go(func() {
+					if answer, err := http.DefaultClient.Do(request); err == nil {
+						answer.Body.Close()
+						answered <- answer.StatusCode
+					}
+				})
+			}
+			pgtest.Eventually(t, 10*time.Second, func() bool { return len(answered) > 0 })
+			if got := <-answered; got != status {
+				t.Errorf("HTTP %d, want %d", got, status)
+			}
+		})
+	}
+}
+
 func TestSandboxRefusals(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t)
