@@ -33,6 +33,9 @@ type Entry struct {
 	// Route is that of the newest accepted event; "" if there is none.
 	Route Route `json:"route,omitempty"`
 
+	// AcceptedAt is when that event was accepted, by the sandbox's clock.
+	AcceptedAt time.Time `json:"accepted_at,omitzero"`
+
 	// BothRoutes reports whether requests with the identifier have come by both routes, including refused ones.
 	BothRoutes bool `json:"both_routes,omitempty"`
 
@@ -119,6 +122,7 @@ func (w *World) entry(head *Event) Entry {
 	if head.series != nil {
 		out.Meter, out.Customer = head.series.meter.EventName, head.series.customer
 		out.Value, out.Timestamp = head.value, time.Unix(head.timestamp, 0).UTC()
+		out.AcceptedAt = time.Unix(0, head.acceptedAt).UTC()
 		out.Route = RouteSingle
 		if head.route == byStream {
 			out.Route = RouteStream
