@@ -22,7 +22,8 @@ func TestBench(t *testing.T) {
 	}
 	t.Parallel()
 	const soak = "accepted arrived bench_cpu_seconds billed_twice expense goal intervals items lost met producer_late_ms producer_rates " +
-		"provider_latency_ms rate relay_cores seconds settled_before stale_writes stream way"
+		"provider_latency_ms rate relay_cores relays seconds settled_before stale_writes stream way"
+	itemSoak := strings.Replace(soak, " met", " met outbox", 1)
 	usageSoak := strings.Replace(soak, " way", " usage way", 1)
 	for _, test := range []struct {
 		args   string
@@ -51,10 +52,12 @@ func TestBench(t *testing.T) {
 			"databases items_per_second polling producer_rates streaming"},
 		{"memory --items 2000 --watch 100ms",
 			"empty_bytes goal items live_max_bytes met restarted_max_bytes"},
-		{"soak --rate 200 --duration 1s --latency 20ms", soak},
+		{"soak --rate 200 --duration 1s --latency 20ms", itemSoak},
+		{"soak --rate 50 --duration 1s --latency 20ms --relays 2 --customers 2000 --unequal", itemSoak},
+		{"soak --rate 500 --duration 1s --latency 20ms --batch 100 --unequal --stream", itemSoak},
 		{"soak --rate 50 --duration 1s --latency 20ms --way usage", usageSoak},
 		{"soak --rate 50 --duration 1s --latency 20ms --way usage --followed", usageSoak},
-		{"soak --rate 50 --duration 1s --latency 20ms --distance 2ms", strings.Replace(soak, " expense", " distance_ms expense", 1)},
+		{"soak --rate 50 --duration 1s --latency 20ms --distance 2ms", strings.Replace(itemSoak, " expense", " distance_ms expense", 1)},
 		{"soak --rate 50 --duration 3s --latency 20ms --way usage --customers 5 --provider metronome --outage 1s", usageSoak},
 		{"soak --rate 100 --duration 1s --way table --production --dir " + os.TempDir(), soak},
 		{"usage --rounds 1 --slice 100ms --rows 3000 --series 500 --copy 3000",

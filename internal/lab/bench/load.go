@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
@@ -140,8 +141,11 @@ type arrival struct {
 	commit   time.Time
 	claimed  time.Duration // from the commit to the execution of the claim
 	arrived  time.Duration // from the commit to the first request at the provider
+	taken    time.Duration // from the commit to the request that the provider has billed, if there is one
 	accepted time.Duration // from the commit to that of the acceptance; 0 if it isn't accepted
 	billed   int           // how often, by the sandbox's ledger
+	requests int           // that had the item
+	streamed bool          // by the meter event stream
 	customer string
 }
 
@@ -155,7 +159,7 @@ SELECT 'weir_' || encode(o.identity, 'hex'), pg_xact_commit_timestamp(o.xmin), d
        o.payload->>'customer'
   FROM weir.outbox o
   JOIN weir.deliveries d USING (id)
- WHERE o.tenant_key = 'bench'
+ WHERE starts_with(o.subject_ref, $1)
    AND o.subject_ref ~ ('^' || $1 || ':[0-9]+$')`, r.run+name)
 	var all []arrival
 	var identifier, customer string
@@ -164,6 +168,9 @@ SELECT 'weir_' || encode(o.identity, 'hex'), pg_xact_commit_timestamp(o.xmin), d
 	err = machine.Each("read commit times", rows, err, []any{&identifier, &commit, &claimed, &settled, &customer}, func() error {
 		entry, _ := p.Entry(identifier)
 		a := arrival{commit: commit, arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed, customer: customer}
+		a.taken = entry.AcceptedAt.Sub(commit)
+		a.requests = entry.Received
+		a.streamed = entry.Route == sandbox.RouteStream
 		if claimed != nil {
 			a.claimed = claimed.Sub(commit)
 		}

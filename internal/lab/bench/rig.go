@@ -310,13 +310,20 @@ type provider struct {
 
 // serve starts a sandbox that takes latency for each response. It has the meter requests, and those named.
 func serve(latency time.Duration, meters ...string) (*provider, error) {
-	config := sandbox.Config{Keys: []sandbox.Key{{Secret: secretKey}, {Secret: liveKey}}, Meters: []sandbox.Meter{{EventName: "requests"}}}
+	var config sandbox.Config
 	for _, name := range meters {
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
 	}
 	if latency > 0 {
 		config.Faults = []fault.Rule{{Name: "latency", Action: fault.Action{Kind: fault.Delay, Delay: latency}}}
 	}
+	return serveWith(config)
+}
+
+// serveWith starts a sandbox. It adds the bench's keys and the meter requests.
+func serveWith(config sandbox.Config) (*provider, error) {
+	config.Keys = []sandbox.Key{{Secret: secretKey}, {Secret: liveKey}}
+	config.Meters = append(config.Meters, sandbox.Meter{EventName: "requests"})
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("serve the Stripe sandbox: %w", err)

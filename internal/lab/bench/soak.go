@@ -45,6 +45,7 @@ func MeasureSoak(ctx context.Context, o SoakOptions) (_ *Soak, err error) {
 
 	s := &Soak{Way: o.Way, Rate: o.Rate, Stream: o.Stream, Settled: o.Prefill, Items: int(o.Rate * o.Duration.Seconds()), Goal: soakGoal}
 	s.Distance = ms(o.Distance)
+	s.Relays = len(m.relays)
 	if !o.toWebhook() {
 		s.Latency = ms(o.Latency)
 	}
@@ -95,15 +96,17 @@ func (m *soaking) startRelays(ctx context.Context) error {
 		return err
 	}
 	m.relays = append(m.relays, first)
-	if !m.load.Production {
-		return nil
+	for len(m.relays) < m.load.relays() {
+		next, err := m.launch(settings)
+		if err != nil {
+			return err
+		}
+		m.relays = append(m.relays, next)
+		if err := awaitStatus(ctx, next); err != nil {
+			return err
+		}
 	}
-	second, err := m.launch(settings)
-	if err != nil {
-		return err
-	}
-	m.relays = append(m.relays, second)
-	return awaitStatus(ctx, second)
+	return nil
 }
 
 // awaitStatus waits until a relay has started, whether it streams or stands by.
@@ -138,6 +141,7 @@ func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
 	if err != nil {
 		return err
 	}
+	s.loadEnded = p.to
 	if err := m.way.finish(ctx, s.Items); err != nil {
 		return err
 	}
@@ -206,10 +210,14 @@ type SoakOptions struct {
 	Rate     float64 // items a second
 	Duration time.Duration
 	Latency  time.Duration // of the provider's responses
-	Stream   bool          // by the meter event stream, a hundred items a call
+	Stream   bool          // sets stream: true. Otherwise the lane has the default
 	Batch    int           // items in one transaction of the producer. Defaults to 1
 	Interval time.Duration // of the report over time
 	Distance time.Duration // what a round trip between the relays and Postgres takes more
+	Relays   int           // Defaults to 1, or to 2 with Production
+
+	Customers int  // who share the items or the raw usage
+	Unequal   bool // the nth customer makes 1/n of the first one's items
 
 	Way   string // a key of soakWays
 	Order string // of the lane to a webhook
@@ -219,15 +227,21 @@ type SoakOptions struct {
 	Production bool
 
 	// The rest is for raw usage.
-	Provider  string        // stripe or metronome
-	Every     time.Duration // the meter's setting
-	Customers int           // who share the events evenly
-	Followed  bool          // whether producers insert into a followed table
-	Kill      bool          // whether to kill a relay, and start another one
-	Outage    time.Duration // for how long the provider is down; 0 is never
+	Provider string        // stripe or metronome
+	Every    time.Duration // the meter's setting
+	Followed bool          // whether producers insert into a followed table
+	Kill     bool          // whether to kill a relay, and start another one
+	Outage   time.Duration // for how long the provider is down; 0 is never
 }
 
 func (o SoakOptions) toWebhook() bool { return o.Way == "messages" || o.Way == "table" }
+
+func (o SoakOptions) relays() int {
+	if o.Production {
+		return cmp.Or(o.Relays, 2)
+	}
+	return cmp.Or(o.Relays, 1)
+}
 
 // longestEvery keeps the waits within the range of a histogram.
 const longestEvery = 5 * time.Minute
@@ -246,6 +260,12 @@ func (o SoakOptions) check() error {
 		return errors.New("--provider, --kill and --outage need --way usage")
 	case o.Way != "usage" && o.Followed:
 		return errors.New("--followed needs --way usage")
+	case o.Way != "items" && o.Unequal:
+		return errors.New("--unequal needs --way items")
+	case o.Relays < 0:
+		return errors.New("--relays must not be negative")
+	case o.Latency < 0:
+		return errors.New("--latency must not be negative")
 	case o.Every < time.Second || o.Every > longestEvery:
 		return fmt.Errorf("--every must be from 1s to %v", longestEvery)
 	case o.Outage < 0 || o.Outage > o.Duration/3:
@@ -275,6 +295,7 @@ type Soak struct {
 	Way      string       `json:"way"`
 	Rate     float64      `json:"rate"`
 	Stream   bool         `json:"stream"`
+	Relays   int          `json:"relays"`
 	Seconds  float64      `json:"seconds"` // from the first commit to the last acceptance
 	Latency  float64      `json:"provider_latency_ms"`
 	Distance float64      `json:"distance_ms,omitempty"`
@@ -295,8 +316,12 @@ type Soak struct {
 	OwnCPU float64 `json:"bench_cpu_seconds"`
 	// Usage is nil for the other ways. For raw usage, Items, Lost and Twice count its events.
 	Usage *SoakUsage `json:"usage,omitempty"`
+	// Outbox is nil unless the way is items.
+	Outbox *SoakOutbox `json:"outbox,omitempty"`
 
 	Intervals []SoakInterval `json:"intervals"`
+
+	loadEnded time.Time // with the producers' last commit
 }
 
 // SoakGoal is weir's goal at any rate that Stripe accepts.
@@ -307,9 +332,12 @@ type SoakGoal struct {
 
 var soakGoal = SoakGoal{AcceptedP99: 1000, Cores: 1}
 
-// Err returns an error if items were lost or billed twice.
+// Err returns an error if items were lost or billed twice, or if a customer's sum is wrong.
 func (s *Soak) Err() error {
 	if s.Lost == 0 && s.Twice == 0 {
+		if s.Outbox != nil && s.Outbox.Differing > 0 {
+			return fmt.Errorf("each item was billed once, but Stripe's sums differ for %d customers", s.Outbox.Differing)
+		}
 		return nil
 	}
 	if s.Usage != nil {
@@ -321,15 +349,6 @@ func (s *Soak) Err() error {
 
 // patience is how long the last items may take after their producer has ended.
 const patience = time.Minute
-
-// lane returns a Stripe lane with three times as many calls as the load has in flight: some are slow.
-func (o SoakOptions) lane(address string) string {
-	inFlight := 3 * o.Rate * o.Latency.Seconds()
-	if o.Stream {
-		return stripeLane(address, max(8, int(inFlight/100))) + "\n  stream: true"
-	}
-	return stripeLane(address, max(64, int(inFlight)))
-}
 
 // judge compares the committed events with what the destination has.
 func (m *soaking) judge(ctx context.Context, s *Soak) error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -35,24 +36,34 @@ func serveUsageProvider(o SoakOptions) (usageProvider, error) {
 	if o.Provider == "metronome" {
 		return serveMetronome(o.Latency, o.Customers), nil
 	}
-	stripe, err := serve(o.Latency)
-	if err != nil {
-		return nil, err
-	}
-	return stripeUsage{provider: stripe, stream: o.Stream}, nil
+	return serveLiveStripe(o)
 }
 
-// stripeUsage is Stripe's sandbox as a usageProvider.
-type stripeUsage struct {
+// liveStripe is a sandbox with Stripe's limits, for outbox rows or as a usageProvider.
+type liveStripe struct {
 	*provider
-	stream bool
+	stream bool // the lane has stream: true
 }
 
-func (s stripeUsage) lane() string {
-	return fmt.Sprintf("type: stripe\nstripe: {key: %s, url: 'http://%s', stream: %t}", liveKey, s.address, s.stream)
+func serveLiveStripe(o SoakOptions) (liveStripe, error) {
+	p, err := serveWith(sandbox.Config{
+		Limits:       sandbox.StripeLimits(),
+		Concurrency:  sandbox.ConcurrencyRateLimited,
+		ResponseTime: o.Latency,
+		Behaviour:    sandbox.Behaviour{SeparateRoutes: true},
+	})
+	return liveStripe{provider: p, stream: o.Stream}, err
 }
 
-func (s stripeUsage) billed() ([]receivedUsage, error) {
+func (s liveStripe) lane() string {
+	lane := fmt.Sprintf("type: stripe\nstripe:\n  key: %s\n  url: http://%s\n  stream_url: http://%[2]s", liveKey, s.address)
+	if s.stream {
+		lane += "\n  stream: true"
+	}
+	return lane
+}
+
+func (s liveStripe) billed() ([]receivedUsage, error) {
 	var all []receivedUsage
 	for entry := range s.Entries() {
 		for range entry.Billed {
@@ -60,7 +71,7 @@ func (s stripeUsage) billed() ([]receivedUsage, error) {
 			if err != nil {
 				return nil, fmt.Errorf("the value of event %s: %w", entry.Identifier, err)
 			}
-			all = append(all, receivedUsage{customer: entry.Customer, quantity: quantity, at: entry.FirstReceived})
+			all = append(all, receivedUsage{customer: entry.Customer, quantity: quantity, at: entry.AcceptedAt})
 		}
 	}
 	return all, nil

@@ -46,11 +46,7 @@ func (r *rig) openWay(ctx context.Context, o SoakOptions) (soakWay, error) {
 	if o.Way == "usage" {
 		return r.openUsage(ctx, o)
 	}
-	stripe, err := serve(o.Latency)
-	if err != nil {
-		return nil, err
-	}
-	return &soakItems{rig: r, options: o, stripe: stripe}, nil
+	return r.openOutbox(o)
 }
 
 // awaitOrGiveUp waits for a condition. After patience, what is missing is reported as lost.

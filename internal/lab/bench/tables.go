@@ -162,12 +162,18 @@ func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<2
 // Rows returns the report as a table.
 func (s *Soak) Rows() [][]string {
 	title := fmt.Sprintf("asked for %.0f/s, %.0f ms provider", s.Rate, s.Latency)
+	if s.Relays > 1 {
+		title += fmt.Sprintf(", %d relays", s.Relays)
+	}
 	if s.Distance > 0 {
 		title += fmt.Sprintf(", %g ms to Postgres", s.Distance)
 	}
 	rows := [][]string{
 		{title, "mean", "p10", "p50", "p90", "p99", "p99.9", "max", "ms"},
 		s.Arrived.row(soakWays[s.Way]),
+	}
+	if s.Outbox != nil && s.Outbox.Small.Count > 0 {
+		rows = append(rows, s.Outbox.Small.row(fmt.Sprintf("  without the %d largest customers", largeCustomers)))
 	}
 	if s.Accepted.Count > 0 {
 		rows = append(rows, s.Accepted.row("commit → accepted"))
@@ -177,16 +183,19 @@ func (s *Soak) Rows() [][]string {
 	if !s.hasLatencyGoal() {
 		verdict = "no goal with faults"
 	}
-	var usage [][]string
-	if s.Usage != nil {
-		usage = s.Usage.rows()
+	var ofWay [][]string
+	switch {
+	case s.Usage != nil:
+		ofWay = s.Usage.rows()
+	case s.Outbox != nil:
+		ofWay = s.Outbox.rows()
 	}
 	return slices.Concat(rows, [][]string{
 		{"p99 " + latency, fmt.Sprintf("%.0f ms", p99), verdict},
 		{"longest wait", fmt.Sprintf("%.0f ms", s.Arrived.Max)},
 		{"CPU of the relay", fmt.Sprintf("%.2f cores", s.Cores), goal("≤", s.Goal.Cores, s.Cores <= s.Goal.Cores)},
 		{s.unit() + "s", fmt.Sprint(s.Items), fmt.Sprintf("in %.0f s", s.Seconds)},
-	}, usage, [][]string{
+	}, ofWay, [][]string{
 		{"lost", fmt.Sprint(s.Lost), "must be 0"},
 		{"billed twice", fmt.Sprint(s.Twice), "must be 0"},
 		{"stale writes", fmt.Sprint(s.Stale)},

@@ -216,22 +216,27 @@ that an item was lost or billed twice. The report has each minute's rate, latenc
 database size and memory. --way chooses what is sent:
 
   items     from weir.outbox to Stripe
-  usage     from weir.usage to Stripe or Metronome, with a live lane's default settings
+  usage     from weir.usage to Stripe or Metronome
   messages  from weir.outbox to a webhook that answers at once
   table     from a plain outbox table to that webhook
+
+A lane to a provider has a live key and default settings, and Stripe's sandbox has Stripe's limits.
+Each customer's sum there must be exact. For items, the report also has the refusals, the share of
+the meter event stream, and how many items are behind at the load's end.
 
 --production adds what a real server has: a disk (--dir, or else /var/tmp), Postgres's usual
 checkpoints, a second relay, reconciling, the removal of messages after ten minutes, and an old
 snapshot during the middle third of the run.
 
-Raw usage is timed until the provider has it, and each customer's sum there must be exact. Only
-this way takes --provider, --every, --customers, --followed, --kill and --outage.`,
+Raw usage is timed until the provider has it. Only this way takes --provider, --every, --followed,
+--kill and --outage.`,
 	})
 	c.Float64Var(&s.Rate, "rate", 1000, "number of items a `second`")
 	c.DurationVar(&s.Duration, "duration", time.Minute, "how long to keep up the load")
 	c.DurationVar(&s.Latency, "latency", 200*time.Millisecond, "how long the sandbox takes to respond")
 	c.DurationVar(&s.Distance, "distance", 0, "how much longer a round trip between the relays and Postgres takes, as to another host")
-	c.BoolVar(&s.Stream, "stream", false, "send through Stripe's meter event stream")
+	c.BoolVar(&s.Stream, "stream", false, "set stream: true, so that every item takes Stripe's meter event stream")
+	c.IntVar(&s.Relays, "relays", 0, "`number` of relays (default: 1, or 2 with --production)")
 	c.IntVar(&s.Batch, "batch", 1, "number of items that the producer commits in one transaction")
 	c.StringVar(&s.Way, "way", "items", "`kind` of the events: items, usage, messages or table")
 	c.StringVar(&s.Order, "order", "per_key", "`order` of the lane to the webhook")
@@ -240,7 +245,8 @@ this way takes --provider, --every, --customers, --followed, --kill and --outage
 	c.DurationVar(&s.Interval, "interval", time.Minute, "duration of each line in the report over time")
 	c.StringVar(&s.Provider, "provider", "stripe", "`name` of the sandbox that gets raw usage: stripe or metronome")
 	c.DurationVar(&s.Every, "every", time.Second, "the meter's setting every, from 1s to 5m")
-	c.PositiveVar(&s.Customers, "customers", 1000, "`number` of customers who share the raw usage")
+	c.PositiveVar(&s.Customers, "customers", 1000, "`number` of customers who share the items or the raw usage")
+	c.BoolVar(&s.Unequal, "unequal", false, "let the nth customer make 1/n of the first one's items")
 	c.BoolVar(&s.Followed, "followed", false, "insert the raw usage into a table that weir follows, instead of weir.usage")
 	c.BoolVar(&s.Kill, "kill", false, "kill a relay with SIGKILL in the first third of the run, and start it again")
 	c.DurationVar(&s.Outage, "outage", 0, "how long the provider is down, from the start of the last third of the run")
