@@ -70,8 +70,8 @@ func ExampleEnqueue() {
 
 // tenRequestsSQL enqueues the usage of an hour.
 const tenRequestsSQL = `
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-VALUES ('t_northwind', 'usage:hour:2025-01-31T12:00:00Z', 'live', '2025-01',
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+VALUES ('t_northwind', 'usage:hour:2025-01-31T12:00:00Z', 'live',
         '{"customer": "cus_NffrFeUfNV2Hib", "meter": "api_requests", "value": "10",
           "timestamp": "2025-01-31T12:00:00Z"}')`
 

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,7 +22,11 @@ func newMonthlyPayer(t *testing.T, tables, settings string) *subscribed {
 	t.Parallel()
 	c, db := onDatabase(t)
 	s := &subscribed{cli: c, db: db, zero: time.Now().AddDate(0, 0, -12).Truncate(time.Hour)}
-	s.sandbox = sandbox.New(sandbox.Config{Start: s.zero, Meters: []sandbox.Meter{{EventName: "tokens"}}})
+	s.sandbox = sandbox.New(sandbox.Config{
+		Start:  s.zero,
+		Meters: []sandbox.Meter{{EventName: "tokens"}},
+		Keys:   []sandbox.Key{{Secret: "sk_test_admin"}},
+	})
 	server := httptest.NewServer(s.sandbox.Handler())
 	t.Cleanup(server.Close)
 	t.Cleanup(s.sandbox.Close)
@@ -53,13 +59,15 @@ usage:
 	s.db.Exec(t, `INSERT INTO calls SELECT i, 10, 'cus_a', now() - interval '10 days' + i * interval '10 s' FROM generate_series(1, 300) i`)
 	s.run("run", "--once", "--flush").wants(exitOK)
 	s.run("run", "--once").wants(exitOK)
-	s.db.Exec(t, `TRUNCATE weir.usage_default; CREATE TABLE backup AS TABLE calls; DELETE FROM calls`)
+	s.db.Exec(t, `TRUNCATE weir.usage_default; -- as usage.keep does
+		INSERT INTO weir.usage_partitions (name, lo, hi, newest, meters, emptied_at) VALUES ('old', '1', '2', now(), '{}', now())`)
+	s.db.Exec(t, `CREATE TABLE backup AS TABLE calls; DELETE FROM calls`)
 
 	s.db.Exec(t, `INSERT INTO calls TABLE backup`)
 	s.db.Exec(t, `INSERT INTO calls SELECT -id, 10, account, at + '1 s' FROM backup WHERE id <= 50`)
 	s.run("run", "--once", "--flush").wants(exitOK)
 	s.run("usage", "repeats").wants(exitOK, "calls")
-	s.has("0", `SELECT count(*)::text FROM weir.waiting_usage`)
+	s.has("", `SELECT concat(string_agg(DISTINCT concat_ws(' ', reason, usage ->> 'cause'), ', ')) FROM weir.waiting_usage`)
 	s.invoicedAtTheMonthsEnd("a[{3500}]")
 }
 
@@ -94,6 +102,7 @@ func TestRowsOfARenamedKindWaitAndArrive(t *testing.T) {
 lanes: {events: {type: webhook, webhook: {url: '`+receiver.URL+`', networks: [127.0.0.0/8]}}}
 subscriptions:
   outbox: {table: public.outbox, order_by: id, order_key: tenant, after_move: delete, items: {events: {where: kind = 'paid'}}}`)
+	c.env = slices.DeleteFunc(c.env, func(v string) bool { return strings.HasPrefix(v, "WEIR_STRIPE_") })
 	confirmMigration(c, "is held")
 	db.Exec(t, `INSERT INTO outbox (tenant, kind, payload) SELECT 't' || i % 3, 'invoice.paid', '{}' FROM generate_series(1, 30) i`)
 	c.run("run", "--once")
