@@ -13,10 +13,10 @@ import (
 const payersSQL = `
 SELECT tenant_key, min(noted_at) FILTER (WHERE paying)
   FROM weir.payers
- WHERE exporter = $1 AND tenant_key = ANY (ARRAY(
+ WHERE exporter = $1 AND plain IS NULL AND tenant_key = ANY (ARRAY(
        SELECT tenant_key FROM weir.payers WHERE hashtext(customer) IS NOT NULL
         UNION ALL
-       (SELECT tenant_key FROM weir.payers WHERE hashtext(exporter) = hashtext($1) LIMIT 1)))
+       (SELECT tenant_key FROM weir.payers WHERE hashtext(exporter) = hashtext($1) AND plain IS NULL LIMIT 1)))
  GROUP BY 1`
 
 // payers has the tenants of whom the application says whether they pay, by database and key, with the time at which it

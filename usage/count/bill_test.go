@@ -60,12 +60,16 @@ func TestLevelsAddUp(t *testing.T) {
 // settle removes all items, as retention does with those that are settled.
 const settle = `SET LOCAL session_replication_role = replica; DELETE FROM weir.deliveries; DELETE FROM weir.outbox`
 
+// unsubscribed follows a change of customer. It notes that the earlier ones had no subscription, so they keep no usage
+// that is still to be sent.
+const unsubscribed = `; UPDATE weir.payers SET subscribed = (SELECT jsonb_object_agg(meter, '{}'::text) FROM weir.meters)`
+
 // A correction goes where the original went, and a new destination starts from zero.
 func TestDestinations(t *testing.T) {
 	pgtest.Long(t)
 	const (
 		toA = `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'A')`
-		toB = `UPDATE weir.customers SET customer = 'B'`
+		toB = `UPDATE weir.customers SET customer = 'B'` + unsubscribed
 		// A period that is still running, whatever today is.
 		running = `INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'), ('t', '2199-01-01Z')`
 	)
@@ -74,7 +78,7 @@ func TestDestinations(t *testing.T) {
 		"a count": {"t count 7 2026-03-10T12:10:00Z\nt count 7 2026-03-10T12:10:00Z", "= A count 03 2", toB, "t count -1 2026-03-10T12:10:00Z", "= A count 03 1"},
 		"a maximum": {running, "t max 50 2026-03-10T12:10:00Z", "= A max 03 50", toB, "t max 40 2026-03-10T12:10:00.5Z", "= A max 03 50, B max 03 40",
 			"t max 52 2026-03-12T12:10:00Z", "= A max 03 50, B max 03 52",
-			`UPDATE weir.customers SET customer = 'A'`, "t max 53 2026-03-13T12:10:00Z", "= A max 03 53, B max 03 52"},
+			`UPDATE weir.customers SET customer = 'A'` + unsubscribed, "t max 53 2026-03-13T12:10:00Z", "= A max 03 53, B max 03 52"},
 		"usage in a period's first second": {running, "t max 50 2026-03-01T00:00:00Z", "= A max 03 50", toB, "t max 40 2026-03-10T12:10:00Z", "= A max 03 50, B max 03 40"},
 		"unique keys": {running, "t unique 1 2026-03-10T12:10:00Z {} ada\nt unique 1 2026-03-10T12:10:00Z {} bob", "= A unique 03 2", toB,
 			"t unique 1 2026-03-11T12:10:00Z {} ada", "= A unique 03 2, B unique 03 1"},

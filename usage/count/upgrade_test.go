@@ -36,7 +36,7 @@ func TestUpgradeBillsNothingAgain(t *testing.T) {
 			[]string{"t max 12 2026-04-20T12:00:00Z", "= A max 03 10, A max 04 2"}},
 		"it has usage of two months, and the period is a year": {`UPDATE weir.windows SET last_at = '2026-04-10Z'`,
 			[]string{"= A max 03 10", held, "t max 12 2026-04-20T12:00:00Z", "= A max 03 10", `INSERT INTO weir.edges VALUES ('t', '2027-03-05Z')`, "= A max 03 10, A max 04 2"}},
-		"the customer changes afterwards": {``, []string{`UPDATE weir.customers SET customer = 'B'`, "t max 12 2026-03-20T12:00:00Z", "= A max 03 10, B max 03 12"}},
+		"the customer changes afterwards": {``, []string{`UPDATE weir.customers SET customer = 'B'` + unsubscribed, "t max 12 2026-03-20T12:00:00Z", "= A max 03 10, B max 03 12"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)

@@ -91,7 +91,7 @@ func (r *round) namings(ctx context.Context) (namings, error) {
 	defer cancel()
 	for i := 0; i < len(databases) && !opted && err == nil; i++ {
 		opted, err = fetch.Value[bool](soon, databases[i], "read who pays",
-			`SELECT EXISTS (SELECT FROM weir.payers WHERE exporter = $1)`, r.Lane)
+			`SELECT EXISTS (SELECT FROM weir.payers WHERE exporter = $1 AND plain IS NULL)`, r.Lane)
 	}
 	if !opted {
 		return nil, err

@@ -19,6 +19,7 @@ func TestALevelOutlastsItsCustomer(t *testing.T) {
 	w.use("acme", "stored", day, 7, "b")
 	w.send()
 	w.exec(`UPDATE weir.customers SET customer = 'cus_2' WHERE tenant_key = 'acme'`)
+	w.exec(`UPDATE weir.payers SET since = $1 WHERE customer = 'cus_2'`, begins.Add(36*time.Hour))
 	w.use("acme", "stored", 2*day, 1, "c")
 	w.send()
 	bills(t, w.read(Query{Name: "cus_1", At: begins}), "stored 12 = 12")

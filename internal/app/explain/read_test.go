@@ -393,6 +393,7 @@ func TestUsageWithoutACustomerOrWithAFormerOne(t *testing.T) {
 	w.send()
 	w.exec(`UPDATE weir.meters SET needs_customer = true`)
 	w.exec(`UPDATE weir.customers SET customer = 'cus_2' WHERE tenant_key = 'acme'`)
+	w.exec(`UPDATE weir.payers SET since = $1 WHERE customer = 'cus_2'`, begins.Add(36*time.Hour))
 	w.use("acme", "tokens", 2*day, 7, "a")
 	w.use("new", "tokens", day, 9, "a")
 	w.send()

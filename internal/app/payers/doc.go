@@ -12,7 +12,9 @@
 //
 //   - A change holds from the second in which it reaches weir.customers.
 //   - A payer's row reaches back to the start of the subscription, except for a time for which the application has
-//     turned off paying, or a meter, in the middle of a subscription.
+//     turned off paying, or a meter, in the middle of a subscription, or in which the tenant had another subscriber.
+//   - While no row of a lane says more than a customer, no usage is free. A tenant's earlier customer keeps the usage of
+//     its time there too, unless it had no subscription then.
 //   - A free tenant that joins another tenant's customer pays only from then on, if both are in one database.
 //   - With paying = true, usage is sent without a subscription too. It counts as free after all if the row was at most
 //     a day ahead of a subscription's start, or behind its end.

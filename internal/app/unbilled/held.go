@@ -66,7 +66,7 @@ func ReadHeld(ctx context.Context, db machine.DB, tenant string, limit int) ([]H
 // make it free, in a lane that has free tenants.
 const setCustomerSQL = `
 INSERT INTO weir.customers (tenant_key, exporter, customer, paying)
-VALUES ($1, $2, $3, nullif(EXISTS (SELECT FROM weir.payers WHERE exporter = $2)
+VALUES ($1, $2, $3, nullif(EXISTS (SELECT FROM weir.payers WHERE exporter = $2 AND plain IS NULL)
                            AND NOT EXISTS (SELECT FROM weir.periods WHERE customer = $3 AND exporter = $2), false))
     ON CONFLICT DO NOTHING`
 

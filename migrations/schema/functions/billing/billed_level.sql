@@ -14,11 +14,21 @@ DECLARE
     during tstzrange;
     closed timestamptz;
     billed numeric := 0;
+    names  jsonb[]; -- those that the destination has had on a line
 BEGIN
     FOR during, closed IN SELECT * FROM weir.earlier_lines(tenants, meter_name, target ->> 'customer', moment) LOOP
+        names := ARRAY(
+                 SELECT name
+                   FROM (SELECT destination FROM weir.windows
+                          WHERE tenant_key = ANY (tenants) AND meter = meter_name AND aggregate = 'last' AND revision > 0
+                            AND from_at < upper(during) AND billed_at > coalesce(lower(during), '-infinity') - interval '1 hour'
+                          UNION
+                         SELECT target
+                         OFFSET 0) d (name)
+                  WHERE weir.same_meter(name, target));
         SELECT billed + greatest((max(possible))[2], (max(certain))[2], 0) INTO billed
           FROM (SELECT i.*
-                  FROM weir.windows w, LATERAL (
+                  FROM unnest(names) name, weir.windows w, LATERAL (
                        SELECT max(item) AS possible,
                               max(item) FILTER (WHERE stamp < date_trunc('minute', upper(during))
                                                   AND coalesce(merged.accepted <= upper(during), accepted_at < upper(during))) AS certain
@@ -37,7 +47,7 @@ BEGIN
                               LATERAL (SELECT ARRAY[extract(epoch FROM stamp), coalesce(value, emitted)]) v (item)
                         WHERE stamp <@ during
                           AND (coalesce(merged.attempted - interval '0.999999 s', first_attempt_at, made) < closed) IS NOT FALSE) i
-                 WHERE hashtext(meter || destination::text) = hashtext(meter_name || target::text) AND destination = target
+                 WHERE hashtext(meter || destination::text) = hashtext(meter_name || name::text) AND destination = name
                    AND aggregate || '' = 'last' AND revision > 0 AND from_at < upper(during)
                    AND billed_at < upper(during) + interval '1 hour' -- one that a late edge has torn has items on both sides
                    AND billed_at > coalesce(lower(during), '-infinity') - interval '1 hour' AND possible IS NOT NULL

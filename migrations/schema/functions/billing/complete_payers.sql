@@ -1,5 +1,6 @@
 -- Adds to weir.payers what no trigger has seen: the rows that are older than their lane's history, and changes by
 -- TRUNCATE or logical replication. If it races with a change of a row, its next call corrects the result.
+-- In a plain lane, it only continues the histories that have begun.
 CREATE OR REPLACE FUNCTION weir.complete_payers(lane text)
  RETURNS void
  LANGUAGE plpgsql
@@ -11,9 +12,11 @@ AS $function$
 DECLARE
     missed text;
     said   weir.customers;
+    bare   boolean := weir.is_plain(lane) AND NOT EXISTS (
+                      SELECT FROM weir.customers
+                       WHERE exporter = lane AND (customer IS NULL OR num_nonnulls(paying, meters) > 0));
 BEGIN
-    IF NOT EXISTS (SELECT FROM weir.payers WHERE exporter = lane) AND NOT EXISTS (
-       SELECT FROM weir.customers WHERE exporter = lane AND (customer IS NULL OR num_nonnulls(paying, meters) > 0)) THEN
+    IF bare AND NOT EXISTS (SELECT FROM weir.payers WHERE exporter = lane) THEN
         RETURN;
     END IF;
     FOR missed IN
@@ -27,10 +30,14 @@ BEGIN
          GROUP BY tenant_key, customer, paying, meters
         HAVING count(*) = 1
     LOOP
+        CONTINUE WHEN bare AND NOT EXISTS (SELECT FROM weir.payers WHERE tenant_key = missed AND exporter = lane);
         SELECT * INTO said FROM weir.customers WHERE tenant_key = missed AND exporter = lane;
         said.tenant_key := missed;
         said.exporter := lane;
         PERFORM weir.add_payer(said, FOUND, NOT EXISTS (SELECT FROM weir.payers WHERE tenant_key = missed));
     END LOOP;
+    IF NOT bare THEN
+        UPDATE weir.payers SET plain = NULL WHERE exporter = lane AND plain;
+    END IF;
 END
 $function$;

@@ -5,7 +5,10 @@
 --   - free: nobody pays.
 --   - pending: the next reading of the subscriptions decides.
 --   - unknown: the tenant's row had been deleted.
---   - NULL: weir.payers has nothing on the tenant.
+--   - NULL: weir.payers has nothing on the tenant, or in a plain lane, its row had been deleted.
+--
+-- A customer that had a subscription at the moment keeps the usage, whoever gets the tenant later. One that had none was
+-- a mistake, or was stored for too long, so the next one may owe it.
 CREATE OR REPLACE FUNCTION weir.payer(tenant text, lane text, meter_name text, moment timestamp with time zone, OUT standing text, OUT customer text)
  RETURNS record
  LANGUAGE plpgsql
@@ -20,6 +23,7 @@ DECLARE
     paid  boolean := false;             -- in a term before the moment
     given timestamptz;                  -- when the application made a payer's usage free
     idle  boolean := false;             -- the tenant paid for no meter at the moment
+    owner text;                         -- its customer at the moment, if that had a subscription for any meter
 BEGIN
     FOR term IN
         SELECT y.*, lead(y.since, 1, 'infinity') OVER (ORDER BY y.noted_at) AS until,
@@ -29,6 +33,18 @@ BEGIN
          WHERE y.tenant_key = tenant AND y.exporter = lane
          ORDER BY y.noted_at
     LOOP
+        IF term.until > moment AND term.until < 'infinity' AND standing IS NULL
+           AND EXISTS (SELECT FROM jsonb_each_text(term.subscribed) WHERE value::tstzmultirange @> moment) THEN
+            owner := term.customer;
+        END IF;
+        IF term.plain AND term.until > moment THEN
+            CONTINUE WHEN term.until < 'infinity' AND term.spans IS NOT NULL AND owner IS NULL;
+            standing := CASE WHEN term.customer IS NULL THEN NULL
+                             WHEN term.until < 'infinity' AND term.subscribed IS NULL THEN 'pending'
+                             ELSE 'paying' END;
+            customer := term.customer;
+            RETURN;
+        END IF;
         IF idle AND term.paying AND NOT term.spans && tstzrange(moment, greatest(moment, term.noted_at + slack)) THEN
             -- The subscription lacks the price, so its other meters tell when it began.
             term.spans := (SELECT range_agg(value::tstzmultirange) FROM jsonb_each_text(term.subscribed));
@@ -41,6 +57,7 @@ BEGIN
             idle := term.customer IS NULL OR term.paying IS FALSE;
             given := CASE WHEN paid AND term.waived THEN term.since END;
         ELSIF term.spans @> moment THEN -- Also a later term: a payer owes from the subscription's start on.
+            CONTINUE WHEN owner <> term.customer;
             CONTINUE WHEN given IS NOT NULL AND term.spans @> tstzrange(given - interval '2 seconds', moment);
             standing := CASE WHEN term.paying THEN 'vouched' ELSE 'paying' END;
             customer := term.customer;

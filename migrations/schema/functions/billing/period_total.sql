@@ -34,7 +34,7 @@ BEGIN
             planned.aggregate := 'sum';
         END IF;
     END IF;
-    -- A new aggregate is billed on top of the old one.
+    -- Each aggregate counts the usage of its own time.
     FOR kind, spans, listed IN
         SELECT aggregate, range_agg(span), (array_agg(dimensions::text ORDER BY valid_from) FILTER (WHERE span && tstzrange(begins, ends)))[1]::text[]
           FROM (SELECT *, tstzrange(valid_from, lead(valid_from) OVER (ORDER BY valid_from)) AS span FROM weir.meters WHERE meter = meter_name) m

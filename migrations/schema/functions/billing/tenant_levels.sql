@@ -17,7 +17,7 @@ SELECT level, w
                 OFFSET 0) l
  WHERE name = tenant AND (w).last_at >= moment AND (w).free IS NULL AND ((w).destination = target) IS NOT FALSE
     OR (w).last_at >= (SELECT begins FROM weir.period(name, meter_name, moment))
-   AND (SELECT address FROM weir.address(w)) = target
+   AND (SELECT address = target OR weir.same_meter(address, target) FROM weir.address(w))
    AND NOT EXISTS (SELECT FROM weir.payer(name, target ->> 'lane', meter_name, greatest(moment, (w).last_at))
                     WHERE standing = 'free' OR customer <> target ->> 'customer')
    AND NOT EXISTS (SELECT FROM weir.tenants WHERE tenant_key = name AND state = 'moved' OFFSET 0)
