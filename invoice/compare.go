@@ -56,7 +56,7 @@ func (c *comparison) run(ctx context.Context) error {
 }
 
 func (c *comparison) judgeLines(ctx context.Context) error {
-	return inOrder(ctx, c.count, c.addLevels, c.moveSurpluses, c.addReported, c.judgeTallies, c.listUnexplained, c.doubtBounds)
+	return inOrder(ctx, c.count, c.addOtherLanes, c.addLevels, c.moveSurpluses, c.addReported, c.judgeTallies, c.listUnexplained, c.doubtBounds)
 }
 
 // judgeAsShown judges a line by the period that it shows, if it has more than the usage since its price began.
@@ -89,6 +89,7 @@ func (c *comparison) judgeTallies(ctx context.Context) error {
 			t.judgeReplaced()
 		default:
 			judgeShared(t, func(*Line) (Terms, error) { return c.terms(ctx, t) })
+			t.foreign = t.foreign || t.onlyOfOthers
 		}
 	}
 	c.judgeOverlaps(ctx)

@@ -55,10 +55,13 @@ level_bounds AS MATERIALIZED (
 
 -- 3. The tenants that count for the line, and where their levels go. A tenant counts if it has usage in the period, or
 -- if the meter repeats its level. A repeated level goes to whoever pays at the line's start.
+-- A level that was sent under earlier settings counts under today's name for its destination.
 ), counted_levels AS MATERIALIZED (
     SELECT l.*, a.mapping_version,
            next.first_at < l.closes AS window_is_undivided,
-           CASE WHEN l.has_usage_in_period THEN a.address ELSE coalesce(next.destination, a.configured) END AS address
+           CASE WHEN sent.address <> a.configured AND weir.same_meter(sent.address, a.configured) THEN a.configured
+                ELSE sent.address END AS address,
+           sent.address ->> 'lane' AS sent_by
       FROM tenant_levels l
       LEFT JOIN LATERAL ( -- the first window that has usage after the line's end
            SELECT w.first_at, w.destination
@@ -72,6 +75,8 @@ level_bounds AS MATERIALIZED (
                        ELSE jsonb_populate_record(l.newest_window, jsonb_build_object('first_at', l.opens_at)) END
            OFFSET 0) billed (w),
            weir.address(billed.w) a,
+           LATERAL (
+           SELECT CASE WHEN l.has_usage_in_period THEN a.address ELSE coalesce(next.destination, a.configured) END) sent (address),
            weir.payer(l.tenant_key, $1, l.meter, least(l.closes, l.ends) - interval '1 second') payer,
            LATERAL (
            SELECT (payer.standing NOT IN ('free', 'unknown') AND payer.customer = l.customer) IS NOT FALSE AS customer_pays,
@@ -81,7 +86,8 @@ level_bounds AS MATERIALIZED (
      WHERE customer_pays
        AND (l.has_usage_in_period OR next.first_at < l.closes OR level_is_repeated)
 
--- 4. Their sum for each line. One level that weir can't tell leaves the whole line out.
+-- 4. Their sum for each line. One level that weir can't tell leaves the whole line out. So does one that the
+-- lane has had no part in, since its earlier name may have settled it.
 ), line_levels AS (
     SELECT n, meter, address,
            array_agg(tenant_key ORDER BY tenant_key) AS tenants,
@@ -96,7 +102,7 @@ level_bounds AS MATERIALIZED (
       FROM counted_levels
      WHERE address ->> 'lane' = $1 AND address ->> 'mode' = $2
      GROUP BY n, meter, address
-    HAVING count(level) > 0 AND bool_or(level_is_unknown OR window_is_undivided) IS NOT TRUE
+    HAVING count(level) > 0 AND bool_or(sent_by = $1) AND bool_or(level_is_unknown OR window_is_undivided) IS NOT TRUE
 
 -- 5. Leave out a line that may lack a tenant. Without a history of who pays, only its windows show a tenant who has
 -- left the customer, and has never sent the sum. The odd expressions are those of windows_level_idx.

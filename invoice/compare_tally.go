@@ -84,6 +84,7 @@ type tally struct {
 	lastMinute []ledger.Entry  // the items of the minute in which the line ends
 
 	inconclusive bool // it differs from the items, but that may be on purpose
+	onlyOfOthers bool // all of its items are other lanes'
 }
 
 func newTally(r *Result) *tally {

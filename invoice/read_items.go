@@ -21,11 +21,15 @@ func (c *Config) eachEntry(ctx context.Context, since time.Time, items ledger.Se
 // eachRun is eachEntry for a reader that takes runs.
 func (c *Config) eachRun(ctx context.Context, since time.Time, items ledger.Selection, runs *ledger.Runs,
 	do func(*ledger.Entry)) (time.Time, error) {
+	return c.ledger().Read(ctx, c.query(since, items, runs), do)
+}
+
+func (c *Config) query(since time.Time, items ledger.Selection, runs *ledger.Runs) ledger.Query {
 	q := ledger.Query{Items: items, Since: since, Runs: runs, Remembers: 23 * time.Hour, Keep: reconcile.Defaults().Keep}
 	if a, tells := c.Provider.(Accounts); tells {
 		q.Remembers = a.Remembers()
 	}
-	return c.ledger().Read(ctx, q, do)
+	return q
 }
 
 // totalOf returns all that an entry stands for. Only a level needs its time, and keeping the latest values takes a search.

@@ -81,6 +81,10 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return nil, err
 	}
 	w := &work{site: s, state: state{relay: r}}
+	if err := refuseSecondPeak(ctx, pool, c); err != nil {
+		return nil, err
+	}
+	noteLanes := w.noteLanes()
 	reconcilers, err := w.reconcile(registry)
 	if err != nil {
 		return nil, err
@@ -98,6 +102,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
+		_ = noteLanes(ctx) // its job tries again, and reports a failure
 		if s.with.Once {
 			defer runner.Once(ctx, old.jobs()...)
 			defer w.reconcileOnce(ctx, reconcilers)

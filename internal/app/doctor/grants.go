@@ -30,7 +30,7 @@ var (
 	// needsAlways are used by the relay and most commands.
 	needsAlways = slices.Concat(
 		grants("SELECT", "outbox", "items", "drifts", "suspects", "removals", "buckets", "removed_items", "lane_controls"),
-		grants("SELECT, INSERT", "operations", "mappings", "terms", "merged_items"),
+		grants("SELECT, INSERT", "operations", "mappings", "lane_facts", "terms", "merged_items"),
 		grants("SELECT, UPDATE", "deliveries", "usage_memory"),
 		grants("SELECT, DELETE", "usage_events"),
 		grants("SELECT, INSERT, UPDATE", "home", "checkpoints", "combinations", "reconcilers"),
@@ -56,7 +56,7 @@ var (
 		grants("SELECT, UPDATE, DELETE", "flushes"),
 		grants("SELECT, INSERT, UPDATE, DELETE", "windows", "strays", "levels", "accruals", "edges"),
 		grants("EXECUTE", "extend_usage", "trim_usage", "trim_windows", "adopt_usage", "identity", "flaw", "period",
-			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes"),
+			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes", "same_account", "same_meter"),
 		[]grant{
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "rows"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "value"},

@@ -195,7 +195,7 @@ SELECT string_agg(concat_ws(' ', meter, CASE WHEN from_at < now() THEN 'past' EL
 	}
 }
 
-// After a change of a meter, earlier usage is counted as before.
+// After a change of a meter, earlier usage is counted as before. A maximum sends what exceeds that.
 func TestMeterChanges(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, valid_from, aggregate, mode, grace, every, width)
@@ -206,7 +206,7 @@ func TestMeterChanges(t *testing.T) {
 		t m 5 2026-03-10T12:50:00Z
 		t m 5 2026-03-10T13:10:00Z
 		t m 5 2026-03-10T13:50:00Z
-		t m 5 2026-03-10T14:10:00Z
+		t m 17 2026-03-10T14:10:00Z
 		t m 4 2026-03-11T14:10:00Z`)
 	want := `m/2026-03-10T12:00:00Z/2026-03-10T13:00:00Z/1 10 2026-03-10T12:50:00Z
 m/2026-03-10T13:00:00Z/2026-03-10T13:30:00Z/1 1 2026-03-10T13:10:00Z
