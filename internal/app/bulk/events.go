@@ -50,6 +50,9 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 			valued = true
 		case "at":
 			e.At, err = s.time(c)
+			if !s.settled && !e.At.IsZero() {
+				s.days.note(e.At, c.text)
+			}
 		case "dimensions":
 			if s.settled {
 				e.Dimensions, err = s.sets.ofObject(c, s)

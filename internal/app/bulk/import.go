@@ -34,6 +34,8 @@ type Import struct {
 	Append   bool   // lines that aren't recorded are new, even if recorded lines are either missing or equal to them
 	Backfill bool   // lines that are too old to be recognised are new
 
+	WholeDays bool // a day's total counts at its time, also if a subscription has begun within that day
+
 	Restate     bool      // the file replaces the earlier ones of its name: see restatement
 	RestateFrom time.Time // likewise, but earlier usage stays as it is, and earlier lines are left out
 
@@ -42,6 +44,7 @@ type Import struct {
 
 	restatement *restatement // nil unless the file restates
 
+	days   dayTotals
 	ledger *ledger.Ledger
 	batch  ledger.Batch
 	found  []finding // by the index of the record, as far as any is recorded
@@ -76,6 +79,7 @@ const maxImportName = 255 - len("import/")
 var nameless = regexp.MustCompile(`^(-|/dev/stdin|/(dev|proc/[^/]+)/fd/[0-9]+)$`)
 
 func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Pool, origin *Origin) (err error) {
+	im.days = f.spelling.days
 	var from int64
 	if im.Name = ledger.Name(im.Name); f.refused != nil {
 		if im.Name = cmp.Or(im.Name, f.refused.Name); im.Name == f.refused.Name {
@@ -283,6 +287,10 @@ func (im *Import) correct(ctx context.Context, begin func(context.Context) (pgx.
 }
 
 func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Event]) ([]outcome, error) {
+	divided, err := im.dividedDays(ctx, tx, records)
+	if err != nil {
+		return nil, err
+	}
 	done := make([]outcome, len(records))
 	batch := &im.batch
 	batch.Reset()
@@ -299,8 +307,10 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 			done[i].refused = "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
 				"import only the lines that you know to be missing, with another --name and --backfill"
 		default:
-			batch.Add(r.Item, r.index, r.refused)
-			sent = append(sent, i)
+			if done[i].refused = divided[i]; done[i].refused == "" {
+				batch.Add(r.Item, r.index, r.refused)
+				sent = append(sent, i)
+			}
 		}
 	}
 	if sent == nil {

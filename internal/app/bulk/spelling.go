@@ -30,6 +30,7 @@ type spelling struct {
 
 	sets   dimensionSets
 	spans  ledger.Spans    // of the events
+	days   dayTotals       // likewise
 	valued map[string]bool // by meter: whether its first line has a value
 }
 

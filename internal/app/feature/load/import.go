@@ -26,8 +26,8 @@ Keys and columns are tenant_key, meter, value, at, dimensions, key, event_id and
 a column such as dimensions.region makes the key region of the dimensions. Each event needs its
 time, at.
 
-If the lines are totals, make one for each hour. weir can't divide a day's total, so it would
-bill all of it or none on the day when a customer subscribes or cancels.
+If the lines are totals, make one for each hour if you can. weir can't divide a day's total, so
+it refuses that of the day on which a customer subscribes.
 
 Running the same file again, after a crash or by mistake, changes nothing. An event is recognised
 by its source and event_id, or if it has no event_id, by its content and the file's name. So give
@@ -60,6 +60,7 @@ the differences, and takes back the lines that are gone.`,
 	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
 	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
 	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
+	c.BoolVar(&target.WholeDays, "whole-days", false, "count a day's total at its time, also on the day on which a customer subscribes")
 	c.BoolVar(&target.Restate, "restate", false, "the file replaces the earlier ones of its name: record only the differences")
 	c.InstantVar(&target.RestateFrom, "restate-from", "like --restate, but only for usage from this `time` on")
 	return c

@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// The customer c subscribes at noon, and uses 700 before that and 300 after it. The customer old has paid for days.
+func TestDayTotalOfAFirstDay(t *testing.T) {
+	pgtest.Long(t)
+	for name, clock := range map[string]string{"start": "00:00:00Z", "end": "23:59:59Z"} {
+		t.Run(name, func(t *testing.T) {
+			r := newRedeployed(t)
+			r.zero = time.Now().UTC().Truncate(24 * time.Hour).Add(-12 * time.Hour)
+			day := r.zero.Format(time.DateOnly)
+			price := r.ask(-50*time.Hour, "POST", "/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&"+
+				"recurring[interval]=week&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens").ID
+			r.ask(-50*time.Hour, "POST", "/v1/subscriptions", "customer=cus_old&items[0][price]="+price)
+			r.ask(0, "POST", "/v1/subscriptions", "customer=cus_c&items[0][price]="+price)
+			r.deploy(oneLane{"stripe", ownKey, "meters: {tokens: {}}"})
+			r.work()
+
+			file, refused := filepath.Join(t.TempDir(), "day.csv"), filepath.Join(t.TempDir(), "refused.ndjson")
+			const lines = "tenant_key,meter,value,at\ncus_old,tokens,50,%[1]sT%[2]s\ncus_c,tokens,1000,%[1]sT%[2]s\n"
+			must(os.WriteFile(file, fmt.Appendf(nil, lines, day, clock), 0o600))
+			r.run("usage", "import", file, "--errors", refused).wants(exitFindings, "subscribed within that day, at "+day+"T12:00:00Z")
+			r.run("usage", "import", file, "--whole-days", "--dry-run").wants(exitOK)
+			r.work()
+			r.has("50", sentTotalSQL)
+
+			text, err := os.ReadFile(refused)
+			must(err)
+			owed := strings.NewReplacer(",1000,", ",300,", clock, "18:00:00Z").Replace(string(text))
+			must(os.WriteFile(refused, []byte(owed), 0o600))
+			r.run("usage", "import", refused).wants(exitOK)
+			r.run("usage", "import", file).wants(exitFindings)
+			r.work()
+			r.sandbox.Advance(6 * 24 * time.Hour)
+			r.invoiced("old[{50}] c[{300}]")
+		})
+	}
+}
