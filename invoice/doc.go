@@ -96,6 +96,13 @@
 // accepted after that, with the cause meter_replaced. A move to a price on the new meter is a change of price, but
 // nothing is carried between meters with different formulas.
 //
+// # Usage without a subscription or a price
+//
+// It is owed if the application says that its tenant pays, and free if it says the opposite. Otherwise it is a debt with
+// a question, until the seller has answered that its kind is free: see package free. Usage raises no question in its
+// first hour, in a trial or a pause, or within an hour of the start or end of a subscription or a price. Raw usage that
+// isn't sent has no line, so the same search leaves a note of it: see ledger.Part.NoteUnpriced.
+//
 // # Settling
 //
 // A round reads, decides and writes. It compares new lines, adds up the usage without a line by term, and gives each
@@ -169,8 +176,8 @@
 //
 // # What it doesn't see
 //
-//   - Unsent usage that followed a tenant to a customer who had no subscription at its time. It is stored as not
-//     compared, and fails no check. So flush before you change a tenant's customer.
+//   - The plan that a subscription had before its present one. Usage from before it got a meter's price passes for
+//     that of a free plan if there is any, unless a round has named it meanwhile.
 //   - What a credit note is for, and usage that you billed by hand. Write the difference off.
 //   - Invoices from more than 40 days before a relay first compared any, and those on a test clock. weir invoices reads
 //     them with --since or --customer.
@@ -196,6 +203,8 @@
 //   - Finding usage without a line takes one a day for every 100 subscriptions, including ended ones, and every 100
 //     events. With a standing policy, events are read in each round, and a change of price takes two more. With few
 //     requests left, the subscriptions are listed less often. A sweep that is interrupted lists them again.
+//   - A round with new customers or open questions lists the subscriptions and events too, if the requests that are left
+//     would suffice for 4,000 such listings. In test mode, a customer who seems to have no subscription takes one more.
 //   - A request for which the key lacks a permission is repeated every three minutes, and isn't deducted.
 //
 // A line is compared again from what is stored, without a request. A round reads the items of the customers that have a

@@ -47,6 +47,8 @@ type facts struct {
 	Missed    Span            `json:"Missed,omitzero"`     // when the usage was that a line may have missed
 	Twins     []string        `json:"Twins,omitempty"`     // the keys of the lines that have billed some of its usage, or may have
 
+	// Question is set for a gap that is a debt only until the seller says that its kind is free.
+	Question *question `json:"Question,omitempty"`
 	// Misdated is the correction of a maximum that the line has billed, but that is dated before its price began.
 	Misdated decimal.Decimal `json:"Misdated,omitzero"`
 	// LastMinute is what a subscription's last line is owed of the minute in which the subscription has ended.

@@ -49,18 +49,40 @@ func (r *round) searchAll(ctx context.Context) error {
 	}
 	r.SweepProblem = ""
 	search := r.planner()
-	for i, s := range subscriptions {
-		if others := search.subscriptions[s.Customer]; others != nil {
-			search.subscriptions[s.Customer] = append(others, s)
-		} else { // most customers have one, which needs no copy
-			search.subscriptions[s.Customer] = subscriptions[i : i+1 : i+1]
-		}
-	}
+	search.know(subscriptions)
+	r.listed = true
 	r.followEvents(ctx) // the terms must be as recent as the subscriptions
-	if err := r.beginSurvey(ctx, search, subscriptions); err != nil {
+	if err := r.beginSurvey(ctx, search); err != nil {
 		return err
 	}
-	return r.drain(ctx, &r.ToSweep, func(some []string) error { return search.sweep(ctx, some) })
+	return r.sweepSome(ctx, search, &r.ToSweep)
+}
+
+// know takes the subscriptions of all customers.
+func (c *surveyor) know(subscriptions []Subscription) {
+	for i, s := range subscriptions {
+		if others := c.subscriptions[s.Customer]; others != nil {
+			c.subscriptions[s.Customer] = append(others, s)
+		} else { // most customers have one, which needs no copy
+			c.subscriptions[s.Customer] = subscriptions[i : i+1 : i+1]
+		}
+	}
+}
+
+// sweepSome searches some customers, once the subscriptions of all are known.
+func (r *round) sweepSome(ctx context.Context, search *planner, customers *[]string) error {
+	if _, visits := r.feed.(*visitor); !visits && r.Mode == "test" {
+		search.probes = r.share()
+	}
+	return r.drain(ctx, customers, func(some []string) error {
+		if search.probes == nil {
+			return search.sweep(ctx, some)
+		}
+		before := search.probes.Used
+		err := search.sweep(ctx, some)
+		r.budget.Used += search.probes.Used - before
+		return err
+	})
 }
 
 // listSubscriptions lists those of all customers, and notes how many sweeps must then do without.
@@ -72,13 +94,14 @@ func (r *round) listSubscriptions(ctx context.Context) (all []Subscription, unre
 	}
 	r.Listings = 0
 	r.budget.Used += share.Used
+	r.ListingCost = share.Used
 	r.SweepsUntilListing = max(0, share.Used-1) * listingsLeft / max(r.budget.Max, 1)
 	return all, unread
 }
 
 // beginSurvey lists the customers of a sweep, who include the watched ones, unless some are left. It also has
 // the usage noted that was never sent.
-func (r *round) beginSurvey(ctx context.Context, search *planner, subscriptions []Subscription) (err error) {
+func (r *round) beginSurvey(ctx context.Context, search *planner) (err error) {
 	if len(r.ToSweep) > 0 {
 		return nil
 	}
@@ -86,8 +109,9 @@ func (r *round) beginSurvey(ctx context.Context, search *planner, subscriptions 
 	r.Stage = searching
 	r.Watched = nil
 	r.ToAsk = nil
+	r.Unsure = nil
 	search.budget = r.share()
-	r.noteProblem(search.noteUnpriced(ctx, subscriptions))
+	r.noteProblem(search.noteUnsent(ctx))
 	r.budget.Used += search.budget.Used
 	return err
 }

@@ -37,6 +37,7 @@ type surveyed struct {
 	results map[*settle.Gap]*Result
 	tenants map[string]bool // with windows in a gap
 	carries []*ledger.Entry
+	unanswered
 }
 
 // depth says how much of a customer's past is read, and which gaps call for more.
@@ -56,9 +57,11 @@ func (c *surveyor) findGaps(ctx context.Context, customers []string, first ...de
 			}
 			rest = append(rest, s.without(d.needsMore)...)
 			rest = slices.AppendSeq(rest, maps.Keys(s.others))
+			c.leaveOutClocks(ctx, s)
 			if err := c.keep(ctx, s); err != nil {
 				return err
 			}
+			c.noteUnsure(s)
 			c.Watched = slices.AppendSeq(c.Watched, maps.Keys(s.early))
 		}
 		customers = ledger.Names(rest)
@@ -77,11 +80,7 @@ func (c *surveyor) everybody(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	ids := c.Position.ids()
-	for _, name := range names {
-		stored = append(stored, cmp.Or(ids[name], name))
-	}
-	return ledger.Names(stored), nil
+	return ledger.Names(stored, c.Position.idsOf(names)), nil
 }
 
 // sweep is findGaps, but reads old lines only of the customers with a gap, and old usage only for a debt.
@@ -148,17 +147,25 @@ func (c *surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 		if standsAlone(it) {
 			u.Place = settle.Place{Cause: settle.Expired}
 		}
-		ifPaying, _ := u.Cause.IfPaying()
-		if mayVouch && ifPaying != u.Cause && !u.Due && !a.Exempts(it.At) {
-			claims = append(claims, u)
-		} else {
+		if u.Cause == settle.Removed && s.isAnswered(u) && !a.wasDecided(it.At, u.Cause) {
+			u.Cause = settle.Unpriced
+		}
+		switch ifPaying, _ := u.Cause.IfPaying(); {
+		case ifPaying == u.Cause || u.Due || a.Exempts(it.At):
 			s.add(u)
+		case mayVouch || says && !s.isAnswered(u):
+			u.mayVouch = mayVouch
+			claims = append(claims, u)
+		default:
+			s.addUnvouched(u, false)
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	return s, c.addClaims(ctx, s, claims)
+	err = c.addClaims(ctx, s, claims)
+	s.addMinor()
+	return s, err
 }
 
 func (s *survey) of(customer, meter string) *surveyed {
@@ -197,8 +204,11 @@ func (s *survey) add(u *unlinedUsage) {
 			Line:   Line{Customer: it.Customer, Aliases: s.aliases[it.Customer], Item: it.Meter + "/" + g.Name, MeterID: a.Meter},
 			Meter:  it.Meter,
 			Causes: []Cause{{}},
-			facts:  facts{Meter: it.Meter, Formula: s.meters[it.Meter].Formula},
+			facts:  facts{Meter: it.Meter, Formula: s.meters[it.Meter].Formula, Question: u.question},
 		}
+	}
+	if u.question == nil { // no answer would end all of the gap
+		a.results[g].facts.Question = nil
 	}
 	a.results[g].addUnlined(it)
 	if it.SubjectKind == ledger.Window {
@@ -342,5 +352,7 @@ func (r *Result) judgeUnlined(g *settle.Gap) {
 type unlinedUsage struct {
 	*ledger.Entry
 	settle.Place
-	vouched bool
+	mayVouch, vouched bool
+	saidFree          bool // by the application
+	question          *question
 }

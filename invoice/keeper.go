@@ -28,6 +28,8 @@ type Keeper struct {
 	Reconciler *reconcile.Reconciler
 	// Interval is the time between two rounds, by the database's clock.
 	Interval time.Duration
+	// FreeTier says whose usage is free, although no invoice bills it. Without it, all such usage is a debt.
+	FreeTier
 	// CarryForward has the meters, by event name, whose late usage is carried forward without a person.
 	CarryForward []string
 	// WriteOffUpTo is as in Config.

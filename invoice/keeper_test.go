@@ -185,7 +185,7 @@ func TestUsageWithoutALine(t *testing.T) {
 		"late for a trial": {"trial_period_days=1", func(r *rig, _ object) { r.send("5", hour, 2*day) }, nil},
 		"paused": {"trial_period_days=1&trial_settings[end_behavior][missing_payment_method]=pause",
 			func(r *rig, _ object) { r.send("5", 2*day, 2*day) }, nil},
-		"no subscription": {"", func(r *rig, _ object) { r.customer = "cus_free"; r.send("5", hour, hour) }, nil},
+		"a free tier": {"", func(r *rig, _ object) { r.customer = "cus_free"; r.send("5", hour, hour) }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newKept(t)
@@ -193,6 +193,9 @@ func TestUsageWithoutALine(t *testing.T) {
 			r.send("100", hour, hour)
 			tt.then(r, sub)
 			k := r.keeper("sk_test_weir", 0, "tokens")
+			if name == "a free tier" {
+				k.Answers = []string{"no_subscription"}
+			}
 			for range 2 {
 				if out, _ := r.round(k); out.Problem != "" {
 					t.Error(out.Problem)
@@ -226,7 +229,7 @@ func TestReportNamesExcusedUsage(t *testing.T) {
 	r.subscribe("tokens", plain, "")
 	r.customer = "cus_free"
 	r.send("5", hour, hour)
-	k := r.keeper("sk_test_weir", 0)
+	k := r.answering("no_subscription")
 	r.round(k)
 	var report invoice.Report
 	if err := invoice.Recall(t.Context(), invoice.Config{DB: k.DB, Lane: k.Lane}, invoice.Query{}, &report); err != nil {

@@ -298,12 +298,14 @@ func TestMetronomeUsageWithoutALine(t *testing.T) {
 	r.send(r.customer, "1", "a", week+day, week+day)
 	r.send("old_"+r.customer, "5", "a", day, week+2*day)
 	r.send("nobody", "9", "a", day, day)
-	r.round(r.keeper(0))
+	k := r.keeper(0)
+	k.Answers = []string{"no_subscription"}
+	r.round(k)
 	if err := r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled("5 no_line")[0], &invoice.Budget{Max: 20}))); err != nil {
 		t.Fatal(err)
 	}
 	r.carried("5")
-	r.round(r.keeper(0))
+	r.round(k)
 	r.unsettled()
 	if lines := ok(invoice.List(t.Context(), r.relay, invoice.Filter{Customer: "nobody"})); len(lines) != 1 || !strings.Contains(lines[0].Why, "no subscription") {
 		t.Errorf("%+v", lines)

@@ -308,7 +308,8 @@ func TestStandingPolicyAtMetronome(t *testing.T) {
 // The sweep finds usage for which a paid subscription has no price, also in a lane that has never sent anything.
 func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
 	r := newKept(t)
-	r.subscribe("calls", "unit_amount=0", "")
+	gratis := r.price("calls", "unit_amount=0")
+	r.subscribe("calls", plain, "items[0][price]="+gratis)
 	r.subscribe("calls", plain, "trial_period_days=9")
 	r.cancelNow(r.subscribe("calls", plain, ""), 0, "")
 	r.subscribe("calls", plain, "")
@@ -319,7 +320,7 @@ func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
 		INSERT INTO weir.usage (tenant_key, meter, value, at)
 		SELECT tenant_key, 'tokens', 90000, now() - interval '1 day' FROM weir.customers`)
 	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
-	r.round(r.keeper("sk_test_weir", 0))
+	r.round(r.answering(gratis, "no_subscription"))
 	got := ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unpriced(t.Context()))
 	if len(got) != 1 || got[0].Customer != r.customer || got[0].Amount.String() != "90000" {
 		t.Errorf("got %+v", got)

@@ -231,8 +231,8 @@ type Subscription struct {
 	Uncollected bool `json:",omitempty"`
 	// CollectionPaused means that this is so on purpose.
 	CollectionPaused bool `json:",omitempty"`
-	// Paid means that one of its prices is known to cost something.
-	Paid bool `json:",omitempty"`
+	// Plan is as in free.Kind. It is nil if the provider has no plans.
+	Plan []string `json:",omitempty"`
 }
 
 // SubscriptionItem is a price of a subscription.

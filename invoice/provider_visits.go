@@ -72,6 +72,15 @@ func (p *Position) ids() map[string]string {
 	return known
 }
 
+// idsOf returns the customers that some names mean.
+func (p *Position) idsOf(names []string) (ids []string) {
+	known := p.ids()
+	for _, name := range names {
+		ids = append(ids, cmp.Or(known[name], name))
+	}
+	return ids
+}
+
 // follow notes that items name customers so, and returns their ids as far as they are known.
 func (p *Position) follow(names []string, now time.Time) (ids []string) {
 	if p.Visits == nil {

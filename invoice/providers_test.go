@@ -34,7 +34,7 @@ func TestUnpaidSubscriptionExpectsNoLine(t *testing.T) {
 		r.withFee("day")+"&billing_mode[type]=classic&default_payment_method="+invoicing.Declined)
 	r.send("100", hour, hour)
 	r.cleanRound("tokens")
-	r.unsettled()
+	r.unsettled("100 no_subscription")
 	r.carried("")
 }
 

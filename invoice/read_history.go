@@ -35,7 +35,8 @@ type surveyor struct {
 	now           time.Time
 	subscriptions map[string][]Subscription // by customer, of those that it is asked about
 	whoPays       func() (payers, error)
-	relisted      bool // see listMeters
+	relisted      bool    // see listMeters
+	probes        *Budget // for leaveOutClocks; nil if the subscriptions that it has are complete
 }
 
 // read returns the records of some customers, with the lines that are unsettled or end at since or later.
@@ -52,6 +53,11 @@ func (c *surveyor) read(ctx context.Context, customers []string, since time.Time
 	name := func(customer string, aliases []string) {
 		for _, alias := range aliases {
 			all.ids[alias] = customer
+		}
+	}
+	for _, customer := range customers { // one without a line or a subscription has its aliases nowhere else
+		if v := c.Position.Visits[customer]; v != nil {
+			name(customer, v.Aliases)
 		}
 	}
 	finalized := map[string]bool{}

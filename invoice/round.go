@@ -23,6 +23,7 @@ func (r *round) run(ctx context.Context) error {
 		r.config.takeOver,
 
 		// Find the customers whose lines may have another result now.
+		r.takeAnswers,
 		r.start,
 		r.touchNew,
 		r.touchOlder,
@@ -82,7 +83,7 @@ func (r *round) findDebts(ctx context.Context) error {
 	if !r.hasAllInvoices() {
 		return nil
 	}
-	return inOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchWatched, r.dropGaps)
+	return inOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchNew, r.searchWatched, r.dropGaps)
 }
 
 // outcomeSQL is written at the end of a turn.
@@ -98,6 +99,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if len(k.WriteOffUpTo) > 0 {
 		_, _ = k.DB.Exec(ctx, hurrySQL, k.Lane, lease, k.Records.Mode()) // taking the turn says if the database fails
 	}
+	k.announceAnswers(ctx)
 	taken, err := task.Take(ctx, &r.progress)
 	if err != nil || !taken.Mine {
 		return Outcome{}, machine.Wrap("compare invoices", err)

@@ -69,6 +69,7 @@ func (r *round) touch(ctx context.Context, read func(context.Context, ledger.Par
 		names = append(names, name)
 		times = append(times, at)
 	}
+	r.active = append(r.active, names...)
 	if _, visits := r.feed.(*visitor); visits {
 		names = r.Position.follow(names, r.now)
 	}
@@ -157,6 +158,7 @@ func (r *round) touchNew(ctx context.Context) error {
 				return err
 			}
 			r.ToScan = ledger.Names(r.ToScan, names)
+			r.active = append(r.active, names...)
 			return r.touchAllBut(ctx, nil)
 		case to < top:
 			more = true

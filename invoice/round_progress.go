@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/settle"
 )
 
@@ -31,6 +32,14 @@ type progress struct {
 	Revised            []string            `json:"revised,omitempty"`  // invoices that are to be read again
 	Expired            []int64             `json:"expired,omitempty"`  // for each database, the sum of the expired items' ids
 	Waits              map[int64]wait      `json:"waits,omitempty"`    // by line
+
+	// Answered are the answers by which the gaps are judged, also when a person's command judges one again.
+	Answered free.Answers `json:"answered"`
+
+	// These are for searchNew.
+	SearchedAt  time.Time `json:"searched_at,omitzero"`
+	Unsure      []string  `json:"unsure,omitempty"`       // see noteUnsure
+	ListingCost int       `json:"listing_cost,omitempty"` // the requests of a sweep's latest listing
 
 	// Refused is a request for which the key lacks a permission. Until NextRound, turns only repeat it.
 	Refused   string    `json:"refused,omitempty"`

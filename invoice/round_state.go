@@ -25,6 +25,9 @@ type round struct {
 
 	carried, writtenOff, free []Decision
 
+	active []string // the names of the customers with new items
+	listed bool     // a sweep has listed the subscriptions
+
 	moreToConfirm   bool  // the time has run out while items were confirmed
 	recount         bool  // lines may have been deleted since they were counted
 	databaseMissing bool  // a database was missing from the start

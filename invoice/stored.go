@@ -74,6 +74,7 @@ type Filter struct {
 	Lane, Customer, Invoice, Meter string
 	Status                         Status
 	Unsettled                      bool  // only those that wait for a person or the policy
+	NoQuestions                    bool  // leave out those that Questions adds up
 	Before                         int64 // only lower ids: the last one of the previous page
 	Limit                          int
 }
@@ -87,6 +88,7 @@ SELECT id, exporter, mode, result, facts, carries, lacks, carried, written_off, 
 const filterSQL = `
  WHERE $1 IN ('', exporter) AND ($2 IN ('', customer) OR result -> 'aliases' ? $2) AND $3 IN ('', invoice) AND $4 IN ('', meter) AND $5 IN ('', status)
    AND (` + openSQL + ` OR NOT $6)
+   AND NOT ($9 AND ` + questionSQL + `)
    AND (id < $7::bigint OR $7 = 0)
  ORDER BY id DESC
  LIMIT nullif($8::bigint, 0)`
@@ -97,7 +99,8 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 	if f.Unsettled { // a prepared plan must be able to use their index
 		sql = strings.Replace(sql, "OR NOT $6", "AND $6", 1)
 	}
-	return list(ctx, db, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit)
+	return list(ctx, db, sql, f.Lane, f.Customer, f.Invoice, f.Meter, string(f.Status), f.Unsettled, f.Before, f.Limit,
+		f.NoQuestions)
 }
 
 // reload returns a line as it is stored now, or the zero value if it is gone.

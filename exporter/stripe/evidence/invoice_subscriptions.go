@@ -94,9 +94,8 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		}
 		if it.Price != nil && it.Price.Recurring != nil {
 			item.MeterID = interned(it.Price.Recurring.Meter)
-			tiered := it.Price.BillingScheme == sdk.PriceBillingSchemeTiered
-			out.Paid = out.Paid || tiered || it.Price.UnitAmountDecimal > 0
 		}
+		out.Plan = append(out.Plan, planOf(it.Price)...)
 		if p := s.PauseCollection; p != nil && item.MeterID != "" {
 			out.Uncollected = out.Uncollected || p.ResumesAt == 0 || p.ResumesAt >= it.CurrentPeriodEnd
 		}
@@ -106,4 +105,15 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		out.Pause = invoice.Span{Start: time.Unix(latest, 0), End: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
 	}
 	return out
+}
+
+// planOf returns the ids by which a seller may name the plan of a price. Its product comes first, since that outlasts it.
+func planOf(p *sdk.Price) []string {
+	switch {
+	case p == nil:
+		return nil
+	case p.Product == nil:
+		return []string{interned(p.ID)}
+	}
+	return []string{interned(p.Product.ID), interned(p.ID)}
 }

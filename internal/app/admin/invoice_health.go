@@ -218,7 +218,7 @@ func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (al
 	if rest == 0 {
 		return nil, nil
 	}
-	lines, err := invoice.List(ctx, db, invoice.Filter{Unsettled: true, Limit: linesRead + total.Settling})
+	lines, err := invoice.List(ctx, db, invoice.Filter{Unsettled: true, NoQuestions: true, Limit: linesRead + total.Settling})
 	if err != nil {
 		all = append(all, health.Unchecked("Invoice lines", err))
 	}

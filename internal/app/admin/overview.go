@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -110,17 +111,19 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		queue.Groups[i].Reason = g.ForFate(queue.Groups[i].Fate)
 	}
 	db.noteWrittenOff(ctx, queue, f.types)
-	invoices, lines := db.invoiceProblems(ctx, o.Invoices)
-	o.Needs = needsOf(f, s, queue, invoices)
-	db.addUnbilled(ctx, o, lines)
-	o.Needs = joinMeters(o.Needs) // Usage has each meter's amount by now
+	questions, differing := db.invoiceQuestions(ctx, o.Invoices)
+	invoices, lines := db.invoiceProblems(ctx, differing)
+	o.Needs = needsOf(f, s, queue, append(invoices, questions...))
+	db.addUnbilled(ctx, o, lines, differing)
+	// Usage has each customer's and meter's amount by now.
+	o.Needs = joinMeters(payers.JoinQuestions(o.Needs, db.Settings.Usage.Unbilled.Free))
 	o.Unverified = append(db.tableGaps(ctx), gapsOf(f, o.Safety, o.Invoices, db.Settings)...)
 	o.Retitle()
 	return o, nil
 }
 
 // addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
-func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoice.Stored) {
+func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoice.Stored, differing InvoiceLanes) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
 	parts, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {
@@ -128,7 +131,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoic
 			parts = append(parts, heldParts(h)...)
 		}
 	}
-	parts = append(parts, db.invoiceParts(lines, o.Invoices, parts)...)
+	parts = append(parts, db.invoiceParts(lines, differing, parts)...)
 	behind, behindErr := db.behindParts(ctx, o.Flow, o.Queue)
 	parts = append(parts, behind...)
 	var problems []health.Problem
@@ -164,7 +167,7 @@ func (db *Database) UnbilledRawUsage(ctx context.Context, fleet monitor.Fleet) (
 	if !o.Runs() {
 		o.Needs = slices.Clone(db.inspectForRelays(ctx, db.Settings.Replication.Slot))
 	}
-	db.addUnbilled(ctx, o, nil)
+	db.addUnbilled(ctx, o, nil, nil)
 	return o.Usage, o.UsageErr
 }
 

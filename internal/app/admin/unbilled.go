@@ -155,6 +155,8 @@ var problemTitles = map[string]string{
 	"payers.no_price":   "The subscription has no price for it",
 	"payers.not_paying": "A subscriber's tenants are all marked as free",
 	"payers.unnamed":    "A subscriber has no tenant",
+
+	"payers.no_subscription": "The customer has no subscription",
 }
 
 // problemParts returns the usage of all other problems that leave some unbilled, so that a new check needs no code here.

@@ -160,6 +160,11 @@ type Unbilled struct {
 	Void string `yaml:"void"`
 	// The same for the usage of an invoice that stays a draft for over four days.
 	Draft string `yaml:"draft"`
+	// Whose usage is free, although no invoice bills it: no_subscription for all customers without a subscription, the id
+	// of a Stripe product or price for all on that plan, or no_price for every plan without the meter's price. End an
+	// entry with a slash and an event name to cover only that meter. weir names all other such usage. A tenant's
+	// paying = true overrules this.
+	Free []string `yaml:"free"`
 }
 
 // Followed returns the settings that weir migrate up applies.

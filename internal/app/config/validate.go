@@ -111,6 +111,7 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 	wrong.Add("usage", count.ValidateMeters(c.Usage.Meters))
 	wrong.Add("usage", c.Usage.Followed().Validate())
 	wrong.Add("usage.comparison", c.Usage.Comparison.Validate())
+	c.validateFree(wrong)
 	wrong.Check(c.Usage.CustomersQuery == "" || c.Usage.CustomersFrom == "", "usage.customers_query",
 		"is set besides usage.customers_from: keep one of them")
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/usage/count"
@@ -373,19 +374,18 @@ func TestPaidSubscriptionWithoutThePrice(t *testing.T) {
 	w.learn()
 	w.bills("")
 	since := w.zero.Add(-2 * day)
-	paid := map[string]time.Time{"a": since, "b": since, "c": since}
-	w.must(ledger.Part{DB: w.pool, Lane: "stripe"}.NoteUnpriced(t.Context(), paid))
-	first := func(fails bool) {
-		t.Helper()
-		got, err := payers.Unpriced(t.Context(), w.pool, "stripe")
-		if err != nil || len(got) == 0 || got[0].Amount != "90" || got[0].Fails() != fails {
-			t.Errorf("got %+v, %v", got, err)
-		}
+	planOf := func(customer string) (ledger.Plan, bool) {
+		return ledger.Plan{Customer: customer, Since: since, Kind: free.Kind{Plan: []string{"prod_" + customer}}}, true
 	}
-	first(false) // nobody has a price yet
+	part := ledger.Part{DB: w.pool, Lane: "stripe"}
+	w.must(part.NoteUnpriced(t.Context(), []string{"a", "b", "c", "unpaid"}, true, planOf, free.Answers{"prod_unpaid"}))
+	w.reports("payers.no_price:a payers.no_price:b payers.no_price:c")
 	w.subscribe("c", -time.Hour, 29*day)
 	w.reports("payers.no_price:a payers.no_price:b")
-	first(true)
+	got, err := payers.Unpriced(t.Context(), w.pool, "stripe")
+	if err != nil || got[0].Amount != "90" || !got[0].Fails() {
+		t.Errorf("got %+v, %v", got, err)
+	}
 	w.say(-time.Hour, `UPDATE accounts SET meters = '{seats}' WHERE tenant_key = 'a';
 		UPDATE accounts SET paying = false WHERE tenant_key = 'b'`)
 	w.reports("")

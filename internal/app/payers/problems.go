@@ -10,7 +10,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/usage/periods"
 )
@@ -62,35 +61,6 @@ func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]h
 			"tenant %q pays for the meter %q, which doesn't exist; meters that its row doesn't list are free",
 			s.Tenant, s.Meter)
 		p.Subject = s
-		all = append(all, p)
-	}
-	return all, err
-}
-
-// Unpriced returns a problem for each customer whose paid subscription has no price for some of its usage. A meter
-// that no customer pays for is only worth a note: it may serve a cap, or get its price later.
-func Unpriced(ctx context.Context, db machine.DB, lane string) ([]health.Problem, error) {
-	found, err := ledger.Part{DB: db, Lane: lane}.Unpriced(ctx)
-	var all []health.Problem
-	noted := map[string]bool{}
-	for _, u := range found {
-		level := health.Bad
-		if !u.Sold {
-			if noted[u.Meter] {
-				continue
-			}
-			noted[u.Meter] = true
-			level = health.Info
-		}
-		p := health.New("payers.no_price", level,
-			"add the price; then bill by hand only what `weir explain` still shows as free, unless somebody has billed it; "+
-				"if the plan includes the usage, say so where you name the "+
-				"customer: leave the meter out of the column meters, or set paying to false if all meters are free",
-			"customer %s pays for a subscription that has no price for %s, so %s of it isn't billed",
-			u.Customer, u.Meter, u.Amount)
-		p.Subject = health.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
-		p.Amount = u.Amount.String()
-		p.Unbilled = u.Sold
 		all = append(all, p)
 	}
 	return all, err

@@ -48,6 +48,8 @@ type Problem struct {
 	Subject
 	Amount string `json:"amount,omitempty"` // of Meter
 	Item   int64  `json:"item,omitempty"`
+	// Answer is the entry of usage.unbilled.free that would end the problem. The overview joins all that have one.
+	Answer string `json:"answer,omitempty"`
 
 	Since *time.Time `json:"since,omitempty"`
 	// By is when the invoice closes; with Resend, when the provider may forget an uncertain item.

@@ -89,7 +89,7 @@ func (p Part) Unclaimed(ctx context.Context) ([]Unpriced, error) {
 		return nil, err
 	}
 	return fetch.Structs[Unpriced](ctx, p.DB, "look for free subscribers", `
-SELECT customer, name, min(tenant), sum(amount), true
+SELECT customer, name, min(tenant), sum(amount), ''
   FROM (`+unclaimedSQL+`) u
  GROUP BY 1, 2
 HAVING min(since) < now() - interval '1 day'

@@ -26,7 +26,8 @@ func causeAdvice(code invoice.Code) string {
 	case "billed_twice":
 		return "Two prices bill the same usage: correct the subscription and the bill, and write the difference off."
 	case "no_price", "no_subscription":
-		return "No price bills some usage: correct the subscription and the bill, and write the difference off."
+		return "No price bills some usage: correct the subscription and the bill, and write the difference off. If it is a " +
+			"free tier's, weir status shows the setting that says so."
 	case "draft":
 		return "An invoice is still a draft: finalize it, which bills its usage."
 	case "credit":

@@ -1,0 +1,11 @@
+package config
+
+import (
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/core/free"
+)
+
+func (c *Config) validateFree(wrong *setting.Problems) {
+	err := free.Answers(c.Usage.Unbilled.Free).Validate()
+	wrong.Check(err == nil, "usage.unbilled.free", "%v", err)
+}

@@ -1,0 +1,129 @@
+package payers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file words the usage that no invoice will bill, and that nobody has called free or owed. Each customer's meter
+// is a problem until the amounts are added up. JoinQuestions then makes one of them all.
+
+// Unpriced returns a question for the raw usage that isn't sent for lack of a subscription or a price.
+func Unpriced(ctx context.Context, db machine.DB, lane string) (all []health.Problem, _ error) {
+	found, err := ledger.Part{DB: db, Lane: lane}.Unpriced(ctx)
+	for _, u := range found {
+		of := health.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
+		all = append(all, Question(of, u.Amount, u.Answer))
+	}
+	return all, err
+}
+
+// Question returns the problem of some such usage. Its subject has no customer if it is that of many, and a tenant only
+// if the usage wasn't sent.
+func Question(of health.Subject, amount decimal.Decimal, answer string) health.Problem {
+	p := health.Problem{Code: "payers.no_price", Level: health.Warn, Unbilled: true, Subject: of, Answer: answer}
+	if name, _ := free.Split(answer); name == free.NoSubscription {
+		p.Code = "payers.no_subscription"
+	}
+	p.Amount = amount.String()
+	questions := []health.Problem{p}
+	p.Text = questionText(questions)
+	p.Fix = questionFix(questions, nil)
+	return p
+}
+
+// JoinQuestions puts one problem in the place of all questions. given are the answers that the settings have.
+func JoinQuestions(problems []health.Problem, given free.Answers) []health.Problem {
+	isQuestion := func(p health.Problem) bool { return p.Answer != "" }
+	first := slices.IndexFunc(problems, isQuestion)
+	if first < 0 {
+		return problems
+	}
+	questions := slices.DeleteFunc(slices.Clone(problems), func(p health.Problem) bool { return !isQuestion(p) })
+	joined := problems[first]
+	joined.Code = "invoice.free_or_owed"
+	joined.Answer = ""
+	joined.Text = questionText(questions)
+	joined.Fix = questionFix(questions, given)
+	if len(questions) > 1 {
+		joined.Amount = ""
+	}
+	return slices.Insert(slices.DeleteFunc(slices.Clone(problems), isQuestion), first, joined)
+}
+
+func questionText(questions []health.Problem) string {
+	var kinds []string
+	amounts := map[string][]string{}
+	for _, q := range questions {
+		name, _ := free.Split(q.Answer)
+		kind := "On the plan `" + name + "`, which has no price for it"
+		switch name {
+		case free.NoSubscription:
+			kind = "Without a subscription"
+		case free.NoPrice:
+			kind = "While the subscription had no price for it"
+		}
+		if amounts[kind] == nil {
+			kinds = append(kinds, kind)
+		}
+		whose := "other customers"
+		if q.Customer != "" {
+			whose = "`" + q.Customer + "`"
+		}
+		amounts[kind] = append(amounts[kind], fmt.Sprintf("%s `%s` of %s", q.Amount, q.Meter, whose))
+	}
+	text := "No invoice will bill some usage, and nobody has said that it is free."
+	for _, kind := range kinds {
+		text += " " + kind + ": " + strings.Join(amounts[kind], ", ") + "."
+	}
+	return sanitize.Line(text)
+}
+
+func questionFix(questions []health.Problem, given free.Answers) string {
+	fix := fmt.Sprintf("If such customers are free, set `usage.unbilled.free: [%s]`, less any kind that has to pay, "+
+		"and restart the relays. If the usage is owed, subscribe the customer or add the price.",
+		strings.Join(answersTo(questions, given), ", "))
+	wasSent := func(q health.Problem) bool { return q.Customer != "" && q.Tenant == "" }
+	if i := slices.IndexFunc(questions, wasSent); i >= 0 {
+		fix += fmt.Sprintf(" Unless you backdate that, bill by hand what `weir invoices late` lists and nobody has billed, "+
+			"and record it for each customer, as in `weir invoices write-off --billed-by-hand --customer %s --meter %s`.",
+			sanitize.Argument(questions[i].Customer), sanitize.Argument(questions[i].Meter))
+	}
+	if slices.ContainsFunc(questions, func(q health.Problem) bool { return q.Tenant != "" }) {
+		fix += " weir then sends the raw usage that the subscription covers: bill by hand only what `weir explain` " +
+			"still shows as free after that, unless somebody has billed it."
+	}
+	return sanitize.Line(fix)
+}
+
+// answersTo returns the given answers, and those that the questions need besides. An answer for all plans is left out
+// if one for a single plan may do, since it would hide every price that is forgotten later.
+func answersTo(questions []health.Problem, given free.Answers) free.Answers {
+	all := slices.Clone(given)
+	var forAllPlans []string
+	for _, q := range questions {
+		if name, _ := free.Split(q.Answer); name == free.NoPrice {
+			forAllPlans = append(forAllPlans, q.Answer)
+		} else if !slices.Contains(all, q.Answer) {
+			all = append(all, q.Answer)
+		}
+	}
+	added := slices.Clone(all[len(given):])
+	for _, answer := range forAllPlans {
+		_, meter := free.Split(answer)
+		if !added.Cover(free.Kind{Replaced: true}, meter) && !slices.Contains(all, answer) {
+			all = append(all, answer)
+		}
+	}
+	return all
+}
