@@ -10,15 +10,18 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// newMisspelt returns a relay whose Stripe has two customers, and drops the events of all others.
+// newMisspelt returns a relay whose Stripe has two customers, and drops the events of all others. Nobody has a
+// subscription, and the settings say that this is meant.
 func newMisspelt(t *testing.T, meters string) *metered {
 	t.Parallel()
-	return newMetered(t, sandbox.Config{
+	m := newMetered(t, sandbox.Config{
 		Meters: []sandbox.Meter{
 			{EventName: "tokens"}, {EventName: "seats"}, {EventName: "disk", Formula: sandbox.FormulaLast},
 		},
 		Customers: []sandbox.Customer{{ID: "cus_right"}, {ID: "cus_other"}},
 	}, meters)
+	m.env = append(m.env, "WEIR_USAGE_UNBILLED_FREE=no_subscription")
+	return m
 }
 
 // record enqueues 100 tokens, some hours before m.hour.

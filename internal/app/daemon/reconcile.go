@@ -40,11 +40,14 @@ func (w *work) reconcile(registry prometheus.Registerer) (map[string]*reconcile.
 		}
 		out[l.name] = made
 		w.loops = append(w.loops, made.Run)
+		if c.Confirms(l.name) {
+			w.jobs = append(w.jobs, w.newCustomersJob(l.name, made))
+		}
 	}
 	return out, nil
 }
 
-// reconcileOnce runs the rounds of sums that are due, for weir run --once.
+// reconcileOnce runs the rounds of sums that are due, and looks up new customers, for weir run --once.
 func (w *work) reconcileOnce(ctx context.Context, reconcilers map[string]*reconcile.Reconciler) {
 	if !w.atHome() {
 		return
@@ -52,6 +55,12 @@ func (w *work) reconcileOnce(ctx context.Context, reconcilers map[string]*reconc
 	for lane, r := range reconcilers {
 		if _, err := r.RunIfDue(ctx); err != nil && ctx.Err() == nil {
 			w.log.Warn("reconcile: round failed; results so far are saved", "lane", lane, "error", err)
+		}
+		if !w.Settings.Confirms(lane) || w.lastSent(lane).IsZero() {
+			continue
+		}
+		if err := r.LookUpNewCustomers(ctx); err != nil && ctx.Err() == nil {
+			w.log.Warn("new customers aren't looked up", "lane", lane, "error", err)
 		}
 	}
 }
