@@ -12,7 +12,7 @@ import (
 func (w *work) newCustomersJob(lane string, r *reconcile.Reconciler) job.Job {
 	var covered time.Time
 	return job.Job{
-		Name:    "customers/" + lane,
+		Name:    "new_customers/" + lane,
 		Failure: "new customers aren't looked up in lane " + lane,
 		Lane:    lane,
 		Every:   min(w.Settings.Reconcile.Interval, time.Minute),
