@@ -37,7 +37,7 @@ func newBilling(t *testing.T, cfg sandbox.Config) *billing {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.env = append(c.env, "WEIR_STRIPE_URL="+server.URL, "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_RECONCILE_GRACE=1ms")
+	c.env = append(c.env, "WEIR_STRIPE_URL="+server.URL, "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_RECONCILE_GRACE=1ms", needsNoSubscription)
 	return &billing{
 		cli: c, db: db, store: machine.NewStore(db.Pool(), machine.DefaultPolicy()), stripe: e, sandbox: s,
 		hour: time.Now().UTC().Truncate(time.Hour).Add(-3 * time.Hour),

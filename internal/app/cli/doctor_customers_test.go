@@ -76,7 +76,7 @@ func TestDoctorFindsCustomersThatMetronomeLacks(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	m := onMetronome(t, "", metronome.Summing("tokens"))
-	m.env = append(m.env, "WEIR_RECONCILE_ENABLED=false")
+	m.env = append(m.env, "WEIR_RECONCILE_ENABLED=false", needsNoSubscription)
 	m.enqueue(m.db, "a", "acme", "tokens", 1)
 	m.enqueue(m.db, "b", "org_123", "tokens", 500)
 	m.run("run", "--once").wants(exitOK)

@@ -12,6 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+// needsNoSubscription is for tests whose customers have none, and that are about something else.
+const needsNoSubscription = "WEIR_USAGE_UNBILLED_FREE=no_subscription"
+
 // withStripe adds a stand-in to a command line's environment.
 func withStripe(t *testing.T, c *cli, cfg sandbox.Config) *sandbox.Sandbox {
 	t.Helper()
@@ -20,7 +23,7 @@ func withStripe(t *testing.T, c *cli, cfg sandbox.Config) *sandbox.Sandbox {
 	t.Cleanup(server.Close)
 	t.Cleanup(s.Close)
 	c.env = append(c.env, "WEIR_STRIPE_URL="+server.URL, "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_HTTP_LISTEN=off",
-		"WEIR_REPLICATION_ENABLED=false", "WEIR_RELAY_POLL_INTERVAL=50ms")
+		"WEIR_REPLICATION_ENABLED=false", "WEIR_RELAY_POLL_INTERVAL=50ms", needsNoSubscription)
 	return s
 }
 

@@ -1,0 +1,30 @@
+package payers_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/app/payers"
+	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// Whoever copies the line loses no earlier answer, and doesn't call every plan free if one plan may do.
+func TestQuestionsAboutSentAndUnsentUsageHaveOneAnswer(t *testing.T) {
+	ask := func(tenant, answer string) health.Problem {
+		return payers.Question(health.Subject{Tenant: tenant, Customer: "cus_1", Meter: "tokens"}, decimal.NewFromInt(5), answer)
+	}
+	other := health.Problem{Code: "drift.hours"}
+	for want, problems := range map[string][]health.Problem{
+		"[prod_old, no_subscription, prod_a]": {ask("", "no_subscription"), other, ask("t", "no_subscription"), ask("t", "prod_a")},
+		"[prod_old, prod_a]":                  {ask("", "no_price/tokens"), ask("", "prod_a"), other},
+		"[prod_old, no_price/tokens]":         {ask("", "no_price/tokens"), other},
+	} {
+		got := payers.JoinQuestions(problems, free.Answers{"prod_old"})
+		if len(got) != 2 || got[1].Code != other.Code || !got[0].Fails() || !strings.Contains(got[0].Fix, want) {
+			t.Errorf("want %s, got %+v", want, got)
+		}
+	}
+}
