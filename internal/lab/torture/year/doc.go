@@ -4,7 +4,8 @@
 // prices with and without proration, pay yearly, pause, cancel, are deleted and return. Prices differ, and some include
 // units. One account in four uses 30 times as much as the others. The application only records and corrects usage, and
 // says who pays. The settings are those that weir init proposes; three seeds in four also choose usage.unbilled.
-// Customers without a subscription are said to be free. Most sums and counts get an every between a second and a minute.
+// Customers without a subscription are said to be free. Most sums and counts get an every between a second and a
+// minute.
 //
 // Unless the story is plain, some sums are floats, some rows are dated ahead within their line, and some accounts are
 // flushed just before a change. Most seeds merge items after two days or more, and late rows and corrections follow.

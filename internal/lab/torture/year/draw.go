@@ -391,6 +391,9 @@ func (p *plan) plant() {
 	start := p.moment(0)
 	end := p.moment(anchors)
 	used := start.Add(time.Hour)
+	if p.Mistake == Unsubscribed { // well after a run has seen the sign-up
+		used = start.Add(day)
+	}
 	s := &subscription{customer: victim, meters: p.meters[:2], flexible: true, payment: paid, told: start}
 	s.periods = []period{{start: start, end: end, planned: end, tariff: p.drawTariff(tariff{}, false), ending: renewal}}
 	a := &account{name: "victim", tenants: []string{"victim"}, meters: s.meters, habit: vouches}
