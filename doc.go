@@ -24,7 +24,8 @@
 //   - [github.com/weir-relay/weir/tracing] records attempts as OpenTelemetry spans.
 //   - [Main] runs all of weir's commands instead of only a relay.
 //
-// Most programs can skip the packages "for weir's own use". In every package, released names keep working.
+// Most programs can skip the packages "for weir's own use". A program that follows the manual of the latest release
+// keeps working with the next one, unless the changelog has a step for it.
 //
 // # A whole program
 //

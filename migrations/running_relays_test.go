@@ -204,7 +204,6 @@ func TestRollbackWaitsForRelaysAndStreamedItems(t *testing.T) {
 	succeeds(t, home.Leave(t.Context(), db.Pool(), me))
 
 	db.Exec(t, `
-ALTER TABLE weir.deliveries ADD COLUMN IF NOT EXISTS streamed boolean;
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 SELECT 't', ref, 'test', '1', '{}' FROM unnest('{streamed,single,unsent}'::text[]) ref;
 UPDATE weir.deliveries

@@ -92,7 +92,7 @@ type Lane struct {
 	// Which items wait for which. best_effort: none. per_key: an item waits for earlier ones with the same source and
 	// order_key. per_source: it waits for earlier ones of the same source. stop_the_line: the whole lane sends one item at a
 	// time, whatever the keys. If an item that was tried is uncertain, rejected or quarantined, the lane stops until a person
-	// has resolved it.
+	// has resolved it. The default for a FIFO queue is per_key.
 	Order machine.Order `yaml:"order" oneof:"best_effort per_key per_source stop_the_line"`
 	// Replaces policy.horizon for this lane. Set it if the destination remembers identifiers for a longer or shorter time.
 	Horizon time.Duration `yaml:"horizon"`
