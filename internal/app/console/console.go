@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/sessions"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/machine"
 )
@@ -27,9 +28,9 @@ type Console struct {
 	menu         []menuEntry
 	templates    map[string]*template.Template
 	users        *config.Rotating
-	sessions     *openSessions // of the door
-	invitation   *invitation   // nil without Invite
-	reading      chan struct{} // a value for each page that is being read
+	sessions     *sessions.Open // of the door
+	invitation   *invitation    // nil without Invite
+	reading      chan struct{}  // a value for each page that is being read
 	feeds        feeds
 	lastSeen     atomic.Pointer[machine.Glance] // set by each look that reaches the database
 	onlyMessages atomic.Bool                    // likewise: no lane carries usage

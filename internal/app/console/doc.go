@@ -11,7 +11,7 @@
 //
 // Invariants:
 //   - A GET changes nothing in the database.
-//   - After Sign out, no console takes the session's cookie: see openSessions.
+//   - After Sign out, no console takes the session's cookie: see package sessions.
 //   - The console has at most 8 connections of its own, so it can't take a relay's. While nobody looks, it asks the
 //     database nothing.
 //   - What is unknown is shown as unknown, never as 0 or as the last value.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/sessions"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -49,7 +50,7 @@ func New(ctx context.Context, with Config) (*Console, error) {
 		read.Close()
 		return nil, err
 	}
-	c.sessions = &openSessions{read: read[0].Pool, write: act[0].Pool, own: map[string]time.Time{}}
+	c.sessions = sessions.New(read[0].Pool, act[0].Pool)
 	c.Life, c.end = context.WithCancel(ctx)
 	c.close = func() { read.Close(); act.Close() }
 	if label := with.Settings.Label(); label != "" || with.Settings.Labels() == nil {

@@ -20,7 +20,7 @@ import (
 const sessionLength = 12 * time.Hour
 
 // newSession returns the value of a session's cookie. The user's own token signs it, so it ends with that token. It holds
-// only while openSessions has it.
+// only while sessions.Open has it.
 func newSession(u config.User, until time.Time) string {
 	claim := fmt.Sprintf("%d-%s", until.Unix(), rand.Text())
 	return claim + "." + signature(u.Token.Reveal(), "session "+claim)
@@ -30,7 +30,7 @@ func newSession(u config.User, until time.Time) string {
 func (c *Console) bySession(r *http.Request) (u config.User, open bool, err error) {
 	cookie := c.sentCookie(r)
 	if u, open = c.signerOf(cookie); open { // strangers cause no query
-		open, err = c.sessions.has(r.Context(), cookie)
+		open, err = c.sessions.Has(r.Context(), cookie)
 	}
 	return u, open, err
 }

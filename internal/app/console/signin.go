@@ -77,9 +77,9 @@ func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.
 	until := time.Now().Add(sessionLength)
 	cookie := newSession(u, until)
 	invited := c.invitation != nil && u == c.invitation.user // no other process knows this user
-	if invited || c.sessions.share(r.Context(), cookie, until) != nil {
+	if invited || c.sessions.Share(r.Context(), cookie, until) != nil {
 		cookie = newSession(u, until) // the first one may be stored after all
-		c.sessions.keep(cookie, until)
+		c.sessions.Keep(cookie, until)
 	}
 	http.SetCookie(w, c.cookie(r, cookie))
 	c.Redirect(w, r, inside(next))
@@ -87,7 +87,7 @@ func (c *Console) beginSession(w http.ResponseWriter, r *http.Request, u config.
 
 func (c *Console) signOut(w http.ResponseWriter, r *http.Request) error {
 	if _, signed := c.door.signerOf(c.sentCookie(r)); signed {
-		if err := c.door.sessions.end(r.Context(), c.sentCookie(r)); err != nil {
+		if err := c.door.sessions.End(r.Context(), c.sentCookie(r)); err != nil {
 			return web.NotDone("You are still signed in. Try again, or have your token changed.", err)
 		}
 	}

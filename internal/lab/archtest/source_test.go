@@ -18,6 +18,7 @@ var environment = map[string]string{
 	"internal/lab/effort":   "WEIR_TEST_FULL: likewise",
 	"internal/lab/rabbit":   "WEIR_TEST_RABBITMQ: likewise",
 	"examples/saas":         "it is an application",
+	"internal/base/connect": "PGSSLMODE and PGSERVICE: it must see what the driver sees",
 	"internal/lab/loopback": "it leaves alone the hosts that such variables name",
 }
 

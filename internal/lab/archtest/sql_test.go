@@ -47,6 +47,7 @@ var owners = []struct {
 	{"internal/app/follow", "", "it compares followed tables with the settings, and lists what they have set aside"},
 	{"internal/app/outboxtable", "", "it applies the settings of outbox tables, and compares them with what is stored"},
 	{"internal/app/payers", "", "it copies the application's view into weir.customers"},
+	{"internal/app/sessions", "sessions", "it keeps who is signed in to a console"},
 	{"internal/app/rehearsal", "", "it empties and clones test databases"},
 	{"internal/app/unbilled", "", "it adds up unbilled usage, and gives a tenant its customer"},
 	{"examples/saas", "", "it is an application"},

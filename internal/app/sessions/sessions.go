@@ -1,4 +1,5 @@
-package console
+// Package sessions knows who is signed in to a console.
+package sessions
 
 import (
 	"context"
@@ -11,16 +12,21 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// openSessions knows the sessions that have begun, and that nobody has signed out of. Each is in one place, so ending it
+// Open knows the sessions that have begun, and that nobody has signed out of. Each is in one place, so ending it
 // there ends it for all consoles, and for good.
 //
 //	weir.sessions   of the first database: it holds at every console, and after a restart
 //	own             if that can't be written, as in an outage or by weir_reader: it holds only in this process
-type openSessions struct {
+type Open struct {
 	read, write machine.DB
 
 	mu  sync.Mutex
 	own map[string]time.Time // when each ends, by its cookie
+}
+
+// New returns the sessions of a database, which read and write both lead to.
+func New(read, write machine.DB) *Open {
+	return &Open{read: read, write: write, own: map[string]time.Time{}}
 }
 
 // sessionWait limits a statement about a session: people must be able to sign in while the database hangs.
@@ -37,31 +43,31 @@ func digestOf(cookie string) []byte {
 	return sum[:]
 }
 
-// share begins a session for all consoles.
-func (s *openSessions) share(ctx context.Context, cookie string, until time.Time) error {
+// Share begins a session for all consoles.
+func (s *Open) Share(ctx context.Context, cookie string, until time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, sessionWait)
 	defer cancel()
 	_, err := s.write.Exec(ctx, beginSessionSQL, digestOf(cookie), until)
 	return err
 }
 
-// keep begins a session for this process.
-func (s *openSessions) keep(cookie string, until time.Time) {
+// Keep begins a session for this process.
+func (s *Open) Keep(cookie string, until time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.own, func(_ string, end time.Time) bool { return end.Before(time.Now()) })
 	s.own[cookie] = until
 }
 
-func (s *openSessions) isOwn(cookie string) bool {
+func (s *Open) isOwn(cookie string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, found := s.own[cookie]
 	return found
 }
 
-// has reports whether a session is open.
-func (s *openSessions) has(ctx context.Context, cookie string) (bool, error) {
+// Has reports whether a session is open.
+func (s *Open) Has(ctx context.Context, cookie string) (bool, error) {
 	if s.isOwn(cookie) {
 		return true, nil
 	}
@@ -71,8 +77,8 @@ func (s *openSessions) has(ctx context.Context, cookie string) (bool, error) {
 		`SELECT EXISTS (SELECT FROM weir.sessions WHERE digest = $1)`, digestOf(cookie))
 }
 
-// end ends a session. After an error, it may still be open.
-func (s *openSessions) end(ctx context.Context, cookie string) error {
+// End ends a session. After an error, it may still be open.
+func (s *Open) End(ctx context.Context, cookie string) error {
 	if s.isOwn(cookie) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
