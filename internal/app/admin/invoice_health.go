@@ -133,7 +133,7 @@ const (
 	carryOrWaive = "`weir invoices late` lists the amounts. If a customer owes one, `weir invoices carry %[1]s` shows whether " +
 		"it can be carried, and what it would cost now. Otherwise run `weir invoices write-off --waived %[1]s`. " +
 		"If you give up all such usage, set "
-	toWaive      = " to waive: relays then write off any amount, for each meter with a `write_off_up_to`."
+	toWaive      = " to waive: relays then write off any amount, for each meter that has a limit for write-offs."
 	orByCustomer = " to waive or carry, or settle each customer that `weir invoices late` lists, " +
 		"as in `weir invoices write-off --waived %[1]s`."
 )

@@ -28,7 +28,7 @@ func TestReplacedMeterAndPrice(t *testing.T) {
 
 	d.run("reconcile", "--apply").wants(exitOK)
 	d.has("0", `SELECT count(*)::text FROM weir.drifts`)
-	d.invoiceProblem("invoice.differs cus_c 5000")
+	d.invoiceProblem("invoice.dropped cus_c 5000")
 	d.run("doctor").wants(exitFindings, "1 invoice line differs")
 	d.carries("5000")
 }

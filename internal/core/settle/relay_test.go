@@ -363,7 +363,7 @@ func (w *world) ask(r *row, v settle.Verdict, policy settle.Policy) {
 		r.refundAsked = r.refundAsked || r.open() < 0 && strings.HasPrefix(v.Why(), settle.RefundDue)
 	case policy.ChoiceFor(r.Cause) == settle.Ask:
 		w.asked["the seller's choice"] = true
-	case policy.ChoiceFor(r.Cause) != settle.Waive && !w.surelyRemainder(r, r.open()+r.waived):
+	case r.Cause.Rule().Choice != "" && policy.ChoiceFor(r.Cause) != settle.Waive && !w.surelyRemainder(r, r.open()+r.waived):
 		w.asked["more than a remainder: "+string(r.Cause)] = true
 	case unbilled > limit:
 		w.asked["more than the limit: "+string(r.Cause)] = true
