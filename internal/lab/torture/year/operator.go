@@ -69,11 +69,7 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 					delete(meters, "machines")
 				})
 			})
-			add(40*time.Minute, "a run without the meter", func() error {
-				_, _, err := w.command(ctx, "run", "--once")
-				w.note("the run may ask for the meter: %v", err)
-				return nil
-			})
+			add(40*time.Minute, "a run without the meter", once)
 			add(50*time.Minute, "the meter returns", func() error {
 				return w.editSettings(func(s section) { s.at("usage", "meters")["machines"] = own })
 			})
@@ -82,6 +78,7 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 			add(0, "a meter leaves the settings for good", func() error {
 				return w.editSettings(func(s section) { delete(s.at("usage", "meters"), "machines") })
 			})
+			add(day-time.Minute, "a run without the meter", once)
 			add(day, "its levels are ended", func() error { return w.endLevels(ctx, "machines") })
 		case RestoredRows:
 			add(0, "rows are deleted", func() error { return w.exec(ctx, deleteRowsSQL) })
