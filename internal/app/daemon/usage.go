@@ -98,17 +98,20 @@ type uncounted struct {
 }
 
 // levelHolder returns what holds the levels of meters that no relay has, for a relay without a counter. That bills no
-// levels anyway, but a person has to be asked. It writes only if the relays have changed, or once an hour.
+// levels anyway, but a person has to be asked. It writes if the relays have changed. Once it has held any levels, it also
+// does so each hour, since weir run --once may have resumed them.
 func levelHolder(db count.DB) func(context.Context, []count.Plan) {
 	var noted []count.Plan
 	var at time.Time
+	var hasHeld bool
 	same := func(a, b count.Plan) bool { return a.Relay == b.Relay && bytes.Equal(a.Meters, b.Meters) }
 	return func(ctx context.Context, plans []count.Plan) {
-		if slices.EqualFunc(plans, noted, same) && time.Since(at) < time.Hour {
+		if slices.EqualFunc(plans, noted, same) && (!hasHeld || time.Since(at) < time.Hour) {
 			return
 		}
 		// The role need not write meters. After another error, the next look tries again.
-		if _, err := count.NotePlans(ctx, db, plans, false); err == nil || pgerr.Missing(err) {
+		if held, err := count.NotePlans(ctx, db, plans, false); err == nil || pgerr.Missing(err) {
+			hasHeld = hasHeld || len(held) > 0
 			noted = plans
 			at = time.Now()
 		}
