@@ -85,16 +85,22 @@ short_windows AS (
     SELECT n, at, 'period', w, false FROM further_periods
 )
 -- A row names its meter only if the fault may yet be repaired. What a sum had sent before the bound's minute is on the
--- right side, and no part of the amount.
+-- right side, and no part of the amount. A flush within that minute dates its item a second before it.
 SELECT (m.w).tenant_key, a.address, a.mapping_version, m.at, m.n,
        CASE WHEN waits_to_be_divided OR edge_may_yet_be_learnt THEN (m.w).meter ELSE '' END,
        m.at, m.crosses_bound, abs(coalesce(nullif((m.w).total - sent_before, 0), (m.w).total))::text AS amount
   FROM misfits m, weir.address(m.w) a, LATERAL (
        SELECT (m.w).torn_at IS NOT NULL AS waits_to_be_divided,
               m.kind IS NULL AND m.at > now() - interval '2 hours' AS edge_may_yet_be_learnt,
-              (SELECT sum(i.value) FROM weir.window_items(m.w) i
+              (SELECT sum(sent.value)
+                 FROM weir.window_items(m.w) i, LATERAL (
+                      SELECT i.at, i.value
+                       UNION ALL -- what was merged after 36 days, which weir.window_items leaves out
+                      SELECT i.at - e.seconds * interval '1 second', e.amount
+                        FROM weir.merged_items k, unnest(k.seconds, k.amounts) e (seconds, amount)
+                       WHERE (k.id, k.inserted_at) = (i.id, i.made) AND k.first_identity IS NULL) sent
                 WHERE (m.w).aggregate IN ('sum', 'count')
-                  AND greatest(i.made, i.at) < date_trunc('minute', m.at, 'UTC')) AS sent_before) fact
+                  AND sent.at < date_trunc('minute', m.at, 'UTC') - interval '1 second') AS sent_before) fact
  WHERE a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
    AND (m.w).total <> 0
  ORDER BY m.n, m.at, amount
