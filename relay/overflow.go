@@ -221,6 +221,7 @@ func (o *overflow) send(batch []streamedItem) {
 	defer cancel()
 	began := time.Now()
 	hangs := time.AfterFunc(overflowPatience, func() {
+		defer crash.End()
 		if o.answered.get().Before(began) {
 			o.close("no response in " + overflowPatience.String())
 		}
