@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -63,8 +63,7 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	if places == nil {
 		return nil, nil
 	}
-	began, err := fetch.Value[[]*time.Time](ctx, tx, "look for first days",
-		`SELECT weir.subscribed_within($1, $2, $3, $4)`, tenants, meters, dated, days)
+	began, err := ledger.SubscribedWithin(ctx, tx, tenants, meters, dated, days)
 	why := map[int]string{}
 	for n, at := range began {
 		if at != nil {

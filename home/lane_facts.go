@@ -1,0 +1,41 @@
+package home
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/weir-relay/weir/machine"
+)
+
+// LaneFact says one thing about where a lane leads. It is a row of weir.lane_facts.
+type LaneFact struct {
+	Lane    string `json:"exporter"`
+	Mode    string `json:"mode"`
+	Account string `json:"account"`
+	Fact    string `json:"fact"`
+	Value   string `json:"value"`
+}
+
+// noteFactsSQL adds the facts $1. It takes those of a lane that has none, and has sent live items, from weir.home.
+// An address may hold a secret.
+const noteFactsSQL = `
+INSERT INTO weir.lane_facts (exporter, mode, account, fact, value)
+SELECT exporter, mode, account, fact,
+       CASE WHEN fact IN ('url', 'key') THEN encode(sha256(convert_to(value, 'UTF8')), 'hex') ELSE value END
+  FROM (SELECT * FROM jsonb_populate_recordset(NULL::weir.lane_facts, $1::text::jsonb)
+         UNION ALL
+        SELECT lane.key, 'live', account, fact, value
+          FROM weir.home, jsonb_each(destinations) lane (key, places), jsonb_array_elements(places) sent (place),
+               jsonb_array_elements_text(coalesce(nullif(place -> 'accounts', 'null'), '[""]')) a (account), LATERAL (
+               VALUES ('type', place ->> 'type'), ('url', place #>> '{place,url}'), ('account', place #>> '{place,account}'),
+                      ('key', place #>> '{keys,0}')) f (fact, value)
+         WHERE NOT EXISTS (SELECT FROM weir.lane_facts WHERE exporter = lane.key AND mode = 'live')) facts
+ WHERE value <> ''
+    ON CONFLICT DO NOTHING`
+
+// NoteLaneFacts stores the facts that are new.
+func NoteLaneFacts(ctx context.Context, db machine.DB, facts []LaneFact) error {
+	text, _ := json.Marshal(facts) // texts: it can't fail
+	_, err := db.Exec(ctx, noteFactsSQL, string(text))
+	return machine.Wrap("note where the lanes lead", err)
+}
