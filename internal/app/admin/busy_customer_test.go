@@ -41,7 +41,7 @@ func TestAdviceOnABusyCustomer(t *testing.T) {
 		f := &Flow{Fleet: monitor.Fleet{Now: now}, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
 		f.Slot.Active = true
 		f.add(l)
-		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "stream: true")
+		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "take Stripe's stream")
 		needs := l.Level() != health.Info
 		if advised != c.advised || needs != c.needs {
 			t.Errorf("%s: got %+v", name, l.Delay)

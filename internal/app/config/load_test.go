@@ -131,7 +131,7 @@ lanes:
 		t.Fatal(err)
 	}
 	s := account(c, "stripe")
-	if !s.Stream || !s.Strict || s.Concurrency != 4 || s.StreamURL != "http://127.0.0.1:1" || s.Mapping.Version != "3" || !slices.Equal(s.Mapping.AcceptedVersions, []string{"1", "2"}) {
+	if !s.Streams() || !s.Strict || s.Concurrency != 4 || s.StreamURL != "http://127.0.0.1:1" || s.Mapping.Version != "3" || !slices.Equal(s.Mapping.AcceptedVersions, []string{"1", "2"}) {
 		t.Errorf("got %+v", s)
 	}
 	chat, files := s.Mapping.Features["chat.large"], s.Mapping.Features["files"]

@@ -57,6 +57,27 @@ var intended = []difference{
 		now:      "23h",
 		why:      "A wrong result is corrected: a receiver that bills, and forgets identifiers after a day, billed a late repeat again.",
 	},
+	{
+		releases: commits,
+		setting:  `lanes\.\w+\.stripe\.stream`,
+		was:      "false",
+		now:      "auto",
+		why:      "With single calls alone, a lane fell behind for ever once a customer made over five events a second.",
+	},
+	{
+		releases: commits[1:],
+		setting:  `lanes\.\w+\.kafka\.tls`,
+		was:      "false",
+		now:      "auto",
+		why:      "A leak is closed: a password went to a broker on another host in the clear.",
+	},
+	{
+		releases: commits[slices.Index(commits, eighth):],
+		setting:  `lanes\.\w+\.webhook\.reject_statuses`,
+		was:      "400, 413, 422",
+		now:      "auto",
+		why:      "auto is still these three, except in a lane with an order, where later items overtook a rejected one.",
+	},
 }
 
 // Settings that nobody has changed keep their meaning after an upgrade from any release.
