@@ -33,3 +33,18 @@ func TestHandoverInAPlainLane(t *testing.T) {
 	w.reports("payers.unnamed:stranger")
 	w.bills("new tokens 120, none tokens 7, old tokens 9000, trial tokens 3")
 }
+
+// One tenant is marked as paying, as the manual advises for outbox rows. Other subscribers need no row.
+func TestOutboxRowsNameTheirCustomers(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.subscribe("busy", -5*day, 25*day)
+	w.say(-4*day, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('a', 'marked', true)`)
+	w.exec(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+		VALUES ('b', 'request:1', 'test', '{"customer": "busy", "meter": "tokens", "value": "5"}')`)
+	w.reports("")
+
+	w.use("a", "tokens", -day, 100) // with raw usage, a subscriber without a tenant may have been forgotten
+	w.bills("busy tokens 5, marked tokens 100")
+	w.reports("payers.unnamed:busy")
+}

@@ -69,9 +69,12 @@ func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]h
 // signUpTakes is how long the application may need to store a new subscriber's customer.
 const signUpTakes = time.Hour
 
+// namedSQL reports whether a tenant names one of the customers $2, or need not. Outbox rows name their customers
+// themselves, so nothing passes for free in a database that has only those.
 const namedSQL = `
 SELECT EXISTS (SELECT FROM unnest($2::text[]) name, weir.customers
-                WHERE hashtext(customer) = hashtext(name) AND customer = name AND exporter = $1)`
+                WHERE hashtext(customer) = hashtext(name) AND customer = name AND exporter = $1)
+    OR NOT EXISTS (SELECT FROM weir.windows) AND EXISTS (SELECT FROM weir.outbox)`
 
 // Forgotten returns a problem for each subscriber that no tenant has named for longer than a sign-up takes.
 func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Problem, error) {
