@@ -50,7 +50,8 @@ func TestStepsForPgUpgrade(t *testing.T) {
 	c.env = override(c.env, []string{"WEIR_DATABASE_URL=" + upgraded.URL("postgres")})
 	running, stop := context.WithCancel(ctx)
 	done := make(chan *result, 1)
-	go func() { done <- c.runContext(running, "run") }()
+	// The item waits for Stripe's sums, since the old server may have gone on and streamed it.
+	go func() { done <- c.runContext(running, "run", "--set", "reconcile.grace=1s") }()
 	defer func() { stop(); (<-done).wants(exitOK) }()
 	pgtest.Eventually(t, time.Minute, func() bool { return billed(stripe)["cus_1"] == "5" })
 }
