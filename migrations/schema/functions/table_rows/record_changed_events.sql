@@ -52,6 +52,16 @@ BEGIN
         END IF;
 
         IF new.kind IN ('sum', 'count') THEN
+            -- A row that lost its tenant stayed billed, even if that put it outside the filter. It returns like a restored one.
+            IF old.tenant_key IS NULL AND new.tenant_key IS NOT NULL AND handling = 'usual' AND new.value <> 0
+               AND coalesce(old.value, 0) = 0 AND coalesce((earlier_olds[i]).value, 0) = 0 THEN
+                IF weir.billed_before(new.meter, new.key, new.at) <> 0 THEN
+                    new.inserted := true;
+                    new.reason := 'late'; -- for weir.withdraw_returned_rows
+                    entries := entries || new;
+                    CONTINUE;
+                END IF;
+            END IF;
             IF old.at IS NOT NULL THEN
                 predates := (old.at < (remapped_at ->> new.meter)::timestamptz) IS TRUE;
             ELSE
