@@ -110,6 +110,7 @@ type (
 	Effect   = cutover.Effect
 	Overdue  = cutover.Overdue
 	Parted   = cutover.Parted
+	Divided  = cutover.Divided
 )
 
 // ErrRescheduled is [cutover.ErrRescheduled].

@@ -43,6 +43,7 @@ its customers have other ids, insert them:
 --copy-to lets you try the new provider, and --to moves the meter and ends the copies. Afterwards,
 set the meter's lane, event and customers in the settings, so that weir learns billing periods
 from the new provider. Once this command has changed a meter, the setting lane alone moves nothing.
+Move a meter of last for each tenant at its renewal, or both providers bill that period.
 
 The preview shows the result and prints a token. --yes --token --reason makes the cutover.`,
 		Example: `  weir usage cutover tokens --at 2026-03-01T14:00:00Z

@@ -16,7 +16,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/usage/count"
 )
@@ -50,6 +52,8 @@ type Change struct {
 	Database string `json:"database,omitempty"`
 	Meter    string `json:"meter"`
 	count.Effect
+	// Divided are the billing periods for which two providers would bill a last value.
+	Divided []count.Divided `json:"divided,omitempty"`
 }
 
 // oldestCutover stays clear of the 35 days after which providers refuse usage.
@@ -64,7 +68,7 @@ func read(ctx context.Context, db *admin.Database, meters []string) (*Cutovers, 
 		c.Schedules = append(c.Schedules, newest)
 		for i, s := range stored[name] {
 			if !s.Same(newest) {
-				c.Changes = append(c.Changes, Change{db.All[i].Label, name, count.Effect{Changed: true, Amount: "0"}})
+				c.Changes = append(c.Changes, Change{Database: db.All[i].Label, Meter: name, Effect: count.Effect{Changed: true, Amount: "0"}})
 			}
 		}
 	}
@@ -109,6 +113,12 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 	act.Show(shown)
 	set := func(tx pgx.Tx, i int) (changes []Change, err error) {
 		for _, s := range c.Schedules {
+			var divided []count.Divided
+			if !r.At.IsZero() { // before Set, for which counting waits
+				if divided, err = s.Divides(ctx, tx, r.At); err != nil {
+					return nil, err
+				}
+			}
 			e, err := s.Set(ctx, tx, stored[s.Meter][i])
 			if err != nil {
 				return nil, err
@@ -117,7 +127,7 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 				return nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, kit.Time(*e.SentUntil))
 			}
 			if e.Changed {
-				changes = append(changes, Change{Database: db.All[i].Label, Meter: s.Meter, Effect: e})
+				changes = append(changes, Change{Database: db.All[i].Label, Meter: s.Meter, Effect: e, Divided: divided})
 			}
 		}
 		return changes, nil
@@ -161,10 +171,14 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 
 // refuse returns an error if the changes have a risk that the operator hasn't accepted.
 func (r request) refuse(changes []Change) error {
-	if risks := risksOf(changes); len(risks) > 0 && !r.MayBillTwice {
-		return fmt.Errorf("%s. Choose an hour that is still to come, or accept that with --may-bill-twice", risks[0])
+	risks := risksOf(changes)
+	switch {
+	case len(risks) == 0 || r.MayBillTwice:
+		return nil
+	case slices.ContainsFunc(changes, func(c Change) bool { return len(c.Divided) > 0 }):
+		return fmt.Errorf("%s. Or accept that with --may-bill-twice", strings.Join(risks, "; "))
 	}
-	return nil
+	return fmt.Errorf("%s. Choose an hour that is still to come, or accept that with --may-bill-twice", risks[0])
 }
 
 func risksOf(changes []Change) []string {
@@ -179,6 +193,12 @@ func risksOf(changes []Change) []string {
 		}
 		if c.SentUntil != nil {
 			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, kit.Time(*c.SentUntil)))
+		}
+		if len(c.Divided) > 0 {
+			first := c.Divided[0]
+			all = append(all, fmt.Sprintf("%s moves within the billing period of %s, so both providers bill its level for that period. "+
+				"Move each tenant at the last full hour up to its renewal, first with --tenant %s --at %s, and let its new contract begin then",
+				of, units.Plural(len(c.Divided), "tenant"), sanitize.Argument(first.TenantKey), first.Ends.UTC().Truncate(time.Hour).Format(time.RFC3339)))
 		}
 	}
 	return all
