@@ -11,17 +11,17 @@ import (
 const storedSQL = `
 SELECT meter, aggregate, extract(epoch FROM coalesce(unit, '1 hour'))::bigint,
        extract(epoch FROM coalesce(expire_after, '0'))::bigint, repeat, exporter,
-       coalesce(payload ->> 'meter', ''), coalesce(payload ->> 'feature', '')
+       coalesce(payload ->> 'meter', ''), coalesce(payload ->> 'feature', ''), dimensions
   FROM (` + store.LatestSQL + `) m`
 
 // ReadStored returns the meters that relays have stored, by name. Of each it has Aggregate, Unit, ExpireAfter, Repeat,
-// Lane, Event and Feature.
+// Lane, Event, Feature and Dimensions.
 func ReadStored(ctx context.Context, db Queryer) (map[string]Meter, error) {
 	stored := map[string]Meter{}
 	var name string
 	var m Meter
 	var unitSeconds, expirySeconds int64
-	columns := []any{&name, &m.Aggregate, &unitSeconds, &expirySeconds, &m.Repeat, &m.Lane, &m.Event, &m.Feature}
+	columns := []any{&name, &m.Aggregate, &unitSeconds, &expirySeconds, &m.Repeat, &m.Lane, &m.Event, &m.Feature, &m.Dimensions}
 	err := fetch.Rows(ctx, db, "read the meters", storedSQL).Each(columns, func() error {
 		m.Unit = time.Duration(unitSeconds) * time.Second
 		m.ExpireAfter = time.Duration(expirySeconds) * time.Second

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -26,7 +27,17 @@ func (c *Config) CheckMeters(ctx context.Context, db count.Queryer) error {
 	}
 	var errs []error
 	for name := range sorted.Map(c.Usage.Meters) {
-		errs = append(errs, c.undecided(name, stored), c.lostLine(name, stored), c.sharedLevel(name, stored))
+		changed := c.lostLine(name, stored)
+		if was, known := stored[name]; known && changed == nil && was.Counting() != c.Usage.Meters[name].Counting() {
+			standing, hasLevels, err := count.ReadStanding(ctx, db, name)
+			if err != nil {
+				return err
+			}
+			if hasLevels {
+				changed = c.endsLevels(name, standing)
+			}
+		}
+		errs = append(errs, c.undecided(name, stored), changed, c.sharedLevel(name, stored))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", ErrMeters, err)
@@ -77,6 +88,18 @@ func (c *Config) lostLine(name string, stored map[string]count.Meter) error {
 		}
 	}
 	return nil
+}
+
+// endsLevels refuses settings that would end the levels of a meter that counts as standing does, unless they say so.
+func (c *Config) endsLevels(name string, standing count.Meter) error {
+	m := c.Usage.Meters[name]
+	if m.Counting() == standing.Counting() || m.EndLevelsOf == standing.Counting() {
+		return nil
+	}
+	return fmt.Errorf(`another aggregate or other dimensions would end all levels of the meter %s. `+
+		`Write "aggregate: %s" and "dimensions: [%s]" to bill them as before. If you mean to end them, add "end_levels_of: %s", `+
+		`and record each level again, dated at the next full hour`,
+		name, standing.Aggregate, strings.Join(standing.Dimensions, ", "), standing.Counting())
 }
 
 // sharedLevel refuses a last value that goes to the same meter of a provider as other usage, since that meter keeps one

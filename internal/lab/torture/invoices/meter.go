@@ -122,8 +122,15 @@ lanes:
 		if s.byRegion {
 			dimensions = "region"
 		}
-		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, lane: %s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s], repeat: %t, carry_forward: %t, shadow: %t}\n",
-			m.name, p.lane(), s.window, s.every, s.grace, dimensions, m.repeat, m.carry, m.cutovers != nil)
+		var confirmed string
+		if m.name == last && s.byRegion != m.before.byRegion {
+			confirmed = ", end_levels_of: last"
+			if m.before.byRegion {
+				confirmed += "/region"
+			}
+		}
+		fmt.Fprintf(&text, "    %s: {aggregate: %[1]s, lane: %s, customers: table, window: %v, every: %v, grace: %v, dimensions: [%s], repeat: %t, carry_forward: %t, shadow: %t%s}\n",
+			m.name, p.lane(), s.window, s.every, s.grace, dimensions, m.repeat, m.carry, m.cutovers != nil, confirmed)
 	}
 	return text.String()
 }
