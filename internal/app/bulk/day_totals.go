@@ -13,7 +13,7 @@ import (
 )
 
 // A total counts at its time. So on the day on which a customer subscribes, a day's total would be free, or bill the
-// hours before the subscription too. This file finds such lines.
+// hours before the subscription too. On the day of a handover, one customer would pay for both. This file finds such lines.
 
 // dayTotals is what the times of a file show about whether its lines are totals of whole days.
 type dayTotals struct {
@@ -67,8 +67,8 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	why := map[int]string{}
 	for n, at := range began {
 		if at != nil {
-			why[places[n]] = fmt.Sprintf("seems to be a day's total, and its customer has subscribed within that day, at %s: "+
-				"date what is owed after that time, or add --whole-days to count each total at the time that it has",
+			why[places[n]] = fmt.Sprintf("seems to be a day's total, and its customer has changed or subscribed within that day, at %s: "+
+				"split it into what is owed before that time and from it on, or add --whole-days to count each total at the time that it has",
 				at.UTC().Format(time.RFC3339))
 		}
 	}

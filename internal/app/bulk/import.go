@@ -34,7 +34,7 @@ type Import struct {
 	Append   bool   // lines that aren't recorded are new, even if recorded lines are either missing or equal to them
 	Backfill bool   // lines that are too old to be recognised are new
 
-	WholeDays bool // a day's total counts at its time, also if a subscription has begun within that day
+	WholeDays bool // a day's total counts at its time, also if its customer has subscribed or changed within that day
 
 	Restate     bool      // the file replaces the earlier ones of its name: see restatement
 	RestateFrom time.Time // likewise, but earlier usage stays as it is, and earlier lines are left out

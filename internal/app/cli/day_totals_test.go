@@ -46,3 +46,40 @@ func TestDayTotalOfAFirstDay(t *testing.T) {
 		})
 	}
 }
+
+// The tenant t uses 9,000 until it goes from the customer old to new at noon, and 100 after that.
+func TestDayTotalOfAHandover(t *testing.T) {
+	pgtest.Long(t)
+	for name, clock := range map[string]string{"start": "00:00:00Z", "end": "23:59:59Z"} {
+		t.Run(name, func(t *testing.T) {
+			r := newRedeployed(t)
+			r.zero = time.Now().UTC().Truncate(24 * time.Hour).Add(-12 * time.Hour)
+			day, before := r.zero.Format(time.DateOnly), r.zero.Add(-24*time.Hour).Format(time.DateOnly)
+			price := r.ask(-50*time.Hour, "POST", "/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&"+
+				"recurring[interval]=week&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens").ID
+			r.ask(-50*time.Hour, "POST", "/v1/subscriptions", "customer=cus_old&items[0][price]="+price)
+			r.ask(-49*time.Hour, "POST", "/v1/subscriptions", "customer=cus_new&items[0][price]="+price)
+			r.deploy(oneLane{"stripe", ownKey, "meters: {tokens: {}}"})
+			r.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'cus_old'), ('fixed', 'cus_typo')`)
+			r.work()
+			r.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_new'`)
+			r.db.Exec(t, `UPDATE weir.payers SET since = least(since, $1), noted_at = $1::timestamptz + (noted_at - now()) / 100`, r.zero)
+			r.work()
+
+			file := filepath.Join(t.TempDir(), "day.csv")
+			const lines = "tenant_key,meter,value,at\nt,tokens,50,%[3]sT%[2]s\nt,tokens,9100,%[1]sT%[2]s\nfixed,tokens,7,%[1]sT%[2]s\n"
+			must(os.WriteFile(file, fmt.Appendf(nil, lines, day, clock, before), 0o600))
+			r.run("usage", "import", file).wants(exitFindings, "changed or subscribed within that day, at "+day+"T12:00:00Z")
+			r.work()
+			r.has("57", sentTotalSQL)
+
+			parts := filepath.Join(t.TempDir(), "parts.csv")
+			const split = "tenant_key,meter,value,at\nt,tokens,9000,%[1]sT%[2]s\nt,tokens,100,%[1]sT12:00:00Z\n"
+			must(os.WriteFile(parts, fmt.Appendf(nil, split, day, "00:00:00Z"), 0o600))
+			r.run("usage", "import", parts).wants(exitOK)
+			r.work()
+			r.sandbox.Advance(6 * 24 * time.Hour)
+			r.invoiced("old[{9050}] new[{107}]")
+		})
+	}
+}

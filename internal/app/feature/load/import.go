@@ -60,7 +60,7 @@ the differences, and takes back the lines that are gone.`,
 	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
 	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
 	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
-	c.BoolVar(&target.WholeDays, "whole-days", false, "count a day's total at its time, also on the day on which a customer subscribes")
+	c.BoolVar(&target.WholeDays, "whole-days", false, "count a day's total at its time, also on the day on which its customer subscribes or changes")
 	c.BoolVar(&target.Restate, "restate", false, "the file replaces the earlier ones of its name: record only the differences")
 	c.InstantVar(&target.RestateFrom, "restate-from", "like --restate, but only for usage from this `time` on")
 	return c

@@ -1,5 +1,6 @@
 -- For each total of a tenant's meter that is dated at a time, and stands for the day that begins at another: when the
--- tenant's customer became a subscriber within that day, or NULL. With usage at other times, it is no day's total.
+-- tenant went to another customer within that day, or else when its customer became a subscriber within it, or NULL.
+-- With usage at other times, it is no day's total.
 CREATE OR REPLACE FUNCTION weir.subscribed_within(tenants text[], meters text[], dated timestamp with time zone[], days timestamp with time zone[])
  RETURNS timestamp with time zone[]
  LANGUAGE sql
@@ -9,14 +10,20 @@ CREATE OR REPLACE FUNCTION weir.subscribed_within(tenants text[], meters text[],
  SET jit TO 'off'
 AS $function$
 SELECT array_agg((
-       SELECT began
+       SELECT divided
          FROM (SELECT exporter FROM weir.meters m WHERE m.meter = g.meter ORDER BY valid_from DESC LIMIT 1) m, LATERAL (
               SELECT min(least(p.begins, p.added)) AS began
                 FROM weir.periods p
                WHERE p.customer = coalesce((SELECT c.customer COLLATE "C" FROM weir.customers c
                                              WHERE (c.tenant_key, c.exporter) = (g.tenant, m.exporter)), g.tenant)
-                 AND p.exporter = m.exporter AND p.item <> '' AND p.ends > g.day) s
-        WHERE began > g.day AND began < g.day + interval '24 hours'
+                 AND p.exporter = m.exporter AND p.item <> '' AND p.ends > g.day) s, LATERAL (
+              SELECT coalesce(min(y.since), began) AS divided
+                FROM weir.payers y
+               WHERE (y.tenant_key, y.exporter) = (g.tenant, m.exporter)
+                 AND CASE WHEN y.since > g.day AND y.since < g.day + interval '24 hours'
+                          THEN (weir.payer(g.tenant, m.exporter, g.meter, y.since)).customer
+                            <> (weir.payer(g.tenant, m.exporter, g.meter, g.day)).customer END) h
+        WHERE divided > g.day AND divided < g.day + interval '24 hours'
           AND NOT EXISTS (SELECT FROM weir.windows w
                            WHERE (w.source, w.tenant_key, w.meter) = ('usage', g.tenant, g.meter)
                              AND w.from_at >= g.day AND w.from_at < g.day + interval '24 hours' AND w.last_at <> g.at))
