@@ -103,7 +103,7 @@ $function$;
 
 -- For each total of a tenant's meter that is dated at a time, and stands for the day that begins at another: when the
 -- tenant went to another customer within that day, or else when its customer became a subscriber within it, or NULL.
--- With usage at other times, it is no day's total.
+-- With usage at other times, it is no day's total. Its parts, at the day's start and at the result, don't count.
 CREATE OR REPLACE FUNCTION weir.subscribed_within(tenants text[], meters text[], dated timestamp with time zone[], days timestamp with time zone[])
  RETURNS timestamp with time zone[]
  LANGUAGE sql
@@ -129,7 +129,8 @@ SELECT array_agg((
         WHERE divided > g.day AND divided < g.day + interval '24 hours'
           AND NOT EXISTS (SELECT FROM weir.windows w
                            WHERE (w.source, w.tenant_key, w.meter) = ('usage', g.tenant, g.meter)
-                             AND w.from_at >= g.day AND w.from_at < g.day + interval '24 hours' AND w.last_at <> g.at))
+                             AND w.from_at >= g.day AND w.from_at < g.day + interval '24 hours'
+                             AND w.last_at NOT IN (g.at, g.day, divided)))
        ORDER BY g.n)
   FROM unnest(tenants, meters, dated, days) WITH ORDINALITY g (tenant, meter, at, day, n)
 $function$;

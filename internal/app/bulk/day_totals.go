@@ -68,7 +68,8 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	for n, at := range began {
 		if at != nil {
 			why[places[n]] = fmt.Sprintf("seems to be a day's total, and its customer has changed or subscribed within that day, at %s: "+
-				"split it into what is owed before that time and from it on, or add --whole-days to count each total at the time that it has",
+				"date what is owed before that time at the day's start, and the rest at that time; "+
+				"or add --whole-days to count each total at the time that it has",
 				at.UTC().Format(time.RFC3339))
 		}
 	}

@@ -78,6 +78,8 @@ func TestDayTotalOfAHandover(t *testing.T) {
 			must(os.WriteFile(parts, fmt.Appendf(nil, split, day, "00:00:00Z"), 0o600))
 			r.run("usage", "import", parts).wants(exitOK)
 			r.work()
+			r.run("usage", "import", file).wants(exitFindings, "changed or subscribed")
+			r.work()
 			r.sandbox.Advance(6 * 24 * time.Hour)
 			r.invoiced("old[{9050}] new[{107}]")
 		})
