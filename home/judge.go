@@ -47,7 +47,7 @@ func judgeHistory(r Record, s Server, name string, horizon time.Duration) Kind {
 		return Failover
 	case r.SeenAt.IsZero() && s.Foreign:
 		return Dump
-	case r.SeenAt.Before(s.Attended) || r.unattended(s, horizon) && !s.Served:
+	case r.SeenAt.Before(s.Attended) || s.LostClaim || r.unattended(s, horizon) && !s.Served:
 		return Rewound
 	}
 	return Same
@@ -138,6 +138,8 @@ type Server struct {
 	Reason string
 	// Attended is the SeenAt that this process last wrote: an older one in the row means that the row was rolled back.
 	Attended time.Time
+	// LostClaim reports that it lacks a claim that this process has made before the server was started.
+	LostClaim bool
 	// Served reports that producers went on inserting, without a relay, until the server was started. An old copy has a
 	// gap there.
 	Served bool

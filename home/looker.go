@@ -22,6 +22,8 @@ type Looker struct {
 	Horizon time.Duration // how long the provider surely remembers what it received
 	// Attended is what Attend last returned to this process, or zero.
 	Attended time.Time
+	// Claimed is the last item that this process claimed before its connections broke, or nil.
+	Claimed *machine.Item
 	// Reason returns why the timeline since was left, like replication.TimelineReason; nil if nobody can ask.
 	Reason func(ctx context.Context, since string) (string, error)
 }
@@ -50,7 +52,7 @@ SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''),
   FROM (SELECT) one
   LEFT JOIN weir.home h ON true`
 
-// read returns the row, which is zero if there is none, and the server. It doesn't set Server.Reason and Server.Served.
+// read returns the row, which is zero if there is none, and the server. It doesn't set Reason, Served and LostClaim.
 func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 	var absent pgtype.Range[time.Time]
 	var was, is string
@@ -180,9 +182,21 @@ func (l Looker) Look(ctx context.Context) (Finding, error) {
 			return f, err
 		}
 	}
+	if it := l.Claimed; it != nil && it.InsertedAt.Before(f.Server.Started) {
+		f.Server.LostClaim, err = fetch.Value[bool](ctx, l.DB, "home", lostClaimSQL, it.ID, it.InsertedAt, it.Token)
+		if err != nil {
+			return f, err
+		}
+	}
 	f.Kind = Judge(f.Record, f.Server, l.Name, l.Horizon)
 	return f, nil
 }
+
+// lostClaimSQL reports whether the item $1 lacks its claim number $3. Retention removes no such item within a day.
+const lostClaimSQL = `
+SELECT $2::timestamptz > now() - interval '1 day' AND NOT EXISTS (
+       SELECT FROM weir.outbox o, LATERAL (SELECT lease_token FROM weir.deliveries WHERE id = o.id OFFSET 0) d
+        WHERE (o.id, o.inserted_at) = ($1, $2) AND d.lease_token >= $3)`
 
 // servedSQL returns the longest time without a new row between $1 and $2; without $1, from the first row on. It
 // searches for the first row after $1, and takes up to 4,096 of those that follow, evenly by id: any gap lies between

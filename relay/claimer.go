@@ -169,6 +169,9 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room c
 	if len(got.items) > 0 {
 		c.progress.claimed.set(time.Now())
 		c.sieving.claimed(got.items)
+		if last := &got.items[len(got.items)-1]; last.Route != machine.NoRoute {
+			c.home.Claimed(last)
+		}
 		c.foundRuns = len(got.items) >= 2*firsts(got.items)
 	} else if room.Probe {
 		c.flow.CancelProbe()

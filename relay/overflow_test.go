@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/reconcile"
 )
@@ -336,4 +338,50 @@ SELECT DISTINCT regexp_replace(subject_ref, '\d', '', 'g') || ' ' || split_part(
 	if want := "[again already_counted mixed already_counted]"; err != nil || fmt.Sprint(held) != want {
 		t.Errorf("got %v, want %s: %v", held, want, err)
 	}
+}
+
+// A backup that is only seconds old replaces the server, and looks like a restart. The items that it lacks are enqueued again.
+func TestRecentBackupLosesRoutesToo(t *testing.T) {
+	pgtest.Long(t)
+	box := newTwoRoutes(t)
+	original := pgtest.Cluster(t, postgres.Options{Binaries: pgtest.Majors(t, postgres.MinMajor)[0], NoFsync: true})
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(pgtest.Migrate(t.Context(), original.URL("postgres")))
+	address, err := proxy.New(fmt.Sprint("127.0.0.1:", original.Port()))
+	must(err)
+	t.Cleanup(address.Close)
+	url := strings.Replace(original.URL("postgres"), fmt.Sprint("127.0.0.1:", original.Port()), address.Address(), 1)
+	pool, err := pgxpool.New(t.Context(), url)
+	must(err)
+	t.Cleanup(pool.Close)
+	r := start(t, url, box.sender("auto"), func(c *Config) {
+		sums := reconcile.Defaults()
+		sums.Grace = 2 * time.Second
+		c.Lanes[0].Reconcile = &sums
+	})
+	opensTheStream(t, r, pool)
+	backup, err := original.Restore(t.Context(), nil)
+	must(err)
+	t.Cleanup(func() { _ = backup.Stop() })
+	must(backup.ShutDown())
+	lost := time.Now().Add(-2 * time.Second)
+	use(t, pool, "again", 10, "cus_again", "tokens", "1", lost)
+	accepted(t, pool, 70)
+	if got := box.streamed(70); got["cus_again"] == 0 {
+		t.Fatalf("the stream has taken %v", got)
+	}
+
+	must(original.Kill())
+	must(backup.Restart(t.Context()))
+	address.Lead(fmt.Sprint("127.0.0.1:", backup.Port()))
+	pool.Reset()
+	pgtest.Eventually(t, time.Minute, func() bool { return r.home.LostUntil().After(lost) })
+	use(t, pool, "again", 10, "cus_again", "tokens", "1", lost)
+	eventually(t, pool, map[machine.State]int{machine.Accepted: 60, machine.Uncertain: 10})
+	box.streamed(70)
 }

@@ -100,6 +100,10 @@ func adopt(ctx context.Context, a *kit.App) error {
 	}
 	if h.Sends {
 		w.Say("\nRelays send from here; there is nothing to adopt.")
+		if f.Kind == home.Same && f.Server.Now.Sub(f.Server.Started) < 24*time.Hour && f.Record.Since.Before(f.Server.Started) {
+			w.Say("If its server was started from a recent backup all the same, say so, and wait a minute before you enqueue\n"+
+				"lost items again:\n\n  weir adopt %s --reason …", h.History)
+		}
 		return nil
 	}
 	w.Say("\nRelays send nothing from here. If this copy is to take the place of the original:\n\n  weir adopt %s --reason …", h.History)

@@ -50,6 +50,9 @@ type Watch struct {
 	changed  chan struct{} // closed at the next change of store
 	attended time.Time     // the time that this relay last wrote to weir.home
 
+	claimed atomic.Pointer[machine.Item] // the last one with a route
+	witness atomic.Pointer[machine.Item] // what claimed was when a change was first suspected
+
 	lostUntil atomic.Int64 // in Unix seconds: see LostUntil
 }
 
@@ -91,11 +94,18 @@ func (h *Watch) Latest() Status {
 
 // Suspect requests a check, since connections broke, or due rows couldn't be claimed.
 func (h *Watch) Suspect() {
+	h.witness.CompareAndSwap(nil, h.claimed.Swap(nil))
 	h.suspected.Store(true)
 	select {
 	case h.signal <- struct{}{}:
 	default:
 	}
+}
+
+// Claimed notes an item whose claim has stored a route. weir.home is updated too seldom to expose a backup that is only
+// seconds old, and the items that it lacks may have taken either route.
+func (h *Watch) Claimed(it *machine.Item) {
+	h.claimed.Store(&machine.Item{ID: it.ID, Token: it.Token, InsertedAt: it.InsertedAt})
 }
 
 // These are the pauses between two checks.
@@ -153,6 +163,7 @@ func (h *Watch) check(ctx context.Context) error {
 	h.mu.Lock()
 	looker.Attended = h.attended
 	h.mu.Unlock()
+	looker.Claimed = h.witness.Load()
 	found, err := looker.Look(ctx)
 	if err != nil {
 		return err
@@ -173,10 +184,12 @@ func (h *Watch) check(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
+		h.witness.Store(nil)
 		h.log.Warn("this database "+found.Kind.String()+"; weir continues", "history", status.History,
 			"hint", "items that an earlier copy may have sent too long ago become uncertain: run weir recover")
 		return nil
 	}
+	h.witness.CompareAndSwap(looker.Claimed, nil)
 	at := found.Record.Home()
 	if found.NewAddress() || found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
 		// This comes before any item is sent, so that a copy made a moment later shows that a relay worked here.
