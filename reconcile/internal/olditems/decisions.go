@@ -1,13 +1,10 @@
 package olditems
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -113,6 +110,11 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 				var lacking []int64
 				lacking, b.ids = b.divide(a.Meter.Formula, found.Lacks)
 				cleared.IDs = append(cleared.IDs, lacking...)
+				if len(lacking) > 0 && len(b.ids) > 0 && rested < mostRests { // the provider may take some for repeats
+					c.old[k].ids = b.ids
+					c.clearing.rests[k] = rest{until: c.Now.Add(c.Config.Grace + time.Second), times: rested}
+					continue
+				}
 				c.leave(k, b, machine.CodeAlreadyCounted, lane.Describe(k)+": "+found.Why)
 			default:
 				c.leave(k, b, machine.CodeUnverified, lane.Describe(k)+": "+found.Why)
@@ -122,26 +124,6 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 	slices.Sort(cleared.IDs)
 	c.clear = append(c.clear, cleared)
 	return nil
-}
-
-// divide returns the newest of the unrouted items, as far as they fit into what the sum lacks, and the others. A lost history
-// has sent the older ones. If it has sent others instead, the hour still isn't billed more than weir has of it.
-func (b *oldBucket) divide(formula ledger.Formula, lacks decimal.Decimal) (lacking, counted []int64) {
-	slices.SortFunc(b.unrouted, func(x, y unroutedItem) int { return cmp.Or(y.at.Compare(x.at), cmp.Compare(y.id, x.id)) })
-	for _, it := range b.unrouted {
-		weight := it.value
-		if formula == ledger.Count {
-			weight = decimal.NewFromInt(1)
-		}
-		if weight.GreaterThan(lacks) {
-			counted = append(counted, it.id)
-			continue
-		}
-		lacking = append(lacking, it.id)
-		lacks = lacks.Sub(weight)
-	}
-	slices.Sort(counted)
-	return lacking, counted
 }
 
 // refusedRest is how long the bucket of an item rests whose row the database has refused to change.
