@@ -116,8 +116,6 @@ type LaneConfig struct {
 	// Rate, if set, limits the calls instead of the exporter's own rate. The lanes of several relays in a process may share it;
 	// their backlogs then take turns.
 	Rate *schedule.Rate
-	// OverflowRate is the same for the batches of an exporter.Overflow.
-	OverflowRate *schedule.Rate
 	// Reconcile says how the provider's sums are read for old items, if Exporter is an exporter.Billing and a
 	// reconcile.Source. The relay sets DB, Exporter, Records, Owner and Logger. Defaults to reconcile.Defaults.
 	Reconcile *reconcile.Config

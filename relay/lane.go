@@ -127,7 +127,7 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	l.settler = newSettler(shared, c)
 	l.sender = newSender(shared, c.Exporter, old, l.settler)
 	if shared.routing.MayOverflow {
-		l.sender.overflow = newOverflow(l.sender, stream, c.OverflowRate)
+		l.sender.overflow = newOverflow(l.sender, stream)
 	}
 	l.claimer = newClaimer(shared, l.sender, l.settler)
 	l.due = l.addTo(relay.dueLanes)

@@ -63,13 +63,13 @@ const (
 	noteStreamingEvery = time.Hour
 )
 
-func newOverflow(s *sender, stream exporter.Overflow, rate *schedule.Rate) *overflow {
+func newOverflow(s *sender, stream exporter.Overflow) *overflow {
 	limits := stream.Limits()
 	return &overflow{
 		sender: s,
 		stream: stream,
 		limits: limits,
-		rate:   cmp.Or(rate, schedule.NewRate(limits.Rate), &schedule.Rate{}),
+		rate:   cmp.Or(schedule.NewRate(limits.Rate), &schedule.Rate{}),
 		added:  make(chan struct{}, 1),
 		wanted: make(chan struct{}, 1),
 	}

@@ -82,9 +82,10 @@ func (c *Config) readsReports(lane string) bool {
 	return c.takesReports(lane) || c.Account(lane).pollsReports || c.PollsWhileStreaming(lane)
 }
 
-// Overflows reports whether a lane's items take Stripe's stream if they would wait otherwise.
+// Overflows reports whether a lane's items take Stripe's stream if they would wait otherwise. With several databases
+// they don't: a producer may repeat an item in another one, which wouldn't know its route.
 func (c *Config) Overflows(lane string) bool {
-	return c.Account(lane).overflows && c.Confirms(lane) && c.readsReports(lane)
+	return c.Account(lane).overflows && !c.Several() && c.Confirms(lane) && c.readsReports(lane)
 }
 
 // Promises returns the billing provider of a lane, which is zero if there is no such lane or it doesn't bill.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/relay/schedule"
 )
@@ -35,10 +34,8 @@ func (p *process) shareRates() []job.Job {
 	}
 	for i, lane := range p.served[0].sending {
 		rate := shared(lane.Name, lane.Exporter.Limits().Rate)
-		overflowRate := shared(lane.Name, batchesASecond(lane.Exporter))
 		for _, one := range p.served {
 			one.sending[i].Rate = rate
-			one.sending[i].OverflowRate = overflowRate
 		}
 	}
 	if len(shares) == 0 {
@@ -50,16 +47,6 @@ func (p *process) shareRates() []job.Job {
 			s.rate.Set(s.part * float64(max(1, p.served.sending(s.lane))))
 		}
 	})}}
-}
-
-// batchesASecond returns the rate of an exporter's overflow, or 0 if it has none.
-func batchesASecond(e exporter.Exporter) float64 {
-	if routed, ok := e.(exporter.Routed); ok {
-		if _, overflow := routed.Routes(); overflow != nil {
-			return overflow.Limits().Rate
-		}
-	}
-	return 0
 }
 
 // sending returns in how many of the databases the process doesn't leave a lane to another relay.
