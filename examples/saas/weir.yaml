@@ -21,7 +21,7 @@ usage:
     input_tokens:
       every: 5m # send this often, so that a cancellation misses little
       carry_forward: true # bill usage that missed its invoice on the next one, at no higher cost
-      write_off_up_to: 100 # otherwise write off up to this quantity; more needs you
+      write_off_up_to: 100 # otherwise write off a late remainder up to this quantity; more needs you
     output_tokens:
       every: 5m
       carry_forward: true
