@@ -80,7 +80,7 @@ func (w *world) holdCall(ctx context.Context) (caller *relay, release func(), er
 	held := items[0].identifier()
 	released := make(chan struct{})
 	w.provider.receiver.behave(func(r request) {
-		if r.identifier == held {
+		if slices.Contains(r.identifiers, held) {
 			<-released
 		}
 		r.serve()
@@ -197,7 +197,8 @@ func (w *world) answerNothing(ctx context.Context) (harm, error) {
 func (w *world) refuseCustomer(ctx context.Context) (harm, error) {
 	customer := "cus_regular_1"
 	ended, err := w.lasting(ctx, customer, func(r request) {
-		if w.customerOf(ctx, r.identifier) == customer {
+		ofAnother := func(id string) bool { return w.customerOf(ctx, id) != customer }
+		if len(r.identifiers) > 0 && !slices.ContainsFunc(r.identifiers, ofAnother) { // a batch fails only as a whole
 			r.refuse(http.StatusInternalServerError, "")
 			return
 		}

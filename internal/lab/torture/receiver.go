@@ -25,11 +25,11 @@ type receiver struct {
 
 // request is what a behaviour knows of a request.
 type request struct {
-	identifier string    // of its item; "" if it has none
-	connected  time.Time // when its connection was opened
-	refuse     func(status int, retryAfter string)
-	forbid     func() // responds with Stripe's 403
-	serve      func() // responds as if all was well
+	identifiers []string  // of its items: several in a batch
+	connected   time.Time // when its connection was opened
+	refuse      func(status int, retryAfter string)
+	forbid      func() // responds with Stripe's 403
+	serve       func() // responds as if all was well
 }
 
 type connectedKey struct{}
@@ -53,12 +53,9 @@ func (rc *receiver) behave(b behaviour) (recovers func()) {
 	return func() { set(nil) }
 }
 
-// handle handles a request with the identifiers of its items. A bad day has no batches, so there is at most one.
+// handle handles a request with the identifiers of its items.
 func (rc *receiver) handle(w http.ResponseWriter, r *http.Request, identifiers []string) {
-	var req request
-	if len(identifiers) > 0 {
-		req.identifier = identifiers[0]
-	}
+	req := request{identifiers: identifiers}
 	req.refuse = func(status int, retryAfter string) {
 		if retryAfter != "" {
 			w.Header().Set("Retry-After", retryAfter)
@@ -69,7 +66,9 @@ func (rc *receiver) handle(w http.ResponseWriter, r *http.Request, identifiers [
 	req.connected, _ = r.Context().Value(connectedKey{}).(time.Time)
 	req.serve = func() {
 		rc.mu.Lock()
-		rc.taken[req.identifier]++
+		for _, id := range identifiers {
+			rc.taken[id]++
+		}
 		rc.mu.Unlock()
 		if r.URL.Path == webhookPath {
 			w.WriteHeader(http.StatusNoContent)
@@ -112,7 +111,7 @@ func (k Workers) ownTime() time.Duration {
 func (k Workers) behaviour(ctx context.Context, whenFull func(request)) behaviour {
 	busy := make(chan struct{}, k.Count)
 	return func(r request) {
-		if r.identifier == "" {
+		if len(r.identifiers) == 0 {
 			r.serve()
 			return
 		}
