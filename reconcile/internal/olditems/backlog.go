@@ -39,6 +39,9 @@ type unroutedItem struct {
 	value decimal.Decimal
 }
 
+// forgottenAfter is beyond the day for which Stripe knows an identifier, so that no advice calls a repeat safe.
+const forgottenAfter = 25 * time.Hour
+
 // exposure returns since when another copy may have sent an item. It is zero unless that is open usage, and old.
 //
 // An item that has lost its route counts as exposed for longer than the provider remembers, since a repeat is as unsafe.
@@ -51,7 +54,7 @@ func exposure(d *lane.Shard, e *ledger.Entry, age machine.Age) (since time.Time,
 		return exposed, false
 	}
 	if age.LostRoute(&e.Item, used) {
-		return d.Now.Add(-age.Memory), true
+		return d.Now.Add(-max(age.Memory, forgottenAfter)), true
 	}
 	return time.Time{}, false
 }
