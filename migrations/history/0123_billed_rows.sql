@@ -1737,6 +1737,22 @@ SELECT weir.create_move_functions();
 
 -- +goose Down
 
+-- A trigger that is at work would still read weir.billed_rows.
+-- +goose StatementBegin
+DO $$
+DECLARE
+    followed regclass;
+BEGIN
+    FOR followed IN
+        SELECT DISTINCT tgrelid FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source)
+         WHERE tgparentid = 0 AND has_table_privilege(tgrelid, 'UPDATE, DELETE, TRUNCATE')
+    LOOP
+        EXECUTE format('LOCK TABLE %s IN SHARE MODE', followed);
+    END LOOP;
+END
+$$;
+-- +goose StatementEnd
+
 -- +goose StatementBegin
 DROP ROUTINE IF EXISTS weir.withdraw_returned_rows(weir.followed_meters);
 
