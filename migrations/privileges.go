@@ -31,7 +31,7 @@ WITH objects (kind, name, owner, acl) AS (
      UNION ALL
     SELECT 'column', attrelid::regclass::text || '.' || attname, relowner, attacl
       FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
-     WHERE relnamespace = 'weir'::regnamespace AND attacl IS NOT NULL
+     WHERE relnamespace = 'weir'::regnamespace AND attacl IS NOT NULL AND NOT attisdropped
      UNION ALL
     SELECT CASE WHEN prosecdef THEN 'function (as owner)' ELSE 'function' END, proname, proowner, coalesce(proacl, acldefault('f', proowner))
       FROM pg_proc

@@ -39,6 +39,18 @@ SELECT meter, valid_from, valid_to, era, dimensions AS names, width, least(every
                 WINDOW w AS (PARTITION BY meter ORDER BY valid_from)) settings) eras
  WHERE aggregate = 'time_weighted';
 
+-- A dropped column keeps its grants, and the earlier release's weir doctor would warn of them.
+DO $$
+DECLARE
+    role regrole;
+BEGIN
+    FOR role IN SELECT grantee FROM pg_attribute, aclexplode(attacl)
+                 WHERE attrelid = 'weir.meters'::regclass AND attname = 'ended_at' AND grantee <> 0 LOOP
+        EXECUTE format('REVOKE ALL (ended_at) ON weir.meters FROM %s', role);
+    END LOOP;
+END
+$$;
+
 ALTER TABLE weir.meters DROP COLUMN IF EXISTS ended_at;
 
 ALTER TABLE weir.meters DROP COLUMN IF EXISTS missing_since;
