@@ -58,7 +58,7 @@ func TestRollout(t *testing.T) {
 			d.awaitWrites(app) // with its old privileges
 			d.weir(current, "owner", "migrate", "roles", "--producer", "app")
 			d.checkKeptOut(released, app)
-			newRelay := d.startRelay("new relay", current)
+			newRelay := d.startRelay("new relay", current, freeTier)
 			d.must(newRelay.AwaitStreaming(d.deadline()))
 			d.awaitProgress(app)
 
@@ -71,7 +71,7 @@ func TestRollout(t *testing.T) {
 			app.stop()
 			d.checkBill(app)
 			d.exec(`ALTER TABLE weir.migrations DROP CONSTRAINT guard`)
-			d.weir(current, "weir_relay", "doctor")
+			d.weir(current, "weir_relay", "doctor", freeTier)
 			t.Logf("the slowest of %d transactions took %v", app.items.Load(), app.slowest.Round(time.Millisecond))
 		})
 	}
@@ -103,9 +103,12 @@ func (d *deployment) checkKeptOut(released string, app *application) {
 	}
 }
 
+// freeTier is the changelog's step for customers without a subscription, such as this site's.
+const freeTier = "--set=usage.unbilled.free=no_subscription"
+
 // rollBack takes the steps back to a release and its schema.
 func (d *deployment) rollBack(current, released string, schema int, app *application) {
-	relay := d.startRelay("relay without the stream", current, "--set", "lanes.stripe.stripe.stream=false")
+	relay := d.startRelay("relay without the stream", current, freeTier, "--set", "lanes.stripe.stripe.stream=false")
 	d.awaitProgress(app)
 	d.refused(current, "owner", "relays are running: "+d.relayName(), d.confirmedDown(current)...)
 	d.must(errors.Join(relay.Ended(), relay.Stop()))
@@ -134,7 +137,7 @@ func (d *deployment) upgradeAfterKill(current, released string, app *application
 	pgtest.Eventually(d.T, home.PresentFor/2, func() error { return migrations.CheckRelays(d.Context(), d.as("owner")) })
 	d.weir(current, "owner", "migrate", "up")
 	d.weir(current, "owner", "migrate", "roles", "--producer", "app")
-	d.must(d.startRelay("last relay", current).AwaitStreaming(d.deadline()))
+	d.must(d.startRelay("last relay", current, freeTier).AwaitStreaming(d.deadline()))
 	d.awaitProgress(app)
 }
 
