@@ -255,6 +255,7 @@ func (w *world) blowYAML(url, replicationURL, listen string, caller int) string 
   replication_url: %s
 policy: {lease: %s, backoff_base: 200ms, backoff_max: 1s}
 relay: {poll_interval: 200ms, sweep_interval: 3s}
+reconcile: {grace: 1s} # after a failover, items wait that long for the sums
 http: {listen: "%s"}
 lanes:
   stripe:
