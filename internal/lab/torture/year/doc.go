@@ -12,7 +12,8 @@
 // One such seed in four sets reconcile.requests_per_hour. All others confirm at the default pace.
 //
 // Such a story also has about half of the operator's slips: see Slip. They change nothing of what a customer owes, and
-// need a person only to end the levels of a meter that has left, or to take back settings that weir refuses.
+// need a person only to end the levels of a meter that has left, to dismiss rows that are restored after 36 days, or to
+// take back settings that weir refuses.
 //
 // The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //

@@ -95,15 +95,31 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 
 // endLevels is a person's answer to the question what has become of a meter.
 func (w *world) endLevels(ctx context.Context, meter string) error {
+	return w.answer(ctx, "a meter that has left", "usage", "end-levels", meter)
+}
+
+// answer counts a call for a person, who previews a command and confirms it.
+func (w *world) answer(ctx context.Context, call string, args ...string) error {
 	w.result.Outcome.Calls++
-	w.result.Calls["a meter that has left"]++
-	args := []string{"usage", "end-levels", meter, "--database-url", stage.As(stage.OperatorRole, w.server.URL())}
+	w.result.Calls[call]++
+	args = append(args, "--database-url", stage.As(stage.OperatorRole, w.server.URL()))
 	var shown struct{ Token string }
 	if err := w.ask(ctx, &shown, args...); err != nil {
 		return err
 	}
 	_, err := w.operate(ctx, append(args, "--yes", "--token", shown.Token, "--reason", byPerson)...)
 	return err
+}
+
+// restoresForgottenRows reports whether rows have been restored that were older than the manual says weir knows them.
+func (w *world) restoresForgottenRows(now time.Time) bool {
+	restored := w.slips[RestoredRows]
+	return !restored.IsZero() && now.After(restored) && restored.Sub(w.moment(0)) > 36*day
+}
+
+// dismissRestored is a person's answer to the question whether old rows are new usage.
+func (w *world) dismissRestored(ctx context.Context) error {
+	return w.answer(ctx, "rows restored after 36 days", "usage", "settle", "--table", "requests", "--why", "loaded", "--dismiss")
 }
 
 func (w *world) renameLane(s section) {
