@@ -47,11 +47,12 @@ func TestTotalsAreNotDivided(t *testing.T) {
 		totals   map[time.Duration]int
 		imported time.Duration
 		invoice  string
+		named    string // what weir asks about, since no subscription has it
 	}{
-		"a first day, dated at its start": {totals: map[time.Duration]int{0: 2400}, imported: atNight, invoice: "c[{0}]"},
+		"a first day, dated at its start": {totals: map[time.Duration]int{0: 2400}, imported: atNight, invoice: "c[{0}]", named: "2400"},
 		"a first day, dated at its end":   {totals: map[time.Duration]int{dayEnd: 2400}, imported: atNight, invoice: "c[{2400}]"},
-		"a first day in hours":            {totals: hourlyTotals(24), imported: atNight, invoice: "c[{1200}]"},
-		"a last day, dated at its end":    {cancels: true, totals: map[time.Duration]int{dayEnd: 1200}, imported: atNight, invoice: "c[{0}]"},
+		"a first day in hours":            {totals: hourlyTotals(24), imported: atNight, invoice: "c[{1200}]", named: "1200"},
+		"a last day, dated at its end":    {cancels: true, totals: map[time.Duration]int{dayEnd: 1200}, imported: atNight, invoice: "c[{0}]", named: "1200"},
 		"a last day in hours":             {cancels: true, totals: hourlyTotals(12), imported: noon - 10*time.Minute, invoice: "c[{1200}]"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,7 +75,11 @@ func TestTotalsAreNotDivided(t *testing.T) {
 				d.sendAt(tt.imported)
 			}
 			d.compareNow()
-			d.invoiceProblem("")
+			var problem string
+			if tt.named != "" {
+				problem = "invoice.free_or_owed cus_c " + tt.named
+			}
+			d.invoiceProblem(problem)
 			d.invoiced(tt.invoice)
 		})
 	}
