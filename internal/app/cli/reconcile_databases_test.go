@@ -26,7 +26,7 @@ func TestReconcileAndRecoverInSeveralDatabases(t *testing.T) {
 	eu := newBilling(t, sandbox.Config{})
 	us := &billing{cli: eu.cli, db: pgtest.Migrated(t), stripe: eu.stripe, hour: eu.hour, refs: 100}
 	us.store = machine.NewStore(us.db.Pool(), machine.DefaultPolicy())
-	url, _ := strings.CutPrefix(eu.env[len(eu.env)-3], "WEIR_STRIPE_URL=")
+	url, _ := strings.CutPrefix(eu.env[len(eu.env)-4], "WEIR_STRIPE_URL=")
 	c := onAccount(t, url, "eu", polled(eu.db), "us", polled(us.db))
 	first, second := eu.accepted("cus_1", "80", true), us.accepted("cus_1", "40", true)
 	lost := us.accepted("cus_2", "7", false)

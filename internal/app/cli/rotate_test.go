@@ -52,7 +52,7 @@ func TestRotatedSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	u.User, u.RawQuery = url.User(role), u.RawQuery+"&pool_max_conn_lifetime=1s&passfile="+passwords
-	c.env = override(c.env, []string{"WEIR_STRIPE_KEY_FILE=" + key, "WEIR_DATABASE_URL=" + u.String(), "WEIR_STRIPE_URL=" + stripe.URL, "WEIR_HTTP_LISTEN=off"})
+	c.env = override(c.env, []string{"WEIR_STRIPE_KEY_FILE=" + key, "WEIR_DATABASE_URL=" + u.String(), "WEIR_STRIPE_URL=" + stripe.URL, "WEIR_HTTP_LISTEN=off", neverWaits})
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -21,6 +21,9 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+// neverWaits lifts the rate, so that an item right after another one is a single call too.
+const neverWaits = "WEIR_STRIPE_RATE=-1"
+
 // collector runs the OTLP receiver of the OpenTelemetry Collector, and returns its address and what it prints.
 func collector(t *testing.T) (address string, said *output) {
 	t.Helper()
@@ -62,9 +65,9 @@ func TestTracingPage(t *testing.T) {
 		s.Handler().ServeHTTP(w, r)
 	}))
 	defer front.Close()
-	c.env = override(c.env, []string{"WEIR_STRIPE_URL=" + front.URL, "WEIR_TRACING_HEADERS=Authorization: Bearer of-the-collector"})
+	c.env = override(c.env, []string{"WEIR_STRIPE_URL=" + front.URL, neverWaits, "WEIR_TRACING_HEADERS=Authorization: Bearer of-the-collector"})
 	configure(t, c, strings.Replace(text["yaml"], "localhost:4318", address, 1))
-	db.Exec(t, strings.NewReplacer("request:17", "request:16", trace, "invalid").Replace(text["sql"]))
+	db.Exec(t, strings.NewReplacer("request:17", "request:16", "cus_1", "cus_2", trace, "invalid").Replace(text["sql"]))
 	db.Exec(t, text["sql"])
 
 	ctx, stop := context.WithCancel(t.Context())

@@ -37,7 +37,10 @@ func newTwoShards(t *testing.T, a, b *pgtest.DB) *twoShards {
 	s.config = saved(s.dir, "weir.yaml", fmt.Sprintf(`
 databases: {a: {%s}, b: {%s}}
 lanes: {stripe: {stripe: {key: sk_test_weir, url: %q, rate: -1}}}
-usage: {interval: 20ms, meters: {tokens: {grace: 1ms}, seats: {aggregate: max, repeat: false}, users: {aggregate: unique}}}
+usage:
+  interval: 20ms
+  meters: {tokens: {grace: 1ms}, seats: {aggregate: max, repeat: false}, users: {aggregate: unique}}
+  unbilled: {free: [no_subscription]}
 http: {listen: %q}
 `, polled(a), polled(b), server.URL, s.listen))
 	s.cli = newCLI(t, "WEIR_CONFIG="+s.config)
