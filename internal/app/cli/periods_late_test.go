@@ -33,6 +33,7 @@ DELETE FROM weir.usage`)
 // lateStart has usage on both sides of a subscription's start counted and sent, before and after relays learn of it.
 func lateStart(t *testing.T, keep bool) *subscribed {
 	s := newSubscribed(t, sandbox.Readings{})
+	s.env = append(s.env, needsNoSubscription) // for the usage before the subscription
 	const start = 3 * time.Hour
 	s.ask(start, http.MethodPost, "/v1/subscriptions", "customer=cus_c&items[0][price]="+s.price("seats")+"&items[1][price]="+s.price("tokens"))
 	learn := s.ignorant()
