@@ -45,7 +45,8 @@ const patience = 5 * time.Minute
 
 const key = "sk_test_weir"
 
-// settings have long timeouts, so that a slow machine adds no trouble of its own.
+// settings have long timeouts, so that a slow machine adds no trouble of its own. The first lane makes only single
+// calls, since the stream would take the deleted customer's items, and they would be rejected instead of quarantined.
 const settings = `
 database: {url: %[1]q}
 replication: {slot: %[2]s}
@@ -55,7 +56,7 @@ policy: {max_attempts: %[4]d, backoff_base: 200ms, backoff_max: 1s}
 reconcile: {enabled: true, grace: 1ms, interval: 500ms, requests_per_hour: 1000000}
 lanes:
   stripe:
-    stripe: {key: %[5]s, url: %[6]q, timeout: 1m, mapping: {version: "1", features: {chat: {meter: tokens}%[8]s}}}
+    stripe: {key: %[5]s, url: %[6]q, timeout: 1m, stream: false, mapping: {version: "1", features: {chat: {meter: tokens}%[8]s}}}
   orders:
     order: stop_the_line
     stripe: {key: %[5]s, url: %[6]q, timeout: 1m}
@@ -64,6 +65,7 @@ lanes:
 usage:
   interval: 200ms
   meters: {tokens: {grace: 1ms}%[9]s}
+  unbilled: {free: [no_subscription]}
 `
 
 // Begin returns when all troubles stand.
