@@ -38,23 +38,25 @@ SLOW      ?= 5s
 # What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
 SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
-RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./reconcile/... ./relay/... ./replication \
-             ./subscription ./usage/count/... ./usage/ingest \
+RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./relay ./replication ./internal/providers/... \
+             $(addprefix ./internal/engine/,collect/subscription collect/ingest count/... deliver/... verify/reconcile/...) \
              $(addprefix ./internal/app/,bulk config console daemon doctor explain monitor otlp payers web) \
              $(addprefix ./internal/base/,connect redact transmit walend) \
              $(addprefix ./internal/core/,fanout job ledger turn))
 # Those of them on an item's way through a relay. make test-concurrent gives their short tests the race detector.
-CONCURRENT ?= ./relay/... ./replication ./checkpoint ./subscription ./exporter/kafka ./exporter/webhook \
+CONCURRENT ?= ./relay ./replication ./checkpoint ./exporter/kafka ./exporter/webhook \
+             $(addprefix ./internal/engine/,deliver/... collect/subscription) \
              $(addprefix ./internal/base/,connect transmit walend) $(addprefix ./internal/core/,fanout job)
 # The packages whose tests take longest. They start first, so that none of them runs alone at the end.
-LONGEST   := ./internal/app/cli ./internal/lab/torture ./usage/count ./relay ./internal/app/console ./usage/attach \
-             ./invoice ./migrations ./replication ./reconcile ./machine ./subscription
+LONGEST   := ./internal/app/cli ./internal/lab/torture ./internal/engine/count ./relay ./internal/app/console \
+             ./internal/engine/collect/attach ./internal/engine/verify/invoice ./migrations ./replication \
+             ./internal/engine/verify/reconcile ./machine ./internal/engine/collect/subscription
 # The packages of RACE that get the machine to themselves. They time relays, which the race detector slows down so much
 # that other tests starve them.
 ALONE     := ./internal/lab/torture
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
-CORE      ?= ./usage/count/... ./replication ./machine ./outbox ./home ./internal/app/doctor \
+CORE      ?= ./internal/engine/count/... ./replication ./machine ./outbox ./internal/core/home ./internal/app/doctor \
              $(if $(WEIR_TEST_FULL),./migrations ./checkpoint ./relay ./internal/base/connect)
 # Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
 TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)

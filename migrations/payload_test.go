@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -29,7 +29,7 @@ func problemOf(kind string, text []byte) string {
 func TestPayloadProblem(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
-	text, err := os.ReadFile("../exporter/stripe/payload/testdata/cases.txt")
+	text, err := os.ReadFile("../internal/base/payload/testdata/cases.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestDoorKeepsToTheRule(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Vet(t)
-	text, err := os.ReadFile("../exporter/stripe/payload/testdata/cases.txt")
+	text, err := os.ReadFile("../internal/base/payload/testdata/cases.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
 // A lane with a new key claims nothing until it knows the key's account: see exporter.Credentialed. So no item can show

@@ -8,10 +8,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/timeout"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // claimer is the first part of a lane. It waits until the lane may send, claims items that are due, and passes them to

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/timeout"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // If more items are due than can be sent at once, or if calls fail, the oldest item isn't the one to send next. The

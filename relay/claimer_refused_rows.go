@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/sieve"
-	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // This file decides when the items of a claim belong in the sieve (see refusedRows), and claims them from there.

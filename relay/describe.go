@@ -2,7 +2,7 @@ package relay
 
 import (
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
 )
 
 // Describe returns a lane as other relays and people see it: which items its exporter sends, and where to. kind is

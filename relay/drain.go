@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Drain sends the items of all lanes until none is due, and returns when their outcomes are written. It is Run for a

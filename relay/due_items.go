@@ -3,7 +3,7 @@ package relay
 import (
 	"time"
 
-	"github.com/weir-relay/weir/relay/internal/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 )
 
 // This file joins a relay and its lanes to package due, which finds the items that they claim.

@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // Metrics, hooks, activity, pace and the log agree about one call: it has two outcomes of each kind, and another relay

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
 )
 
 // This file measures the time from an event's commit to its first send, for the metrics and the lane's activity.

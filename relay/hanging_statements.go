@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/sieve"
 )
 
 // hangsAfter is how long a claim or settle may take before the lane assumes that one of its rows hangs.

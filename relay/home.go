@@ -3,10 +3,10 @@ package relay
 import (
 	"context"
 
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -13,13 +13,13 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
+	"github.com/weir-relay/weir/internal/engine/deliver/olditems"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/standby"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
-	"github.com/weir-relay/weir/relay/internal/olditems"
-	"github.com/weir-relay/weir/relay/internal/presence"
-	"github.com/weir-relay/weir/relay/internal/standby"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // lane delivers one exporter's items. It joins three parts, and starts and stops them:

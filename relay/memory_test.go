@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/null"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
 )
 
 // inUse is what of the heap is in use after a collection.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // PassResult has the numbers of items that Pass or Drain has handled. An item counts once for each claim.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
 )
 
 func TestPassIsOneRound(t *testing.T) {

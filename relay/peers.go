@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/presence"
-	"github.com/weir-relay/weir/relay/internal/takeover"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
+	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
 )
 
 // This file joins a relay to its presence: what it tells the other relays, and what it does about theirs.

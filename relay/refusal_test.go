@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // playRefusals plays an incident for each status by which a webhook may refuse either the lane or one item.

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
+	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
+	"github.com/weir-relay/weir/internal/engine/deliver/unread"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
-	"github.com/weir-relay/weir/relay/internal/presence"
-	"github.com/weir-relay/weir/relay/internal/takeover"
-	"github.com/weir-relay/weir/relay/internal/unread"
 	"github.com/weir-relay/weir/replication"
 )
 

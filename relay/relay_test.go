@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/null"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
 )
 
 func TestDelivers(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/webhook"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // incident plays calls through a lane's sender, by synctest's clock. It is also the lane's exporter.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/engine/deliver/olditems"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/olditems"
 )
 
 // sender is the second part of a lane. It calls the exporter with claimed items, and passes each item with its outcome to

@@ -10,9 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/transmit"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/timeout"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // This file makes a lane's calls to its exporter, and gives up those that hang at a billing provider.

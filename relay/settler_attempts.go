@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // This file records a lane's attempts.

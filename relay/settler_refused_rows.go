@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/sieve"
-	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // This file writes the outcomes that are in the sieve (see refusedRows).

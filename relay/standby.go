@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/standby"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/standby"
-	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
-	"github.com/weir-relay/weir/relay/internal/presence"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 

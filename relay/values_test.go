@@ -14,11 +14,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // values reads all series, as name{label="value"}; of histograms the count.

@@ -12,9 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/weir-relay/weir/exporter/null"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due"
 )
 
 // The walsender ships a commit at its flush; with a synchronous standby that doesn't respond, the rows stay invisible

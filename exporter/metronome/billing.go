@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-relay/weir/exporter/metronome/billing"
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
-	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/billing"
 )
 
 // Fingerprint implements exporter.Credentialed.

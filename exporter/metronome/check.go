@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // Check implements exporter.Checked. It tries the token by listing the billable metrics, and checks those.

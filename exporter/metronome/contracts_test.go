@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 func TestContractsBeyondTheFirstPageGivePeriods(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/machine"
 )
 

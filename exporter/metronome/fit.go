@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // Use is a meter of raw usage whose windows the lane sends.

@@ -1,6 +1,6 @@
 package metronome
 
-import "github.com/weir-relay/weir/reconcile"
+import "github.com/weir-relay/weir/internal/engine/verify/reconcile"
 
 // OtherMeters returns the billable metrics that fit an event besides those of MeterFor. A metric counts only the events
 // that arrive after it was created, and Metronome doesn't say when that was.

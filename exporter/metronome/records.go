@@ -9,9 +9,9 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // Records reads what Metronome has recorded: its sums of usage, and single events. They are safe for concurrent use.

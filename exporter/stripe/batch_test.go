@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/payload"
 )
 
 // A batch is the same in JSON, whatever its strings contain, and the same batch always has the same bytes.

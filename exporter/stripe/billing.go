@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 var _ interface {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 )
 
 // admitCombination returns an outcome if the event's dimensions are one combination too many. Stripe would accept such

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/machine"
 )
 

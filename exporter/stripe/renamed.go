@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 )
 
 // currentMapping moves the values of deprecated fields to their successors. It doesn't change the caller's mapping.

@@ -10,8 +10,8 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // response is all that weir knows about Stripe's response to a call. The rules read nothing else.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/machine"
 )
 

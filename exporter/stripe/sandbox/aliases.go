@@ -1,8 +1,8 @@
 package sandbox
 
 import (
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // These types are those of package ledger, so that most tests need only one import.

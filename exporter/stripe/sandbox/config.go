@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // Config describes the Stripe that a Sandbox imitates. The zero value is usable: no meters, all customers cus_*, the

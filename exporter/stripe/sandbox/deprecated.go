@@ -2,7 +2,7 @@ package sandbox
 
 import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // Deprecated: use the types of packages fault and ledger.

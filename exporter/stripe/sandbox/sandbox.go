@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // Sandbox imitates Stripe. It is safe for concurrent use.

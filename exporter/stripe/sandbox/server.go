@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // Handler serves the sandbox: the API (api.stripe.com), the stream (at its path, or for host names meter-events.*) and

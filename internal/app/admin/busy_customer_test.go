@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 func TestItemsThatWaitNeedAPerson(t *testing.T) {

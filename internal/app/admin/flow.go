@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
 )
 

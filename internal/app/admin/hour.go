@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // ofHour fills the preview of Acknowledge or Missing, for the only differing hour that the request selects. It fails if

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/reconcile"
-	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // underWay is how long an event may wait before the first line mentions it.

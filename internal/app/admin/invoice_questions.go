@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // invoiceQuestions returns the problems of the sent usage that may be free, and the lanes without its lines.

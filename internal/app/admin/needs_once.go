@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
 // This file gives one cause one problem: it drops what only follows from a lane's pause, and joins what differs only in

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 func codesOfNeeds(problems []health.Problem) (codes []string) {

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one

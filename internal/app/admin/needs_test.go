@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Whoever works through the list from the top meets the earliest deadline first.

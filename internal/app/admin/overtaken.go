@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // Request asks what an action would do.

@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // Reason says why items wait for a person, and what to do. Its texts have no full stop.

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // Compare does what weir reconcile asks for: it compares what the lanes that bill have sent with their providers' sums. lane

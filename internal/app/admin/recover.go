@@ -8,8 +8,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // investigate returns what the providers' records prove about the uncertain items of f: a search for their events, where

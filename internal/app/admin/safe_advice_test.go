@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // wholeTenants reports whether f selects by nothing but tenants and lanes. Such a filter also means future items.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/unbilled"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // Two lines lack 100 each, for one cause. Whatever else lists that usage, it is added up once.

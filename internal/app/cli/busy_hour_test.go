@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // busyHour is a past hour whose windows make many items, at a provider that can drop them.

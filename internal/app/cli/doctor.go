@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
 )
 

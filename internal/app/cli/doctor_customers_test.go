@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // withCustomers returns a set-up whose Stripe has only the customers own_id and cus_gone.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/explain"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 func TestExplain(t *testing.T) {

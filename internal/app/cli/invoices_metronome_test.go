@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // A token that may only send still delivers. Once it may read, periods are learnt, and late usage is listed and carried.

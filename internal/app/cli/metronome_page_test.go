@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	lab "github.com/weir-relay/weir/internal/lab/process"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // relayProcess runs weir run with the text of a configuration and more settings, until it is killed or the test ends.

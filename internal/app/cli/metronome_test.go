@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // metronomeSite is a database whose lane billing sends to a Metronome with the customer acme.

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/migrations"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // migrateCommand returns weir migrate, which updates the schema.

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
-	"github.com/weir-relay/weir/exporter/stripe/evidence"
-	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
+	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -3,9 +3,9 @@ package cli
 import (
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // scene is a database in which a documented command has something to do, a Stripe, and a person's shell.

@@ -3,9 +3,9 @@ package cli
 import (
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 const requestsSQL = `CREATE TABLE requests (id serial PRIMARY KEY, account text DEFAULT 'cus_1', tokens_in int,

@@ -15,13 +15,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	cutovers "github.com/weir-relay/weir/internal/app/feature/cutover"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/reconcile"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // reportTokens posts usage to Stripe, as a job that knows nothing of weir does.

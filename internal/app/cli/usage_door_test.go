@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Stripe bills events in LiteLLM's form with the documented settings, and those that it wouldn't take are refused.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // confirmUsage previews a command, and then runs it with the preview's token.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	lab "github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // A relay that is killed again and again bills each row once: what is inserted, counted, emitted and billed is one number.

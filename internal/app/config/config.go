@@ -8,11 +8,11 @@ import (
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/base/redact"
+	"github.com/weir-relay/weir/internal/engine/collect/ingest"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/usage/count"
-	"github.com/weir-relay/weir/usage/ingest"
 )
 
 // Config holds all settings.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/setting"
-	"github.com/weir-relay/weir/usage/ingest"
+	"github.com/weir-relay/weir/internal/engine/collect/ingest"
 )
 
 // Ingest says how weir takes usage over HTTP.

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/weir-relay/weir/usage/count"
+import "github.com/weir-relay/weir/internal/engine/count"
 
 // Means reports whether the settings say that the cause of a warning is intended: expire_after is written out as 0.
 func (c *Config) Means(w count.Warning) bool {

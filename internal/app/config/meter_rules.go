@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // This file refuses settings of meters that would make a wrong bill, and that only the stored meters tell from good ones.

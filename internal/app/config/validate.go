@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // validate checks what the packages can't check for their own settings: how these fit together.

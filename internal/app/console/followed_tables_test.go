@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // newJobsSite follows the table jobs. The tenants a and b pay, and hobby is free. Row 1 of a was billed twice and taken

@@ -7,10 +7,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // anHourSQL is a busy hour that ended five minutes ago, with a short pause.

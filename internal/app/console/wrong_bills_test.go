@@ -4,8 +4,8 @@ import (
 	"html"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // decide presses a desk's button, and confirms its preview.

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/usage/ingest"
+	"github.com/weir-relay/weir/internal/engine/collect/ingest"
 )
 
 // maxProducers limits the connections that bring usage: each client keeps some.

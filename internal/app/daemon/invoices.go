@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/invoice"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // invoiceRounds is how many reconcile.interval lie between two comparisons of a lane's invoices.

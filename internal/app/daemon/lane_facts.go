@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // This file fills weir.lane_facts, so that a new name in the settings doesn't pass for a new destination.

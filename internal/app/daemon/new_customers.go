@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // newCustomersJob looks up a lane's new customers. It makes no statement unless this relay has sent an item since.

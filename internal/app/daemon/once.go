@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // drain is weir run --once: it enqueues and sends what is due, and compares invoices. It also sends what that carries.

@@ -15,11 +15,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // askFrom returns the body of the response to a client at an address.

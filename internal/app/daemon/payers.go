@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/usage/count"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
 // followPayers adds what copies the application's view of customers, and what stands in for a learner of periods in

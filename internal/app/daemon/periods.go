@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/usage/count"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
 // calendar is the part of weir run that learns billing periods, and repeats levels as periods begin.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -23,8 +22,9 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/collect/ingest"
+	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/ingest"
 )
 
 // remover removes the rows that the settings say are old enough.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/relay/schedule"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
 // share is the part of a lane's rate that one process has among several databases, which have no database in common to

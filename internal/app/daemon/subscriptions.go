@@ -15,9 +15,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/routine"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/subscription"
 )
 
 // subscriptions is the part of weir run that follows the configured subscriptions. It watches all of the database's,

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // tableUpkeep runs the upkeep of followed tables every minute, and in between for a flush that waits for it.

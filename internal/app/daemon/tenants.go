@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // A tenant's first item waits for a comparison. Without tenants to compare, only a database that is new to the list does.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/outboxtable"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // A lag that can't be read grows, and is gone once it can. A missing grant pages nobody.

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // countUsage adds what counts the rows of weir.usage. Without meters, it only watches for usage that no relay counts.

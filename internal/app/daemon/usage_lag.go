@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // usageLag measures how long raw usage is overdue before it is in an item, as a part of its lane's lag.

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/citus"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Doctor runs the checks and collects their findings.

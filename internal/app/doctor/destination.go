@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/relay"
 )
 

@@ -3,7 +3,7 @@ package doctor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
 )
 
 // home checks whether the database is the original or a copy.

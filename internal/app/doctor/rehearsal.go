@@ -11,11 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // tenants names the first tenants whose windows are held until somebody moves them, and reads the name for sameNames.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // Most causes aren't exported, so only the source of package invoice lists them all.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // CustomersView has the rows of usage.customers_query.

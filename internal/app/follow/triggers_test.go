@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/migrations"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // hasFaults checks the kinds of weir.trigger_faults, and that each reaches a person.

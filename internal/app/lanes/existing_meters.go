@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/weir-relay/weir/exporter/stripe/account"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/providers/stripe/account"
 )
 
 // Meters are the active meters in a lane's account, by their event names.

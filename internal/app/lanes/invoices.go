@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // Invoiced returns the databases whose total is compared with invoices.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Replication returns the settings of the replication stream.

@@ -6,13 +6,13 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/reconcile"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // Learner returns what learns the billing periods of a lane, or nil if the lane sends no raw usage.

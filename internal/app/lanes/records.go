@@ -6,16 +6,16 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Records are a billing provider's records of usage.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/exporter/stripe/account"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // stripeLookup implements Lookup, and remembers what Stripe has said.

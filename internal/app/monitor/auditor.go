@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Auditor reads in the background what takes too long for a page. The auditors of all relays take turns.

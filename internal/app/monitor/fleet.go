@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // HourFilter selects hours of customers and meters. An empty field selects all; To isn't included.

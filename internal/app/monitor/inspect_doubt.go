@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // addHeldLevels asks about each meter that has levels, and that no relay has in its settings. While a deployment or a

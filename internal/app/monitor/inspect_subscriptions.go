@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/subscription"
+	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 )
 
 // checkSubscriptions looks for rows of the application's tables that don't become items.

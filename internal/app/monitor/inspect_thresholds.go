@@ -8,8 +8,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // checkThresholds looks for rows of weir.thresholds whose items nobody will get.

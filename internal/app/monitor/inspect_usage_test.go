@@ -6,9 +6,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // A customer that is inserted without its lane goes to the lane stripe. That must not go unnoticed if the lane has another name.

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // arrears is what a lane's verification is behind with. Items that wait for their invoice are no arrears.

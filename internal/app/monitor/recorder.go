@@ -13,9 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Recorder writes what one relay does.

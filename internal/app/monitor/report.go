@@ -7,10 +7,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/relay/schedule"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Report is what a relay does now. Nothing in it changes while the relay is idle.

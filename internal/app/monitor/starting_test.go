@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // A meter that isn't stored is a difference only once its relay has had time to store it.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // audited is a database with a window of one row and the value 1 in each of 2,500 hours of 2020.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // Verifying is how a relay gets on with comparing a lane's items with the provider's sums.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Both kinds of tables have functions that are written for them, and are dropped by their names' beginning.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/subscription"
+	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 )
 
 // Settings is the section subscriptions. If it is nil, a database stays as it is.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
 // A small view is looked at whenever anything has committed, and nearly always has the same rows. A fingerprint of the

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // The tenant a has used 3,000 and b 21,000 when the application changes who pays. Then b uses 5.

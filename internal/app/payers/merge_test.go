@@ -3,7 +3,7 @@ package payers_test
 import (
 	"testing"
 
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // Seats that still hold are owed by the customer that a tenant joins, whether it paid before or was free.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 func (w *world) number(sql string) int {

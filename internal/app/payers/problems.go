@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/periods"
 )
 
 // Problems returns what keeps the view from being copied.

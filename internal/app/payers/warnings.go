@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/periods"
 )
 
 // This file has what probably makes a bill wrong, but may be intended.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/payers"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
 // doubled checks which customers are said to pay twice.

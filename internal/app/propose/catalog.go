@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/usage/attach"
+	"github.com/weir-relay/weir/internal/engine/collect/attach"
 )
 
 // catalog is the application's tables.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/usage/attach"
+	"github.com/weir-relay/weir/internal/engine/collect/attach"
 )
 
 // entryName returns the name of the table's entry in usage.tables. An entry that exists keeps its name.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/usage/attach"
+	"github.com/weir-relay/weir/internal/engine/collect/attach"
 )
 
 // This file finds the column that a row's tenant refers to, where no foreign key says so. It needn't be the primary key:

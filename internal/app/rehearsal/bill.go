@@ -13,8 +13,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // Bill is what all usage of a test database comes to, whatever its billing period.

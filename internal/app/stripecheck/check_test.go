@@ -19,8 +19,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 	"github.com/weir-relay/weir/internal/lab/loopback"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 func TestMain(m *testing.M) {

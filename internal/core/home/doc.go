@@ -41,7 +41,7 @@
 // same goes for an uncertain item that weir recover accepts, or sends again without evidence. In a lane that bills
 // nothing, retention keeps it only for machine.LostTimeNotice, and nobody is asked to confirm it.
 //
-// Package reconcile/internal/repair says when relays bill an hour's difference by themselves, and what stops them.
+// Package internal/engine/verify/reconcile/internal/repair says when relays bill an hour's difference by themselves, and what stops them.
 //
 // The lost commits may have had items that this copy never makes. So relays compare the hours from two hours before the
 // last sign of a relay until the takeover, with half of each round's requests. They do so once for each customer and

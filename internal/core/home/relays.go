@@ -21,7 +21,7 @@ type Relay struct {
 	StartedAt time.Time       `json:"started_at"`
 	SeenAt    time.Time       `json:"seen_at"`
 	Lanes     map[string]Lane `json:"lanes"`
-	// Meters is what the relay's configuration says about the meters of raw usage, as package usage/count writes it.
+	// Meters is what the relay's configuration says about the meters of raw usage, as package internal/engine/count writes it.
 	Meters json.RawMessage `json:"meters,omitempty"`
 	// Destinations are those that Glance or Present has read for this relay.
 	Destinations Destinations `json:"-"`

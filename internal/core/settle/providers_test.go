@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // provider is a sandbox with one customer and one meter. It acts at the world's time.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // compareEvery is how often a relay compares its meters with those in force, if no relay comes or goes.

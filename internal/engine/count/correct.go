@@ -6,14 +6,14 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Correct has windows emit the difference between what the provider has billed and what their items say. items are the
 // ids of those that it had already when they were sent, from a history of the database that is lost; surplus is what it
 // has beyond all items of the hour, negative if it has less. It returns false, and changes nothing, if it can't tell
-// which window the surplus belongs to. Package reconcile/internal/repair says when relays call it.
+// which window the surplus belongs to. Package internal/engine/verify/reconcile/internal/repair says when relays call it.
 func Correct(ctx context.Context, tx pgx.Tx, items []int64, surplus decimal.Decimal) (bool, error) {
 	tag, err := tx.Exec(ctx, correctSQL, items, surplus.String())
 	return tag.RowsAffected() > 0, machine.Wrap("correct windows", err)

@@ -11,11 +11,11 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
-	"github.com/weir-relay/weir/usage/count/internal/divide"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.

@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/cutover"
+	"github.com/weir-relay/weir/internal/engine/count/internal/databases"
+	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/internal/report"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/cutover"
-	"github.com/weir-relay/weir/usage/count/internal/databases"
-	"github.com/weir-relay/weir/usage/count/internal/divide"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
-	"github.com/weir-relay/weir/usage/count/internal/report"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file gives the names of the internal packages to the rest of weir. Each is described where it is defined.

@@ -327,7 +327,7 @@ func TestRolesMayMove(t *testing.T) {
 			f.must(err)
 		}
 	})
-	grants, err := os.ReadFile("../../migrations/grants.txt")
+	grants, err := os.ReadFile("../../../migrations/grants.txt")
 	f.must(err)
 	for i, d := range f.all {
 		for _, grant := range regexp.MustCompile(`(?m)^(GRANT [^;]*? TO )weir_(?:relay|operator);`).FindAllStringSubmatch(string(grants), -1) {

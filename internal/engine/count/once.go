@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/usage/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 )
 
 // Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
-	"github.com/weir-relay/weir/usage/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 )
 
 // This file reads what the planner has to know about an old snapshot.

@@ -95,7 +95,7 @@ func TestMixedDimensionsAreHeld(t *testing.T) {
 
 // The example of docs/billing/periods.md makes the periods of a subscription's metered prices those of its tenant.
 func TestEdgesOfSubscriptions(t *testing.T) {
-	page, err := os.ReadFile("../../examples/sql/edges_from_stripe.sql")
+	page, err := os.ReadFile("../../../examples/sql/edges_from_stripe.sql")
 	if err != nil {
 		t.Fatal(err)
 	}

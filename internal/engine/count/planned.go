@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 const plannedSQL = `

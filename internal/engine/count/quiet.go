@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
-	"github.com/weir-relay/weir/usage/count/internal/emit"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file asks, in one prepared statement, whether a cut would find anything. That costs a tenth of a cut that finds

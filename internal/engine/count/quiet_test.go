@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
 )
 
 // The cheap look never hides rows, a due window or a request from the next cut.

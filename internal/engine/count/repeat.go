@@ -3,8 +3,8 @@ package count
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 var repeatSQL = statement("repeat", store.Variables{"meter": "$1::text"})

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
 )
 
 const earlyMeters = `

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/databases"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count/internal/databases"
 )
 
 // cross runs steps: "LABEL: SQL", "move FROM TO", or the items of thresholds that each database gains while all count and are

@@ -10,9 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
-	"github.com/weir-relay/weir/usage/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 )
 
 // This file takes the steps that the planner asks for, and tells it their results. Package cadence has the rules.

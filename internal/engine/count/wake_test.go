@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
 )
 
 const everySecond = `UPDATE weir.meters SET every = '1 minute', early_every = '1 second'`

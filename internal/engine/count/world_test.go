@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/counttest"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/counttest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -29,17 +29,22 @@ type ban struct {
 var bans = []ban{
 	{
 		packages: "./outbox/... ./usage ./inbox",
-		imports:  "./... !./outbox !./internal/base/... !./exporter/stripe/payload",
+		imports:  "./... !./outbox !./internal/base/...",
 		why:      "applications import this package, and must not be linked with the relay",
 	},
 	{
-		packages: "./internal/base/... ./exporter/stripe/payload",
+		packages: "./internal/base/...",
 		imports:  "./... !./internal/base/...",
 		why:      "every package may use this one, including those that applications import",
 	},
 	{
+		packages: "./internal/core/...",
+		imports:  "./... !./internal/core/... !./internal/base/... !./machine",
+		why:      "the shared parts lie below the engines that share them",
+	},
+	{
 		packages: "./machine/... ./migrations/...",
-		imports:  "./exporter/... ./relay/... ./replication/... ./reconcile/... ./invoice ./usage/... ./subscription/...",
+		imports:  "./exporter/... ./relay ./replication/... ./usage ./internal/engine/... ./internal/providers/...",
 		why:      "the schema and an item's states are what the other parts agree on, so they depend on none of them",
 	},
 	{
@@ -58,59 +63,65 @@ var bans = []ban{
 		why:      "a feature works the same in each of its hosts, so it knows none of them",
 	},
 	{
-		packages: "./relay/... ./replication/... ./checkpoint ./subscription/... ./reconcile/... ./invoice ./usage/...",
-		imports:  "./exporter/*/... !./exporter/stripe/payload",
+		packages: "./relay ./replication/... ./checkpoint ./internal/engine/...",
+		imports:  "./exporter/*/... ./internal/providers/...",
 		why:      "an engine serves every destination through an interface",
 	},
 	{
-		packages: "./exporter/...",
-		imports:  "./relay/... ./replication/... ./checkpoint",
+		packages: "./exporter/... ./internal/providers/...",
+		imports:  "./relay ./internal/engine/deliver/... ./replication/... ./checkpoint",
 		why:      "an exporter gets items and returns outcomes, however the items were found",
 	},
 	{
-		packages: "./... !./relay/internal/due !./relay/schedule",
-		imports:  "./relay/internal/due/queue ./relay/internal/due/arrivals",
-		why:      "package due alone finds due items and holds their queue; schedule has deprecated names for it",
+		packages: "./... !./relay !./internal/engine/deliver/...",
+		imports:  "./internal/engine/deliver/... !./internal/engine/deliver/schedule",
+		why:      "these are the parts of a relay, and only a relay runs them",
 	},
 	{
-		packages: "./usage/count/internal/... !./usage/count/internal/pass !./usage/count/internal/databases",
-		imports:  "./usage/count/... !./usage/count/internal/store",
+		packages: "./... !./internal/engine/deliver/due",
+		imports:  "./internal/engine/deliver/due/queue ./internal/engine/deliver/due/arrivals",
+		why:      "package due alone finds due items and holds their queue",
+	},
+	{
+		packages: "./internal/engine/count/internal/... !./internal/engine/count/internal/pass !./internal/engine/count/internal/databases",
+		imports:  "./internal/engine/count/... !./internal/engine/count/internal/store",
 		why:      "each of these jobs can be read without the others",
 	},
 	{
-		packages: "./usage/count/internal/pass",
-		imports:  "./usage/count/internal/cutover ./usage/count/internal/report",
+		packages: "./internal/engine/count/internal/pass",
+		imports:  "./internal/engine/count/internal/cutover ./internal/engine/count/internal/report",
 		why:      "whoever follows a sum needn't read about cutovers or reports",
 	},
 	{
-		packages: "./reconcile/internal/... !./reconcile/internal/rounds",
-		imports:  "./reconcile/... !./reconcile/internal/compare !./reconcile/internal/lane !./reconcile/internal/proof",
+		packages: "./internal/engine/verify/reconcile/internal/... !./internal/engine/verify/reconcile/internal/rounds",
+		imports:  "./internal/engine/verify/reconcile/... !./internal/engine/verify/reconcile/internal/compare !./internal/engine/verify/reconcile/internal/lane !./internal/engine/verify/reconcile/internal/proof",
 		why:      "each of these jobs can be read without the others",
 	},
 	{
-		packages: "./reconcile/internal/rounds",
-		imports:  "./reconcile/internal/customers ./reconcile/internal/cutover ./reconcile/internal/olditems",
+		packages: "./internal/engine/verify/reconcile/internal/rounds",
+		imports:  "./internal/engine/verify/reconcile/internal/customers ./internal/engine/verify/reconcile/internal/cutover ./internal/engine/verify/reconcile/internal/olditems",
 		why:      "a round has the hours that it compares repaired, and package reconcile calls the other jobs",
 	},
 	{
-		packages: "./reconcile/internal/proof",
+		packages: "./internal/engine/verify/reconcile/internal/proof",
 		imports:  "./... !./internal/core/ledger",
 		why:      "the rules of an hour see only plain values, so that tests can show them any invented hour",
 	},
 	{
-		packages: "./internal/core/settle ./relay/schedule ./relay/internal/due/queue ./usage/count/internal/cadence " +
-			"./reconcile/internal/proof",
+		packages: "./internal/core/settle ./internal/engine/deliver/schedule ./internal/engine/deliver/due/queue ./internal/engine/count/internal/cadence " +
+			"./internal/engine/verify/reconcile/internal/proof",
 		imports: "github.com/jackc/... database/sql net/http",
 		why:     "this package decides over plain values, so that its tests need no server",
 	},
 	{
-		packages: "./exporter/*/sandbox/... ./internal/lab/torture/judge ./internal/lab/torture/stage " +
+		packages: "./exporter/*/sandbox/... ./internal/providers/*/sandbox/... " +
+			"./internal/lab/torture/judge ./internal/lab/torture/stage " +
 			"./internal/lab/torture/invoices ./internal/lab/torture/shards ./internal/lab/torture/year",
-		imports: "./... !./exporter/*/sandbox/... !./internal/lab/... !./internal/base/wait",
+		imports: "./... !./exporter/*/sandbox/... !./internal/providers/*/sandbox/... !./internal/lab/... !./internal/base/wait",
 		why:     "a sandbox or a model that shared code with weir would share its mistakes",
 	},
 	{
-		packages: "./... !./exporter/*/... !./internal/lab/...",
+		packages: "./... !./exporter/*/... !./internal/providers/... !./internal/lab/...",
 		imports:  "github.com/stripe/... github.com/twmb/... github.com/aws/... github.com/nats-io/... github.com/rabbitmq/...",
 		why:      "only a destination's exporter knows its client library",
 	},
@@ -183,9 +194,9 @@ func TestBansMatch(t *testing.T) {
 	}{
 		{module + "outbox", module + "relay", true},
 		{module + "outbox/gormoutbox", module + "outbox", false},
-		{module + "relay/internal/due/arrivals", module + "exporter/kafka", true},
-		{module + "relay/internal/due/arrivals", module + "exporter", false},
-		{module + "exporter/stripe/sandbox/ledger", module + "exporter/stripe/payload", true},
+		{module + "internal/engine/deliver/due/arrivals", module + "exporter/kafka", true},
+		{module + "internal/engine/deliver/due/arrivals", module + "exporter", false},
+		{module + "internal/providers/stripe/sandbox/ledger", module + "internal/base/payload", true},
 		{module + "relay", "github.com/twmb/franz-go/pkg/kgo", true},
 		{module + "exporter/kafka", "github.com/twmb/franz-go/pkg/kgo", false},
 	} {

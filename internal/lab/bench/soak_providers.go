@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // usageProvider is the sandbox to which a soak sends raw usage.

@@ -15,13 +15,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/lab/loopback"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 var program = flag.String("program", "", "weir's executable; by default it is built")

@@ -19,12 +19,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/rabbit"
 	"github.com/weir-relay/weir/internal/lab/tool"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // destination is what a lane sends to, with its consumer.

@@ -12,14 +12,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/engine/collect/attach"
+	"github.com/weir-relay/weir/internal/engine/collect/ingest"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
-	"github.com/weir-relay/weir/usage/attach"
-	"github.com/weir-relay/weir/usage/count"
-	"github.com/weir-relay/weir/usage/ingest"
 )
 
 // host is a server on which nobody else uses transaction ids.

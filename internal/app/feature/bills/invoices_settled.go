@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 func invoicesSettledCommand() *kit.Command {

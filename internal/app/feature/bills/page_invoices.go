@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks the provider nothing.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/reports"
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -18,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
 )
 

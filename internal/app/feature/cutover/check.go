@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/reconcile"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // overdueFor is how long weir warns of usage that has arrived too late for another reporter.

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // request says who bills usage from a time on. Without At it changes no schedule, but gives all databases the newest.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // itemPage is one item's whole story.

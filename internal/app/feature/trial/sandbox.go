@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -19,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/core/action"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // sandboxCommand returns weir sandbox, which runs a Stripe and a Metronome for tests.

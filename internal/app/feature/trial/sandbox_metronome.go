@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/crash"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // metronomeBeside returns the Metronome that goes with Stripe's sandbox: it has the same meters and the same clock.

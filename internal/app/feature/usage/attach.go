@@ -13,8 +13,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/propose"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/usage/attach"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/collect/attach"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 func attachCommand() *kit.Command {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // endLevelsCommand returns weir usage end-levels, which ends the held levels of a meter that has left the settings.

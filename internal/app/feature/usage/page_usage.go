@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // usagePage answers whether all raw usage is counted and billed, and where the rest is.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 func seriesCommand() *kit.Command {

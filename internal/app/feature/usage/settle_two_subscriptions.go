@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
 // laneOverlap is a customer who has two subscriptions on a meter of a lane.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 // subscribed gives the table calls a subscription too.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 const dismiss = `DELETE FROM weir.escaped_rows WHERE what = 'lost'`

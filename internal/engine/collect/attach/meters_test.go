@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
 )
 
 const twoValues = plain + `; ALTER TABLE calls ADD output int;

@@ -70,7 +70,7 @@ func TestOfficialSDK(t *testing.T) {
 
 // The event of docs/billing/http.md is what the page says.
 func TestDocumentedEvent(t *testing.T) {
-	page, err := os.ReadFile("../../docs/billing/http.md")
+	page, err := os.ReadFile("../../../../docs/billing/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func TestGeneratedFunctionsAreAsShown(t *testing.T) {
 -- docs/relay/own-outbox.md. $1, $2 and so on are a function's arguments. A line ends after each setting, since that may
 -- end in a comment.
 --
--- To rewrite this file: go test ./subscription -run GeneratedFunctions -update
+-- To rewrite this file: go test ./internal/engine/collect/subscription -run GeneratedFunctions -update
 
 `
 	w := outbox(t).plain()

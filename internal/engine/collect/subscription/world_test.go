@@ -56,7 +56,7 @@ func (w world) documented(heading string) []string {
 // documentedIn returns the blocks of SQL in a section of a page.
 func (w world) documentedIn(name, heading string) (blocks []string) {
 	w.Helper()
-	page, err := os.ReadFile("../" + name)
+	page, err := os.ReadFile("../../../../" + name)
 	if err != nil {
 		w.Fatal(err)
 	}

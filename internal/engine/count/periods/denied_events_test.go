@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/periods"
 )
 
 const day = 24 * time.Hour

@@ -10,11 +10,11 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
-	"github.com/weir-relay/weir/exporter/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/periods"
 )
 
 // plenty is an allowance that counts.

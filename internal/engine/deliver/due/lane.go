@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due/queue"
 )
 
 // Wake is the id of an item that may be due, with what is known of how it was found.

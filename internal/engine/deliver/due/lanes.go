@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
 	"github.com/weir-relay/weir/replication"
 )
 

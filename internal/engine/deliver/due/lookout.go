@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/walend"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/relay/internal/due/arrivals"
+	"github.com/weir-relay/weir/internal/engine/deliver/due/arrivals"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due/arrivals"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due/arrivals"
 )
 
 // A lane may hear of a new item from the stream, the lookout, Found and a sweep, in any order. THE FIRST TO

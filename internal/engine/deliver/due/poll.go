@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/relay/internal/due/arrivals"
+	"github.com/weir-relay/weir/internal/engine/deliver/due/arrivals"
 )
 
 // poll wakes the lanes for their new items, and has those sweep that have older ones. If it can't tell, all sweep, and

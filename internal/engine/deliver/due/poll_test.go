@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/due/arrivals"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due/arrivals"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
 )
 
 // A relay that polls notices another history though no connection has broken, and sooner than the check of every minute.

@@ -3,8 +3,8 @@ package due
 import (
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due/queue"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due/queue"
-	"github.com/weir-relay/weir/relay/schedule"
 )
 
 // If more items are due than can be sent at once, or if calls fail, the oldest item isn't the one to send next. In place

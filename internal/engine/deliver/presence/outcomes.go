@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/home"
-	"github.com/weir-relay/weir/relay/internal/timeout"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 )
 
 // A relay's view of the others may be half a minute old. That is good enough for a claim, which can be undone. This file

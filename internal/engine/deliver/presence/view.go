@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/home"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
 )
 

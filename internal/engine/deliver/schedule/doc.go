@@ -5,7 +5,7 @@
 //	permit := flow.Room(time.Now()) // how many may be claimed
 //
 // Flow limits the calls: it learns from each one how many the provider can take, whether it works, and for which
-// customers it fails. Which items go next is decided in relay/internal/due.
+// customers it fails. Which items go next is decided in internal/engine/deliver/due.
 //
 // The package has no clock, starts no goroutine and does no I/O. It gets the time, and what the provider has replied, as
 // arguments. So a test can try every decision, in any order.

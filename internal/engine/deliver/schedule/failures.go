@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/relay/internal/due/queue"
+	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 
 // This file judges pacing by a whole population of webhooks, each drawn from a seed. To try other ones:
 //
-//	go test ./relay/schedule -run Population -v -start 12000000 -draws 1000
+//	go test ./internal/engine/deliver/schedule -run Population -v -start 12000000 -draws 1000
 
 var (
 	firstSeed  = flag.Uint64("start", usualStart, "the seed of the first draw")

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/due/queue"
 )
 
 // This file simulates relays, their table and a receiver, from one event to the next. Each relay has a real Flow and a real

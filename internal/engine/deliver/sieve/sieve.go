@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // These are the constants of a sieve.

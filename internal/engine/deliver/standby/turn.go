@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
+	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/presence"
-	"github.com/weir-relay/weir/relay/internal/takeover"
-	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 const (

@@ -19,14 +19,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/home"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/relay/internal/homewatch"
-	"github.com/weir-relay/weir/relay/internal/presence"
-	"github.com/weir-relay/weir/relay/internal/timeout"
 )
 
 // These are the pauses between two checks.

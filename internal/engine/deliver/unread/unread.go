@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/relay/internal/timeout"
+	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 )
 
 // Sources tells a program that embeds a relay of rows that only weir run turns into items. That command may be

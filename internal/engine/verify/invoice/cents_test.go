@@ -13,12 +13,12 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	contracts "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
+	contracts "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // These tests judge the standing policy by what the customer pays in the end.
@@ -546,7 +546,7 @@ func TestQueryForEarlierCarries(t *testing.T) {
 	r.late("50")
 	r.settle("sk_test_weir")
 	r.pays(750)
-	_, query, _ := strings.Cut(string(ok(os.ReadFile("../CHANGELOG.md"))), "```sql\n")
+	_, query, _ := strings.Cut(string(ok(os.ReadFile("../../../../CHANGELOG.md"))), "```sql\n")
 	query, _, _ = strings.Cut(query, ";")
 	got := ok(fetch.Values[int](t.Context(), r.db.Pool(), "review", "SELECT carried FROM ("+query+") listed"))
 	if len(got) != 1 || got[0] != 700 {

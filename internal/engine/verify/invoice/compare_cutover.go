@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // Around a cutover, another job reports a part of a line. weir's number then includes what its windows have counted for that part.

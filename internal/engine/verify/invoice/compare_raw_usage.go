@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // linesSQL begins a statement about the windows of the lines $3 to $6, which it numbers. It lists each line's tenants and

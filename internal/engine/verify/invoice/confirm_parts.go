@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // This file confirms a line with more waiting items than fit into memory. They are read twice: first for their total,

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // facts is the column of that name: what is needed to compare a line again, and to carry its usage forward.

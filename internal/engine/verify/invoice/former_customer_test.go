@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/usage/count"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // A level of 50 is on its way to the old price's line, so the new price gets nothing. The tenant leaves, and the level

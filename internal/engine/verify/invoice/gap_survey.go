@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // emptyGapsSQL empties the gaps $4 and $5 that no longer exist, unless that is because retention has removed their items.

@@ -14,12 +14,12 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
-	"github.com/weir-relay/weir/exporter/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 const week = 7 * day

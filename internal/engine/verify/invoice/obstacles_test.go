@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
 )
 
 // These tests record what each obstacle to a carry does: to a person's preview, and to the standing policy.

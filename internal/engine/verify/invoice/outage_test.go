@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // A round that the provider has failed is repeated within minutes, unless the failure has lasted for long.

@@ -3,7 +3,7 @@ package invoice_test
 import (
 	"testing"
 
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // A classic upgrade drops $151 of overage. The larger plan has 11,300 included units to spare, and bills it as $38.

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	metronome "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
 // withFee returns the parameter for a second item, with a licensed price.

@@ -12,13 +12,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
-	"github.com/weir-relay/weir/usage/count"
 
-	contracts "github.com/weir-relay/weir/exporter/metronome/sandbox"
+	contracts "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // answering returns a keeper without a policy, to which the seller has given some answers.

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // refresh compares some lines of an account again with what the provider says now, and stores and returns them.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // eachEntry calls do for the selected items and held windows of all databases that may concern usage from since on. It

@@ -8,9 +8,9 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
 // The limit of 50,000 suits the last minutes of the largest customer. It covers what has come too late for a monthly

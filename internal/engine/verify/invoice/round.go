@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/turn"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // run does a round's work. It first reads, until weir.invoice_lines has every debt. Only then does it decide and

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
 )
 
 // beside returns a rig for another database that bills the same customer.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/machine"
 )
 

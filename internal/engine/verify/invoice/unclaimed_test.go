@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/metronome"
-	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // A subscriber whose tenants are all free is reported only if their usage would cost money, and has for a day.

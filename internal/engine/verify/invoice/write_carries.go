@@ -19,8 +19,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // series is whose usage an item is. Carried usage keeps it, and so its price and its tenant's hold.

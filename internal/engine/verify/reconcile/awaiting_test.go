@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // An acceptance that commits after a round is found by the next. A producer's open transaction delays nothing.

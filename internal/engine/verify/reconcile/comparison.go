@@ -5,10 +5,10 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
-	"github.com/weir-relay/weir/reconcile/internal/proof"
 )
 
 // Key identifies a bucket of a lane: the usage of one Customer on one Meter (its event name) in one Hour (its start, UTC),

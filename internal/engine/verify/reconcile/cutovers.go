@@ -3,8 +3,8 @@ package reconcile
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/cutover"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/cutover"
 )
 
 // Reporters is the result of CompareReporters: the Series that were compared, the Requests that were made, and how many

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/core/fanout"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
 // DB is what the reconciler needs of a database: a *pgxpool.Pool.

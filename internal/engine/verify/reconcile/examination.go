@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
-	"github.com/weir-relay/weir/reconcile/internal/customers"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
-	"github.com/weir-relay/weir/reconcile/internal/rounds"
 )
 
 // Query selects the buckets that Examine compares. The zero value selects all whose items wait for confirmation or

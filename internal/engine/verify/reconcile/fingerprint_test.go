@@ -3,9 +3,9 @@ package reconcile
 import (
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 func TestFingerprintIgnoresTheOrderOfItems(t *testing.T) {

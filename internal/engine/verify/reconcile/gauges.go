@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/reconcile/internal/rounds"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
 )
 
 // updateGauges sets the gauges, whether this relay ran the round or another did. If it can't read them, it removes them.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
-	"github.com/weir-relay/weir/reconcile/internal/rounds"
 )
 
 // ConfirmInvoiced confirms items that invoices account for, and their twins, without a request. An invoice.Keeper calls

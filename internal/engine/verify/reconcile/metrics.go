@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 )
 
 // Metrics holds the metrics of the reconcilers of all lanes. Create one, and share it between the Reconcilers.

@@ -3,7 +3,7 @@ package reconcile
 import (
 	"context"
 
-	"github.com/weir-relay/weir/reconcile/internal/customers"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 )
 
 // LookUpNewCustomers asks the provider about the customers whose first items it has accepted since the last call, and

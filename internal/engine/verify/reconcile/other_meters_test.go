@@ -6,8 +6,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
-	"github.com/weir-relay/weir/exporter/metronome/sandbox"
 	stripe "github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -19,11 +19,11 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/turn"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/olditems"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/customers"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
-	"github.com/weir-relay/weir/reconcile/internal/olditems"
-	"github.com/weir-relay/weir/reconcile/internal/repair"
 )
 
 // Reconciler confirms the accepted items of one lane by the provider's sums.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // windowInDoubt is a window whose items of 1 are all in doubt, as after a failover on the stream. Stripe lacks three.

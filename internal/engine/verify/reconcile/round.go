@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/cutover"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/customers"
-	"github.com/weir-relay/weir/reconcile/internal/cutover"
-	"github.com/weir-relay/weir/reconcile/internal/repair"
-	"github.com/weir-relay/weir/reconcile/internal/rounds"
 )
 
 // Run compares buckets with the provider's sums every interval (a round), unless another process does, until ctx ends.

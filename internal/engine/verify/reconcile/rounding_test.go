@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // The rounding of doubles is no drift, hides no loss, and proves no item that is smaller.

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
 // draw returns the plan of a seed.

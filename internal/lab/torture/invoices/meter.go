@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	metronomes "github.com/weir-relay/weir/exporter/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	metronomes "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // meter is a meter of weir and of the provider. Both name it after its aggregate.

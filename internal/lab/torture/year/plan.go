@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
 // Story is what a seed doesn't decide.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 )
 
 // Number is a quantity with all the digits that Metronome gives, as a JSON number or a string. null is 0.

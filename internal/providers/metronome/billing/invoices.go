@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // Invoices returns a reader of invoices. It keeps the products that it reads, so take a new one for each comparison. It isn't safe

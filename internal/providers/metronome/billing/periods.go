@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // Schedules returns a reader of the billing periods of some event types.

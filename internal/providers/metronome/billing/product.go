@@ -9,7 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // product says which metric a line item bills, and in which unit.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // scheduledJSON is what a contract charges for a product during some time.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/metronome/internal/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // Measure is what a billable metric makes of weir's events.

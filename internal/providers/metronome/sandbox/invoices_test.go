@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
 // With Metronome's own calls, a user gets an invoice that is frozen after its grace, and regenerated with the late usage.

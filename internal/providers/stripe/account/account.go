@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Account is an account of Stripe, as its key sees it. It is safe for concurrent use.

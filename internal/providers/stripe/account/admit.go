@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 )
 
 // Stale is the age at which evidence against an item is refreshed.

@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Check checks whether Stripe accepts the key, whose key it is, and how the meters are configured. It returns an error

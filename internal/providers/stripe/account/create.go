@@ -5,7 +5,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // CreateMeter creates the meter that u needs, with the configured payload keys. Stripe refuses a second active meter

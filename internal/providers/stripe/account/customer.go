@@ -7,7 +7,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // HasCustomer reports whether the customer exists and isn't deleted. It fails if the key may not read customers, which

@@ -8,9 +8,9 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Meter is a meter as the Stripe account has it.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Only the refusal of the unknown meter shows that Stripe answers, and takes the key.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Same returns an error unless another key, with which client makes its calls, reaches the account that a knows. Stripe

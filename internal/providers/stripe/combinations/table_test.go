@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
@@ -62,7 +62,7 @@ func TestEarlierItemsCount(t *testing.T) {
 	if _, err := store.Accept(t.Context(), []machine.Acceptance{{Ref: items[0].Ref()}}); err != nil {
 		t.Fatal(err)
 	}
-	folder := os.DirFS("../../../migrations/history")
+	folder := os.DirFS("../../../../migrations/history")
 	names, err := fs.Glob(folder, "*_combinations.sql")
 	if err != nil || len(names) != 1 {
 		t.Fatalf("found %v, %v", names, err)

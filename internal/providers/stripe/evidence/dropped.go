@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // chargeJSON is an invoice item or an invoice.

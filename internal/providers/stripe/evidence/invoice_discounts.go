@@ -10,7 +10,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // A discount can only be read by expanding it, which may need another permission. So that is only done if there is one.

@@ -9,8 +9,8 @@ import (
 	"github.com/shopspring/decimal"
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // listJSON is a page of a list.

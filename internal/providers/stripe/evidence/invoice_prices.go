@@ -13,9 +13,9 @@ import (
 	"github.com/shopspring/decimal"
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // invoiceLag is how long after its period an invoice may be created.

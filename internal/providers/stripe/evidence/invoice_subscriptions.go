@@ -8,7 +8,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // Subscriptions implements invoice.Feed.

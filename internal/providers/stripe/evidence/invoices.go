@@ -13,9 +13,9 @@ import (
 	"github.com/shopspring/decimal"
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Invoices returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new

@@ -3,7 +3,7 @@ package evidence
 import (
 	"context"
 
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 var _ reconcile.Prober = (*Records)(nil)

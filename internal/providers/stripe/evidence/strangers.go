@@ -7,7 +7,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // NeverHad tells package reconcile whether the account has never had a customer. Stripe goes on returning a deleted

@@ -12,9 +12,9 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/account"
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Subscriptions returns a reader of the account's subscriptions.

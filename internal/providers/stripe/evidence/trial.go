@@ -7,8 +7,8 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/exporter/stripe/internal/api"
-	"github.com/weir-relay/weir/usage/periods"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // OnlyTrial tells package periods whether a subscription has ended within the trial that it began with.

@@ -13,11 +13,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/exporter/stripe/evidence"
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile"
 )
 
 // Apply rejects the items that an error report names, and records failures that it can't settle, in one transaction. It

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/exporter/stripe/evidence"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
-	"github.com/weir-relay/weir/reconcile"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 // Handler handles Stripe's webhooks: POST /webhooks/stripe/<lane> for each of the lanes.

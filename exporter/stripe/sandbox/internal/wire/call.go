@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // Call is a request to an endpoint.

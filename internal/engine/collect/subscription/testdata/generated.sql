@@ -2,7 +2,7 @@
 -- docs/relay/own-outbox.md. $1, $2 and so on are a function's arguments. A line ends after each setting, since that may
 -- end in a comment.
 --
--- To rewrite this file: go test ./subscription -run GeneratedFunctions -update
+-- To rewrite this file: go test ./internal/engine/collect/subscription -run GeneratedFunctions -update
 
 CREATE FUNCTION weir.usual_of_events(weir_size integer,
     weir_until timestamp with time zone,

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file checks what a person says about a clone: which database it is, and when it was made.

@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/divide"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Move takes a tenant's meters of max, unique, last and time_weighted to another database. Sums and counts stay where they

@@ -13,9 +13,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/pass"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Rename gives a database a name of its own, if another one has the same.

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Spread applies thresholds to the tenants whose sums or counts come from several databases. It goes through all gauges, a

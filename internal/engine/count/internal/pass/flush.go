@@ -10,9 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/emit"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Flush does what weir.flush_usage() does, through any pooler: it returns when all usage of the tenant that was committed

@@ -11,10 +11,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/internal/counttest"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count"
-	"github.com/weir-relay/weir/usage/count/internal/counttest"
 )
 
 // What was committed before the call is in the outbox when it returns, whatever others do meanwhile.

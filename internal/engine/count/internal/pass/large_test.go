@@ -11,8 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count/internal/report"
 )
 
 // bulk is a database whose cutters take more than three rows for a large transaction.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/emit"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file bills level × time.

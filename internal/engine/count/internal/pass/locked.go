@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/emit"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // This file keeps a window that is locked, or whose item is locked or refused, from stopping the others.

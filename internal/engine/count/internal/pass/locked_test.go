@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/report"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count/internal/report"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Somebody has written a window's item and left the transaction open: that window waits, and all others are billed.

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/emit"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // work says what the next cut has to do.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/report"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/usage/count/internal/report"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Before each cut the counter looks for the first row that isn't counted. It must not read the others.

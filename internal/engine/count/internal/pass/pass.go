@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/cadence"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // pass is one cut, from the beginning of its transaction to the end. The README of package count describes its stops.

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/internal/counttest"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/counttest"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/usage/count/internal/store"
 )
 
 // Doubt is how many items of a meter's windows are in doubt after a failover, and the first of them.

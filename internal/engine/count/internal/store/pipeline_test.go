@@ -8,9 +8,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/engine/count/internal/counttest"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/usage/count/internal/counttest"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

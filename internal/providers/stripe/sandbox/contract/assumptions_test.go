@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 )
 
 // assumptions are what weir relies on when it bills usage that an invoice has missed. Each says what weir's own reader

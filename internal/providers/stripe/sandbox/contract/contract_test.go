@@ -19,8 +19,8 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/exporter/stripe/payload"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/lab/loopback"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // Books are the prices, subscriptions and invoices of one account in one mode. Use their fields, their other methods and

@@ -1,7 +1,7 @@
 package invoicing
 
 import (
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // AddCreditNote credits cents of an open or paid invoice. An open one that has nothing left to pay becomes paid.

@@ -3,7 +3,7 @@ package invoicing
 import (
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // DeleteCustomer deletes a customer, and cancels its subscriptions without a last invoice.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
 // invoice returns an invoice for the period until now, with the pending invoice items. It isn't a draft yet.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
 // Plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get

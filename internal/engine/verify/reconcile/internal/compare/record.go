@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // Corrector is offered each hour that differs. It returns whether it has repaired the hour and confirmed its items.

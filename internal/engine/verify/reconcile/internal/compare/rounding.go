@@ -6,7 +6,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/reconcile/internal/proof"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 )
 
 // blur returns how far the provider's sum of the bucket may be off.

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // A provider takes no usage of a deleted customer, and gives no sums. Nobody can change that, so no person is asked:

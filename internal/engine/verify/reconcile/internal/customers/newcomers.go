@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // The sums reveal a wrong id only when its turn comes, which can take a day. So each customer is looked up once, soon

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
-	"github.com/weir-relay/weir/reconcile/internal/proof"
 )
 
 // mostRests is how often a bucket waits for weir's other items of its hour, before a person decides.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // The pace of a burst. Stripe allows 25 requests a second for each endpoint, shared with the application.

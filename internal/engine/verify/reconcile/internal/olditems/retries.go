@@ -3,7 +3,7 @@ package olditems
 import (
 	"time"
 
-	"github.com/weir-relay/weir/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
 // clearing is what a Clearer remembers from one call of Clear to the next. Losing it only costs requests.

@@ -10,7 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 )
 
 // window is some accepted items of one window in one hour. An item that no window has made stands alone.

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // weir.awaiting lists the accepted items of a database by bucket. Each item is read once to be listed, and again when its

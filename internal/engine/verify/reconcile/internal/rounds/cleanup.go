@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // cleanupInterval is how many rounds lie between two removals of old buckets.

@@ -3,8 +3,8 @@ package rounds
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
 )
 
 // A failure with a named item is resolved once the item is finished or gone. One without is resolved once no item from

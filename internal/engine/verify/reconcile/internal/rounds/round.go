@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/reconcile/internal/compare"
-	"github.com/weir-relay/weir/reconcile/internal/lane"
-	"github.com/weir-relay/weir/reconcile/internal/repair"
 )
 
 // Round is one round, once it has reached all databases.
