@@ -78,9 +78,9 @@ var bans = []ban{
 		why:      "these are the parts of a relay, and only a relay runs them",
 	},
 	{
-		packages: "./... !./internal/engine/deliver/due",
+		packages: "./... !./internal/engine/deliver/due !./internal/engine/deliver/schedule",
 		imports:  "./internal/engine/deliver/due/queue ./internal/engine/deliver/due/arrivals",
-		why:      "package due alone finds due items and holds their queue",
+		why:      "package due alone finds due items and holds their queue; schedule shares a constant with it",
 	},
 	{
 		packages: "./internal/engine/count/internal/... !./internal/engine/count/internal/pass !./internal/engine/count/internal/databases",
