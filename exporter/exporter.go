@@ -113,8 +113,6 @@ type Exclusive interface {
 type Limits struct {
 	// Concurrency bounds the calls of Deliver in flight, but see Elastic. At least 1.
 	Concurrency int
-	// Deprecated: set Concurrency. The relay reads Calls only if Concurrency is 0, and weir's exporters leave it 0.
-	Calls int
 	// Initial is for a receiver that may be too small for Concurrency. The lane begins with so many calls at once, also
 	// after an idle time, and adds more while responses are quick. It makes fewer if the receiver refuses some as full,
 	// and probes with one call at a time. 0 is for a large provider, which gets Concurrency calls from the start.
@@ -190,8 +188,6 @@ const Duplicate = "duplicate"
 type Outcome struct {
 	Kind   Kind
 	Health Health
-	// Deprecated: set Health. The relay reads Signal only if Health is Healthy, and weir's exporters leave it so.
-	Signal Health
 	// Ref is the provider's own name for the item. Only for Accepted.
 	Ref string
 	// Code names the cause in a word, such as "http_503" or the provider's own code. Accepted may have one too, such as

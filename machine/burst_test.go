@@ -239,7 +239,6 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 			_, _, _, err := s.AgedPage(ctx, time.Hour, 1000, 50)
 			return err
 		}),
-		probe("aged", 0, func(s *Store) error { return errorOf(s.Aged(ctx, time.Hour, 1000, 50)) }),
 		probe("remove", 0, func(s *Store) error { return errorOf(s.Remove(ctx, retention, 1000, 1005)) }),
 		probe("removable", 0, func(s *Store) error { return some(s.Removable(ctx, retention, 1000, 1005)) }),
 		probe("merge", 0, func(s *Store) error { return errorOf(s.Merge(ctx, burst.Lane, 0, 1000, 1050)) }),

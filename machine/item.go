@@ -75,7 +75,7 @@ func (it *Item) Exhausted(p Policy) string {
 	switch {
 	case it.PastHorizon:
 		return "horizon"
-	case it.Attempts > p.current().MaxAttempts:
+	case it.Attempts > p.MaxAttempts:
 		return "attempts"
 	}
 	return ""

@@ -44,7 +44,6 @@ func statements() []planned {
 		{"requeue", requeueSQL, `bigint[], bigint[], bytea[], text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null`, true},
 		{"abandon", abandonSQL, `bigint[], bigint[], bytea[], text, text, text, text[]`, `'{1}', '{1}', '{null}', 'a', 'r', null, '{rejected}'`, true},
 		{"hold", holdSQL, `bigint[], bigint[], bytea[], text, text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null, 'held: r'`, true},
-		{"newest", newestSQL, `text, bigint, bigint, bigint`, `'stripe', 0, 200001, 100`, false},
 		// The sort is of exporters and states, a handful.
 		{"remove", removeSQL, `bigint, bigint, float8, boolean, timestamptz, text, boolean, text[], float8, boolean`,
 			`0, 500, 3600, true, null, 'stripe', false, '{events}', 259200, false`, true},
@@ -157,28 +156,6 @@ func TestSweepsReadFirstItems(t *testing.T) {
 		if n, _ := strconv.Atoi(hit[1]); n > 20_000 {
 			t.Errorf("%s reads %d pages:\n%s", s.name, n, plan)
 		}
-	}
-}
-
-// The look for a lane's newest items reads neither the backlog before them, nor another lane's items after them.
-func TestNewestReadsNoBacklog(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
-	settledBefore(f, 0, 10_000)
-	f.db.Exec(t, `
-INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 'tenant', 'other-' || i, 'other', 'test', '1', '{}' FROM generate_series(1, 2000) i`)
-	f.db.Exec(t, `VACUUM ANALYZE weir.outbox, weir.deliveries`)
-	conn := session(f)
-	if _, err := conn.Exec(t.Context(), `PREPARE newest (text, bigint, bigint, bigint) AS `+newestSQL, pgx.QueryExecModeSimpleProtocol); err != nil {
-		t.Fatal(err)
-	}
-	plan := explain(t, conn, `EXECUTE newest ('stripe', 9997, 1, 100)`, true)
-	hit := regexp.MustCompile(`Buffers: shared hit=(\d+)`).FindStringSubmatch(plan)
-	if hit == nil {
-		t.Fatalf("no buffers in the plan:\n%s", plan)
-	}
-	if n, _ := strconv.Atoi(hit[1]); n > 20 { // the backlog has about 40 in its index
-		t.Errorf("reads %d pages for 3 items:\n%s", n, plan)
 	}
 }
 

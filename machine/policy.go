@@ -19,14 +19,12 @@ type Policy struct {
 	// Number of counted attempts after which an item becomes uncertain. If you set it, failures also count while the
 	// lane has nothing else to send, unless the destination is known to be down.
 	MaxAttempts int `yaml:"max_attempts"`
+	// MaxAttemptsSet says that MaxAttempts counts as set, even if it equals the default.
+	MaxAttemptsSet bool
 	// How long after its first attempt weir may send an item again. A lane can have its own. For a Stripe lane, horizon
 	// and lease together must stay below the 24 hours for which Stripe promises to know an identifier: a later resend
 	// might be billed twice.
 	Horizon time.Duration `yaml:"horizon"`
-	// Deprecated: set BackoffBase and BackoffMax. Unless they are 0, Base and Cap override them.
-	Base, Cap time.Duration
-	// Deprecated: set MaxAttempts. Unless it is 0, Attempts overrides it.
-	Attempts int
 }
 
 // DefaultPolicy returns the policy for Stripe, and for every provider that remembers identifiers for a day.
@@ -42,7 +40,6 @@ func DefaultPolicy() Policy {
 
 // Validate checks the fields, alone and in pairs.
 func (p Policy) Validate() error {
-	p = p.current()
 	var wrong setting.Problems
 	wrong.Positive("lease", p.Lease)
 	wrong.Positive("backoff_base", p.BackoffBase)
@@ -63,7 +60,6 @@ func (p Policy) Validate() error {
 //
 // Invariant: min(BackoffMax, BackoffBase·2^(attempts-1)) <= Backoff <= 1.25 · BackoffMax.
 func (p Policy) Backoff(attempts int) time.Duration {
-	p = p.current()
 	delay := min(p.BackoffBase, p.BackoffMax)
 	for i := 1; i < attempts && delay < p.BackoffMax; i++ {
 		delay += min(delay, p.BackoffMax-delay)

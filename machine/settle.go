@@ -38,7 +38,7 @@ func (a *Acceptance) reference() string {
 // Accept records that the provider took the items (T2). It returns the ids that it changed.
 func (s *Store) Accept(ctx context.Context, settles []Acceptance) ([]int64, error) {
 	settles, ids, tokens := refs(settles)
-	v := variant{lost: s.home.hasLost(), unlocked: s.unlocked}
+	v := variant{lost: s.home.hasLost()}
 	parameters := []parameter{
 		{"ids", ids},
 		{"tokens", tokens},
@@ -82,7 +82,7 @@ type Postponed struct {
 // item becomes uncertain (T4). Retry returns the items that it changed.
 func (s *Store) Retry(ctx context.Context, settles []Postponement) ([]Postponed, error) {
 	settles, ids, tokens := refs(settles)
-	sql, args := statement("retry", variant{unlocked: s.unlocked}, []parameter{
+	sql, args := statement("retry", variant{}, []parameter{
 		{"ids", ids},
 		{"tokens", tokens},
 		{"causes", column(settles, func(p *Postponement) string { return p.Cause.String() })},
@@ -122,7 +122,7 @@ func (s *Store) Reject(ctx context.Context, settles []Failure) ([]int64, error) 
 
 func (s *Store) fail(ctx context.Context, part string, settles []Failure) ([]int64, error) {
 	settles, ids, tokens := refs(settles)
-	sql, args := statement(part, variant{unlocked: s.unlocked}, []parameter{
+	sql, args := statement(part, variant{}, []parameter{
 		{"ids", ids},
 		{"tokens", tokens},
 		{"causes", column(settles, func(f *Failure) string { return f.Cause.String() })},
@@ -141,7 +141,7 @@ type Hold struct {
 // Quarantine records that the items must not be sent as they are (T6). It returns the ids that it changed.
 func (s *Store) Quarantine(ctx context.Context, settles []Hold) ([]int64, error) {
 	settles, ids, tokens := refs(settles)
-	sql, args := statement("quarantine", variant{unlocked: s.unlocked}, []parameter{
+	sql, args := statement("quarantine", variant{}, []parameter{
 		{"ids", ids},
 		{"tokens", tokens},
 		{"causes", column(settles, func(h *Hold) string { return h.Cause.String() })},

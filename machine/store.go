@@ -27,7 +27,6 @@ type Store struct {
 	db        DB
 	policy    Policy
 	home      Home
-	unlocked  bool         // settles skip locked rows
 	step      func() int64 // returns by how much a claim raises lease_token
 	mappings  *sync.Map    // has each keptMapping; the copies of a store share it
 	bookmarks *sync.Map    // has the *bookmarkKeeper of each exporter; likewise
@@ -44,7 +43,7 @@ type DB interface {
 
 // NewStore returns a store that works on db.
 func NewStore(db DB, policy Policy) *Store {
-	return &Store{db: db, policy: policy.current(), step: randomStep, mappings: &sync.Map{}, bookmarks: &sync.Map{}}
+	return &Store{db: db, policy: policy, step: randomStep, mappings: &sync.Map{}, bookmarks: &sync.Map{}}
 }
 
 // Policy returns the policy that NewStore got.

@@ -30,7 +30,6 @@ type variant struct {
 	lost       bool // it may have lost commits: Home.Lost
 	others     bool // other relays can send other items: Claimer.Others
 	mapping    bool // the claim notes a Mapping
-	unlocked   bool // Store.Unlocked
 	bookmark   bool // searches begin at a bookmark
 	routes     bool // the claim stores a Route
 	lostRoutes bool // a lost history may have chosen routes
@@ -63,8 +62,6 @@ func (v variant) meets(condition string) bool {
 		return v.bookmark
 	case "rest":
 		return v.rest
-	case "unlocked":
-		return v.unlocked
 	}
 	panic("machine: a template has the unknown condition " + condition)
 }

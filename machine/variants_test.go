@@ -54,7 +54,7 @@ type caller struct {
 }
 
 // variantOptions are all that selects a statement's text, besides the order.
-var variantOptions = []string{"gaps", "lost", "others", "mapping", "unlocked", "bookmark", "heads", "rest"}
+var variantOptions = []string{"gaps", "lost", "others", "mapping", "bookmark", "heads", "rest"}
 
 // newCaller returns a caller that has some of the variantOptions.
 func newCaller(db DB, order Order, options []string) caller {
@@ -76,8 +76,6 @@ func newCaller(db DB, order Order, options []string) caller {
 				panic(err)
 			}
 			c.Scope.Mapping = mapping
-		case "unlocked":
-			store = store.Unlocked()
 		case "bookmark":
 			heads := []openItem{{id: 4, inLine: order != BestEffort, source: "s", orderKey: "k", lineHash: 11}}
 			store.keeper(c.Exporter).current.Store(&bookmark{order: order, epoch: "epoch", floor: 8, heads: heads})

@@ -159,8 +159,13 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// completePolicy gives each field that is 0 its default. No valid policy has such a field, except where a deprecated
-// field overrides it.
+// setsAttempts reports whether a policy has a number of attempts that somebody chose, and didn't just keep from
+// machine.DefaultPolicy.
+func setsAttempts(p machine.Policy) bool {
+	return p.MaxAttemptsSet || p.MaxAttempts != 0 && p.MaxAttempts != machine.DefaultPolicy().MaxAttempts
+}
+
+// completePolicy gives each number that is 0 its default. No valid policy has such a number.
 func completePolicy(p machine.Policy) machine.Policy {
 	defaults := machine.DefaultPolicy()
 	p.Lease = cmp.Or(p.Lease, defaults.Lease)
@@ -215,7 +220,7 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	if c.History != "" && !slices.Contains(machine.Histories, c.History) {
 		return fmt.Errorf("relay: lane %s: there is no history %q: use one of %q", c.Name, c.History, machine.Histories)
 	}
-	limits := currentLimits(c.Exporter.Limits())
+	limits := c.Exporter.Limits()
 	switch {
 	case c.Horizon != 0 && c.Horizon <= p.Lease:
 		return fmt.Errorf("relay: lane %s: the horizon is %v, but the lease ends after %v: lengthen the horizon or shorten the lease", c.Name, c.Horizon, p.Lease)

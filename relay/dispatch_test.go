@@ -113,7 +113,7 @@ func TestBusyKeyLeavesRoom(t *testing.T) {
 	})
 }
 
-// Batches that aren't full take a call each, and Limits.Calls bounds calls, not items.
+// Batches that aren't full take a call each, and Limits.Concurrency bounds calls, not items.
 func TestCallsAreBoundedAlsoWhereBatchesAreSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		block := make(chan struct{})

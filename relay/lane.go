@@ -75,7 +75,7 @@ type relayShared struct {
 }
 
 func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observers) (*lane, error) {
-	limits := currentLimits(c.Exporter.Limits())
+	limits := c.Exporter.Limits()
 	if _, keyed := c.Exporter.(exporter.Keyed); keyed {
 		limits.Batch = 1
 	}

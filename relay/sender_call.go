@@ -198,7 +198,7 @@ func (s *sender) deliverTo(ctx context.Context, e exporter.Exporter, items []mac
 			outcomes = unknown(codePanic, fmt.Sprint(p))
 		}
 	}()
-	outcomes = currentOutcomes(e.Deliver(ctx, items))
+	outcomes = e.Deliver(ctx, items)
 	if len(outcomes) != len(items) {
 		return unknown(codeBadAnswer, fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
 	}

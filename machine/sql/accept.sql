@@ -8,8 +8,6 @@
 \set at_home true
 -- This part is longer after a failover or a restore that may have lost commits (history.sql):
 \set provider_ref 'nullif(s.provider_ref, '''')'
--- And this one is only for the deprecated Store.Unlocked (settle.sql):
-\set skip_locked ''
 
 UPDATE weir.deliveries d
    SET state = 'accepted',
@@ -25,5 +23,4 @@ UPDATE weir.deliveries d
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
-   :skip_locked
 RETURNING d.id;

@@ -22,7 +22,6 @@ UPDATE weir.deliveries d
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
-   :skip_locked
 RETURNING d.id, d.state
 
 -- part: attempts_exhausted
@@ -46,7 +45,6 @@ UPDATE weir.deliveries d
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
-   :skip_locked
 RETURNING d.id
 
 -- part: reject
@@ -62,7 +60,6 @@ UPDATE weir.deliveries d
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
-   :skip_locked
 RETURNING d.id
 
 -- part: quarantine
@@ -84,7 +81,6 @@ UPDATE weir.deliveries d
    AND d.lease_token = s.token
    AND d.state = 'leased'
    AND :at_home
-   :skip_locked
 RETURNING d.id
 
 -- part: renew
@@ -98,7 +94,3 @@ UPDATE weir.deliveries d
    AND d.state = 'leased'
    AND :at_home
 RETURNING d.id
-
--- part: skip_locked when unlocked
-   AND d.id = ANY (ARRAY(
-       SELECT c.id FROM weir.deliveries c WHERE c.id = ANY (:ids::bigint[]) ORDER BY c.id FOR UPDATE SKIP LOCKED))

@@ -41,10 +41,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		subscribed.polled()
 	}
 	policy := c.Policy
-	if c.Origin("policy.max_attempts").Kind != "" {
-		//lint:ignore SA1019 only this field tells a relay that the default number was chosen
-		policy.Attempts = policy.MaxAttempts
-	}
+	policy.MaxAttemptsSet = c.Origin("policy.max_attempts").Kind != ""
 	inTables := newTableLag(c.Subscriptions, pool, subscribed)
 	inWindows := &usageLag{db: pool}
 	sourceLag := func(ctx context.Context) map[string]time.Duration {
