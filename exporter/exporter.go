@@ -69,7 +69,7 @@ type Credentialed interface {
 
 // Billing is an Exporter whose provider bills what it receives, and ignores a repeated identifier only for some time. The
 // relay doesn't send an item that is older than that, since another copy of the database may have sent it: see
-// machine.Age. If the Exporter is a reconcile.Source too, the provider's sums clear such items; otherwise a person does.
+// machine.Age. With Stripe's exporter, the provider's sums clear such items; otherwise a person does.
 type Billing interface {
 	Exporter
 	// Remembers returns that time.

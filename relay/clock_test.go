@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -55,9 +56,9 @@ func TestClockOfPeaks(t *testing.T) {
 		{"other", "max", time.Minute, false},
 	} {
 		r, err := New(Config{
-			Pool:   db.Pool(),
-			Lanes:  []LaneConfig{{Name: "stripe", Exporter: p}},
-			Meters: count.Describe(map[string]count.Meter{"seats": {Lane: c.lane, Aggregate: c.aggregate}}, nil),
+			Pool:  db.Pool(),
+			Lanes: []LaneConfig{{Name: "stripe", Exporter: p}},
+			Host:  host.Ties{Meters: count.Describe(map[string]count.Meter{"seats": {Lane: c.lane, Aggregate: c.aggregate}}, nil)},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -3,7 +3,6 @@ package relay
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,10 +16,8 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/base/walend"
 	providers "github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -45,17 +42,6 @@ type Config struct {
 	Home string
 	// Version is the program's version. Other relays and people see it.
 	Version string
-	// Meters is what the configuration says about meters of raw usage, in JSON. Other relays compare it with theirs.
-	Meters json.RawMessage
-	// Missing returns what somebody has dropped from the database's schema, or "". If it is nil, the relay doesn't
-	// check.
-	Missing func(ctx context.Context) (string, error)
-	// LeaderLag returns how far the relay that streams is behind, so that the others can say how old its counts are. If
-	// it fails, they count the table. If it is nil, they assume that the other relay is current.
-	LeaderLag func(ctx context.Context) (time.Duration, error)
-	// SourceLag returns, by lane, how long the oldest event has waited that isn't an item yet, as in an outbox table. A
-	// lane's lag includes that. It is called at each periodic check, and may be nil.
-	SourceLag func(ctx context.Context) map[string]time.Duration
 	// Owner is the relay's name in lease_owner. It gets a number if a running relay has the same. Defaults to host:pid.
 	Owner string
 	// PollInterval is the time between polls without a stream. Defaults to 1 second.
@@ -63,11 +49,6 @@ type Config struct {
 	// SweepInterval is the time between sweeps of the whole table, in case a wake is lost all the same. Defaults to 10
 	// minutes.
 	SweepInterval time.Duration
-	// Databases is how many databases the process serves, with a Relay for each. With several, accepted items may wait up
-	// to half a second to be saved together.
-	Databases int
-	// Servers is for weir run, whose relays share it to ask each server only once for the end of its WAL. It may be nil.
-	Servers *walend.Servers
 	// AuditInterval is the time between audits of the state counts, each of which reads the open items. Defaults to
 	// 6 hours.
 	AuditInterval time.Duration
@@ -79,9 +60,6 @@ type Config struct {
 	Redact func(string) string
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-	// OnPoll is called after each poll with the end of the server's WAL. Only a relay that doesn't stream polls. It must
-	// not block.
-	OnPoll func(position uint64)
 	// OnReady is called once by Run, after every lane has claimed items, found none, or left them to another relay: so
 	// the database has responded.
 	OnReady func()
@@ -90,6 +68,8 @@ type Config struct {
 	OnShutdown func()
 	// Hooks are called for each item.
 	Hooks Hooks
+	// Host is how weir run ties the relay to its other jobs. Your program leaves it out.
+	Host host.Ties
 }
 
 // LaneConfig configures a lane: an exporter, and the order of its items.
@@ -113,15 +93,6 @@ type LaneConfig struct {
 	Horizon time.Duration
 	// History says which attempts the lane records. Defaults to machine.Setbacks.
 	History machine.History
-	// Rate, if set, limits the calls instead of the exporter's own rate. The lanes of several relays in a process may share it;
-	// their backlogs then take turns.
-	Rate *schedule.Rate
-	// Reconcile says how the provider's sums are read for old items, if Exporter is an exporter.Billing and a
-	// reconcile.Source. The relay sets DB, Exporter, Records, Owner and Logger. Defaults to reconcile.Defaults.
-	Reconcile *reconcile.Config
-	// LeavesOld has the lane ask nothing about its old items. The relay of the first of Reconcile.Databases looks for them
-	// every Reconcile.Interval, and clears them.
-	LeavesOld bool
 }
 
 // DB is a pool of connections to the database.
@@ -235,16 +206,7 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	return nil
 }
 
-// reconciling returns the settings with which a lane reads its provider's sums, except for Records.
-func (c Config) reconciling(lane LaneConfig) (rc reconcile.Config) {
-	if lane.Reconcile != nil {
-		rc = *lane.Reconcile
-	}
-	rc.DB, rc.Exporter, rc.Owner, rc.Logger = beginner{c.Pool}, lane.Name, c.Owner, c.Logger
-	return rc
-}
-
-// beginner is a pool as package reconcile needs it.
+// beginner is a pool as package sums needs it.
 type beginner struct{ DB }
 
 func (b beginner) Begin(ctx context.Context) (pgx.Tx, error) { return b.BeginTx(ctx, pgx.TxOptions{}) }

@@ -13,7 +13,7 @@ import (
 // HomeStatus says which copy of its database the relay works in, and whether it may send.
 type HomeStatus struct {
 	// Kind is the result of the last check; "" before the first.
-	Kind home.Kind `json:"kind"`
+	Kind HomeKind `json:"kind"`
 	// Away reports that the relay sends nothing until a person has adopted the database.
 	Away    bool   `json:"away"`
 	History string `json:"history"`

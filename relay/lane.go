@@ -79,7 +79,8 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	if _, keyed := c.Exporter.(exporter.Keyed); keyed {
 		limits.Batch = 1
 	}
-	flow := schedule.NewSharedFlow(limits, cmp.Or(c.Rate, schedule.NewRate(limits.Rate)))
+	ties := relay.config.Host.Lanes[c.Name]
+	flow := schedule.NewSharedFlow(limits, cmp.Or(ties.Rate, schedule.NewRate(limits.Rate)))
 	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
 		flow.Stretch()
 	}
@@ -114,8 +115,11 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 		Peers:       relay.peers,
 		Log:         log,
 		Redact:      relay.config.Redact,
-		Reconcile:   relay.config.reconciling(c),
-		Leaves:      c.LeavesOld,
+		Sums:        ties.Sums,
+		DB:          beginner{relay.config.Pool},
+		Owner:       relay.config.Owner,
+		Logger:      relay.config.Logger,
+		Leaves:      ties.LeavesOld,
 		MayOverflow: mayOverflow,
 		Sweep:       func() { shared.due.Sweep(due.OldItemsCleared) },
 	})

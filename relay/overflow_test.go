@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
@@ -288,9 +289,7 @@ func TestLostRoutesAreClearedBySums(t *testing.T) {
 	}
 	old, promoted := open(p.primary.URL("postgres")), open(p.standby.URL("postgres"))
 	r := start(t, p.url, box.sender("auto"), func(c *Config) {
-		sums := reconcile.Defaults()
-		sums.Grace = 2 * time.Second
-		c.Lanes[0].Reconcile = &sums
+		waitForSums(c, 2*time.Second)
 	})
 	opensTheStream(t, r, old)
 	accepted(t, promoted, 60)
@@ -360,9 +359,7 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 	must(err)
 	t.Cleanup(pool.Close)
 	r := start(t, url, box.sender("auto"), func(c *Config) {
-		sums := reconcile.Defaults()
-		sums.Grace = 2 * time.Second
-		c.Lanes[0].Reconcile = &sums
+		waitForSums(c, 2*time.Second)
 	})
 	opensTheStream(t, r, pool)
 	backup, err := original.Restore(t.Context(), nil)
@@ -384,4 +381,11 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 	use(t, pool, "again", 10, "cus_again", "tokens", "1", lost)
 	eventually(t, pool, map[machine.State]int{machine.Accepted: 60, machine.Uncertain: 10})
 	box.streamed(70)
+}
+
+// waitForSums has the first lane trust its provider's sums after grace.
+func waitForSums(c *Config, grace time.Duration) {
+	lane := c.Lanes[0]
+	sums := reconcile.Config{Records: lane.Exporter.(reconcile.Source).Sums(), Grace: grace}
+	c.Host.Lanes = map[string]host.Lane{lane.Name: {Sums: sums}}
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -31,8 +29,8 @@ type Status struct {
 	Forgotten []checkpoint.ForgottenSlot `json:"forgotten_slots"`
 	// Relays are the other relays on the database, and Unserved up to 100 lanes that have open items and no relay. Both
 	// are null if that is unknown, since the database doesn't respond.
-	Relays   []home.Relay `json:"relays"`
-	Unserved []string     `json:"unserved_lanes"`
+	Relays   []Peer   `json:"relays"`
+	Unserved []string `json:"unserved_lanes"`
 	// Troubles are the steps that fail now. Those that have failed longest come first.
 	Troubles []Trouble `json:"troubles"`
 }
@@ -56,8 +54,8 @@ type LaneStatus struct {
 	StreamFailure string `json:"stream_failure,omitempty"`
 	PaceStatus
 	// Isolated is the number of keys for which the provider fails, and Longest those for which it has failed longest.
-	Isolated int                 `json:"isolated_keys"`
-	Longest  []schedule.Isolated `json:"isolated_longest,omitempty"`
+	Isolated int           `json:"isolated_keys"`
+	Longest  []IsolatedKey `json:"isolated_longest,omitempty"`
 	// Elsewhere is how many items the provider had before any relay here sent them: another database has the same identities.
 	Elsewhere int64 `json:"sent_elsewhere"`
 	// OldItems is why the lane can't ask the provider about its old items, and what to do, or "".
@@ -103,12 +101,12 @@ func (r *Relay) Status() Status {
 
 // Relays returns this relay, and then the others on the database, or nil if they aren't known now. It is safe for
 // concurrent use.
-func (r *Relay) Relays() []home.Relay {
+func (r *Relay) Relays() []Peer {
 	others, _ := r.peers.Status()
 	if others == nil {
 		return nil
 	}
-	return append([]home.Relay{r.peers.Self()}, others...)
+	return append([]Peer{r.peers.Self()}, others...)
 }
 
 // Position returns how far the server has written its log, as the stream knows it, or 0 while the relay isn't streaming.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -14,12 +15,14 @@ var _ interface {
 	exporter.Billing
 	exporter.Credentialed
 	reconcile.Source
+	sums.Source
 } = (*Exporter)(nil)
 
 var _ interface {
 	exporter.Billing
 	exporter.Credentialed
 	reconcile.Source
+	sums.Source
 } = (*Stream)(nil)
 
 // Remembers implements exporter.Billing.
@@ -27,6 +30,14 @@ func (*Exporter) Remembers() time.Duration { return payload.Remembered }
 
 // Sums implements reconcile.Source.
 func (e *Exporter) Sums() reconcile.Records { return e.records }
+
+// Clearer lets a relay clear old items by Stripe's sums.
+func (e *Exporter) Clearer(lane sums.Lane) (sums.Clearer, error) {
+	return reconcile.Config{Records: e.records}.Clearer(lane)
+}
+
+// Clearer lets a relay clear old items by Stripe's sums.
+func (s *Stream) Clearer(lane sums.Lane) (sums.Clearer, error) { return s.e.Clearer(lane) }
 
 // Remembers implements exporter.Billing.
 func (s *Stream) Remembers() time.Duration { return s.e.Remembers() }

@@ -32,10 +32,12 @@ func (p *process) shareRates() []job.Job {
 		shares = append(shares, s)
 		return s.rate
 	}
-	for i, lane := range p.served[0].sending {
+	for _, lane := range p.served[0].sending {
 		rate := shared(lane.Name, lane.Exporter.Limits().Rate)
 		for _, one := range p.served {
-			one.sending[i].Rate = rate
+			ties := one.ties[lane.Name]
+			ties.Rate = rate
+			one.ties[lane.Name] = ties
 		}
 	}
 	if len(shares) == 0 {

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -46,6 +47,7 @@ type site struct {
 	outage   *outageWatch
 	accounts *billingLanes
 	sending  []relay.LaneConfig
+	ties     map[string]host.Lane // of each of those
 
 	now atomic.Pointer[state]
 
@@ -112,6 +114,7 @@ func (p *process) openSites() error {
 
 // openLanes makes an exporter for each configured lane.
 func (s *site) openLanes() error {
+	s.ties = map[string]host.Lane{}
 	for name := range sorted.Map(s.Settings.Lanes) {
 		made, err := s.accounts.sender(name, s.Pool)
 		if err != nil {
@@ -119,8 +122,9 @@ func (s *site) openLanes() error {
 		}
 		lane := s.Settings.Lanes[name]
 		s.sending = append(s.sending, relay.LaneConfig{Name: name, Exporter: made, Order: lane.Order, Type: lane.Type, Horizon: lane.Horizon, History: lane.History,
-			Bills:     s.Settings.CarriesUsage(name) && !s.Settings.Bills(name), // a provider's type says so already
-			Reconcile: lanes.OldItems(s.Settings, s.Pool, s.with.All), LeavesOld: !servesFirst(s.with.Settings)})
+			Bills: s.Settings.CarriesUsage(name) && !s.Settings.Bills(name), // a provider's type says so already
+		})
+		s.ties[name] = host.Lane{Sums: lanes.OldItems(s.Settings, made, s.Pool, s.with.All), LeavesOld: !servesFirst(s.with.Settings)}
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -56,23 +57,26 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Lanes:         sending,
 		Home:          c.Home,
 		Version:       s.with.Version,
-		Meters:        describeMeters(c, laneModes(sending)),
-		Missing:       func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
 		Owner:         c.Relay.Owner,
-		Servers:       &s.with.servers,
-		LeaderLag:     func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
-		SourceLag:     sourceLag,
 		PollInterval:  c.Relay.PollInterval,
 		SweepInterval: c.Relay.SweepInterval,
-		Databases:     len(s.with.Settings.Served()),
 		Grace:         c.Relay.ShutdownGrace,
 		Redact:        c.RedactResponse,
 		Registerer:    registry,
 		Logger:        log,
 		Hooks:         s.with.hooks,
-		OnPoll:        onPoll,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", s.with.Version) },
 		OnShutdown:    func() { log.Info("stopped: all outcomes are saved") },
+		Host: host.Ties{
+			Meters:    describeMeters(c, laneModes(sending)),
+			Missing:   func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
+			Servers:   &s.with.servers,
+			LeaderLag: func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
+			SourceLag: sourceLag,
+			Databases: len(s.with.Settings.Served()),
+			OnPoll:    onPoll,
+			Lanes:     s.ties,
+		},
 	})
 	if err != nil {
 		return nil, err

@@ -6,8 +6,10 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -62,8 +64,13 @@ func periodEnds(db machine.DB) func(context.Context, []string, []time.Time) ([]t
 }
 
 // OldItems returns the settings with which a lane of db, one of all, asks its provider about old items.
-func OldItems(c *config.Config, db machine.DB, all shards.Set) *reconcile.Config {
+func OldItems(c *config.Config, sender exporter.Exporter, db machine.DB, all shards.Set) sums.Source {
+	source, ok := sender.(reconcile.Source)
+	if !ok {
+		return nil
+	}
 	r := c.Reconcile.Config
 	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), count.Kind, periodEnds(db)
-	return &r
+	r.Records = source.Sums()
+	return r
 }

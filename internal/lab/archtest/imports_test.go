@@ -74,8 +74,13 @@ var bans = []ban{
 	},
 	{
 		packages: "./... !./relay !./internal/engine/deliver/...",
-		imports:  "./internal/engine/deliver/... !./internal/engine/deliver/schedule",
+		imports:  "./internal/engine/deliver/... !./internal/engine/deliver/host !./internal/engine/deliver/schedule",
 		why:      "these are the parts of a relay, and only a relay runs them",
+	},
+	{
+		packages: "./relay ./internal/engine/deliver/...",
+		imports:  "./internal/engine/... !./internal/engine/deliver/...",
+		why:      "an outbox row's short path works without counting and checking",
 	},
 	{
 		packages: "./... !./internal/engine/deliver/due !./internal/engine/deliver/schedule",

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -33,7 +33,7 @@ func (k *Keeper) Run(ctx context.Context) {
 
 // clearing clears old items whenever the lane finds some, and after first unless that is 0.
 func (k *Keeper) clearing(first time.Duration) job.Job {
-	var done reconcile.Cleared
+	var done sums.Cleared
 	return job.Job{
 		Name:  "old_items/" + k.lane.Name,
 		First: cmp.Or(first, job.Never),
@@ -68,10 +68,10 @@ func (k *Keeper) handedBack(ctx context.Context, store *machine.Store) (bool, er
 }
 
 // clear asks the provider about old items, for a few seconds.
-func (k *Keeper) clear(ctx context.Context) (reconcile.Cleared, error) {
+func (k *Keeper) clear(ctx context.Context) (sums.Cleared, error) {
 	store := k.lane.Home.Current()
 	if store == nil {
-		return reconcile.Cleared{Again: time.Second}, nil
+		return sums.Cleared{Again: time.Second}, nil
 	}
 	done, err := k.sums.Clear(ctx, store, k.ageIn(store.Home()))
 	if done.Cleared+done.Uncertain > 0 {
@@ -82,7 +82,7 @@ func (k *Keeper) clear(ctx context.Context) (reconcile.Cleared, error) {
 	return done, err
 }
 
-func logCleared(log *slog.Logger, done reconcile.Cleared) {
+func logCleared(log *slog.Logger, done sums.Cleared) {
 	if done.Cleared > 0 {
 		log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
 	}

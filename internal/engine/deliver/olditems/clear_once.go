@@ -42,7 +42,7 @@ func (k *Keeper) ClearNow(ctx context.Context) (changed int, err error) {
 	if !k.clears() {
 		return 0, nil
 	}
-	if o := k.others; o != nil && time.Since(o.looked) >= o.config.Interval {
+	if o := k.others; o != nil && time.Since(o.looked) >= o.every {
 		for again := k.clearOthers(ctx); again <= oldPatience && o.waiting() && ctx.Err() == nil; again = k.clearOthers(ctx) {
 			_ = wait.For(ctx, again)
 		}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
 	"github.com/weir-relay/weir/internal/engine/deliver/presence"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -26,8 +26,12 @@ type Lane struct {
 	Log      *slog.Logger
 	// Redact removes secrets from an error. It may be nil.
 	Redact func(string) string
-	// Reconcile says how the provider's sums are read.
-	Reconcile reconcile.Config
+	// Sums reads the provider's sums, for the relay Owner in DB. Defaults to Exporter, if that is a sums.Source.
+	Sums  sums.Source
+	DB    sums.DB
+	Owner string
+	// Logger is the relay's, while Log names the lane.
+	Logger *slog.Logger
 	// Leaves says that another relay clears the lane's old items.
 	Leaves bool
 	// MayOverflow is machine.Age.MayOverflow.
@@ -40,8 +44,7 @@ type Lane struct {
 type Keeper struct {
 	lane    Lane
 	memory  time.Duration          // how long the provider remembers an identifier
-	records reconcile.Records      // nil if the provider's sums can't be read
-	sums    *reconcile.Reconciler  // likewise
+	sums    sums.Clearer           // nil if the provider's sums can't be read
 	found   chan struct{}          // has a token if the lane has handed back an old item
 	failure atomic.Pointer[string] // why the provider can't be asked; nil if it can
 	others  *otherDatabases        // nil unless this is the first of several databases
@@ -61,17 +64,19 @@ func New(lane Lane) (*Keeper, error) {
 	if remembers := billing.Remembers(); remembers > 24*time.Hour { // the default horizon is for a day
 		k.memory = max(horizon, remembers-time.Hour)
 	}
-	source, ok := lane.Exporter.(reconcile.Source)
-	if !ok {
-		return k, nil
+	source := lane.Sums
+	if source == nil {
+		if source, ok = lane.Exporter.(sums.Source); !ok {
+			return k, nil
+		}
 	}
-	config := lane.Reconcile
-	config.Records = source.Sums()
-	k.records = source.Sums()
-	k.others = newOtherDatabases(config)
-	var err error
-	k.sums, err = reconcile.New(config)
-	return k, err
+	clearer, err := source.Clearer(sums.Lane{Name: lane.Name, DB: lane.DB, Owner: lane.Owner, Logger: lane.Logger})
+	if err != nil {
+		return nil, err
+	}
+	k.sums = clearer
+	k.others = newOtherDatabases(clearer.Others())
+	return k, nil
 }
 
 // ageIn returns the rule by which items become old in a history.
@@ -85,13 +90,13 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	if k == nil || it.PastHorizon && !it.Untried {
 		return exporter.Outcome{}, false
 	}
-	usage := func() (reconcile.Usage, bool) {
-		if k.records == nil {
-			return reconcile.Usage{}, true
+	usage := func() (used time.Time, bills bool) {
+		if k.sums == nil {
+			return time.Time{}, true
 		}
-		return k.records.Usage(it)
+		return k.sums.Bills(it)
 	}
-	used := func() time.Time { u, _ := usage(); return u.At }
+	used := func() time.Time { at, _ := usage(); return at }
 	age := k.ageIn(machine.Home{Absent: it.Absent, LostUntil: it.LostUntil})
 	why := "another copy of the database may have sent it, and the provider may have forgotten its identifier"
 	if !age.Old(age.Exposed(it, used), it.ClaimedAt) {
@@ -100,7 +105,7 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 		}
 		why = "the database may have lost the commit by which it went to the provider's stream, and a single call could bill it again"
 	}
-	if u, sendable := usage(); !sendable || u.Cancels != nil { // the exporter refuses the first, and the second bills nothing
+	if _, bills := usage(); !bills { // the exporter refuses it, or it cancels another item
 		return exporter.Outcome{}, false
 	}
 	if k.sums == nil {

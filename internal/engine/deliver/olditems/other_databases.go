@@ -6,29 +6,30 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
 // otherDatabases has a lane of the first database clear the old items of the others. Their own relays may not read the
 // provider's sums, since those mean nothing without the total of all databases.
 type otherDatabases struct {
-	config   reconcile.Config
-	looked   time.Time                        // when all were last searched for old items
-	clearing map[string]*reconcile.Reconciler // by label, while a database has some
-	failure  atomic.Pointer[string]           // as in Keeper
+	all      []sums.Other
+	every    time.Duration           // between searches
+	looked   time.Time               // when all were last searched for old items
+	clearing map[string]sums.Clearer // by label, while a database has some
+	failure  atomic.Pointer[string]  // as in Keeper
 }
 
-// newOtherDatabases returns nil unless rc is for the first of several databases.
-func newOtherDatabases(rc reconcile.Config) *otherDatabases {
-	if len(rc.Databases) < 2 || rc.Databases[0].Label != rc.Label {
+// newOtherDatabases returns nil if there are none.
+func newOtherDatabases(all []sums.Other, every time.Duration) *otherDatabases {
+	if len(all) == 0 {
 		return nil
 	}
-	rc.Interval = cmp.Or(rc.Interval, reconcile.Defaults().Interval)
-	return &otherDatabases{config: rc, clearing: map[string]*reconcile.Reconciler{}}
+	return &otherDatabases{all: all, every: every, clearing: map[string]sums.Clearer{}}
 }
 
 // waiting reports whether old items remain that the provider can be asked about.
@@ -51,13 +52,13 @@ const othersRetry = 5 * time.Second
 // call it again.
 func (k *Keeper) clearOthers(ctx context.Context) (again time.Duration) {
 	o := k.others
-	search := time.Since(o.looked) >= o.config.Interval
+	search := time.Since(o.looked) >= o.every
 	if search {
 		o.looked = time.Now()
 	}
-	again = o.config.Interval - time.Since(o.looked)
+	again = o.every - time.Since(o.looked)
 	var failure error
-	for _, d := range o.config.Databases[1:] {
+	for _, d := range o.all {
 		if o.clearing[d.Label] == nil && !search {
 			continue
 		}
@@ -65,7 +66,7 @@ func (k *Keeper) clearOthers(ctx context.Context) (again time.Duration) {
 		logCleared(k.lane.Log.With("concerns", d.Label), done)
 		switch {
 		case err != nil:
-			failure, again = cmp.Or(failure, d.Wrap(err)), min(again, othersRetry)
+			failure, again = cmp.Or(failure, fanout.Wrap(d.Label, err)), min(again, othersRetry)
 		case done.Again == 0:
 			delete(o.clearing, d.Label)
 		case done.Cleared+done.Uncertain == 0:
@@ -80,7 +81,7 @@ func (k *Keeper) clearOthers(ctx context.Context) (again time.Duration) {
 
 // clearIn asks about the old items of one database, for a few seconds. A database that can't be searched, or in which no
 // relay may send, has none for now: its own relay reports that.
-func (k *Keeper) clearIn(ctx context.Context, d reconcile.Database) (none reconcile.Cleared, err error) {
+func (k *Keeper) clearIn(ctx context.Context, d sums.Other) (none sums.Cleared, err error) {
 	o, store := k.others, machine.NewStore(d.DB, k.lane.Store.Policy())
 	looking, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
@@ -92,9 +93,7 @@ func (k *Keeper) clearIn(ctx context.Context, d reconcile.Database) (none reconc
 		return none, err
 	}
 	if o.clearing[d.Label] == nil {
-		rc := o.config
-		rc.Label, rc.DB, rc.PeriodEnds = d.Label, d.DB, d.PeriodEnds
-		if o.clearing[d.Label], err = reconcile.New(rc); err != nil {
+		if o.clearing[d.Label], err = d.Clearer(); err != nil {
 			return none, err
 		}
 	}

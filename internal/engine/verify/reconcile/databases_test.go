@@ -12,6 +12,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -230,8 +231,8 @@ func TestVerdictsUseTheTotal(t *testing.T) {
 func TestOldItemsUseTheTotal(t *testing.T) {
 	for name, tt := range map[string]struct {
 		twin bool
-		want reconcile.Cleared
-	}{"other usage": {false, reconcile.Cleared{Cleared: 1}}, "a twin": {true, reconcile.Cleared{Uncertain: 1}}} {
+		want sums.Cleared
+	}{"other usage": {false, sums.Cleared{Cleared: 1}}, "a twin": {true, sums.Cleared{Uncertain: 1}}} {
 		t.Run(name, func(t *testing.T) {
 			a, b := newPair(t)
 			if a.send(tokens("40")); tt.twin {

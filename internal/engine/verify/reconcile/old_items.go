@@ -4,38 +4,63 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/machine"
 )
 
-// Source is an exporter whose provider's sums can be read. A relay uses them to clear old items.
+// Source is an exporter whose provider's sums can be read.
 type Source interface {
 	// Sums returns the provider's records of usage.
 	Sums() Records
 }
 
-// Cleared is the result of Clear.
-type Cleared struct {
-	Cleared   int // items that are due now
-	Uncertain int // items that wait for a person now
-	// Again is when to call Clear again, since old items remain. It is zero if none does.
-	Again time.Duration
+// Clearer implements sums.Source. It takes DB, Exporter, Owner and Logger from the lane.
+func (c Config) Clearer(lane sums.Lane) (sums.Clearer, error) {
+	c.DB = lane.DB
+	c.Exporter = lane.Name
+	c.Owner = lane.Owner
+	c.Logger = lane.Logger
+	r, err := New(c)
+	if err != nil {
+		return nil, err
+	}
+	return clearer{r, c}, nil
 }
 
-// Clear asks the provider about the old items of the lane in Config.DB (see machine.Age). Those that its sums lack become due. Those
-// that the sums contain or can't decide become uncertain. Those for which the allowance is too small wait for it. If the
-// provider doesn't respond, the items stay pending, and Clear returns the error beside its result.
-//
-// One call makes requests for a few seconds. It must not be called concurrently. store is bound to the current history.
+// clearer is a Reconciler as a relay needs it.
+type clearer struct {
+	*Reconciler
+	given Config // without the defaults
+}
+
+func (c clearer) Bills(item *machine.Item) (time.Time, bool) {
+	usage, sendable := c.config.Records.Usage(item)
+	return usage.At, sendable && usage.Cancels == nil
+}
+
+func (c clearer) Others() (others []sums.Other, every time.Duration) {
+	all := c.config.Databases
+	if all[0].Label != c.config.Label {
+		return nil, 0
+	}
+	for _, d := range all[1:] {
+		there := c.given
+		there.Label = d.Label
+		there.PeriodEnds = d.PeriodEnds
+		lane := sums.Lane{Name: there.Exporter, DB: d.DB, Owner: there.Owner, Logger: there.Logger}
+		others = append(others, sums.Other{Label: d.Label, DB: d.DB, Clearer: func() (sums.Clearer, error) { return there.Clearer(lane) }})
+	}
+	return others, c.config.Interval
+}
+
+// Clear asks the provider about the old items of the lane in Config.DB, as sums.Clearer says.
 //
 // ORDER: the time is read, then the provider is asked, then weir's own rows are read.
-func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machine.Age) (Cleared, error) {
-	done, err := r.oldItems.Clear(ctx, store, age)
-	return Cleared(done), err
+func (r *Reconciler) Clear(ctx context.Context, store *machine.Store, age machine.Age) (sums.Cleared, error) {
+	return r.oldItems.Clear(ctx, store, age)
 }
 
-// ClearShared is Clear for the hours in which a customer's meter also has younger items that are unsent. Call it before those
-// are sent: until the provider has surely processed them, its sum can't tell them from the old ones.
-func (r *Reconciler) ClearShared(ctx context.Context, store *machine.Store, age machine.Age) (Cleared, error) {
-	done, err := r.oldItems.ClearShared(ctx, store, age)
-	return Cleared(done), err
+// ClearShared is as sums.Clearer says.
+func (r *Reconciler) ClearShared(ctx context.Context, store *machine.Store, age machine.Age) (sums.Cleared, error) {
+	return r.oldItems.ClearShared(ctx, store, age)
 }

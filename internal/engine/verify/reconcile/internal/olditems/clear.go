@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
@@ -19,24 +20,16 @@ type Clearer struct {
 	clearing clearing
 }
 
-// Result is what one call of Clear has done.
-type Result struct {
-	Cleared   int // items that are due now
-	Uncertain int // items that wait for a person now
-	// Again is when to call Clear again, since old items remain. It is zero if none does.
-	Again time.Duration
-}
-
-// Clear decides the old items of the lane's own database, as reconcile.Reconciler.Clear describes.
+// Clear decides the old items of the lane's own database, as sums.Clearer describes.
 //
 // ORDER: the time is read, then the provider is asked, then weir's own rows are read.
-func (r *Clearer) Clear(ctx context.Context, store *machine.Store, age machine.Age) (Result, error) {
+func (r *Clearer) Clear(ctx context.Context, store *machine.Store, age machine.Age) (sums.Cleared, error) {
 	return r.clearHours(ctx, store, age, func(*oldBucket) bool { return true })
 }
 
 // ClearShared is Clear for the hours in which a customer's meter also has younger items that are unsent. Call it before those
 // are sent: until the provider has surely processed them, its sum can't tell them from the old ones.
-func (r *Clearer) ClearShared(ctx context.Context, store *machine.Store, age machine.Age) (Result, error) {
+func (r *Clearer) ClearShared(ctx context.Context, store *machine.Store, age machine.Age) (sums.Cleared, error) {
 	done, err := r.clearHours(ctx, store, age, func(b *oldBucket) bool { return b.shared && !b.leased })
 	if r.clearing.why == nil { // Clear has yet to see the other hours, whose usage may expire
 		r.clearing.resumes = time.Time{}
@@ -45,7 +38,7 @@ func (r *Clearer) ClearShared(ctx context.Context, store *machine.Store, age mac
 }
 
 func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age machine.Age,
-	wanted func(*oldBucket) bool) (done Result, err error) {
+	wanted func(*oldBucket) bool) (done sums.Cleared, err error) {
 	done.Again = time.Second
 	if pause := time.Until(r.clearing.resumes); pause > 0 {
 		if r.clearing.why == nil {

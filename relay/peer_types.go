@@ -1,0 +1,20 @@
+package relay
+
+import (
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+)
+
+// Peer is a running relay as the others on its database see it. It has an Owner, a Version, the times StartedAt and
+// SeenAt, and its Lanes by name.
+type Peer = home.Relay
+
+// PeerLane is what a Peer sends in a lane. Its Waits is why the lane's items wait, or "".
+type PeerLane = home.Lane
+
+// HomeKind says in a word which copy of its database a relay has found.
+type HomeKind = home.Kind
+
+// IsolatedKey is a Key for which the destination keeps failing. It has the number of Failures, the time Since which they
+// occur, the time of the next Probe, and the latest Code and Detail.
+type IsolatedKey = schedule.Isolated
