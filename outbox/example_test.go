@@ -44,10 +44,8 @@ func ExampleEnqueue() {
 			return err
 		}
 		_, err := outbox.Enqueue(ctx, tx, outbox.Item{
-			TenantKey:  "t_northwind",
-			SubjectRef: "usage:request:req_7",
-			Mode:       "live",
-			Payload:    usage("1", receivedAt),
+			TenantKey: "t_northwind", SubjectRef: "usage:request:req_7", Mode: "live",
+			Payload: map[string]any{"customer": "cus_Q1", "meter": "api_requests", "value": "1", "timestamp": receivedAt},
 		})
 		return err
 	})

@@ -181,7 +181,7 @@ func TestDocumentedCommands(t *testing.T) {
 		"docs/guide/3-how-it-works.md", "docs/guide/4-going-live.md", "docs/guide/5-watching.md", "docs/guide/6-fixing.md",
 		"docs/billing/tutorial.md", "docs/billing/recording.md", "docs/billing/customers.md", "docs/billing/testing.md",
 		"docs/billing/invoices.md", "docs/relay/slot.md",
-		"docs/operate/configuration.md", "docs/operate/deployment.md", "docs/operate/failover.md",
+		"docs/operate/further-uses.md", "docs/operate/configuration.md", "docs/operate/deployment.md", "docs/operate/failover.md",
 		"docs/operate/hosted-postgres.md", "docs/operate/install.md", "docs/operate/roles.md", "docs/operate/several-relays.md",
 		"docs/reference/metrics.md", "docs/reference/performance.md", "docs/reference/settings.md",
 		"docs/runbook.md", "docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",

@@ -62,6 +62,11 @@ func goingLive(t *testing.T, heading string) []block {
 	return blocks(t, repository+"/docs/guide/4-going-live.md", heading)
 }
 
+// furtherUse returns the blocks of a section of the page that changes those steps.
+func furtherUse(t *testing.T, heading string) []block {
+	return blocks(t, repository+"/docs/operate/further-uses.md", heading)
+}
+
 // newDeployment begins the rehearsal of Going live: it has the application's database and roles, a webhook, and a
 // sandbox, which also gets the further meters.
 func newDeployment(t *testing.T, meters ...string) *deployment {
@@ -191,7 +196,8 @@ const (
 	byOwnItems
 )
 
-// goLive follows the numbered steps of Going live, up to the first usage at the sandbox and the first message.
+// goLive follows the numbered steps of Going live, up to the first usage at the sandbox. The ways of raw usage
+// come with the webhook, and its first message.
 func goLive(t *testing.T, way wayIn) *deployment {
 	var meters []string
 	if way == byTokensOfModels {
@@ -202,41 +208,43 @@ func goLive(t *testing.T, way wayIn) *deployment {
 	d.follow(goingLive(t, "## 2. Create the roles")...)
 
 	settings := goingLive(t, "## 3. Write the settings")
-	rehearsal := goingLive(t, "## To rehearse on one machine")
-	firstEvents := goingLive(t, "## 7. See the first events arrive")
-	file := settings[0].text
-	withoutUsage, _, _ := strings.Cut(file, "usage:\n")
-	event := firstEvents[2].text
+	firstEvent := goingLive(t, "## 7. See the first event arrive")
+	rawUsage := furtherUse(t, "## Raw usage")
+	webhook := furtherUse(t, "## A webhook")
+	withoutUsage, _, _ := strings.Cut(settings[0].text, "usage:\n")
+	lanes := strings.Replace(withoutUsage, "keep: 36d", "keep: 400d", 1) + strings.TrimPrefix(webhook[0].text, "lanes:\n")
+	file := lanes + rawUsage[0].text
+	event := rawUsage[2].text
 	switch way {
 	case byRawUsage:
-		d.follow(rehearsal[1])
+		d.follow(rawUsage[1])
 	case byTokensOfModels:
-		d.follow(rehearsal[1])
+		d.follow(rawUsage[1])
 		page := blocks(t, repository+"/docs/billing/application.md", "")
 		file = strings.Replace(file, "usage:\n  meters:\n", page[0].text, 1)
 		event += page[1].text + page[1].text
 	case byFollowedTable:
-		file = withoutUsage + goingLive(t, "## A followed table")[0].text
+		file = lanes + furtherUse(t, "## A followed table")[0].text
 		event = blocks(t, repository+usageWaysIn, "## A followed table")[0].text
 		d.sql("app_owner", textOf(repository+"/examples/saas/schema.sql")+"GRANT ALL ON requests, requests_id_seq TO app")
 	case byOwnItems:
-		event = firstEvents[1].text
-		file, _, _ = strings.Cut(file, "      every: 30s # only for raw usage")
-		file = strings.Replace(file, "keep: 400d", "keep: 36d", 1)
-		file = strings.Replace(file, "stream: false", "stream: true\n      poll_error_reports: true", 1)
+		file = settings[0].text
+		event = firstEvent[0].text
 	}
-	d.follow(block{"yaml", file})
+	d.follow(block{"yaml", file}, webhook[1])
 	d.follow(settings[1:]...)
 	d.follow(goingLive(t, "## 4. Install the schema")...)
-	d.follow(goingLive(t, "## 5. Prepare the destinations")...)
+	d.follow(goingLive(t, "## 5. Prepare Stripe")...)
 	d.follow(goingLive(t, "## 6. Start the relays")...)
-	d.follow(rehearsal[2])
+	d.follow(goingLive(t, "## To rehearse on one machine")[1])
 
-	d.follow(firstEvents[0])
 	d.sql("app", event)
 	d.becomeOperator()
-	d.follow(firstEvents[3:]...)
-	d.checkTheMessage()
+	d.follow(firstEvent[1:]...)
+	if way != byOwnItems {
+		d.follow(webhook[2:]...)
+		d.checkTheMessage()
+	}
 	return d
 }
 
@@ -281,7 +289,7 @@ func TestGuideInProduction(t *testing.T) {
 	t.Parallel()
 	docs := repository + "/docs/"
 	d := goLive(t, byRawUsage)
-	d.follow(goingLive(t, "## Switch to live mode")...)
+	d.follow(furtherUse(t, "## Switch to live mode")...)
 
 	secondCustomer := blocks(t, docs+"billing/customers.md", "")[0]
 	d.follow(secondCustomer)

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os/exec"
-	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -86,9 +85,10 @@ func TestRelayGoesLive(t *testing.T) {
 	d.follow(goingLive(t, "## 1. Prepare Postgres")...)
 	d.follow(goingLive(t, "## 2. Create the roles")...)
 	settings := goingLive(t, "## 3. Write the settings")
-	withoutUsage, _, _ := strings.Cut(settings[0].text, "usage:\n")
-	stripeLane := regexp.MustCompile(`(?m)^  stripe:\n(    .*\n)*`)
-	settings[0].text = stripeLane.ReplaceAllString(withoutUsage, "") + laneOfSums
+	webhook := furtherUse(t, "## A webhook")
+	withoutLanes, _, _ := strings.Cut(settings[0].text, "lanes:\n")
+	settings[0].text = withoutLanes + webhook[0].text + laneOfSums
+	d.follow(webhook[1])
 	d.follow(settings...)
 	d.follow(goingLive(t, "## 4. Install the schema")...)
 	d.run("weir doctor")
@@ -96,7 +96,7 @@ func TestRelayGoesLive(t *testing.T) {
 	start := goingLive(t, "## 6. Start the relays")[0]
 	d.follow(start, start) // two hosts
 
-	d.follow(goingLive(t, "## 7. See the first events arrive")[0])
+	d.follow(webhook[2])
 	d.run("weir list --database-url postgres://oncall@db.internal/app")
 	d.prints("accepted  events    acme    order:17")
 	d.checkTheMessage()
