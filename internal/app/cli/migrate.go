@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -150,7 +149,10 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act action.Action, wait time.Duration) error {
 	s := db.Settings.Usage.Followed()
 	changes, err := s.ToConfirm(ctx, db)
-	if err := cmp.Or(err, db.Settings.CheckMeters(ctx, db)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := db.Settings.CheckMeters(ctx, db); err != nil {
 		return err
 	}
 	outboxes, err := previewOutboxTables(ctx, db)

@@ -153,8 +153,12 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	stripe := s.provider == provider.Stripe.Name
 	choose := func(choice *string, change, otherwise string) {
 		if *choice == "" && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
-			answer := ask(ctx, "If you "+change+", do you mean to waive the usage so far?")
-			*choice = map[string]string{"yes": "waive", "no": otherwise}[answer]
+			switch ask(ctx, "If you "+change+", do you mean to waive the usage so far?") {
+			case "yes":
+				*choice = "waive"
+			case "no":
+				*choice = otherwise
+			}
 		}
 	}
 	choose(&given.Unprorated, "change a price without proration", "carry")
