@@ -28,10 +28,6 @@ type AuditResult struct {
 	Tracked machine.Counts // by the counter, as of LSN
 	// Drift is the sum of all differences between the two; 0 is exact.
 	Drift int64
-	// Deprecated: use LSN.
-	At replication.LSN
-	// Deprecated: use Counted and Tracked.
-	Real, Kept machine.Counts
 }
 
 // ErrNotStreaming reports that the counter didn't reach the audit's position, so there was nothing to compare with.
@@ -101,7 +97,7 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 		} else if !c.correct(f, r.generation) {
 			return AuditResult{}, ErrInterrupted
 		}
-		return f.withDeprecated(), nil
+		return f, nil
 	}
 }
 

@@ -106,10 +106,6 @@ type Checkpoint struct {
 	Inexact   bool      // some changes couldn't be counted: Counts may be wrong
 	Drift     int64     // found by the last audit; 0: exact, or no audit yet
 	WrittenAt time.Time // when this counter last wrote the row, or else the row's own time; zero: not yet
-	// Deprecated: use LSN.
-	At replication.LSN
-	// Deprecated: use WrittenAt.
-	Written time.Time
 }
 
 // MarshalJSON writes the counts as {exporter: {state: n}}, which is how weir.checkpoints keeps them.
@@ -132,7 +128,7 @@ func (c *Counter) Checkpoint() (v Checkpoint, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v = Checkpoint{Source: c.source, LSN: c.at, Confirmed: c.confirmed, Counts: c.counts.Clone(), Inexact: c.inexact != 0, Drift: c.drift, WrittenAt: c.written}
-	return v.withDeprecated(), c.at != 0
+	return v, c.at != 0
 }
 
 // Confirmed implements replication.PositionStore.

@@ -39,12 +39,6 @@ type Config struct {
 	// RetainedPause is the time between dropping a slot that retained too much and creating a new one. Defaults to 5
 	// minutes.
 	RetainedPause time.Duration
-	// Deprecated: set MaxRetainedWAL. Unless it is 0, Fuse overrides it.
-	Fuse int64
-	// Deprecated: set RetainedPause. Unless it is 0, FuseRest overrides it.
-	FuseRest time.Duration
-	// Deprecated: leave it false. NoFailover creates a slot that Postgres 17 and newer don't synchronise to standbys.
-	NoFailover bool
 	// BackoffMin and BackoffMax bound the pause before a reconnect, which doubles with each failure. They default to
 	// 200 ms and 15 seconds.
 	BackoffMin, BackoffMax time.Duration
@@ -81,7 +75,6 @@ func Defaults() Config {
 }
 
 func (c Config) withDefaults() Config {
-	c = c.current()
 	d := Defaults()
 	c.Slot, c.Publication, c.URLSetting = cmp.Or(c.Slot, d.Slot), cmp.Or(c.Publication, d.Publication), cmp.Or(c.URLSetting, d.URLSetting)
 	c.StatusInterval, c.WalSenderTimeout = cmp.Or(c.StatusInterval, d.StatusInterval), cmp.Or(c.WalSenderTimeout, d.WalSenderTimeout)

@@ -44,8 +44,6 @@ type SlotInfo struct {
 	InactiveSince *time.Time `json:"inactive_since"` // 17 and newer; nil while active
 	Invalidation  string     `json:"invalidation"`   // invalidation_reason, 17 and newer
 	Failover      bool       `json:"failover"`       // 17 and newer
-	// Deprecated: use Unconfirmed.
-	LagBytes int64 `json:"-"`
 }
 
 // Lost reports whether the slot can no longer be read: the server removed log that it needs, or invalidated it.
@@ -98,7 +96,7 @@ func inspect(ctx context.Context, db DB, slot string) (info SlotInfo, standbyNam
 	if err != nil {
 		return SlotInfo{}, "", fmt.Errorf("inspect slot %s: %w", slot, err)
 	}
-	info.Confirmed, info.ServerLSN, info.LagBytes = LSN(confirmed), LSN(server), info.Unconfirmed
+	info.Confirmed, info.ServerLSN = LSN(confirmed), LSN(server)
 	return info, standbyNames, nil
 }
 

@@ -80,7 +80,7 @@ func (c *connection) whileExported(ctx context.Context, count func() error) erro
 // standbys.
 func (c *connection) createCommand(slot string) string {
 	options := "SNAPSHOT 'export'"
-	if c.version >= 170000 && !c.config.NoFailover {
+	if c.version >= 170000 {
 		options += ", FAILOVER true"
 	}
 	return fmt.Sprintf("CREATE_REPLICATION_SLOT %s LOGICAL pgoutput (%s)", slot, options)

@@ -46,8 +46,6 @@ type Config struct {
 	StreamURL string `yaml:"stream_url"`
 	// Maximum number of calls in flight. 0: 64, and more if slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
-	// Deprecated: set Concurrency. Unless it is 0, Calls overrides it.
-	Calls int
 	// Maximum number of calls a second. 0: a little below what Stripe allows the key, which is 1000 in live mode and 25
 	// in test mode. With stream: true it is 100 in live mode, which is 10000 events in full batches. With connect it
 	// is 100 too. One of a database's relays sends at a time, and has the whole rate. -1: no limit.
@@ -113,11 +111,7 @@ type RefusedError = api.RefusedError
 // Defaults returns the defaults that don't depend on other fields.
 func Defaults() Config { return Config{Timeout: 30 * time.Second, RateLimitDelay: 30 * time.Second} }
 
-// concurrency returns what the user has set, or 0.
-func (c *Config) concurrency() int { return cmp.Or(c.Calls, c.Concurrency) }
-
 func (c Config) withDefaults() Config {
-	c.Concurrency, c.Mapping = c.concurrency(), currentMapping(c.Mapping)
 	c.Concurrency = cmp.Or(c.Concurrency, defaultConcurrency)
 	if c.StreamURL == "" {
 		c.StreamURL = c.URL
@@ -172,7 +166,6 @@ func (c *Config) used() map[string]payload.MeterConfig {
 
 // Validate returns everything that is wrong with the configuration. The key may still be missing.
 func (c Config) Validate() error {
-	c.Concurrency, c.Mapping = c.concurrency(), currentMapping(c.Mapping)
 	var wrong setting.Problems
 	mode, err := c.Key.Mode()
 	wrong.Check(c.Key == "" || err == nil, "key", "%v", err)

@@ -58,7 +58,7 @@ func New(cfg Config) (*Exporter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("key %w", err)
 	}
-	stretches := cfg.concurrency() == 0
+	stretches := cfg.Concurrency == 0
 	cfg = cfg.withDefaults()
 	connected := ""
 	if cfg.Connect {

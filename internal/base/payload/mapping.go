@@ -19,8 +19,6 @@ type Mapping struct {
 	Version string `yaml:"version"`
 	// Earlier versions whose items these rules may send too.
 	AcceptedVersions []string `yaml:"accepted_versions"`
-	// Deprecated: set AcceptedVersions. stripe.New adds these to them.
-	Accepts []string
 	// The rules, by feature.
 	Features map[string]Feature `yaml:"features" entry:"feature"`
 }
@@ -49,8 +47,6 @@ type Feature struct {
 	// The cutover, as in 2026-01-01T00:00:00Z. Usage of a period that began before it belongs to the former reporter,
 	// and is quarantined. Empty: none.
 	Cutover time.Time `yaml:"cutover"`
-	// Deprecated: set Cutover. Unless it is zero, stripe.New takes Since for it.
-	Since time.Time
 	// Whether somebody else still reports the feature. Its items are then quarantined.
 	Buffered bool `yaml:"buffered"`
 }

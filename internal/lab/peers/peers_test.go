@@ -89,9 +89,6 @@ func TestFinish(t *testing.T) {
 	if got := r.Peers[1].Figures; got[0].Median != 4 || got[0].Ratio != 0.5 || got[1].Median != 10 || got[1].Ratio != 6 {
 		t.Errorf("got %+v and %+v", got[0], got[1])
 	}
-	if got := r.Peers[1]; got.P50 != 4 || got.P50Ratio != 2 || got.Drain != 10 || got.Slower != 6 || len(got.Drains) != 3 || got.Call != 0 {
-		t.Errorf("the fields of earlier releases: got %+v", got.firstFigures)
-	}
 	for i, want := range []string{"prompt", "bulk"} {
 		if got := r.best("River", i); got.Settings != want {
 			t.Errorf("column %d: the best River is %q, want %q", i, got.Settings, want)

@@ -33,8 +33,6 @@ type figures struct {
 	Repeats  int       `json:"repeated_requests"`
 	// ReadAfter is when weir had read the WAL of each drain, in seconds after its last item.
 	ReadAfter []float64 `json:"read_after_seconds"`
-
-	firstFigures
 }
 
 // column is something that is measured of each peer.
@@ -96,7 +94,6 @@ func (r *result) finish() {
 		for i, g := range f.Figures {
 			g.Median, g.Ratio = r.median(g.Rounds), r.median(ratios(r.Peers[0].Figures[i].Rounds, g.Rounds))
 		}
-		f.firstFigures = r.first(f)
 	}
 }
 

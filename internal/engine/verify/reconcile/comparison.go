@@ -74,8 +74,6 @@ type Comparison struct {
 	inDoubt    bool // it has items that a failover has left in doubt
 	unsearched bool // the search for those has failed
 
-	// Deprecated: use Status.
-	Standing Status `json:"-"`
 }
 
 // Lacks reports whether the provider may have dropped items: it has less than weir, or gives no sum, as for a customer

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -28,9 +27,6 @@ type Query struct {
 	MaxRequests int
 	// ReportOnly tells Review that no decision follows, so it needn't keep the items of the hours that differ.
 	ReportOnly bool `json:"-"`
-
-	// Deprecated: set MaxRequests. Unless it is 0, Reads overrides it.
-	Reads int
 }
 
 // Examination is the result of Examine.
@@ -44,11 +40,6 @@ type Examination struct {
 	Dropped map[string]int `json:"dropped,omitempty"`
 	// Early says when the hours of uncertain items can be compared, if it is too early now.
 	Early map[int64]time.Time `json:"-"`
-
-	// Deprecated: use Comparisons, which is what Apply reads.
-	Findings []Comparison `json:"-"`
-	// Deprecated: use Requests and Skipped.
-	Reads, Left int `json:"-"`
 }
 
 // Examine compares buckets with the provider's sums now, and writes nothing. With a meter, a customer and From it covers
@@ -110,7 +101,7 @@ func (r *Reconciler) examineInPortions(ctx context.Context, q Query, done func([
 		report.Incomparable = incomparable
 	}
 	var compared []compare.Comparison
-	for budget := cmp.Or(q.Reads, q.MaxRequests); budget > 0 && len(requests) > 0 && asking == nil; {
+	for budget := q.MaxRequests; budget > 0 && len(requests) > 0 && asking == nil; {
 		portion, rest := r.lane.NextPortion(requests, budget)
 		requests = rest
 		buckets, err := compare.LoadCounted(ctx, all.Shards, counted, portion)
@@ -143,7 +134,7 @@ func (r *Reconciler) examineInPortions(ctx context.Context, q Query, done func([
 	for i := range compared {
 		report.Comparisons = append(report.Comparisons, pack(&compared[i]))
 	}
-	return report.withDeprecated(), asking
+	return report, asking
 }
 
 // examinePortion returns the comparisons that a query asks for.
@@ -217,9 +208,7 @@ func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed 
 	}
 	confirmed, err = r.repairs.CorrectAndRecord(ctx, findings)
 	for i := range findings { // an hour that was corrected agrees now
-		after := pack(&findings[i])
-		after.Standing = report.Comparisons[i].Standing
-		report.Comparisons[i] = after
+		report.Comparisons[i] = pack(&findings[i])
 	}
 	if err != nil {
 		return confirmed, err
@@ -238,17 +227,6 @@ func (r *Reconciler) finishApplying(ctx context.Context, report *Examination) er
 		return err
 	}
 	return all.Each(func(d *lane.Shard) error { return rounds.ResolveReported(ctx, d) })
-}
-
-// withDeprecated fills the deprecated fields.
-func (e *Examination) withDeprecated() *Examination {
-	e.Findings = e.Comparisons
-	e.Reads = e.Requests
-	e.Left = e.Skipped
-	for i, f := range e.Findings {
-		e.Findings[i].Standing = f.Status
-	}
-	return e
 }
 
 // refusedCustomers returns those whose sums the provider has refused to tell.

@@ -23,7 +23,6 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/olditems"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Reconciler confirms the accepted items of one lane by the provider's sums.
@@ -119,15 +118,6 @@ type Config struct {
 	Metrics *Metrics
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-
-	// Deprecated: set Records. Unless it is nil, Books overrides it.
-	Books Books
-	// Deprecated: set Grace. Unless it is 0, Settle overrides it.
-	Settle time.Duration
-	// Deprecated: set RequestsPerHour and MaxItems. Unless they are 0, these override them.
-	ReadsPerHour, Portion int
-	// Deprecated: set OnlyInDoubt. Any text but "" does that.
-	Duplicates string
 }
 
 // Defaults returns what is taken for zeros.
@@ -164,7 +154,7 @@ func (c Config) withDefaults() (Config, error) {
 
 // New returns a reconciler. It does nothing before Run, RunIfDue, Examine or Clear.
 func New(c Config) (*Reconciler, error) {
-	c, err := c.current().withDefaults()
+	c, err := c.withDefaults()
 	if err != nil {
 		return nil, err
 	}
@@ -187,32 +177,6 @@ func (c Config) ofLane() lane.Config {
 		Grace: c.Grace, Interval: c.Interval, Keep: c.Keep,
 		RequestsPerHour: c.RequestsPerHour, Allowance: c.Allowance, MaxItems: c.MaxItems, Daily: c.Daily,
 	}
-}
-
-// Deprecated: use Records.
-type Books interface {
-	Mode() string
-	Usage(item *machine.Item) (Usage, bool)
-	MetersByEvent(ctx context.Context) (map[string]Meter, error)
-	Read(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error)
-}
-
-type booksAsRecords struct{ Books }
-
-func (b booksAsRecords) Summaries(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error) {
-	return b.Read(ctx, r)
-}
-
-// current moves the values of deprecated fields to their successors.
-func (c Config) current() Config {
-	if records, ok := c.Books.(Records); ok { // it may have more methods that the reconciler looks for
-		c.Records = records
-	} else if c.Books != nil {
-		c.Records = booksAsRecords{c.Books}
-	}
-	c.OnlyInDoubt = c.OnlyInDoubt || c.Duplicates != ""
-	c.Grace, c.MaxItems, c.RequestsPerHour = cmp.Or(c.Settle, c.Grace), cmp.Or(c.Portion, c.MaxItems), cmp.Or(c.ReadsPerHour, c.RequestsPerHour)
-	return c
 }
 
 // Lender lends a lane's allowance of requests to other readers of the same account. Its method Left returns how many

@@ -227,14 +227,6 @@ func (q *Queue) RequestSweep() {
 	q.Notify()
 }
 
-// SweepAt requests a sweep at about when, unless an earlier one is due. Only the deprecated schedule.Queue needs it.
-func (q *Queue) SweepAt(when time.Time) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.later.overflowing(when)
-	q.notifyBefore(when)
-}
-
 // requestSweepLocked is RequestSweep without a signal. mu must be held.
 func (q *Queue) requestSweepLocked() {
 	q.sweepRequested = true

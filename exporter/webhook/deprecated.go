@@ -1,7 +1,0 @@
-package webhook
-
-// Deprecated: weir doesn't ask. Set the lane's horizon instead.
-func (s *Settings) MayRepeat() bool { return s.Repeat }
-
-// Deprecated: weir doesn't ask. Set the lane's horizon instead.
-func (e *Exporter) MayRepeat() bool { return e.settings.MayRepeat() }
