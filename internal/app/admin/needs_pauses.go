@@ -20,8 +20,6 @@ const pauseNotice = 45 * time.Minute
 // OperatorPause is a person's pause of a lane, and how long it can last.
 type OperatorPause struct {
 	control.Pause
-	// Deprecated: it is always nil. weir doesn't know when each customer's invoice closes.
-	InvoiceCloses *time.Time `json:"invoice_closes,omitempty"`
 	// HorizonEnds is nil if no open item was tried.
 	HorizonEnds *time.Time `json:"horizon_ends,omitempty"`
 

@@ -338,9 +338,8 @@ while a relay runs, or an item that has gone to Stripe's stream isn't settled.
 
 The preview shows the migration and prints a token. --yes --token undoes exactly that one. To
 remove all of weir, use weir migrate remove.`,
-		Confirm:       action.Unsigned,
-		TokenOptional: true,
-		Run:           downgrade,
+		Confirm: action.Unsigned,
+		Run:     downgrade,
 	}
 }
 
@@ -380,10 +379,6 @@ func downgrade(ctx context.Context, a *kit.App) error {
 		}
 	}
 	deletes := strings.Join(d.Deletes, ", ")
-	if act.Unseen && deletes != "" {
-		return action.Inputf("--yes needs --token to delete the rows of %s: "+
-			"run weir migrate down without --yes first, which prints a token", deletes)
-	}
 	if err := act.Do(func() error { return migrations.Down(ctx, url) }); err != nil {
 		return err
 	}

@@ -62,7 +62,6 @@ is lost, and no usage is billed twice.`,
 			root.AddCommand(mounted)
 		}
 	}
-	keepDeprecated(root)
 	completeFlagsOnRequest(a, root)
 	showSwitchesPlainly(root)
 	endHelpWithExitCodes(root)

@@ -62,9 +62,8 @@ its disk is full. No item is lost, because the tables have them all. A relay tha
 creates a new slot.
 
 The preview shows the slot and prints a token. --yes --token drops it if nothing has read it since.`,
-		Confirm:       action.Unsigned,
-		TokenOptional: true,
-		Run:           dropSlot,
+		Confirm: action.Unsigned,
+		Run:     dropSlot,
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -132,9 +131,6 @@ func lowercase(t *testing.T, path string, value any) {
 		}
 	case map[string]any:
 		for key, one := range v {
-			if path == ".checkpoint" && slices.Contains([]string{"Drift", "Inexact", "Source", "Written"}, key) {
-				continue // deprecated names of release 77ac999
-			}
 			if !regexp.MustCompile(`^[a-z][a-z0-9_]*$`).MatchString(key) {
 				t.Errorf("/status: %s.%s is not in snake_case", path, key)
 			}

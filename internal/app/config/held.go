@@ -160,7 +160,7 @@ func (c *Config) warnHeld(warn warner) {
 	for _, h := range c.allHeld() {
 		if h.given != "" && c.Origin(h.path).Kind == "file" {
 			warn(h.path, "is in the configuration file: use the environment or %s%s to keep it out of backups and reviews",
-				lastKey(h.path), fileSuffix)
+				h.path[strings.LastIndex(h.path, ".")+1:], fileSuffix)
 		}
 		warnFile(h.path+fileSuffix, h.file, warn)
 	}

@@ -65,7 +65,7 @@ func (o *overlay) all(text []byte) {
 	}
 	for _, f := range o.flags {
 		switch meant := deeper(f.Path, paths); {
-		case slices.Contains(paths, currentPath(f.Path)):
+		case slices.Contains(paths, f.Path):
 		case meant != "":
 			o.refuse(Origin{"flag", f.Name}, f.Path, "unknown setting; did you mean "+meant+"?")
 		default:
@@ -218,7 +218,7 @@ func (o *overlay) value(s leaf, n *yaml.Node) {
 		}
 	}
 	o.known = append(o.known, variables(s.path)...)
-	for _, name := range append(variables(s.path), deprecatedVariables(s.path)...) {
+	for _, name := range variables(s.path) {
 		text, ok := o.env[name]
 		if !ok {
 			continue
@@ -232,7 +232,7 @@ func (o *overlay) value(s leaf, n *yaml.Node) {
 		o.assign(&s, text)
 	}
 	for _, f := range o.flags {
-		if currentPath(f.Path) == s.path {
+		if f.Path == s.path {
 			s.from = Origin{"flag", f.Name}
 			o.assign(&s, f.Value)
 		}

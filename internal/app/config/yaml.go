@@ -78,8 +78,7 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 	}
 	given, lines := map[string]*yaml.Node{}, map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		key := new(*n.Content[i])
-		key.Value = currentKey(path, key.Value, known)
+		key := n.Content[i]
 		at := strings.TrimPrefix(path+"."+setting.Shown(key.Value, known), ".")
 		switch first, twice := lines[key.Value]; {
 		case twice:

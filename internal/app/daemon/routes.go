@@ -22,7 +22,7 @@ import (
 // listen serves a running relay's /metrics, /healthz, /readyz, /status, and POST /audit.
 func (p *process) listen(address string) (*listener, error) {
 	served := p.served
-	metrics := withDeprecatedMetrics(p.gather)
+	metrics := prometheus.GathererFunc(p.gather)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: 10}))
 	mux.Handle("GET /healthz", served.probe((*relay.Relay).Health))
@@ -122,7 +122,7 @@ func (s *site) serveStatus(w http.ResponseWriter, r *http.Request) {
 	if now := s.now.Load(); now.relay == nil {
 		unavailable(w, r, now.err)
 	} else {
-		writeStatus(w, r, servedStatus(now.relay.Status()))
+		writeStatus(w, r, now.relay.Status())
 	}
 }
 
@@ -131,7 +131,7 @@ func (served sites) serveStatus(w http.ResponseWriter, req *http.Request) {
 		Database string        `json:"database"`
 		Healthy  bool          `json:"healthy"`
 		Error    string        `json:"error,omitempty"` // why its /healthz fails
-		Status   *servedStatus `json:"status,omitempty"`
+		Status   *relay.Status `json:"status,omitempty"`
 	}
 	entries := make([]entry, len(served))
 	for i, s := range served {
@@ -142,7 +142,7 @@ func (served sites) serveStatus(w http.ResponseWriter, req *http.Request) {
 			entries[i].Error = err.Error()
 		}
 		if r := s.now.Load().relay; r != nil {
-			entries[i].Status = new(servedStatus(r.Status()))
+			entries[i].Status = new(r.Status())
 		}
 	}
 	writeStatus(w, req, map[string][]entry{"databases": entries})

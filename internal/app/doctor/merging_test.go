@@ -56,7 +56,6 @@ SELECT 'usage', n, 'tokens', now() - interval '10 hours', '{}', now(), 'sum', 1,
 		{"2d", "read_allowance: 110000", 0, `^$`},
 		{"2d", "", 300, `^$`}, // only series with nothing to merge wait
 		{"2d", "requests_per_hour: 12", 0, `^warn .* => remove reconcile.requests_per_hour`},
-		{"2d", "reads_per_hour: 12", 0, `^warn .* => remove reconcile.requests_per_hour`},
 		{"2d", "requests_per_hour: 200", 0, `^$`},
 		{"36d", "", 0, `^$`},
 	} {

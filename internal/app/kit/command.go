@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,11 +20,9 @@ type Command struct {
 	Args                      cobra.PositionalArgs // Defaults to none.
 	pflag.FlagSet
 
-	Confirm action.Kind // adds the flags of a confirmation, and checks them
-	// TokenOptional lets --yes do without a token, as the command did in release 77ac999.
-	TokenOptional bool
-	Check         func(*App) error // checks the command line, before anything connects
-	On            Scope
+	Confirm action.Kind      // adds the flags of a confirmation, and checks them
+	Check   func(*App) error // checks the command line, before anything connects
+	On      Scope
 	// Run is nil for a command that only has subcommands. They inherit its flags.
 	Run      func(context.Context, *App) error
 	Commands []*Command
@@ -129,10 +126,6 @@ func (a *App) check(c *Command) error {
 			return err
 		}
 	}
-	// An empty token is still refused: it is what a script passes if its preview has failed.
-	named := a.Changed("token") || slices.Contains(a.Args, "") || slices.ContainsFunc(a.Args, action.IsToken)
-	unsigned := c.Confirm == action.Signed && a.Action.By.Reason == ""
-	a.Action.Unseen = c.TokenOptional && a.Action.Yes && !named && !unsigned
 	if c.Check != nil {
 		if err := c.Check(a); err != nil {
 			return err

@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"io"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/base/deprecated"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
@@ -34,7 +32,7 @@ func (a *App) marshal(settings *config.Config, v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return AdviseJSON(settings, withDeprecatedFields(a.command, v, out)), nil
+	return AdviseJSON(settings, out), nil
 }
 
 // Line prints a value as one line of JSON.
@@ -69,16 +67,4 @@ func Deep(p []byte) bool {
 			level--
 		}
 	}
-}
-
-// withDeprecatedFields adds the deprecated fields to text, the JSON of the result v of a command.
-func withDeprecatedFields(command string, v any, text []byte) []byte {
-	if p, ok := v.(*admin.Preview); ok && p.Hour == nil {
-		no := func(map[string]json.RawMessage) json.RawMessage { return json.RawMessage("false") }
-		text = deprecated.Add(deprecated.Add(text, "", "performed", no), "items.*", "done", no)
-		if p.Action == admin.Recover.Name {
-			text = deprecated.Add(text, "", "applied", no)
-		}
-	}
-	return deprecated.Fields(command, text)
 }

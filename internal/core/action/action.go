@@ -96,7 +96,7 @@ func (a *Action) Show(shown ...any) {
 
 // Stale returns an error if this is the confirmation of something else than Show was given.
 func (a *Action) Stale() error {
-	if a.Yes && !a.Unseen && (a.Given == "" || !strings.EqualFold(a.Given, a.Token)) {
+	if a.Yes && (a.Given == "" || !strings.EqualFold(a.Given, a.Token)) {
 		return Changed(a.Given)
 	}
 	return nil

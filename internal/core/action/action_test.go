@@ -31,7 +31,6 @@ func TestTokenConfirmsOnlyItsActionOnWhatWasShown(t *testing.T) {
 		"preview":          {act: Action{Name: "mend"}, now: shown},
 		"confirmed":        {act: Action{Name: "mend", Answer: yes(token)}, now: shown, done: true},
 		"lower case":       {act: Action{Name: "mend", Answer: yes(strings.ToLower(token))}, now: shown, done: true},
-		"unseen":           {act: Action{Name: "mend", Answer: Answer{Yes: true, Unseen: true}}, now: shown, done: true},
 		"another action":   {act: Action{Name: "replace", Answer: yes(token)}, now: shown, refused: true},
 		"another database": {act: Action{Name: "mend", Database: "eu", Answer: yes(token)}, now: shown, refused: true},
 		"another version":  {act: Action{Name: "mend", Answer: yes(token)}, now: []item{{1, 2}}, refused: true},
@@ -89,14 +88,13 @@ func TestStoredTokensStayValid(t *testing.T) {
 
 func TestAnswerNeedsWhatItsKindSays(t *testing.T) {
 	for answer, valid := range map[Answer]bool{
-		{Kind: Signed}:                            true,
-		yes("x"):                                  true,
-		yes(""):                                   false,
-		{Kind: Signed, Yes: true, Given: "x"}:     false,
-		{Kind: MaySign, Yes: true, Given: "x"}:    true,
-		{Kind: Unsigned, Given: "x"}:              false,
-		{Kind: Unsigned, Yes: true}:               false,
-		{Kind: Unsigned, Yes: true, Unseen: true}: true,
+		{Kind: Signed}:                         true,
+		yes("x"):                               true,
+		yes(""):                                false,
+		{Kind: Signed, Yes: true, Given: "x"}:  false,
+		{Kind: MaySign, Yes: true, Given: "x"}: true,
+		{Kind: Unsigned, Given: "x"}:           false,
+		{Kind: Unsigned, Yes: true}:            false,
 	} {
 		a := Action{Answer: answer}
 		if err := a.Check(); (err == nil) != valid || valid && a.Yes && a.By.Validate() != nil {

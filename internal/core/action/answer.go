@@ -25,8 +25,6 @@ type Answer struct {
 	Yes   bool
 	Given string // the token
 	By    machine.Operator
-	// Unseen lets Yes do without a token, as some commands of release 77ac999 did.
-	Unseen bool
 }
 
 // ActorUsage is the help of --actor.
@@ -62,7 +60,7 @@ func (a *Answer) TakeToken(args []string) []string {
 func (a *Action) Check() error {
 	const first = "--yes needs %s: run weir %s without --yes first, which prints a token"
 	a.By.Actor = Actor(a.By.Actor)
-	switch tokenless := a.Given == "" && !a.Unseen; {
+	switch tokenless := a.Given == ""; {
 	case !a.Yes && a.Given != "":
 		return Inputf("--token needs --yes")
 	case !a.Yes:

@@ -22,6 +22,7 @@ COMMIT`)
 	s.build = now
 	restore := func() {}
 	if s.release == first {
+		s.renameSettings()
 		s.enqueueOversized()
 		s.rebuildProducer()
 		restore = s.followFix()
@@ -52,6 +53,16 @@ COMMIT`)
 	if s.count(aged) != 0 {
 		t.Error("an old item stays although the lane asks for its removal")
 	}
+}
+
+// renameSettings corrects what weir config check refuses in the first release's settings.
+func (s *site) renameSettings() {
+	r := s.run(s.T, []string{"WEIR_CONFIG=" + s.config}, "config", "check")
+	if r.code == 0 || !strings.Contains(r.stderr, "settle_delay") || !strings.Contains(r.stderr, "reads_per_hour") {
+		s.Errorf("config check: %+v", r)
+	}
+	names := strings.NewReplacer("settle_delay", "grace", "reads_per_hour", "requests_per_hour")
+	s.config = write(s.T, "weir.yaml", names.Replace(read(s.T, s.config)))
 }
 
 // billedOnce checks that only the items that work has rejected or held back are unbilled, and none is billed twice.

@@ -80,6 +80,19 @@ var intended = []difference{
 	},
 }
 
+// renamed gives the first release's settings the names that the changelog tells its users to write.
+var renamed = strings.NewReplacer(
+	"policy.attempts", "policy.max_attempts",
+	"policy.backoff_cap", "policy.backoff_max",
+	"replication.fuse", "replication.max_retained_wal",
+	"reconcile.reads_per_hour", "reconcile.requests_per_hour",
+	"reconcile.settle_delay", "reconcile.grace",
+	"stripe.calls", "stripe.concurrency",
+	"stripe.stream_address", "stripe.stream_url",
+	"mapping.accepts", "mapping.accepted_versions",
+	"chat.since", "chat.cutover",
+)
+
 // Settings that nobody has changed keep their meaning after an upgrade from any release.
 func TestUnchangedSettingsKeepTheirValues(t *testing.T) {
 	recorded := readRecord(t)
@@ -91,6 +104,9 @@ func TestUnchangedSettingsKeepTheirValues(t *testing.T) {
 		}
 		for key, was := range sorted.Map(recorded[commit]) {
 			name, path, _ := strings.Cut(key, " ")
+			if commit == first {
+				path = renamed.Replace(path)
+			}
 			now, same := today[name].compare(path, was)
 			if same {
 				continue
@@ -150,7 +166,7 @@ func (s sample) compare(path, was string) (now string, same bool) {
 	if known && now == was {
 		return now, true
 	}
-	// The setting may have another name now, or its value another spelling. Setting it shows both.
+	// The value may have another spelling, which setting it shows.
 	given := config.Flag{Name: "--set", Path: path, Value: was}
 	loaded, err := config.Load(config.Sources{Types: lanes.Types(), File: s.file, Flags: []config.Flag{given}})
 	if refused, ok := errors.AsType[*config.Error](err); ok { // an empty time is only shown, and can't be set

@@ -59,11 +59,10 @@ the hour has changed since.`,
 			answer := action.Answer{Yes: c.Flags().Changed("yes"), Given: c.Flag("token").Value.String()}
 			return cobra.NoArgs(c, answer.TakeToken(args))
 		},
-		Confirm:       action.Signed,
-		TokenOptional: true,
-		Check:         r.check,
-		On:            kit.AllDatabases,
-		Run:           r.run,
+		Confirm: action.Signed,
+		Check:   r.check,
+		On:      kit.AllDatabases,
+		Run:     r.run,
 	}
 	c.StringVar(&r.lane, "lane", "", "only this `lane` (default: all Stripe and Metronome lanes)")
 	c.StringVar(&r.Customer, "customer", "", "only this `customer`, as the items name it")
@@ -94,7 +93,6 @@ type reconciliation struct {
 func (r *reconciliation) decides() bool { return r.known || len(r.missing) > 0 }
 
 func (r *reconciliation) check(a *kit.App) error {
-	a.Action.Unseen = a.Action.Unseen && r.decides()
 	a.Action.TakeToken(a.Args)
 	switch acts := r.decides() || r.undo != 0 || action.IsToken(a.Action.Given); {
 	case r.bill && (r.apply || r.decides() || r.undo != 0):

@@ -26,9 +26,6 @@ func (r *reconciliation) decide(ctx context.Context, a *kit.App) error {
 	if err != nil {
 		return err
 	}
-	if a.Action.Unseen {
-		return items.ApplyUnseen(ctx, a, p, false)
-	}
 	w := a.Result(p)
 	h, provider := p.Hour, a.DB.Settings.Provider(p.Lane)
 	w.Say("%s: weir has sent %s, %s has %s.", p.Selection, h.Expected, provider, h.Found)
@@ -44,9 +41,9 @@ func (r *reconciliation) decide(ctx context.Context, a *kit.App) error {
 		would = fmt.Sprintf("reject %s as dropped by %s", units.Plural(p.Ready, "item"), provider)
 	}
 	items.PrintOffer(a, w, p, would)
-	// With --reason alone, release 77ac999 acted and release df61312 showed a preview.
+	// Whoever gives a reason means to act, and must not take the preview for the action.
 	if a.Action.By.Reason != "" {
-		return action.Inputf("this was only a preview, so nothing was done: add --yes to act, or remove --reason to preview")
+		return action.Inputf("this was only a preview, so nothing was done: add --yes and --token to act, or remove --reason to preview")
 	}
 	return nil
 }

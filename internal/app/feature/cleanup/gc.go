@@ -46,8 +46,7 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 		Example: `  weir gc --keep 40d
   weir gc --list
   weir gc --keep 90d --include-accepted`,
-		Confirm:       action.Unsigned,
-		TokenOptional: true,
+		Confirm: action.Unsigned,
 		Check: func(a *kit.App) (err error) {
 			if r.Keep, err = units.ParseDuration(keep); err != nil {
 				return action.Inputf("--keep: %v", err)
@@ -75,8 +74,6 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 	c.BoolVar(&r.Accepted, "include-accepted", false, "also remove accepted items, for lanes that you don't reconcile")
 	c.BoolVar(&list, "list", false, "list the items that would be removed")
 	c.BoolVar(&force, "force", false, "allow --keep below 36 days")
-	c.Int64("span", 0, "has no effect")
-	c.Lookup("span").Hidden = true // of release 77ac999
 	return c
 }
 

@@ -71,7 +71,6 @@ The preview lists the items and prints a token. --yes --token abandons exactly t
 func actionCommand(act *admin.Action, c *kit.Command) *kit.Command {
 	s := &selection{act: act}
 	c.Use = act.Name + " [ID|IDENTIFIER…]"
-	c.TokenOptional = act == admin.Requeue || act == admin.Abandon
 	c.Check = s.checkAnswer
 	c.Run = s.run
 	s.flags(c)
@@ -189,9 +188,6 @@ func (s *selection) run(ctx context.Context, a *kit.App) error {
 	for lane, err := range p.Broken {
 		a.Stderr.Say("lane %s: only some results are shown, because a request to %s failed: %v",
 			lane, a.Settings.Provider(lane), err)
-	}
-	if a.Action.Unseen {
-		return ApplyUnseen(ctx, a, p, s.twice)
 	}
 	if w := a.Result(p); s.act == admin.Recover {
 		printFindings(a, w, p)

@@ -1,17 +1,13 @@
 package items
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -116,80 +112,4 @@ func printNewest(w kit.Text, done *admin.Applied) {
 		w.Say("WARNING: %s still open may commit newer messages, which would arrive before the copies. "+
 			"Repeat this command afterwards: it only sends those again.", units.Plural(done.Producers, "transaction"))
 	}
-}
-
-// ApplyUnseen confirms a preview that nobody has seen, and prints the result as release 77ac999 did. The confirmation's
-// own guards apply, so an item that may be billed twice still needs --may-bill-twice.
-func ApplyUnseen(ctx context.Context, a *kit.App, p *admin.Preview, mayBillTwice bool) (err error) {
-	const first = "--yes needs --token %s: run weir %s without --yes first, which prints a token"
-	if slices.ContainsFunc(p.Moves, func(m admin.Move) bool { return m.From == machine.Pending }) {
-		return action.Inputf(first, "to abandon pending items", p.Verb())
-	}
-	if p.Held > 0 {
-		return action.Inputf(first, "for items that weir hold has held", p.Verb())
-	}
-	if p.OutOfOrder != nil {
-		printOutOfOrder(a.Stderr, p.OutOfOrder)
-		return action.Inputf(first, "for items that would arrive out of order", p.Verb())
-	}
-	for _, item := range p.LeftOut() {
-		a.Stderr.Say("item %d: %s", item.ID, item.Problem)
-	}
-	result := unseen{Action: p.Action, Lane: p.Lane, Hour: p.Hour}
-	done := &machine.Act{}
-	if p.Ready > 0 {
-		if result.Applied, err = confirm(ctx, a, p, mayBillTwice); err != nil {
-			return err
-		}
-		done = result.Act
-	}
-	switch p.Action {
-	case admin.Acknowledge.Name:
-		result.Decision = "acknowledged"
-	case admin.Missing.Name:
-		result.Decision = "rejected as missing"
-	default:
-		result.Performed = true
-		result.Settled = true
-		result.Items = deeds(p.Items, done)
-	}
-	if w := a.Result(result); p.Ready > 0 {
-		printApplied(w, result.Applied)
-	} else {
-		w.Say("%s: 0 items moved.", p.Action)
-	}
-	return kit.Findings(len(p.LeftOut()) + done.Left)
-}
-
-// unseen is the JSON of applyUnseen.
-type unseen struct {
-	*admin.Applied
-	Action string `json:"action"`
-
-	Performed bool   `json:"performed,omitzero"`
-	Settled   bool   `json:"applied,omitzero"`
-	Items     []deed `json:"items,omitzero"`
-
-	Lane     string                `json:"lane,omitzero"`
-	Hour     *reconcile.Comparison `json:"bucket,omitzero"`
-	Decision string                `json:"act,omitzero"`
-}
-
-// deed says what became of one item.
-type deed struct {
-	admin.Result
-	Done bool `json:"done"`
-}
-
-func deeds(items []admin.Result, act *machine.Act) []deed {
-	left := map[int64]string{}
-	for _, item := range act.LeftItems {
-		left[item.ID] = "it has changed: " + item.Now
-	}
-	all := []deed{}
-	for _, item := range items {
-		item.Problem = cmp.Or(item.Problem, left[item.ID])
-		all = append(all, deed{item, item.Problem == ""})
-	}
-	return all
 }

@@ -13,7 +13,6 @@ import (
 // recoverCommand returns weir recover, which settles uncertain items.
 func recoverCommand() *kit.Command {
 	var as string
-	var atOnce bool
 	s := &selection{act: admin.Recover}
 	c := &kit.Command{
 		Use:   "recover [ID|IDENTIFIER…] [--as accepted|pending|rejected|confirmed]",
@@ -57,22 +56,15 @@ left, you need --may-bill-twice, which restarts the horizon.`,
   weir recover --lane stripe --error restored
   weir recover --yes --token 7F3K-9QXM --reason "restored on Monday"
   weir recover 4711 --as accepted`,
-		TokenOptional: true,
 		Check: func(a *kit.App) error {
-			a.Action.Unseen = a.Action.Unseen && as != ""
 			switch {
-			case atOnce && (as != "" || a.Action.Yes || a.Changed("token")):
-				return action.Inputf("--apply resolves what Stripe's sums prove: remove --as, --yes and --token")
-			case atOnce:
-				a.Action.Yes = true
-				a.Action.Unseen = true
-				a.Action.By.Reason = cmp.Or(a.Action.By.Reason, "Stripe's sums prove it")
-				fallthrough
 			case as == "":
 				return cmp.Or(kit.AtLeast1("--max-requests", s.requests), s.checkAnswer(a))
 			case !slices.Contains([]string{"accepted", "pending", "rejected", "confirmed"}, as):
 				return action.Inputf("--as %q: must be accepted, pending or rejected, or confirmed for items in doubt", as)
-			case a.Action.Given != "" || a.Action.Yes && !a.Action.Unseen:
+			case a.Action.Yes && a.Action.Given == "" && !slices.ContainsFunc(a.Args, action.IsToken):
+				return a.Action.Check() // asks for the token
+			case a.Action.Given != "" || a.Action.Yes:
 				return action.Inputf("--token already says what to do: remove --as")
 			case as == "confirmed":
 				s.act = admin.Vouch
@@ -85,8 +77,6 @@ left, you need --may-bill-twice, which restarts the horizon.`,
 	}
 	c.IntVar(&s.requests, "max-requests", 1000, "maximum number of requests to the provider for each lane")
 	c.StringVar(&as, "as", "", "`state` to resolve the items as: accepted, pending, rejected or confirmed")
-	c.BoolVar(&atOnce, "apply", false, "resolve what Stripe's sums prove, without a preview")
-	c.Lookup("apply").Hidden = true // of release 77ac999
 	s.flags(c)
 	s.guardFlags(c)
 	return c

@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/machine"
+)
+
+// A script of release 0.1.0 fails at a flag that is gone, instead of doing something else.
+func TestOldFlagsAreRefused(t *testing.T) {
+	t.Parallel()
+	c := newCLI(t, "WEIR_STRIPE_URL=http://127.0.0.1:1")
+	for _, line := range []string{
+		"bench --settled", "bench drain --settled", "bench idle --for", "bench memory --hold", "bench soak --for",
+		"bench soak --together", "doctor --no-stripe", "gc --accepted", "gc --span", "list --abandoned", "list --oldest",
+		"reconcile --reads", "recover --apply", "sandbox --uniqueness", "status --exact",
+	} {
+		args := strings.Fields(line)
+		c.run(args...).wants(exitUsage, "unknown flag: "+args[len(args)-1])
+	}
+}
+
+func TestYesNeedsAToken(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	held, uncertain := stage(t, b.db, "held", machine.Quarantined), stage(t, b.db, "unsure", machine.Uncertain)
+	for _, line := range []string{
+		"requeue " + arg(held) + " --reason fixed",
+		"abandon " + arg(held) + " --reason unwanted",
+		"recover " + arg(uncertain) + " --as rejected --reason refused",
+		"recover --reason proven",
+		"reconcile --acknowledge --reason importer",
+		"reconcile --missing 1 --reason dropped",
+		"gc --keep 0s --force",
+		"slot drop",
+		"migrate down",
+	} {
+		b.run(strings.Fields(line+" --yes")...).wants(exitUsage, "--yes needs --token", "without --yes first")
+	}
+	b.state(held, machine.Quarantined)
+	b.state(uncertain, machine.Uncertain)
+	b.run("operations").wants(exitOK, "No operations")
+}
+
+func TestAcknowledgeActsOrFails(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	b.accepted("cus_1", "5", true)
+	b.deliver(b.foreign("cus_1", "3"))
+	b.run("reconcile", "--acknowledge", "--reason", "importer").wants(exitUsage, "Stripe has 8", "nothing was done: add --yes")
+	b.run("operations").wants(exitOK, "No operations")
+	b.confirm("importer", "reconcile", "--acknowledge").wants(exitOK)
+	b.run("reconcile", "--apply").wants(exitOK, "Confirmed 1 item")
+}

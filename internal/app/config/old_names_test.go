@@ -1,0 +1,44 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// A setting of release 0.1.0 that has another name is refused in a file, as a variable and with --set. If weir ignored
+// it, a lane would lose its cutover, and bill what the old job has billed.
+func TestOldSettingsAreRefused(t *testing.T) {
+	for _, path := range []string{
+		"policy.attempts",
+		"policy.backoff_cap",
+		"replication.fuse",
+		"reconcile.reads_per_hour",
+		"reconcile.settle_delay",
+		"lanes.stripe.stripe.calls",
+		"lanes.stripe.stripe.stream_address",
+		"lanes.stripe.stripe.mapping.accepts",
+		"lanes.stripe.stripe.mapping.features.chat.since",
+	} {
+		dot := strings.LastIndex(path, ".")
+		group, key := path[:dot+1], path[dot+1:]
+		file := func(entry string) string {
+			return write(t, strings.ReplaceAll(group, ".", ": {")+entry+strings.Repeat("}", strings.Count(path, ".")))
+		}
+		refused := func(s Sources, name, problem string) {
+			s.Types = types
+			_, err := Load(s)
+			for line := range strings.Lines(fmt.Sprint(err)) {
+				if strings.Contains(line, name) && strings.Contains(line, problem) {
+					return
+				}
+			}
+			t.Errorf("%s: want %s named as an %s, got %v", path, name, problem, err)
+		}
+		refused(Sources{File: file(key + ": 7")}, key, "unknown key")
+		refused(Sources{File: file(""), Flags: []Flag{{"--set", path, "7"}}}, key, "unknown setting")
+		for _, name := range variables(path) {
+			refused(Sources{File: file(""), Env: []string{name + "=7"}}, name, "unknown variable")
+		}
+	}
+}
