@@ -32,7 +32,6 @@ func newPresence(r *Relay) *presence.Presence {
 	for _, l := range c.Lanes {
 		lane := Describe(l.Type, l.Exporter)
 		lane.Order = l.Order
-		lane.Pausable = true
 		lane.Bills = l.Bills
 		lane.Rules = fmt.Sprintf("%.4x", sha256.Sum256([]byte(c.Version+"\x00"+lane.Rules)))
 		me.Lanes[l.Name] = lane

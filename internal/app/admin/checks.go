@@ -122,7 +122,7 @@ func (d *draft) howLong(ctx context.Context) error {
 		for _, r := range relays {
 			if l, runs := r.Lanes[name]; runs && waits != "" {
 				waits = cmp.Or(l.Aside, l.Waits)
-				if d.request.Action == Retry && l.Pausable {
+				if d.request.Action == Retry {
 					waits = l.Aside // the retry ends its wait for the destination
 				}
 			}

@@ -65,9 +65,8 @@ UPDATE weir.outbox SET inserted_at = now() - interval '1 hour';`+c.setUp)
 				t.Fatal(err)
 			}
 			wanted := func(p health.Problem) bool { return p.Code == c.code && (p.By != nil) == c.deadline }
-			ignored := func(p health.Problem) bool { return p.Code == "paused.ignored" }
-			if all := o.Problems(); !slices.ContainsFunc(all, wanted) || slices.ContainsFunc(all, ignored) != c.paused {
-				t.Errorf("want %s with a deadline: %v, and a warning if the old relay ignores a pause; got %+v", c.code, c.deadline, all)
+			if all := o.Problems(); !slices.ContainsFunc(all, wanted) {
+				t.Errorf("want %s with a deadline: %v; got %+v", c.code, c.deadline, all)
 			}
 		})
 	}

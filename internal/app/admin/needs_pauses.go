@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/core/home"
 )
 
 // pauseNotice is how long before the end of a horizon a person's pause needs somebody.
@@ -82,7 +81,7 @@ func (f *Flow) PauseProblem(l *Lane) health.Problem {
 		p.By = pause.HorizonEnds
 		p.Resend = true
 	case !f.types.onlyMessages(l.Lane) && l.WaitingSince() != nil:
-		p.Code = "paused.deadline" // the alert rules of 0.8.0 mute a pause unless they see this code
+		p.Code = "paused.deadline"
 		p.Level = health.Warn
 		p.Fix = "Usage that waits misses its invoice if that closes meanwhile: run " + resume + " as soon as you can."
 		return p
@@ -95,23 +94,13 @@ func (f *Flow) PauseProblem(l *Lane) health.Problem {
 	return p
 }
 
-// operatorPauses returns the pauses that people have made, and the relays that ignore them.
+// operatorPauses returns the pauses that people have made.
 func operatorPauses(f *Flow) (all []health.Problem) {
-	var relays []home.Relay
-	for _, r := range f.Relays {
-		if !r.Silent {
-			relays = append(relays, r.Relay)
-		}
-	}
 	for _, l := range f.Lanes {
 		if l.PausedBy == nil {
 			continue
 		}
 		all = append(all, f.PauseProblem(l))
-		for _, owner := range control.IgnoredBy(relays, l.Lane) {
-			all = append(all, health.New("paused.ignored", health.Warn, "Upgrade that relay, or stop it.",
-				"Relay `%s` is too old to know of pauses, and still sends in lane `%s`.", owner, l.Lane).In(l.Lane))
-		}
 	}
 	return all
 }

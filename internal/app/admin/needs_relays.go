@@ -55,7 +55,7 @@ func announced(f *Flow) (all []health.Problem) {
 func sendsElsewhere(l home.Lane) bool { return l.Aside != "" && !keyaccount.IsUnread(l.Aside) }
 
 // sentElsewhereFix is the advice on an item that the provider already had. The provider doesn't say from whom, so the
-// cause is only known if weir has made the item's identity. A relay of an earlier release names no item.
+// cause is only known if weir has made the item's identity.
 func sentElsewhereFix(item int64, kind string) string {
 	const ending = " This notice stays until the relay that reports it is restarted."
 	if kind == count.Kind {

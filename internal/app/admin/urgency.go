@@ -51,8 +51,6 @@ func explainsWait(p health.Problem, l *Lane) bool {
 		return l.InTable != nil
 	case p.Code == "trouble.counting", p.Code == "usage.uncounted":
 		return l.InUsage != nil
-	case p.Code == "paused.ignored":
-		return false
 	}
 	return p.Lane == l.Lane && slices.Contains([]string{"paused", "delayed", "halted"}, p.Kind())
 }

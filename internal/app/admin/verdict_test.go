@@ -70,7 +70,7 @@ func overviewOf(arrange func(*situation)) *Overview {
 	if !s.noRelay {
 		s.report.Lanes = map[string]monitor.LaneReport{"eu": s.sends}
 		r := monitor.Relay{Report: &s.report}
-		r.Lanes = map[string]home.Lane{"eu": {Type: "stripe", Pausable: true}}
+		r.Lanes = map[string]home.Lane{"eu": {Type: "stripe"}}
 		s.flow.Relays = []monitor.Relay{r}
 		s.lane.join(&r)
 	}

@@ -138,9 +138,6 @@ func TestPauseAndResume(t *testing.T) {
 	s.deliver()
 	s.receives("a/paid", "a/shipped")
 	s.run("operations").wants(exitOK, "pause", "resume", "lane events", "ann")
-
-	s.db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('old-1', '0.7.0', now(), '{"events": {}}')`)
-	s.follows("weir pause events", "older relays ignore a pause", "old-1")
 }
 
 // A retry takes the failed item although it has failed again since the preview, and leaves the backlog alone.

@@ -128,10 +128,6 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 			ran = true
 			continue
 		}
-		if k.besideOldRelay(l.Lane) {
-			next = min(next, time.Second)
-			continue
-		}
 		due, err := l.RunIfDue(ctx)
 		failed = errors.Join(failed, err)
 		next, ran = min(next, due), true
@@ -149,12 +145,6 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 		failed = errors.Join(failed, count.Recount(ctx, k.Pool, k.Settings.Usage.Keep))
 	}
 	return max(next, min(k.interval, time.Second)), failed
-}
-
-// besideOldRelay reports whether a relay that misreads learnt edges counts usage, or whether that isn't known.
-func (k *calendar) besideOldRelay(lane string) bool {
-	relays := k.relay.Relays()
-	return relays == nil || lanes.MisreadEdges(relays[1:], lane)
 }
 
 func (k *calendar) repeat(ctx context.Context) (err error) {

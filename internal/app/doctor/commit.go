@@ -7,7 +7,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication"
 )
 
 // commit is the check of weir doctor that a commit completes. If a synchronous standby is gone, everything else works,
@@ -29,7 +28,6 @@ func (d *Doctor) commit(ctx context.Context) {
 		waits, standbys, err := machine.Unacknowledged(ctx, d.db)
 		switch {
 		case d.failed(check, err):
-		case waits > 0 && d.blameStream(ctx, check, standbys):
 		case waits > 0:
 			stalled := &machine.UnacknowledgedError{Standbys: standbys}
 			d.add(check, Fail, stalled.Fix(), "%v", stalled)
@@ -37,30 +35,6 @@ func (d *Doctor) commit(ctx context.Context) {
 			d.add(check, Fail, "look up the wait_event of weir's sessions in pg_stat_activity", "takes longer than 5 seconds")
 		}
 	}
-}
-
-// streamsSQL returns the application_name of each stream that reads a slot of weir's, in any database.
-const streamsSQL = `
-SELECT coalesce(array_agg(a.application_name), '{}')
-  FROM pg_replication_slots s
-  JOIN pg_stat_activity a ON a.pid = s.active_pid
- WHERE s.plugin = 'pgoutput' AND (s.slot_name = $1 OR a.application_name = 'weir/' || s.slot_name)`
-
-// blameStream reports a relay whose stream the server takes for a synchronous standby, and returns
-// whether there is one. Only those of earlier releases stay connected then.
-func (d *Doctor) blameStream(ctx context.Context, check, standbys string) bool {
-	var streams []string
-	if err := d.db.QueryRow(ctx, streamsSQL, d.Config.Replication.Slot).Scan(&streams); err != nil {
-		return false
-	}
-	for _, name := range streams {
-		if replication.NamesStandby(standbys, name) {
-			d.add(check, Fail, "stop that relay and upgrade it, or list only your standbys in synchronous_standby_names",
-				"commits may be waiting for a relay: synchronous_standby_names is '%s', which matches its stream %s", standbys, name)
-			return true
-		}
-	}
-	return false
 }
 
 // culprit returns which transaction is in the way, and the statement that ends it: the one with the greatest weight, and of these

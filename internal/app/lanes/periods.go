@@ -2,15 +2,11 @@ package lanes
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"slices"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
@@ -26,16 +22,9 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 		return nil
 	}
 	var databases []periods.Database
-	for i, d := range all {
+	for _, d := range all {
 		databases = append(databases, periods.Database{Label: d.Label, DB: d.Pool, Check: func(ctx context.Context) error {
-			if err := genuine(ctx, d); err != nil || i == 0 {
-				return err
-			}
-			relays, err := home.Relays(ctx, d.Pool)
-			if MisreadEdges(relays, lane) {
-				return errors.New("a relay of an earlier release counts its usage: upgrade that relay")
-			}
-			return err
+			return genuine(ctx, d)
 		}})
 	}
 	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane).ForPeriods()}
@@ -48,13 +37,4 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 		return nil
 	}
 	return l
-}
-
-// MisreadEdges reports whether one of the relays counts usage and is of release df61312. Such a relay takes every edge for a new
-// period of all meters. It is told by its lane, which names no key.
-func MisreadEdges(relays []home.Relay, lane string) bool {
-	return slices.ContainsFunc(relays, func(r home.Relay) bool {
-		l, sends := r.Lanes[lane]
-		return sends && provider.Of(l.Type).Bills() && len(l.Keys) == 0 && len(r.Meters) > len("[]")
-	})
 }

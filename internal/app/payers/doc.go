@@ -32,7 +32,4 @@
 // While the view can't be read, the copy holds, and the usage of new tenants is held. A tenant whose rows contradict
 // each other keeps its copy too. weir doctor reports both. A tenant that the view loses is unknown: its later usage is
 // held, and is billed when the row is back.
-//
-// Have free tenants only when no relay of an earlier release runs. Such a relay sends no free usage, but it may take
-// the request that makes free usage due for a new payer, which then waits for up to a day.
 package payers

@@ -323,8 +323,7 @@ func TestFlushWaitsForANewPayer(t *testing.T) {
 	}
 }
 
-// A flush that has waited long counts a new payer's window. That is sent even if a relay of an earlier release takes
-// the request.
+// A flush that has waited long counts a new payer's window. That is sent once its subscription is known.
 func TestPendingUsageIsNotForgotten(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -337,9 +336,6 @@ func TestPendingUsageIsNotForgotten(t *testing.T) {
 	if held != 1 {
 		t.Errorf("the flush reports %d windows: %v", held, err)
 	}
-	w.learn()
-	w.exec(`DELETE FROM weir.flushes; UPDATE weir.audits SET result = (result::jsonb - 'woken')::json`)
-	w.bills("")
 	w.learn()
 	w.bills("cus tokens 5")
 }

@@ -133,14 +133,3 @@ func RecordBilling(ctx context.Context, db machine.DB, r home.Relay) error {
 	}
 	return nil
 }
-
-// IgnoredBy returns the names of the relays that run a lane, and are too old to know its controls.
-func IgnoredBy(relays []home.Relay, lane string) []string {
-	var names []string
-	for _, r := range relays {
-		if l, runs := r.Lanes[lane]; runs && !l.Pausable {
-			names = append(names, r.Owner)
-		}
-	}
-	return names
-}

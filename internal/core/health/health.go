@@ -3,7 +3,7 @@
 // Checks, jobs and relays return Problems. The overview of package admin gathers them, and weir status, weir doctor, the
 // console, the relay's log and the metric weir_problems all show that list. So a new check only has to return one.
 //
-// Problems are stored as JSON in weir.audits and weir.reports, which relays of earlier releases read and write too.
+// Problems are stored as JSON in weir.audits and weir.reports, where an upgrade finds those of an earlier release.
 package health
 
 import (

@@ -48,8 +48,6 @@ type Lane struct {
 	Takeover Takeover `json:"takeover,omitzero"`
 	// Turn is nil unless the relay takes turns with others, so that one at a time sends the lane.
 	Turn *Turn `json:"turn,omitempty"`
-	// Pausable reports that the relay obeys weir pause. Releases up to 0.7.0 don't.
-	Pausable bool `json:"pausable,omitempty"`
 	// Bills reports that the receiver bills the items, which its type doesn't tell.
 	Bills bool `json:"bills,omitempty"`
 	machine.Scope

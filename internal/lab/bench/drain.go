@@ -218,13 +218,8 @@ func (r *rig) drained(ctx context.Context, relay *process.Relay, n int) error {
 		if err := relay.Ended(); err != nil {
 			return err
 		}
-		for _, name := range []string{"weir_settled_items_total", "weir_settled_total"} { // the second of earlier versions
-			if settled, err := relay.Metric(ctx, name, `state="accepted"`); err == nil && settled > 0 {
-				if int(settled) >= n {
-					return nil
-				}
-				break
-			}
+		if settled, err := relay.Metric(ctx, "weir_settled_items_total", `state="accepted"`); err == nil && int(settled) >= n {
+			return nil
 		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/home"
 )
 
 // laneButtons are the commands that the page of controls runs, by their names in the record.
@@ -34,7 +33,6 @@ type controlsPage struct {
 type controlledLane struct {
 	Name      string
 	Pause     *control.Pause
-	IgnoredBy []string
 	Uncounted bool // counting took too long, which mustn't keep anybody from pausing the lane
 	monitor.OpenItems
 }
@@ -55,10 +53,6 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	relays, err := home.Relays(ctx, c.Read)
-	if err != nil {
-		return nil, err
-	}
 	from := monitor.ReadOpenFrom(ctx, c.Read)
 	p := &controlsPage{ReadOnly: web.GlanceOf(r).ReadOnly, FormToken: web.UserOf(r).FormToken}
 	for name, asked := range controls {
@@ -67,7 +61,7 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 		}
 	}
 	for name, known := range sorted.Map(lanes) {
-		l := controlledLane{Name: name, Pause: controls[name].Pause, IgnoredBy: control.IgnoredBy(relays, name)}
+		l := controlledLane{Name: name, Pause: controls[name].Pause}
 		l.OpenItems, err = monitor.ReadOpenItems(ctx, c.Read, name, from[name], mostCounted)
 		const queryCanceled = "57014"
 		l.Uncounted = pgerr.Is(err, queryCanceled)

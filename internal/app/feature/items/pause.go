@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
@@ -76,8 +75,7 @@ type laneState struct {
 	Database string         `json:"database,omitempty"`
 	Pause    *control.Pause `json:"pause"`
 	monitor.OpenItems
-	IgnoredBy []string `json:"ignored_by,omitempty"` // relays that are too old for a pause
-	Error     string   `json:"error,omitempty"`
+	Error string `json:"error,omitempty"`
 
 	db      *admin.Database
 	purpose purpose.Lane
@@ -182,10 +180,12 @@ func (l *laneState) read(ctx context.Context, lane string) error {
 		return err
 	}
 	l.Pause = controls[lane].Pause
-	l.IgnoredBy = control.IgnoredBy(relays, lane)
 	l.purpose = lanes[lane]
 	_, controlled := controls[lane]
-	runs := slices.ContainsFunc(relays, func(r home.Relay) bool { return r.Lanes[lane].Pausable })
+	runs := slices.ContainsFunc(relays, func(r home.Relay) bool {
+		_, has := r.Lanes[lane]
+		return has
+	})
 	if !l.purpose.Known() && !controlled && !runs && l.Waiting == 0 {
 		return admin.UnknownLane(lanes, lane)
 	}
@@ -263,9 +263,6 @@ func (s *laneSwitch) printState(w kit.Text, l *laneState, done bool) {
 	w.Say("Lane %s %s. It has %s waiting, and %d in flight.", s.name(l), state, units.Plural(l.Waiting, "item"), l.InFlight)
 	if !s.pausing {
 		return
-	}
-	if len(l.IgnoredBy) > 0 {
-		w.Say("WARNING: older relays ignore a pause, and go on sending. Upgrade or stop them: %s.", config.Some(l.IgnoredBy))
 	}
 	if l.Pause != nil && l.InFlight > 0 {
 		w.Say("Items in flight may still reach the destination. Repeat this command to see when none is left.")

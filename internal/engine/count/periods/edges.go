@@ -69,9 +69,6 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 		if err == nil {
 			_, err = tx.Exec(ctx, forgetSQL, r.Lane)
 		}
-		if err == nil && subscribed && r.state.Woken.Equal(r.now) {
-			_, err = tx.Exec(ctx, wakeSQL, r.Lane)
-		}
 		return err
 	}
 	d.derive = func(tx pgx.Tx, tenants []string) ([]string, error) {

@@ -59,7 +59,7 @@ type State struct {
 	Cancelled []string `json:"cancelled,omitempty"`
 	// Trials says of the subscriptions that ended without a tenant whether each was only a trial, by their ids.
 	Trials map[string]bool `json:"trials,omitempty"`
-	// Woken is when free usage was last searched for some that has got a payer unnoticed.
+	// Woken is when a round last asked for unlisted customers whose rows haven't changed.
 	Woken time.Time `json:"woken,omitzero"`
 	// Hurried is until when the share of early rounds is used up: see Learner.Hurry.
 	Hurried time.Time `json:"hurried,omitzero"`

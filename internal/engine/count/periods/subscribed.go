@@ -35,25 +35,6 @@ WITH size AS (
 )
 SELECT weir.complete_payers($1) FROM size WHERE NOT large OR EXISTS (TABLE due)`
 
-// wakeSQL makes up for a relay of an earlier release, which takes a new payer's request and leaves its windows unsent.
-const wakeSQL = `
-UPDATE weir.windows
-   SET next_at = now()
- WHERE ctid = ANY (ARRAY(
-       SELECT ctid FROM weir.windows
-        WHERE ctid = ANY (ARRAY(
-              SELECT place
-                FROM (SELECT DISTINCT tenant_key
-                        FROM (SELECT * FROM weir.payers WHERE hashtext(customer) IS NOT NULL OFFSET 0) p,
-                             jsonb_each_text(subscribed) s
-                       WHERE exporter = $1 AND now() - interval '35 days' < ANY (
-                             SELECT noted_at UNION ALL SELECT lower(unnest(s.value::tstzmultirange)))) y,
-                     weir.owed_again(y.tenant_key) place))
-          FOR UPDATE SKIP LOCKED))`
-
-// wakeEvery is how often wakeSQL runs.
-const wakeEvery = 24 * time.Hour
-
 // readAt returns when all subscriptions were last read, or nil if each customer's are read by themselves.
 func (r *round) readAt() *time.Time {
 	switch s := r.state; {

@@ -7,6 +7,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
+// wakeEvery is how often unlisted customers are asked for although their rows haven't changed.
+const wakeEvery = 24 * time.Hour
+
 // hiding is a Provider whose List leaves out some subscriptions, as Stripe's does with those on a test clock.
 type hiding interface {
 	// OfCustomer returns all of a customer's subscriptions that haven't ended. The customer may be unknown.

@@ -1,7 +1,6 @@
 package invoice
 
 import (
-	"encoding/json"
 	"maps"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 )
 
-// progress is weir.reconcilers.invoices_progress. A relay of an earlier release drops the fields that it doesn't know.
+// progress is weir.reconcilers.invoices_progress.
 type progress struct {
 	Mode     string    `json:"mode"`
 	From     time.Time `json:"from"` // all invoices that were created since then are read
@@ -57,9 +56,6 @@ type progress struct {
 	Listings   int       `json:"listings,omitempty"`   // of subscriptions, begun since one has ended
 	ToAsk      []string  `json:"unasked,omitempty"`    // watched ones whom the round has yet to search
 	Settling   *settling `json:"settling,omitempty"`
-
-	// OldPrices is kept as it is, for a relay of release 0.4.0 that runs beside this one or after it.
-	OldPrices json.RawMessage `json:"price_history,omitempty"`
 
 	appointments []time.Time // at which the next round is due, if they are still to come
 }
