@@ -248,4 +248,4 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 }
 
 // MendDenied says what to do about a key that may not learn periods.
-const MendDenied = "let the key read what the lane's page in docs/destinations lists, or keep weir.edges by hand: see docs/billing-periods.md"
+const MendDenied = "let the key read what the lane's page in docs/destinations lists, or keep weir.edges by hand: see docs/billing/periods.md"

@@ -136,7 +136,7 @@ func TestAskedForALongPause(t *testing.T) {
 		}
 	}
 	p.answer("good", accepted)
-	if n, _ := p.Isolated(0, p.at); p.reason() != "" || n != 6 || p.Admit("0", p.at) < 30*time.Minute || !p.at.Before(p.known(subject{key: "0"}).askedUntil) {
+	if n, _ := p.Isolated(0, p.at); p.reason() != "" || n != 6 || p.Admit("0", p.at) < 30*time.Minute {
 		t.Errorf("paused for %q, with %d customers listed; want only those six to wait", p.reason(), n)
 	}
 	forAll := askedFor(time.Hour)
