@@ -4,48 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
 
-// A move that has waited for the upgrade goes on with the old function's body. Its relay repeats a move that meets a lock.
-func TestMoveDuringTheUpgradeGivesWay(t *testing.T) {
-	pgtest.Long(t)
-	db := pgtest.New(t)
-	upTo(t, db, 97)
-	db.Exec(t, `CREATE TABLE public.t (id int PRIMARY KEY, sent bool); INSERT INTO public.t VALUES (1);
-		SELECT weir.configure_outbox_tables($${"t": {"table": "public.t", "pending": "sent IS NULL", "set": "sent = true",
-			"order_by": "id", "order_key": "id", "time_zone": "UTC", "items": [{"name": "events", "lane": "events", "where": "true",
-			"payload": "'{}'", "tenant_key": "id", "subject_kind": "'event'", "suffix": "", "mode": "live", "mapping_version": "1",
-			"destination_account": "''", "traceparent": "NULL"}]}}$$, true)`)
-	script, err := migrations.Script{From: 97, SingleTransaction: true}.SQL()
-	succeeds(t, err)
-	relay := session(t, db, "READ COMMITTED")
-	upgrade := session(t, db, "READ COMMITTED")
-	// So that the move is still waiting at the commit, however slow the machine is.
-	db.Exec(t, `ALTER FUNCTION weir.move_rows SET lock_timeout = 0`)
-	_, err = relay.Exec(t.Context(), `SELECT weir.move_rows('none'); COMMIT`) // compiles the old body
-	succeeds(t, err)
-	_, err = upgrade.Exec(t.Context(), script)
-	succeeds(t, err)
-
-	moved := make(chan error, 1)
-	go func() {
-		_, err := relay.Exec(t.Context(), `SELECT weir.move_rows('t')`)
-		moved <- err
-	}()
-	awaitLock(t, db)
-	_, err = upgrade.Exec(t.Context(), `COMMIT`)
-	succeeds(t, err)
-	if err := <-moved; err != nil && !pgerr.Is(err, "55P03") {
-		t.Errorf("the move in flight: %v", err)
-	}
-	db.Exec(t, `SELECT weir.move_rows('t')`)
-	if n := one[int](t, db, `SELECT count(*) FROM weir.outbox`); n != 1 {
-		t.Errorf("%d items", n)
-	}
-}
+// moveNow moves the rows of the outbox table $t under today's schema as a relay does: the usual way, and then a search.
+const moveNow = `SELECT weir.move_usual('$t', 1000, NULL, NULL, NULL, NULL);
+	SELECT weir.move_searched('$t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}');`
 
 // An entry has moved three rows under the schema of release 0.8.0.
 func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
@@ -90,7 +55,7 @@ func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
 
 	for table, c := range cases {
 		run(table, c.after)
-		run(table, move)
+		run(table, `SELECT weir.move_searched('$t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`)
 		const state = `SELECT count(*) || ' items' || coalesce(', ' || nullif(count(quarantine_reason), 0) || ' quarantined', '')
 			|| coalesce((SELECT CASE WHEN error LIKE '%key_version%' THEN ', restarted' ELSE error END
 			FROM weir.held_rows WHERE subscription = '$t'), '') FROM weir.outbox WHERE exporter = '$t'`
@@ -125,7 +90,7 @@ func TestEveryFormOfOutboxTableMovesAfterTheUpgrade(t *testing.T) {
 
 		for table := range forms {
 			db.Exec(t, `INSERT INTO public.`+table+` DEFAULT VALUES`)
-			db.Exec(t, `SELECT weir.move_next($1, usual => true)`, table) // as a relay asks first
+			db.Exec(t, strings.ReplaceAll(moveNow, "$t", table))
 			if n := one[int](t, db, `SELECT count(*) FROM weir.outbox WHERE exporter = '`+table+`'`); n != 1 {
 				t.Errorf("%s from schema %d: want 1 item, got %d", table, release, n)
 			}

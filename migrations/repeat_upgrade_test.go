@@ -50,7 +50,7 @@ func TestItemsWithoutACreationTimeAfterTheUpgrade(t *testing.T) {
 
 	for table, c := range cases {
 		run(table, c.again)
-		run(table, move+`SELECT weir.move_rows('$t')`)
+		run(table, moveNow)
 		added := `SELECT array_to_string(ARRAY(SELECT state FROM weir.items WHERE exporter = '` + table + `' ORDER BY id OFFSET 2), ' ')`
 		if got := one[string](t, db, added); got != c.added {
 			t.Errorf("%s: the new items are %q, want %q", table, got, c.added)

@@ -35,7 +35,7 @@ BEGIN
     END IF;
     IF NOT delegated THEN
         RAISE EXCEPTION 'weir_citus: Citus hasn''t delegated this call to the worker of tenant %', tenant_key
-            USING ERRCODE = 'WE003', HINT = 'Make the call a SELECT of its own, with constants or parameters as arguments: see docs/citus.md.';
+            USING ERRCODE = 'WE003', HINT = 'Make the call a SELECT of its own, with constants or parameters as arguments: see docs/operate/several-servers.md#citus.';
     END IF;
     IF to_regclass('weir.usage') IS NULL THEN
         RAISE EXCEPTION 'weir_citus: the node of tenant % has no schema weir', tenant_key

@@ -11,7 +11,7 @@ import (
 
 func TestSequenceThatWeirMayNotRead(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Exec(t, table+`ALTER FUNCTION weir.move_next OWNER TO pg_monitor`)
+	db.Exec(t, table+`ALTER FUNCTION weir.move_searched OWNER TO pg_monitor`)
 	const fix = `GRANT SELECT ON SEQUENCE public.t_id_seq TO "pg_monitor"`
 	for _, want := range []int{1, 0} {
 		got, err := settings(nil).Warnings(t.Context(), db.Pool())
@@ -36,8 +36,8 @@ func TestSequenceThatDoesNotKeepTheOrder(t *testing.T) {
 		{`ALTER SEQUENCE public.t_id_seq INCREMENT 1`, "", ""},
 		{`INSERT INTO public.t (id, k, payload) VALUES (5, 'a', '{}')`, foreign, ""},
 		{`SELECT setval('public.t_id_seq', 5); INSERT INTO public.t (k, payload) VALUES ('a', '{}')`, "", ""},
-		{`SELECT weir.move_rows('t'); UPDATE weir.outbox_tables SET moved_keys = moved_keys - 'at'`, "", ""},
-		{`INSERT INTO public.t (id, k, payload) VALUES (1000, 'a', '{}'); SELECT weir.move_rows('t')`, foreign, foreign},
+		{`SELECT weir.move_searched('t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}'); UPDATE weir.outbox_tables SET moved_keys = moved_keys - 'at'`, "", ""},
+		{`INSERT INTO public.t (id, k, payload) VALUES (1000, 'a', '{}'); SELECT weir.move_searched('t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`, foreign, foreign},
 	} {
 		db.Exec(t, step.change)
 		for role, want := range []string{step.toOwner, step.toRelay} {

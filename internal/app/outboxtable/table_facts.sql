@@ -12,7 +12,7 @@ WITH named AS (
     SELECT r.oid, r.rolname
       FROM pg_proc p
       JOIN pg_roles r ON r.oid = p.proowner
-     WHERE p.pronamespace = to_regnamespace('weir') AND p.proname = 'move_next'
+     WHERE p.pronamespace = to_regnamespace('weir') AND p.proname = 'move_searched'
 )
 SELECT coalesce(format_type(a.atttypid, a.atttypmod), '') AS order_type,
        coalesce(pg_get_expr(d.adbin, d.adrelid), '') AS order_default,

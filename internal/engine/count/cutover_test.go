@@ -142,12 +142,6 @@ func TestShadowSetting(t *testing.T) {
 	configure(map[string]bool{"a": false, "b": true}, "bills nothing", "all the same")
 	play(t, db, "t a 1 2026-03-09T00:00:00Z", "t b 2 2026-03-09T00:00:00Z", "= t b 03 2")
 
-	// This is how a relay of release df61312 notes an item.
-	if _, err := db.Pool().Exec(t.Context(), `UPDATE weir.windows SET revision = revision + 1, emitted = total WHERE meter = 'a'`); err == nil || !strings.Contains(err.Error(), "upgrade it") {
-		t.Errorf("an old relay gets %v", err)
-	}
-	db.Exec(t, `UPDATE weir.windows SET revision = revision + 1 WHERE meter = 'b'`)
-
 	cutOver(t, db, "a", "2026-03-10T00:00:00Z", Cutover{Route: toStripe})
 	configure(map[string]bool{"a": false})
 	configure(map[string]bool{"a": true})

@@ -388,16 +388,6 @@ func TestAuditFindsWrongLevels(t *testing.T) {
 	}
 }
 
-// A relay that doesn't know levels can't move a cursor once a meter has them.
-func TestOldRelayCountsNoLevels(t *testing.T) {
-	db := pgtest.Migrated(t)
-	db.Exec(t, `UPDATE weir.cursors SET cut = cut + 1, cut_at = now()`)
-	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('gb', 'time_weighted', 'test')`)
-	if _, err := db.Pool().Exec(t.Context(), `UPDATE weir.cursors SET cut = cut + 1, cut_at = now()`); err == nil || !strings.Contains(err.Error(), "upgrade it") {
-		t.Errorf("got %v", err)
-	}
-}
-
 // The unit is part of a meter's settings, and a new one applies from the next full hour.
 func TestUnitChanges(t *testing.T) {
 	s := newScales(t)

@@ -18,8 +18,7 @@ CREATE TABLE weir.meters (
     unit            interval,                                                -- of time_weighted: a level of 1 for this long bills 1; NULL: an hour
     expire_after    interval,                                                -- of time_weighted: a level counts for this long at most; NULL: until the next one
 
-    -- The setting every, if it is under a minute. The column every then has a minute, since relays up to release 0.8.0 go by
-    -- that, and would make an item each second also while none is accepted.
+    -- The setting every, if it is under a minute. The column every then has a minute.
     early_every     interval,
 
     -- Relays keep these three equal in all rows of a meter. The last two are only for meters with levels.

@@ -323,6 +323,6 @@ func TestMoveVetsOnlyItemsForStripe(t *testing.T) {
 	db.Vet(t)
 	w := withOutbox(t, db.URL())
 	w.configure("", `}, {`+eventsItem+`, "lane": "stripe"`)
-	w.exec(`SELECT emit('a', 1); SELECT weir.move_next('events', message_lanes => '{events}')`)
+	w.exec(`SELECT emit('a', 1); SELECT weir.move_searched('events', 1000, NULL, '{events}', NULL, NULL, 0, 0, false, '{}')`)
 	w.has(`SELECT string_agg(exporter || ' ' || state, ', ' ORDER BY id) FROM weir.items`, "events pending, stripe quarantined")
 }

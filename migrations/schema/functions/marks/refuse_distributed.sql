@@ -18,7 +18,7 @@ BEGIN
       JOIN pg_trigger g ON g.tgrelid = b.id AND g.tgfoid = to_regproc('pg_catalog.citus_truncate_trigger');
     IF FOUND THEN
         RAISE EXCEPTION 'weir can''t follow %, which Citus manages: its rows are on other servers', other
-            USING ERRCODE = 'feature_not_supported', HINT = 'Call the functions of schema weir_citus where you write the rows: see docs/operate/citus.md.';
+            USING ERRCODE = 'feature_not_supported', HINT = 'Call the functions of schema weir_citus where you write the rows: see docs/operate/several-servers.md#citus.';
     END IF;
     RETURN NEW;
 END

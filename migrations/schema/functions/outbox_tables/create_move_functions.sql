@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION weir.create_move_functions()
  SET client_min_messages TO 'warning'
 AS $function$
 DECLARE
-    mover  constant regrole := (SELECT proowner FROM pg_proc WHERE oid = 'weir.move_next'::regproc);
+    mover  constant regrole := (SELECT proowner FROM pg_proc WHERE oid = 'weir.move_searched'::regproc);
     wanted record;
     unused regprocedure;
 BEGIN

@@ -15,7 +15,7 @@ SELECT q.seqrelid::regclass::text
         OR q.seqrelid IN (SELECT objid FROM pg_depend -- an identity column's
                            WHERE (classid, refobjid, refobjsubid, deptype) = ('pg_class'::regclass, a.attrelid, a.attnum, 'i')))
   JOIN pg_class c ON c.oid = q.seqrelid
-  JOIN pg_proc mover ON mover.oid = to_regproc('weir.move_next')
+  JOIN pg_proc mover ON mover.oid = to_regproc('weir.move_searched')
  WHERE k.conrelid = to_regclass(entry.relation) AND k.contype = 'p' AND a.atttypid = ANY ('{int2,int4,int8}'::regtype[])
    AND NOT entry.settings ? 'key' AND entry.settings @? '$.items[*] ? (!exists(@.subject_ref))'
    AND has_schema_privilege(mover.proowner, c.relnamespace, 'USAGE') AND has_sequence_privilege(mover.proowner, q.seqrelid, 'SELECT')

@@ -10,10 +10,8 @@
 --   lookup     reads only the rows whose primary keys are in $4, one column after the other
 --   drafts     only says whether one of those rows is a draft
 --
--- The argument careful comes from a move of release 0.7.0 that has waited for the schema's upgrade.
---
 -- The inner query sorts by order_by alone, so that an index serves it whatever the table's statistics say.
-CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text DEFAULT NULL::text, careful boolean DEFAULT NULL::boolean)
+CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text)
  RETURNS text
  LANGUAGE plpgsql
  STABLE
@@ -29,9 +27,7 @@ DECLARE
     results   text := 'count(*)::int AS rows, array_agg(weir_table) AS tables, array_agg(weir_place) AS places,
                array_agg(weir_version) AS versions, array_agg(weir_key) AS keys, array_agg(weir_line) AS lines';
 BEGIN
-    IF careful IS NOT NULL THEN -- its relay takes this for a busy table, and moves again
-        RAISE EXCEPTION 'the schema was upgraded during this move' USING ERRCODE = 'lock_not_available';
-    ELSIF way IN ('lookup', 'drafts') THEN
+    IF way IN ('lookup', 'drafts') THEN
         -- Each key gets its own look-up. A join would scan the whole index whenever ANALYZE has found the table empty.
         -- CASE and tableoid hide all other ways from the planner. Partitions share values of ctid, so the key is checked again.
         SELECT format($where$ctid = ANY (ARRAY(SELECT weir_found.ctid

@@ -21,7 +21,7 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = id AND relkind IN ('r', 'p') AND relnamespace <> 'weir'::regnamespace) THEN
         RAISE EXCEPTION '% is not a table of yours: name the table itself, and read other tables in subqueries', id;
     ELSIF EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND tgfoid = to_regproc('pg_catalog.citus_truncate_trigger')) THEN
-        RAISE EXCEPTION 'Citus manages %, so its rows are on other servers: see docs/operate/citus.md', id;
+        RAISE EXCEPTION 'Citus manages %, so its rows are on other servers: see docs/operate/several-servers.md#citus', id;
     ELSIF EXISTS (SELECT FROM weir.subscriptions s WHERE s.name = name) THEN
         RAISE EXCEPTION 'a subscription with a mark has this name: end it first, as docs/relay/tables.md shows';
     ELSIF row_security_active(id) THEN

@@ -60,12 +60,10 @@ SET LOCAL enable_nestloop = on;
 SET LOCAL enable_hashagg = on;
 SET LOCAL enable_sort = off;
 SET LOCAL max_parallel_workers_per_gather = 0;
-SET LOCAL work_mem = '64MB';
-SET LOCAL weir.weighs = on` // see weir.check_weighing()
+SET LOCAL work_mem = '64MB'`
 
-// EmitPlanSQL has the windows, of which there are many, found by their index. weir.cutovers tells this release from older
-// ones: see weir.refuse_old_relay().
-const EmitPlanSQL = `SET LOCAL weir.cutovers = known; SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off`
+// EmitPlanSQL has the windows, of which there are many, found by their index.
+const EmitPlanSQL = `SET LOCAL lock_timeout = '250ms'; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off`
 
 // interruptSQL waits for a running cut, and keeps further ones out. One that has taken its snapshot already fails, so no
 // window emits by what this transaction is about to change.
