@@ -1,35 +1,35 @@
 package docs
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// htmlAnchor finds an anchor that stands in for a heading that has moved.
-var htmlAnchor = regexp.MustCompile(`<a id="([^"]+)">`)
+// address finds a page of the manual, with or without a heading.
+var address = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
 
-// Installed programs and alert rules keep printing their addresses, so those pages and headings must stay.
+// The pages and headings that messages, alerts and units name exist. Released migrations never change, so they may name
+// pages that are gone.
 func TestPrintedAddressesExist(t *testing.T) {
-	list, err := os.ReadFile("testdata/addresses.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
 	exists := map[string]bool{}
 	for _, p := range pages(t) {
 		exists[p.path] = true
 		for _, anchor := range anchors(p) {
 			exists[p.path+"#"+anchor] = true
 		}
-		for _, found := range htmlAnchor.FindAllStringSubmatch(p.text(), -1) {
-			exists[p.path+"#"+found[1]] = true
-		}
 	}
-	for line := range strings.Lines(string(list)) {
-		address := strings.TrimSpace(line)
-		if !strings.HasPrefix(address, "#") && !exists[address] {
-			t.Errorf("a release prints %s: keep it, at least as a pointer to the new place", address)
-		}
+	for _, suffix := range []string{".go", ".sql", ".html", ".yml", ".yaml", ".service"} {
+		files(t, suffix, func(name string, text []byte) error {
+			if strings.HasPrefix(name, "migrations/history/") || strings.HasSuffix(name, "_test.go") {
+				return nil
+			}
+			for _, found := range address.FindAllString(string(text), -1) {
+				if !exists[found] {
+					t.Errorf("%s names %s, which doesn't exist", name, found)
+				}
+			}
+			return nil
+		})
 	}
 }

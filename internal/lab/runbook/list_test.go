@@ -89,7 +89,7 @@ func codesByAlert(t *testing.T) map[string][]string {
 	return used
 }
 
-// Every code leads to steps. The anchors are those that the alerts of earlier releases link to.
+// Every code leads to steps.
 func TestListIsCurrent(t *testing.T) {
 	const page = root + "/docs/runbook.md"
 	const heading = "## Alerts and problems\n"
@@ -105,8 +105,7 @@ func TestListIsCurrent(t *testing.T) {
 	want, _, _ := strings.Cut(string(text), heading)
 	want += heading + "\n| steps | also for the problems with these codes |\n| --- | --- |\n"
 	for _, alert := range slices.Sorted(maps.Keys(sections)) {
-		want += fmt.Sprintf("| <a id=%q></a>[%s](%s) | %s |\n",
-			strings.ToLower(alert), alert, sections[alert].Link, strings.Join(codes[alert], " "))
+		want += fmt.Sprintf("| [%s](%s) | %s |\n", alert, sections[alert].Link, strings.Join(codes[alert], " "))
 		delete(codes, alert)
 	}
 	switch {
