@@ -25,18 +25,18 @@ func TestOldSettingsAreRefused(t *testing.T) {
 		file := func(entry string) string {
 			return write(t, strings.ReplaceAll(group, ".", ": {")+entry+strings.Repeat("}", strings.Count(path, ".")))
 		}
-		refused := func(s Sources, name, problem string) {
+		refused := func(s Sources, place, problem string) {
 			s.Types = types
 			_, err := Load(s)
 			for line := range strings.Lines(fmt.Sprint(err)) {
-				if strings.Contains(line, name) && strings.Contains(line, problem) {
+				if strings.Contains(line, place) && strings.Contains(line, problem) {
 					return
 				}
 			}
-			t.Errorf("%s: want %s named as an %s, got %v", path, name, problem, err)
+			t.Errorf("%s: want an %s at %s, got %v", path, problem, place, err)
 		}
-		refused(Sources{File: file(key + ": 7")}, key, "unknown key")
-		refused(Sources{File: file(""), Flags: []Flag{{"--set", path, "7"}}}, key, "unknown setting")
+		refused(Sources{File: file(key + ": 7")}, group, "unknown key")
+		refused(Sources{File: file(""), Flags: []Flag{{"--set", path, "7"}}}, "--set", "unknown setting")
 		for _, name := range variables(path) {
 			refused(Sources{File: file(""), Env: []string{name + "=7"}}, name, "unknown variable")
 		}

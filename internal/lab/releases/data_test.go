@@ -58,7 +58,7 @@ COMMIT`)
 // renameSettings corrects what weir config check refuses in the first release's settings.
 func (s *site) renameSettings() {
 	r := s.run(s.T, []string{"WEIR_CONFIG=" + s.config}, "config", "check")
-	if r.code == 0 || !strings.Contains(r.stderr, "settle_delay") || !strings.Contains(r.stderr, "reads_per_hour") {
+	if r.code == 0 || strings.Count(r.stderr, "unknown key") != 2 {
 		s.Errorf("config check: %+v", r)
 	}
 	names := strings.NewReplacer("settle_delay", "grace", "reads_per_hour", "requests_per_hour")
