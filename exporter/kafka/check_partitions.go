@@ -66,7 +66,7 @@ func checkLeaders(ctx context.Context, c *cluster, found *kmsg.MetadataResponse,
 	var pings crash.Group
 	for i, b := range found.Brokers {
 		if leads[b.NodeID] {
-			pings.Go(func() { errs[i] = c.broker(addressOf(b)).ping(ctx, connectTime) })
+			pings.Go(func() { errs[i] = c.broker(addressOf(b)).ping(ctx, reachTime) })
 		}
 	}
 	pings.Wait()

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/dial"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -45,7 +46,7 @@ func New(s Settings) (*Exporter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("kafka: %w", err)
 	}
-	e := &Exporter{settings: s, dial: new(net.Dialer).DialContext, compressor: compressor}
+	e := &Exporter{settings: s, dial: dial.AfterLookup(&net.Dialer{Timeout: connectTime}), compressor: compressor}
 	e.cluster = newCluster(&e.settings, e.open)
 	return e, nil
 }

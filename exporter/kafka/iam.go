@@ -42,7 +42,7 @@ func newIAMLogin(broker string) *iamLogin {
 func (l *iamLogin) current(ctx context.Context) (aws.Auth, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTime) // other connections use the result too
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reachTime) // other connections use the result too
 	defer cancel()
 	search := !l.trusted && time.Since(l.searched) >= iamMemory
 	if search {

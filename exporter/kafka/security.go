@@ -18,13 +18,15 @@ import (
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
-// connectTime limits opening a connection, with its TLS handshake.
-const connectTime = 5 * time.Second
+const (
+	// connectTime limits connecting to an address, and then the TLS handshake.
+	connectTime = 5 * time.Second
+	// reachTime limits a question that may have to look up a name first, which takes 5 seconds if a name server is dead.
+	reachTime = 2 * connectTime
+)
 
 // open opens a connection to a broker.
 func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTime)
-	defer cancel()
 	c, err := e.dial(ctx, network, address)
 	if err != nil || !e.settings.encrypts(address) {
 		return c, err
@@ -37,6 +39,8 @@ func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn,
 		c.Close()
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
 	encrypted := tls.Client(c, config)
 	if err := encrypted.HandshakeContext(ctx); err != nil {
 		c.Close()

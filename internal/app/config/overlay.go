@@ -194,6 +194,9 @@ func (l *Lane) fifo() bool {
 }
 
 func (o *overlay) section(s exporter.Settings, n *yaml.Node, path string) {
+	if _, skipped := s.(*unread); skipped {
+		return
+	}
 	o.group(reflect.ValueOf(s).Elem(), n, path)
 }
 

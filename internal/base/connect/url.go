@@ -42,10 +42,7 @@ func parse(url string) (*pgxpool.Config, error) {
 	for _, name := range elsewhere {
 		delete(params, name)
 	}
-	// A pooler may describe a statement in one session and run it in another.
-	if config.ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeDescribeExec {
-		config.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
-	}
+	describeStatements(config.ConnConfig)
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, 10*time.Second)
 	config.ConnConfig.DialFunc = dialer().DialContext
 	requireTLS(&config.ConnConfig.Config, url)
