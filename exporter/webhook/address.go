@@ -54,10 +54,28 @@ func (n networks) check(a netip.Addr) error {
 	a = a.Unmap().WithZone("")
 	holds := func(p netip.Prefix) bool { return p.Contains(a) }
 	public := (a.Is4() || global.Contains(a)) && !slices.ContainsFunc(reserved, holds)
-	if public || slices.ContainsFunc(n, holds) {
+	if public || n.contain(a) {
 		return nil
 	}
 	return &addressError{a}
+}
+
+// leavesToProxy reports whether a receiver with these addresses is called through the proxy. One within the networks is
+// called directly. The proxy may choose any address, so one that isn't allowed is an *addressError.
+func (n networks) leavesToProxy(addresses []netip.Addr) (bool, error) {
+	if slices.ContainsFunc(addresses, n.contain) {
+		return false, nil
+	}
+	for _, a := range addresses {
+		if err := n.check(a); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (n networks) contain(a netip.Addr) bool {
+	return slices.ContainsFunc(n, func(p netip.Prefix) bool { return p.Contains(a.Unmap()) })
 }
 
 // checkHost checks a URL's host if it is an address. A name is checked when it is dialled.

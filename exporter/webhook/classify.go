@@ -35,11 +35,14 @@ var rules = slices.Concat(verdict.HTTP{
 		exporter.Retry, exporter.Busy, machine.Counted, ""},
 
 	// The lane's trouble.
-	{"secret or token refused", verdict.Status(http.StatusUnauthorized, http.StatusForbidden, http.StatusProxyAuthRequired),
+	{"secret or token refused", verdict.Status(http.StatusUnauthorized, http.StatusForbidden),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
-	{"the endpoint is gone, or elsewhere: correct url", func(a *transmit.Response) bool {
-		return a.Status == http.StatusGone || a.Status >= 300 && a.Status < 400
-	}, exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
+	{"the proxy asks for a login", verdict.Status(http.StatusProxyAuthRequired),
+		exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
+	{"the endpoint is gone: correct url", verdict.Status(http.StatusGone),
+		exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
+	{"the receiver redirects", func(a *transmit.Response) bool { return isRedirect(a.Status) },
+		exporter.Retry, exporter.Unauthorized, machine.Waived, "redirected"},
 
 	{"trouble of the receiver, or of something in front of it", verdict.Always[transmit.Response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, ""},

@@ -12,7 +12,8 @@
 //
 //   - Id and body are the same in all attempts. Timestamp and signature are those of the attempt.
 //   - A request leaves at most once for each attempt, and no redirect is followed.
-//   - The address is checked when it is dialled, so no name can lead into a network that isn't allowed.
+//   - The address is checked when it is dialled, so no name can lead into a network that isn't allowed. A proxy
+//     dials by itself, so it gets no request for a name that weir finds in such a network.
 //   - No outcome, finding or place has the path or the query of the URL.
 //   - A response that may be the fault of the URL or of all requests refuses no item.
 package webhook

@@ -1,11 +1,9 @@
 package webhook
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -14,14 +12,13 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/envelope"
 	"github.com/weir-relay/weir/internal/base/redact"
-	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Exporter sends items to one URL. It is safe for concurrent use.
 type Exporter struct {
 	settings  Settings
-	transport *transmit.Pool
+	transport *transport
 	now       func() time.Time // for the timestamp of a request, which the receiver compares with its own clock
 }
 
@@ -34,12 +31,6 @@ var _ interface {
 } = (*Exporter)(nil)
 
 const (
-	// keepIdle is how long a connection is kept without a call. Common servers close idle ones after 5 seconds, and a call
-	// that crosses with the close would be lost.
-	keepIdle  = 4 * time.Second
-	dialTime  = 5 * time.Second
-	maxHeader = 64 << 10 // of a response
-
 	// Unless the settings say how many calls the receiver takes, a lane begins with few: it may have a single worker.
 	initialCalls       = 3
 	defaultConcurrency = 32
@@ -50,17 +41,11 @@ func New(s Settings) (*Exporter, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	allowed, err := parseNetworks(s.Networks)
+	t, err := newTransport(&s)
 	if err != nil {
 		return nil, err
 	}
-	t := transmit.NewTransport(cmp.Or(s.Concurrency, transmit.Shared), keepIdle)
-	t.DialContext = (&net.Dialer{Timeout: dialTime, ControlContext: allowed.control}).DialContext
-	t.Proxy = nil // the check would see the proxy's address only
-	t.TLSHandshakeTimeout = dialTime
-	t.MaxResponseHeaderBytes = maxHeader
-	t.DisableCompression = true // a small response may unpack to a huge one
-	return &Exporter{settings: s, transport: transmit.NewPool(t), now: time.Now}, nil
+	return &Exporter{settings: s, transport: t, now: time.Now}, nil
 }
 
 // Limits implements exporter.Exporter.
@@ -154,11 +139,15 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item, m *envelope.Mes
 		o.Mendable = true
 		return o
 	}
+	if isRedirect(response.Status) { // its own body may have all of the new address
+		response.Body = []byte("to " + newRedirect(r.URL, response.Status, response.Header).target())
+	}
 	if response.Status >= http.StatusMultipleChoices { // a refusal may quote the request
 		token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 		secrets := append(e.settings.messages().Secrets(m), token)
 		secrets = append(secrets, strings.Fields(e.settings.Secret.Reveal())...) // the receiver knows the signing keys too
 		secrets = append(secrets, redact.AddressTokens(r.URL)...)
+		secrets = append(secrets, e.transport.proxySecrets()...)
 		response.Body = []byte(redact.Response(redact.WithoutAddress(string(response.Body), r.URL), secrets...))
 	}
 	return e.classify(response)

@@ -29,7 +29,7 @@ const (
 	inMeter                 // at Stripe
 	inCustomer              // at Stripe
 	inItem                  // which never changes
-	inBroker                // its queues, permissions or room
+	inBroker                // its address, queues, permissions or room
 )
 
 const (
@@ -118,6 +118,11 @@ var reasons = map[string]struct {
 	"nack":                       {"A queue didn't take it, and others may have", "If a queue is full, start or speed up its consumers, or raise its limits", inBroker},
 	"blocked":                    {"RabbitMQ is out of memory or disk", mendRoom, inBroker},
 	"too_large":                  {"It is larger than its destination takes", "Raise the limit of the lane or the destination, or send a smaller item with weir replace", elsewhere},
+
+	"redirected":          {"The receiver redirects it", "If the new address is your receiver's, put it into the lane's url and restart the relay", inBroker},
+	"http_410":            {"The receiver says that its address is gone", "Correct the lane's url and restart the relay", inBroker},
+	"http_407":            {"The proxy asks for a login", "Put the proxy's user and password into HTTPS_PROXY or HTTP_PROXY, and restart the relay", inBroker},
+	"address_not_allowed": {"The receiver's address isn't public", "If the receiver is there, add its network to the lane's networks and restart the relay", inBroker},
 
 	"envelopes_off":     {"Its payload is an envelope, and the lane takes none", "Set envelopes: true for the lane and restart the relay", inSettings},
 	"envelope_invalid":  {"Its envelope can't be read", mendPayload, inItem},
