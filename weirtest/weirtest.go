@@ -8,7 +8,7 @@
 //
 // The package counts with the relay's code, but needs no relay, key or sandbox: it sends nothing, and takes every
 // customer for subscribed. It refuses a database in which any meter, item or relay is live, and ignores the
-// environment's settings. Other languages do the same with the command weir test.
+// environment's settings and those of brokers. Other languages do the same with the command weir test.
 package weirtest
 
 import (
@@ -40,6 +40,7 @@ type Database struct {
 }
 
 // New migrates the database at url as its owner, and empties weir's tables. configFile is the path of weir.yaml.
+// If it is "", weir.yaml in the test's directory is read if there is one. Outbox rows for Stripe need no file.
 //
 // It applies usage.tables. Present rows don't count: empty your own tables before New, and load fixtures after it.
 func New(t testing.TB, url, configFile string) *Database {
@@ -138,7 +139,7 @@ func settings(t testing.TB, url, configFile string) *config.Config {
 		t.Fatal("weirtest: the URL of the database is empty")
 	}
 	c, err := config.Load(config.Sources{
-		Types: lanes.Types(),
+		Types: lanes.Types(lanes.UnreadBrokers()...),
 		File:  configFile,
 		Flags: []config.Flag{{Name: "url", Path: "database.url", Value: url}},
 	})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/destinations"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
@@ -23,7 +23,7 @@ func TestCausesInOtherLanes(t *testing.T) {
   m: {type: metronome, metronome: {url: 'http://127.0.0.1:1', token: secret, mode: test}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	settings, err := config.Load(config.Sources{Types: lanes.Types(), File: file})
+	settings, err := config.Load(config.Sources{Types: destinations.Types(), File: file})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/app/destinations"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/otlp"
 	"github.com/weir-relay/weir/internal/base/crash"
@@ -26,7 +27,7 @@ func Main(types ...exporter.Type) int { return process(os.Stderr, types...) }
 func process(stderr io.Writer, types ...exporter.Type) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
-	a := kit.New(os.Stdin, os.Stdout, stderr, os.Environ())
+	a := newApp(os.Stdin, os.Stdout, stderr, os.Environ())
 	a.Types = append(a.Types, types...)
 	useLog(a.Log())
 	a.UseLog = useLog
@@ -39,6 +40,13 @@ func process(stderr io.Writer, types ...exporter.Type) int {
 		os.Exit(kit.ExitFailed)
 	})
 	return a.Execute(ctx, root, os.Args[1:])
+}
+
+// newApp returns the App of one run, which knows all of weir's destinations.
+func newApp(stdin io.Reader, stdout, stderr io.Writer, env []string) *kit.App {
+	a := kit.New(stdin, stdout, stderr, env)
+	a.Types = destinations.Types()
+	return a
 }
 
 // outliveTerminal implements kit.App.OutliveTerminal.

@@ -167,7 +167,7 @@ func (c *cli) yes(args ...string) *result {
 
 // run runs the whole program and returns the exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
-	return kit.New(stdin, stdout, stderr, env).Execute(ctx, root, args)
+	return newApp(stdin, stdout, stderr, env).Execute(ctx, root, args)
 }
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/destinations"
 )
 
 // leastSettings have an entry of each kind, with only what such an entry needs.
@@ -64,7 +64,7 @@ func TestReferenceHasTheDefaultsInForce(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		loaded, err := config.Load(config.Sources{Types: lanes.Types(), File: file})
+		loaded, err := config.Load(config.Sources{Types: destinations.Types(), File: file})
 		if err != nil {
 			t.Fatal(err)
 		}

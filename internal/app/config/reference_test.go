@@ -7,14 +7,14 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/destinations"
 )
 
 var update = flag.Bool("update", false, "write reference.txt and the manual's page")
 
 // The reference is what the comments say, for every setting.
 func TestReference(t *testing.T) {
-	rows := config.Rows(t, lanes.Types())
+	rows := config.Rows(t, destinations.Types())
 	table := config.Table(rows)
 	manual := config.Page(rows)
 	for _, r := range rows {

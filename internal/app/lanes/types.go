@@ -4,32 +4,25 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/kafka"
 	"github.com/weir-relay/weir/exporter/metronome"
-	"github.com/weir-relay/weir/exporter/nats"
 	"github.com/weir-relay/weir/exporter/null"
-	"github.com/weir-relay/weir/exporter/rabbitmq"
-	"github.com/weir-relay/weir/exporter/sqs"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/webhook"
 	"github.com/weir-relay/weir/internal/app/config"
 )
 
-// Types returns everything that weir's own lanes can send to, in the order of the reference.
-func Types() []exporter.Type {
-	return []exporter.Type{
-		stripe.Type(),
-		metronome.Type(),
-		webhook.Type(),
-		kafka.Type(),
-		nats.Type(),
-		rabbitmq.Type(),
-		sqs.Type(),
-		null.Type(),
-	}
+// Types returns the types of lanes that need no broker's client, with the given brokers among them in the order of the
+// reference. Package destinations has those of the program.
+func Types(brokers ...exporter.Type) []exporter.Type {
+	byHTTP := []exporter.Type{stripe.Type(), metronome.Type(), webhook.Type()}
+	return slices.Concat(byHTTP, brokers, []exporter.Type{null.Type()})
 }
+
+// UnreadBrokers returns the program's brokers by name only, for code that reads a relay's settings and sends nothing.
+func UnreadBrokers() []exporter.Type { return config.Unread("kafka", "nats", "rabbitmq", "sqs") }
 
 // OpenBilling returns the connection of a lane that bills. It asks the provider nothing yet.
 func OpenBilling(c *config.Config, lane string, log *slog.Logger, with Running) (Billing, error) {

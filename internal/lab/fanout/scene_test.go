@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/destinations"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/loopback"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -42,7 +42,7 @@ http: {listen: 'off'}
 policy: {lease: 10s, backoff_base: 100ms, backoff_max: 1s, max_attempts: 1000}
 lanes:
 `, s.db.URL(), s.db.Name())
-	for _, kind := range lanes.Types() {
+	for _, kind := range destinations.Types() {
 		if kind.Name == "null" {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/destinations"
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
@@ -147,7 +147,7 @@ type sample struct {
 func loadSamples(t *testing.T) map[string]sample {
 	all := map[string]sample{}
 	for name, file := range samples(t) {
-		loaded, err := config.Load(config.Sources{Types: lanes.Types(), File: file})
+		loaded, err := config.Load(config.Sources{Types: destinations.Types(), File: file})
 		if err != nil {
 			t.Fatalf("%s.yaml: %v", name, err)
 		}
@@ -168,7 +168,7 @@ func (s sample) compare(path, was string) (now string, same bool) {
 	}
 	// The value may have another spelling, which setting it shows.
 	given := config.Flag{Name: "--set", Path: path, Value: was}
-	loaded, err := config.Load(config.Sources{Types: lanes.Types(), File: s.file, Flags: []config.Flag{given}})
+	loaded, err := config.Load(config.Sources{Types: destinations.Types(), File: s.file, Flags: []config.Flag{given}})
 	if refused, ok := errors.AsType[*config.Error](err); ok { // an empty time is only shown, and can't be set
 		now, known = s.values[refused.Path]
 		return now, known && now == was
