@@ -31,9 +31,6 @@ type csvRows struct {
 	nested  []int    // the places of columns that hold JSON, into which a flag's path leads
 }
 
-// errEncoding marks a row of CSV that isn't UTF-8.
-var errEncoding = errors.New("is not valid UTF-8")
-
 func newCSV(in io.Reader, delimiter string, escaped bool) *csvRows {
 	comma, _ := utf8.DecodeRuneInString(delimiter)
 	return &csvRows{in: split(in, &quotes{comma: delimiter, escaped: escaped}), comma: comma, buffer: bufio.NewReader(nil)}

@@ -129,7 +129,7 @@ func randomFile(t *testing.T, r *rand.Rand) (input string, flags Dialect, want [
 	}
 	text = strings.ReplaceAll(text, "\n", oneOf(r, "\n", "\r\n", "\r"))
 	charset := oneOf[encoding.Encoding](r, unicode.UTF8, unicode.UTF8, unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM),
-		unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM))
+		unicode.UTF16(unicode.BigEndian, unicode.UseBOM))
 	if delimiter != 0 && r.IntN(8) == 0 {
 		charset, flags.Encoding = charmap.Windows1252, "windows-1252"
 	}
@@ -287,7 +287,6 @@ func TestUnclearInputs(t *testing.T) {
 		"gzip that is cut off":     {gzipped(head + "a,1,1798120987,\n")[:40], Dialect{}, "cut off"},
 		"missing value":            {`{"meter":"m"}` + "\n" + `{"meter":"m","value":9}`, Dialect{}, "line 1: value is missing"},
 		"stray quotes":             {"meter,value,key\nm,5,\"x\nm,6,y\nm,7,z\"", Dialect{}, "line 2: has a quote that takes everything up to line 4"},
-		"mixed encodings":          {"tenant_key,value\nM\xfcller,1\nMüller,2", Dialect{Encoding: "windows-1252"}, "line 3: tenant_key is written in UTF-8"},
 		"second header":            {"meter,value,key\nm,5,7\nmeter,key,value\nm,7,5", Dialect{}, "line 3 is a header with other columns"},
 		"backslash between tabs":   {"tenant_key\tvalue\nA\\\\b\t1", Dialect{}, "--format copy"},
 		"year or day":              {head + "a,1,26/12/24 10:00Z,", Dialect{}, "--date-order ymd"},

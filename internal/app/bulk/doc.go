@@ -13,10 +13,11 @@
 // names the flag that settles it. If it can't read the file at all, it exits with 2. Standard input is first copied to
 // a private file in TMPDIR.
 //
+// The text is UTF-8, unless a byte order mark or else --encoding names another encoding.
+//
 // weir detects the following, and a flag settles what it can't detect:
 //
 //   - Compression may be gzip, Zstandard or bzip2.
-//   - The encoding may be UTF-8, UTF-16, or UTF-32 with its mark (--encoding).
 //   - The separator may be a comma, a semicolon, a tab or | (--delimiter). Backslashes between tabs need --format.
 //   - The header may follow up to 100 title rows (--header-line). "Tenant Key" and "tenantKey" both mean tenant_key.
 //     Unknown columns need --column or --ignore, since one may be meant as the value.
@@ -30,8 +31,7 @@
 //   - DIMENSIONS.MODEL is the dimension model, or as a meter in the settings spells it.
 //   - weir skips empty rows and repeated headers, and removes spaces around the cells of CSV. It refuses an event_id or
 //     a source with such spaces, since the event may be recorded with them.
-//   - A second header with other columns makes the file ambiguous. With an encoding such as windows-1252, lines in
-//     UTF-8 are refused.
+//   - A second header with other columns makes the file ambiguous.
 //   - With --zone, a time that the clocks showed twice or never is refused.
 //   - In a payload, weir rewrites numbers and times only if it has a customer, and a meter or feature.
 //

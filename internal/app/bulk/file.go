@@ -54,6 +54,7 @@ func (f *File[T]) detect() error {
 	}
 	if f.refused = originOf(head); f.refused != nil {
 		d.inherit(f.refused.Dialect)
+		d.Encoding = "" // weir has written this file in UTF-8, whatever the original had
 		if f.header = f.refused.Header; f.header != nil && f.refused.Delimiter == "" {
 			return inputError("the origin of the refused lines has a header and no delimiter: restore it")
 		}
@@ -110,9 +111,8 @@ func (f *File[T]) survey(ctx context.Context) error {
 		if _, ok := errors.AsType[Doubt](r.Err); ok {
 			return doubt("line %d: %v", r.Line, r.Err)
 		}
-		if errors.Is(r.Err, errEncoding) && f.dialect.Encoding == "" {
-			return doubt("line %d: %v. Excel's CSV in Western Europe and America needs --encoding windows-1252. "+
-				"To refuse only such lines, add --encoding utf-8", r.Line, r.Err)
+		if errors.Is(r.Err, errEncoding) && f.dialect.Format == "csv" && f.dialect.Encoding == "" {
+			return doubt("line %d: %v. To refuse only such lines, add --encoding utf-8", r.Line, r.Err)
 		}
 		return nil
 	})
@@ -133,7 +133,6 @@ func (f *File[T]) survey(ctx context.Context) error {
 // each reads the file from its beginning. It writes the bytes that it has read to progress.
 func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Record[T]) error) error {
 	read, err := f.rows(io.TeeReader(io.NewSectionReader(f.data, 0, f.data.Size()), progress))
-	charset := singleByte(f.dialect.Encoding)
 	f.skipped = 0
 	index := 0
 	numbered := func(r Record[T]) error {
@@ -155,9 +154,6 @@ func (f *File[T]) each(ctx context.Context, progress io.Writer, visit func(Recor
 			if err := maybeEscaped(next); err != nil {
 				return err
 			}
-		}
-		if next.err == nil && charset != nil {
-			next.err = misdecoded(next.cells, charset)
 		}
 		before := index
 		if err = f.records(next, numbered); index == before {

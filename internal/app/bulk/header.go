@@ -137,7 +137,7 @@ func (r *csvRows) name(names []string, c *columns) error {
 		key, err := c.resolve(name, "column")
 		switch {
 		case !utf8.ValidString(name) && len(name) <= maxName:
-			return inputError("the header's column %q is not valid UTF-8: name the encoding, as in --encoding windows-1252", name)
+			return inputError("the header's column %q %w", name, errEncoding)
 		case err != nil && unnamed && !c.lenient:
 			r.unnamed = append(r.unnamed, i)
 		case err != nil && len(names) == 1 && len(name) <= maxName:

@@ -25,7 +25,7 @@ type objects struct {
 
 func (o *objects) row(line int, text []byte) row {
 	if !utf8.Valid(text) {
-		return row{line: line, err: errors.New("is not valid UTF-8: correct it, or name the file's encoding with --encoding")}
+		return row{line: line, err: errEncoding}
 	}
 	input := string(text)
 	if o.clean != nil {

@@ -3,19 +3,17 @@ package bulk
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/bzip2"
 	"errors"
-	"fmt"
 	"io"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
-	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
+	"golang.org/x/text/transform"
 )
 
 // This file turns the bytes of a file into UTF-8 whose lines end in a line feed.
@@ -23,7 +21,12 @@ import (
 // headSize is how much of a text decides on its format and header.
 const headSize = 64 << 10
 
+// byteOrderMark may also stand further down, in files that were joined.
 const byteOrderMark = "\xef\xbb\xbf"
+
+// errEncoding marks text that can't be read in the given or default encoding.
+var errEncoding = errors.New("is not valid UTF-8: save the file as UTF-8, or name the whole file's encoding, " +
+	"as in --encoding windows-1252 for Excel's CSV")
 
 // peek returns in with a buffer, and its first bytes.
 func peek(in io.Reader) (*bufio.Reader, []byte, error) {
@@ -45,9 +48,11 @@ func unpack(in io.Reader, charset string) (io.Reader, []byte, error) {
 		return nil, nil, err
 	}
 	text, head, err := peek(in)
-	if bytes.HasPrefix(head, []byte(byteOrderMark)) {
-		text.Discard(len(byteOrderMark)) //nolint:errcheck // the bytes are in the buffer
-		head = head[len(byteOrderMark):]
+	if tar := head[min(len(head), 257):]; bytes.HasPrefix(tar, []byte("ustar\x00")) || bytes.HasPrefix(tar, []byte("ustar  \x00")) {
+		return nil, nil, inputError("the input is a tar archive: unpack it, and load each of its files")
+	}
+	if bytes.Contains(head[:min(len(head), 2)], []byte{0}) { // no text begins so
+		return nil, nil, inputError("the input %w", errEncoding)
 	}
 	if end := bytes.IndexByte(head, '\r'); err == nil && end >= 0 && end < len(head)-1 && !bytes.Contains(head, []byte("\n")) {
 		return peek(returns{text})
@@ -86,57 +91,16 @@ func decompress(raw io.Reader) (io.Reader, error) {
 	return in, nil
 }
 
-// decode converts a text to UTF-8. A byte order mark, or the zero bytes of UTF-16, overrule charset.
-func decode(raw io.Reader, charset string) (io.Reader, error) {
-	in, head, err := peek(raw)
+// decode converts a text to UTF-8. A byte order mark overrules charset, and is removed.
+func decode(in io.Reader, charset string) (io.Reader, error) {
+	from, err := htmlindex.Get(cmp.Or(charset, "utf-8"))
 	if err != nil {
-		return nil, err
-	}
-	if tar := head[min(len(head), 257):]; bytes.HasPrefix(tar, []byte("ustar\x00")) || bytes.HasPrefix(tar, []byte("ustar  \x00")) {
-		return nil, inputError("the input is a tar archive: unpack it, and load each of its files")
-	}
-	from := unicode.UTF8
-	if charset != "" {
-		if from, err = htmlindex.Get(charset); err != nil {
-			return nil, inputError("--encoding %q: need a name such as utf-8, windows-1252, iso-8859-2 or shift_jis", charset)
-		}
-	}
-	switch first := string(head[:min(len(head), 4)]) + "    "; {
-	case first[:3] == byteOrderMark:
-		from = unicode.UTF8
-	case first[:4] == "\xff\xfe\x00\x00", first[:4] == "\x00\x00\xfe\xff":
-		from = utf32.UTF32(utf32.LittleEndian, utf32.UseBOM)
-	case first[:2] == "\xff\xfe", first[1] == 0 && first[3] == 0:
-		from = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
-	case first[:2] == "\xfe\xff", first[0] == 0 && first[2] == 0:
-		from = unicode.UTF16(unicode.BigEndian, unicode.UseBOM)
+		return nil, inputError("--encoding %q: need a name such as utf-8, windows-1252, iso-8859-2 or shift_jis", charset)
 	}
 	if from == unicode.UTF8 {
-		return in, nil // its decoder would replace bad bytes, and so hide them
+		from = encoding.Nop // its decoder would replace bad bytes, and so make two names one
 	}
-	return from.NewDecoder().Reader(in), nil
-}
-
-// singleByte returns the encoding with a name if it has one byte for each character, or nil.
-func singleByte(name string) *charmap.Charmap {
-	found, _ := htmlindex.Get(name) // decode reports a wrong name
-	charset, _ := found.(*charmap.Charmap)
-	return charset
-}
-
-// misdecoded returns an error if a cell that was decoded from charset is UTF-8 in the file. Other text hardly ever is.
-func misdecoded(cells []cell, charset *charmap.Charmap) error {
-	for _, c := range cells {
-		if utf8.RuneCountInString(c.text) == len(c.text) {
-			continue
-		}
-		// The decoder has replaced the bytes that charset lacks, and UTF-8 has them only within a character.
-		raw, err := charset.NewEncoder().String(strings.ReplaceAll(c.text, "\ufffd", string(charset.DecodeByte(0xa0))))
-		if err == nil && utf8.ValidString(raw) {
-			return fmt.Errorf("%s is written in UTF-8, and would be read as %.40q: save all of the file in one encoding", c.name, c.text)
-		}
-	}
-	return nil
+	return transform.NewReader(in, unicode.BOMOverride(from.NewDecoder())), nil
 }
 
 // returns reads a text whose lines end in a carriage return alone, as Excel for Mac can save it.

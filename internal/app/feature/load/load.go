@@ -39,7 +39,7 @@ func (o *loading) flags(c *kit.Command, words wording) {
 	o.words = words
 	c.StringVar(&o.Format, "format", "", "`format` of the file: ndjson, csv or copy (default: detected)")
 	c.StringVar(&o.Delimiter, "delimiter", "", "`character` between the columns of CSV, or tab (default: detected)")
-	c.StringVar(&o.Encoding, "encoding", "", "`name` of the file's encoding, such as windows-1252 (default: UTF-8 or UTF-16)")
+	c.StringVar(&o.Encoding, "encoding", "", "`name` of the file's encoding, such as windows-1252 (default: UTF-8, or what a byte order mark says)")
 	c.IntVar(&o.HeaderLine, "header-line", 0, "`number` of the line that names the columns (default: detected)")
 	c.StringVar(&o.Decimal, "decimal", "", "`sign` before the decimals: point or comma (default: detected)")
 	c.StringVar(&o.DateOrder, "date-order", "", "`order` of dates such as 01/02/2026: dmy, mdy or ymd (default: detected)")
