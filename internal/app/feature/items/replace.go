@@ -8,6 +8,9 @@ import (
 	"io"
 	"slices"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/strict"
@@ -85,8 +88,9 @@ func (r *replacement) read(a *kit.App) error {
 	}
 	defer in.Close()
 	r.Edited = map[int64]*machine.Record{}
-	r.filter.IDs = []int64{} // an empty file selects nothing
-	for d := json.NewDecoder(in); ; {
+	r.filter.IDs = []int64{}                                               // an empty file selects nothing
+	decoded := transform.NewReader(in, unicode.BOMOverride(transform.Nop)) // PowerShell and Notepad write a mark
+	for d := json.NewDecoder(decoded); ; {
 		var text json.RawMessage
 		var line machine.Record
 		err := d.Decode(&text)

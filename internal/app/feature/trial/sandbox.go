@@ -10,6 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -111,6 +114,9 @@ func (o *sandboxOptions) complete() error {
 	}
 	if o.faultFile != "" {
 		text, err := os.ReadFile(o.faultFile)
+		if err == nil {
+			text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+		}
 		if err != nil {
 			return action.Inputf("--faults: %v", err)
 		}
