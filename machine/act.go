@@ -16,7 +16,7 @@ import (
 type Act struct {
 	ID              int64         `json:"operation"`
 	At              time.Time     `json:"at"`
-	Token           string        `json:"token"` // "" if its preview wasn't stored
+	Token           string        `json:"token"` // of its preview; "" if it isn't kept
 	Action          string        `json:"action"`
 	Selection       string        `json:"selection"` // on what, in words
 	LookedBy        string        `json:"looked_by"`

@@ -75,6 +75,9 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		return nil, err
 	}
 	act.Show(ready, out.OutOfOrder != nil)
+	if err := act.Renew(ctx, db); err != nil {
+		return nil, err
+	}
 	out.Ready = len(ready)
 	out.Token = act.Token
 	out.Fate = types.fate(lanes...)
@@ -85,7 +88,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		out.Items = ready
 		out.Performed = true
 		entry := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: slices.Sorted(maps.Keys(moved)), Asked: len(ready)}
-		_, err := action.Record(ctx, db, entry, act.By, func(tx pgx.Tx, a *machine.Act) error {
+		err := act.RecordOnce(ctx, db, entry, func(tx pgx.Tx, a *machine.Act) error {
 			maps.Copy(a.Moved, moved)
 			return replaceAll(ctx, tx, ready, act.By)
 		})

@@ -55,6 +55,7 @@ type Choice struct {
 	Command string // a key of Desk.Commands
 	Flags   url.Values
 	Asks    string // a flag whose value the person enters; "" for none
+	Manner  string // follows the verb, to tell choices of one command apart, as in "as waived"
 }
 
 // Transcript is the result of a command, for a page.

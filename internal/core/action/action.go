@@ -5,7 +5,7 @@
 //
 // A token is a digest of an action and of what its preview has shown. It is no secret, and gives no rights. Both runs
 // look at the database in the same way, so a confirmation does what the preview has shown, or nothing. Only the record
-// needs a table.
+// needs a table. It keeps the token, which therefore counts once: see Renew.
 //
 // Actions on items may be too large for one transaction. Package admin stores their previews under TokenOfJSON, and
 // calls Record for each portion.
@@ -33,6 +33,10 @@ type Action struct {
 
 	at     time.Time // of the preview, if that matters
 	effect Effect
+
+	prefix, shown string // what the token is made of
+	renewed       bool   // no record had the token, so the action's record takes it
+	compared      bool   // Stale has judged the token, so it stays
 }
 
 // Effect is what an action has done to usage, for its record.
@@ -86,16 +90,20 @@ func (a *Action) Show(shown ...any) {
 	if a.Database != "" {
 		name += " in " + a.Database
 	}
-	prefix := ""
+	a.prefix = ""
 	if !a.at.IsZero() {
-		prefix = strconv.FormatInt(a.at.UnixMicro(), 36) + "-"
+		a.prefix = strconv.FormatInt(a.at.UnixMicro(), 36) + "-"
 		shown = []any{a.at.UnixMicro(), shown}
 	}
-	a.Token = prefix + digest(fmt.Sprintf("%q %+v", name, shown))
+	a.shown = fmt.Sprintf("%q %+v", name, shown)
+	a.Token = a.tokenAt(0)
+	a.renewed = false
+	a.compared = false
 }
 
 // Stale returns an error if this is the confirmation of something else than Show was given.
 func (a *Action) Stale() error {
+	a.compared = true
 	if a.Yes && (a.Given == "" || !strings.EqualFold(a.Given, a.Token)) {
 		return Changed(a.Given)
 	}
@@ -114,17 +122,26 @@ func (a *Action) Do(change func() error) error {
 
 // Commit is Do for a change that is recorded in its transaction. selection says what it concerns, in words.
 func (a *Action) Commit(ctx context.Context, db DB, selection string, change func(pgx.Tx) error) error {
+	if err := a.Renew(ctx, db); err != nil {
+		return err
+	}
 	return a.Do(func() error { return a.record(ctx, db, selection, change) })
 }
 
 // Try is Commit for a change whose effect is known only once it is made, so change itself calls Show. It is rolled
 // back in a preview, and if the token doesn't fit.
 func (a *Action) Try(ctx context.Context, db DB, selection string, change func(pgx.Tx) error) error {
+	show := func(tx pgx.Tx) error {
+		if err := change(tx); err != nil {
+			return err
+		}
+		return a.Renew(ctx, tx)
+	}
 	if !a.Yes {
-		return Rehearse(ctx, db, change)
+		return Rehearse(ctx, db, show)
 	}
 	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-		if err := change(tx); err != nil {
+		if err := show(tx); err != nil {
 			return err
 		}
 		if err := a.Stale(); err != nil {
@@ -147,11 +164,10 @@ func (a *Action) record(ctx context.Context, db DB, selection string, change fun
 		selection += ": " + strings.ReplaceAll(effect.Usage, "`", "")
 	}
 	act := machine.Act{Action: a.Name, Selection: selection, Asked: int(effect.Count)}
-	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, entry *machine.Act) error {
+	return a.RecordOnce(ctx, db, act, func(tx pgx.Tx, entry *machine.Act) error {
 		entry.Moved = map[machine.State]int{machine.State(effect.Outcome): entry.Asked}
 		return change(tx)
 	})
-	return err
 }
 
 // TryList is Try for a change that returns a list of what it has done.

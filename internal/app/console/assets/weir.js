@@ -58,12 +58,13 @@
     addEventListener("pageshow", count);
   }
 
-  // A reason survives the end of a session, and its error is tied to the field.
+  // A reason survives the end of a session, but only for its own preview. Its error is tied to the field.
   function reason() {
     const field = $("#why");
     if (!field) return;
-    field.value ||= kept(field.form.action, "sessionStorage") ?? "";
-    field.addEventListener("input", () => keep(field.form.action, field.value, "sessionStorage"));
+    const preview = "why." + field.dataset.preview;
+    field.value ||= kept(preview, "sessionStorage") ?? "";
+    field.addEventListener("input", () => keep(preview, field.value, "sessionStorage"));
     field.addEventListener("invalid", () => {
       field.setAttribute("aria-invalid", "true");
       $("#why-error").textContent = "Not done: write a reason of 3 to 500 characters.";

@@ -2,6 +2,7 @@ package bills
 
 import (
 	"context"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -19,9 +20,23 @@ func desk() kit.Desk {
 		Cases: unsettledCases,
 		Commands: map[string]kit.Button{
 			"invoices carry":     {Verb: "carry forward", New: invoicesCarryCommand},
-			"invoices write-off": {Verb: "write off", New: invoicesWriteOffCommand},
+			"invoices write-off": {Verb: "write off", New: writeOffButton},
 		},
 	}
+}
+
+// writeOffButton returns weir invoices write-off for the console, whose buttons have asked which kind it is.
+func writeOffButton() *kit.Command {
+	c := invoicesWriteOffCommand()
+	c.Long = "Nothing is sent. This can't be undone. Usage that arrives later is listed again."
+	return c
+}
+
+// writeOff returns the choice that writes a line off with one more flag.
+func writeOff(line url.Values, flag, manner string) kit.Choice {
+	flags := maps.Clone(line)
+	flags.Set(flag, "true")
+	return kit.Choice{Command: "invoices write-off", Flags: flags, Manner: manner}
 }
 
 func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
@@ -44,7 +59,11 @@ func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, er
 		if !l.Missed.IsZero() {
 			c.Choices = append(c.Choices, kit.Choice{Command: "invoices carry", Flags: flags})
 		}
-		c.Choices = append(c.Choices, kit.Choice{Command: "invoices write-off", Flags: flags})
+		byHand := "as billed by hand"
+		if l.Amount.IsNegative() {
+			byHand = "as refunded by hand"
+		}
+		c.Choices = append(c.Choices, writeOff(flags, "waived", "as waived"), writeOff(flags, "billed-by-hand", byHand))
 		all = append(all, c)
 	}
 	return all, err

@@ -3,6 +3,7 @@ package items
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -27,7 +28,9 @@ type deskPart struct {
 func (d deskPart) Full() bool { return len(d.Rows) >= kit.MostCases }
 
 // Label returns the text of a choice's button.
-func (d deskPart) Label(c kit.Choice) string { return "Preview: " + d.Commands[c.Command].Verb }
+func (d deskPart) Label(c kit.Choice) string {
+	return strings.TrimSpace("Preview: " + d.Commands[c.Command].Verb + " " + c.Manner)
+}
 
 // readDesks returns those that have cases.
 func (c *site) readDesks(ctx context.Context) (parts []deskPart) {
@@ -88,6 +91,12 @@ func (c *site) decide(w http.ResponseWriter, r *http.Request) error {
 	}
 	web.Extend(w, web.KeepJobs+c.Patience())
 	<-j.Done
+	if answer.Yes && !p.Done {
+		if earlier := c.confirmedBefore(r.Context(), answer.Given); earlier != "" {
+			http.Redirect(w, r, earlier, http.StatusSeeOther)
+			return nil
+		}
+	}
 	switch {
 	case answer.Yes && p.Token != "" && p.Token != answer.Given:
 		p.Refusal = "Something has changed since the preview."
@@ -101,6 +110,29 @@ func (c *site) decide(w http.ResponseWriter, r *http.Request) error {
 	v := &web.View{Template: "decision", Title: p.Button, Nav: p.From, Data: p, Status: status}
 	c.Show(w, r, v)
 	return nil
+}
+
+// confirmedBefore returns the address of the record that has a token, or "" if none is known.
+func (c *site) confirmedBefore(ctx context.Context, token string) string {
+	keepers := []*web.Site{c.Site}
+	if c.Front.Databases != nil { // the first keeps the decisions that concern all
+		keepers = append(keepers, c.Front.Databases[0])
+	}
+	for _, s := range keepers {
+		acts, _ := machine.Acts(ctx, s.Read, machine.ActFilter{Token: token, Limit: 1}) // the refusal is true without it
+		if token != "" && len(acts) > 0 {
+			return s.Link(fmt.Sprint("/operations/", acts[0].ID), "again", true)
+		}
+	}
+	return ""
+}
+
+// backToButton answers a GET of an address that only takes forms, as after signing in again.
+func (c *site) backToButton(r *http.Request) (*web.View, error) {
+	if r.URL.Query().Get("from") == "controls" {
+		return &web.View{Redirect: c.Link("/controls")}, nil
+	}
+	return &web.View{Redirect: c.Link("/queue")}, nil
 }
 
 // decision reads the form.

@@ -117,15 +117,20 @@ func (s *laneSwitch) run(ctx context.Context, a *kit.App) error {
 		return s.Databases[0].err
 	}
 	var changing []*laneState
+	var records []action.DB
 	shown := []any{s.Lane}
 	for _, l := range s.Databases {
 		if l.err == nil && s.pausing == (l.Pause == nil) {
 			changing = append(changing, l)
+			records = append(records, l.db)
 			shown = append(shown, l.Database, cmp.Or(l.Pause, &control.Pause{}).Since.UnixMicro())
 		}
 	}
 	if len(changing) > 0 {
 		a.Action.Show(shown...)
+		if err := a.Action.Renew(ctx, records...); err != nil {
+			return err
+		}
 		if err := a.Action.Stale(); err != nil {
 			return err
 		}
