@@ -39,6 +39,9 @@ func (f *frame) Badge(entry menuEntry) string {
 	return ""
 }
 
+// Moves reports whether all figures of the page follow the database.
+func (f *frame) Moves() bool { return f.Live != "" && !f.Partly }
+
 // AboveAll reports whether the page is about several databases.
 func (f *frame) AboveAll() bool { return f.console.Databases != nil }
 

@@ -86,7 +86,7 @@ func (c *Console) updateOf(r *http.Request, page web.Route) (*update, error) {
 	if f.Live != "" {
 		u.Parts[f.Live], err = c.execute(r, f.Template, f.Live, f.Data)
 	}
-	if f.Live == "main" && err == nil {
+	if f.Moves() && err == nil {
 		u.Parts["asof"], err = c.execute(r, f.Template, "asof", f)
 	}
 	return u, err

@@ -20,6 +20,8 @@ type View struct {
 	// Live names a template that is sent again when it changes, and fills the element that has its name as id. All who
 	// have the same role share it, so it holds nothing of one person's.
 	Live string
+	// Partly says that the page also has figures outside of Live, so that it isn't called live.
+	Partly bool
 	// Watch is the address that is read for it, without the base path. Defaults to the page's own.
 	Watch string
 	// Busy says that the page shows progress: without JavaScript, it loads itself again.

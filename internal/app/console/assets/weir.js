@@ -111,6 +111,7 @@
   function showStale(trouble) {
     document.body.classList.toggle("stale", !!trouble);
     $("#banner").hidden = !trouble;
+    $("#live").hidden = !trouble && "still" in $("#live").dataset;
     $("#live").classList.toggle("off", !!trouble);
     $("#live span").textContent = trouble ? trouble.seconds + " s old" : "live";
     if (!trouble) {

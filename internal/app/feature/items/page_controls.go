@@ -76,5 +76,5 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 			p.Replayable = append(p.Replayable, name)
 		}
 	}
-	return &web.View{Data: p}, nil
+	return &web.View{Data: p, Live: "controlled"}, nil
 }

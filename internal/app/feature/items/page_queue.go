@@ -62,7 +62,7 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	f.Attention = true
 	all := unpaged(f)
 	p := &queuePage{Fate: admin.Billed, Now: web.Now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.Masks(r)}
-	v := &web.View{Data: p}
+	v := &web.View{Data: p, Partly: true}
 	if n := web.GlanceOf(r).Attention; len(p.Filter) == 0 {
 		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
 	} else {

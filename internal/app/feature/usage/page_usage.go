@@ -87,7 +87,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 		return nil, err
 	}
 	p.Rows = t.Chart(t.Of(""), charts.RowsCurve)
-	return &web.View{Data: p, Live: "counted"}, nil
+	return &web.View{Data: p, Live: "counted", Partly: p.TenantKey != ""}, nil
 }
 
 // newUsagePage reads the address.
