@@ -33,7 +33,7 @@ type Filter struct {
 	Meters       []string      // the payload's meter, or its feature
 	Reasons      []string      // see Record.Code
 	Errors       []string      // beginnings of last_error
-	Payload      []string      // key=value, compared as text: each key must have one of its values
+	Payload      []string      // key=value, or outer.inner=value: each key must have one of its values
 	Contains     string        // a JSON object that the payload contains, as with the operator @>
 	Age          time.Duration // enqueued at least so long ago
 	Since        time.Time     // enqueued at or after this time
@@ -75,8 +75,7 @@ func (f *Filter) narrowing() []condition {
 		list(f.Meters, `coalesce(o.payload ->> 'meter', o.payload ->> 'feature') = ANY ($)`, `a.meter = ANY ($)`),
 		list(f.Reasons, `coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')) = ANY ($)`, `a.reason = ANY ($)`),
 		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``),
-		list(f.Payload, `NOT EXISTS (SELECT FROM unnest($::text[]) pair, split_part(pair, '=', 1) name
-                                      WHERE (name || '=' || (o.payload ->> name) = ANY ($)) IS NOT TRUE)`, ``),
+		{len(f.Payload) > 0, payloadPredicate(f.Payload), `o.payload @@ (SELECT $::text::jsonpath)`, ``},
 		{f.Contains != "", f.Contains, `o.payload @> $::text::jsonb`, ``},
 		{f.Age > 0, toSeconds(f.Age), `o.inserted_at <= now() - $ * interval '1 second'`, `a.since <= now() - $ * interval '1 second'`},
 		{!f.Since.IsZero(), f.Since, `o.inserted_at >= $`, `a.since >= $`},

@@ -8,7 +8,9 @@
 //
 //   - In a large table, add --state pending,leased or --attention: only those items have an index. Filters on the
 //     payload search 100,000 items for each page.
-//   - --payload-has compares a value as text. --payload-contains works like Postgres's @>, so "1" is not 1.
+//   - --payload-has finds a whole value, also in an array or below a key such as buyer.email. A number finds that number
+//     and its text, with any trailing zeros; a value in double quotes finds only that text. --payload-contains works
+//     like Postgres's @>, so "1" is not 1.
 //   - In CSV, times are UTC, control characters are replaced, and text that looks like a formula gets a leading
 //     apostrophe.
 //

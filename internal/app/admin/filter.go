@@ -205,11 +205,26 @@ func state(s string) (machine.State, error) {
 	return machine.State(s), nil
 }
 
+// pair reads a search in payloads. It refuses what looks like a kind of search that there isn't, rather than find nothing.
 func pair(s string) (string, error) {
-	if strings.Index(s, "=") < 1 {
-		return "", errors.New("write key=value, such as meter=tokens")
+	key, value, _ := strings.Cut(s, "=")
+	key, value = strings.TrimSpace(key), strings.TrimSpace(value)
+	var quoted string
+	switch {
+	case key == "" || value == "":
+		return "", errors.New("write key=value, such as order=17 or buyer.email=ann@example.com")
+	case strings.ContainsAny(key[len(key)-1:], "<>!~") || value[0] == '=':
+		return "", errors.New("only equal values can be searched: write key=value, with one =")
+	case strings.ContainsAny(value[:1], "{[") && json.Valid([]byte(value)):
+		return "", errors.New("name one value in it, as in buyer.id=7 or tags=vip")
+	case value[0] == '*' || value[len(value)-1] == '*':
+		return "", errors.New("only whole values can be searched: if the * belongs to it, put it in double quotes")
+	case len(machine.KeyParts(key)) > machine.MostKeyParts:
+		return "", fmt.Errorf("a key has at most %d parts: use weir list --payload-contains", machine.MostKeyParts)
+	case json.Unmarshal([]byte(value), &quoted) == nil && strings.ContainsRune(quoted, 0):
+		return CheckText(quoted)
 	}
-	return CheckText(s)
+	return CheckText(key + "=" + value)
 }
 
 func object(s string) (string, error) {
