@@ -79,6 +79,15 @@ func ParseFilter(query url.Values) (f machine.Filter, err error) {
 	return f, CheckTimes(f)
 }
 
+// FieldError is an InputError about the value of one field.
+type FieldError struct {
+	Name string // in an address
+	Err  error
+}
+
+func (e FieldError) Error() string { return e.Err.Error() }
+func (e FieldError) Unwrap() error { return e.Err }
+
 // AddFilter adds the values of a query to f.
 func AddFilter(f *machine.Filter, query url.Values) error {
 	fields := Fields(f)
@@ -99,7 +108,7 @@ func AddFilter(f *machine.Filter, query url.Values) error {
 				continue
 			}
 			if err := fields[i].Add(value); err != nil {
-				return action.Inputf("%s %q: %w", name, value, err)
+				return FieldError{name, action.Inputf("%s %q: %w", name, value, err)}
 			}
 		}
 	}

@@ -33,6 +33,9 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 		http.Error(w, "This page can't be shown. weir's log says why: please report it.", http.StatusInternalServerError)
 		return
 	}
+	if f.Wrong != nil {
+		page = besideField(page, f.Wrong.Name)
+	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	body := []byte(page)
 	if useGzip(w, r) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/action"
 )
 
 // Problem is an error that is the answer to a request, not a failure of the console.
@@ -25,6 +26,11 @@ var ErrBusy = &Problem{http.StatusServiceUnavailable, "The console is busy. Noth
 // BadRequest returns a Problem with the status 400.
 func BadRequest(format string, args ...any) error {
 	return &Problem{http.StatusBadRequest, "This can't be done as it was asked for.", fmt.Sprintf(format, args...)}
+}
+
+// WrongValue returns the error for a parameter whose value a person can correct.
+func WrongValue(name, value, advice string) error {
+	return admin.FieldError{Name: name, Err: action.Inputf("%s %q: %s", name, value, advice)}
 }
 
 // NotFound returns a Problem with the status 404.

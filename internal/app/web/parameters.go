@@ -14,7 +14,7 @@ const ListLength = 50
 func IDIn(query url.Values, name string) (int64, error) {
 	id, err := strconv.ParseInt(cmp.Or(query.Get(name), "0"), 10, 64)
 	if err != nil || id < 0 {
-		return 0, BadRequest("%s %q: write a number, 1 or more.", name, query.Get(name))
+		return 0, WrongValue(name, query.Get(name), "write a number, 1 or more")
 	}
 	return id, nil
 }
@@ -26,5 +26,5 @@ func TimeParameter(q url.Values, name string) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, BadRequest("%s=%q is no time: write it like 2026-11-30 or 2026-11-30T22:00:00Z.", name, q.Get(name))
+	return time.Time{}, WrongValue(name, q.Get(name), "write a time like 2026-11-30 or 2026-11-30T22:00:00Z")
 }

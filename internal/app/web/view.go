@@ -2,10 +2,12 @@ package web
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -27,9 +29,24 @@ type View struct {
 	// Busy says that the page shows progress: without JavaScript, it loads itself again.
 	Busy bool
 
+	// Wrong is set by Refuse.
+	Wrong *admin.FieldError
+
 	Redirect string // instead of a page: the address to go to
 	// Write writes, instead of a page, the download that the end of the path names.
 	Write func(context.Context, io.Writer) error
+}
+
+// Refuse answers wrong input with the page's template "filters" alone, so that a person can correct the value. It
+// returns any other error.
+func (v *View) Refuse(err error) (*View, error) {
+	if _, wrong := errors.AsType[admin.InputError](err); !wrong {
+		return nil, err
+	}
+	field, _ := errors.AsType[admin.FieldError](err)
+	v.Wrong = &admin.FieldError{Name: field.Name, Err: err}
+	v.Status = http.StatusBadRequest
+	return v, nil
 }
 
 // The keys of a request's context.

@@ -57,7 +57,7 @@ func (c *site) reconcile(r *http.Request) (*web.View, error) {
 	p := &reconcilePage{Provider: c.Config.Provider(""), Now: web.Now(r), Query: r.URL.Query()}
 	f, err := hourFilter(p.Query)
 	if err != nil {
-		return nil, err
+		return (&web.View{Data: p}).Refuse(err)
 	}
 	drifts, err := monitor.ReadDrifts(r.Context(), c.Read, f, mostDrifts+1)
 	if err != nil {

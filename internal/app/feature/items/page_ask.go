@@ -16,6 +16,9 @@ import (
 // value.
 func (c *site) askForPreview(w http.ResponseWriter, r *http.Request) error {
 	request, err := c.previewRequest(r)
+	if err != nil && r.PostForm.Has("since") {
+		return c.refuseReplay(w, r, err)
+	}
 	if err != nil {
 		return err
 	}

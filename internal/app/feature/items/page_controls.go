@@ -25,7 +25,7 @@ type controlsPage struct {
 	Paused     int
 	Replayable []string // the lanes of messages
 
-	Query     url.Values // always empty: the fields of the forms begin with its values
+	Query     url.Values // what the form for a replay begins with
 	ReadOnly  bool
 	FormToken string
 }
@@ -42,6 +42,16 @@ const mostCounted = 10_000
 
 // More reports whether the lane may have more items than were counted.
 func (l controlledLane) More() bool { return l.Waiting+l.InFlight == mostCounted }
+
+// refuseReplay answers a wrong value in the form for a replay with that form.
+func (c *site) refuseReplay(w http.ResponseWriter, r *http.Request, wrong error) error {
+	p := &controlsPage{Query: r.PostForm, Replayable: r.PostForm["lane"], FormToken: web.UserOf(r).FormToken}
+	v, err := (&web.View{Template: "controls", Nav: "Controls", Data: p}).Refuse(wrong)
+	if err == nil {
+		c.Show(w, r, v)
+	}
+	return err
+}
 
 func (c *site) controls(r *http.Request) (*web.View, error) {
 	ctx := r.Context()

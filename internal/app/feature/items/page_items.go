@@ -50,7 +50,7 @@ func parseHour(text string) (time.Time, error) {
 			return at.UTC().Truncate(time.Hour), nil
 		}
 	}
-	return time.Time{}, web.BadRequest("hour %q: write it like 2026-11-29T19, in UTC.", text)
+	return time.Time{}, web.WrongValue("hour", text, "write it like 2026-11-29T19, in UTC")
 }
 
 func (c *site) items(r *http.Request) (*web.View, error) {
@@ -64,7 +64,8 @@ func (c *site) items(r *http.Request) (*web.View, error) {
 		p.Hour, err = parseHour(hour)
 	}
 	if err != nil {
-		return nil, err
+		p.Billing = !c.Read.OnlyMessages(ctx)
+		return (&web.View{Data: p}).Refuse(err)
 	}
 	f.Abandoned, p.Words = true, admin.FilterWords(unpaged(f))
 	if p.Who != "" && p.Words == "" && p.Hour.IsZero() && f.Before == 0 {

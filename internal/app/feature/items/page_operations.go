@@ -37,7 +37,7 @@ func (c *site) operations(r *http.Request) (*web.View, error) {
 	p := &operationsPage{Query: r.URL.Query()}
 	f, err := actFilter(p.Query)
 	if err != nil {
-		return nil, err
+		return (&web.View{Data: p}).Refuse(err)
 	}
 	p.Query.Del("before")
 	f.Limit = web.ListLength + 1

@@ -57,7 +57,7 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	query.Del("seen")
 	f, err := c.filter(r, query)
 	if err != nil {
-		return nil, err
+		return c.refuseQueueFilter(ctx, query, err)
 	}
 	f.Attention = true
 	all := unpaged(f)
@@ -99,6 +99,21 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 		p.Messages = c.onlyMessages(ctx, p.Rows)
 	}
 	return v, nil
+}
+
+// refuseQueueFilter answers a wrong filter with the form, as it was filled in.
+func (c *site) refuseQueueFilter(ctx context.Context, query url.Values, wrong error) (_ *web.View, err error) {
+	p := &queuePage{Filter: url.Values{}}
+	for name, values := range query {
+		if values = slices.DeleteFunc(values, func(v string) bool { return v == "" }); len(values) > 0 {
+			p.Filter[name] = values
+		}
+	}
+	if p.Waiting, err = admin.Queue(ctx, c.Read); err != nil {
+		return nil, err
+	}
+	p.Fields = p.fields()
+	return (&web.View{Data: p}).Refuse(wrong)
 }
 
 // read reads what waits. The items can be settled even if the rest of the overview can't be read.
