@@ -2,11 +2,15 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"mime"
 	"net/http"
+	"net/url"
 	"path"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/web"
@@ -20,7 +24,7 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
 	ctx, cancel := context.WithTimeout(r.Context(), maxDownload)
 	defer cancel()
 	web.Extend(w, maxDownload)
-	name := path.Base(r.URL.Path)
+	name := fileName(r.URL)
 	w.Header().Set("Content-Type", map[string]string{".csv": "text/csv; charset=utf-8", ".ndjson": "application/x-ndjson", ".json": "application/json"}[path.Ext(name)])
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 	file := &fileWriter{to: w, redact: c.Config.RedactData}
@@ -36,6 +40,23 @@ func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
 		w.Header().Del("Content-Disposition")
 		c.fail(w, r, f, err)
 	}
+}
+
+var notInFileName = regexp.MustCompile(`[^\pL\pN_]+`)
+
+// fileName returns the name of a download, with whom and when it is about, as in customer-acme-2026-03-01.csv.
+func fileName(address *url.URL) string {
+	extension := path.Ext(address.Path)
+	name := strings.TrimSuffix(path.Base(address.Path), extension)
+	query := address.Query()
+	day, _, _ := strings.Cut(cmp.Or(query.Get("day"), query.Get("at")), "T")
+	for _, part := range []string{query.Get("q"), query.Get("meter"), cmp.Or(query.Get("hour"), day)} {
+		letters := []rune(strings.Trim(notInFileName.ReplaceAllString(part, "-"), "-"))
+		if len(letters) > 0 {
+			name += "-" + string(letters[:min(len(letters), 60)])
+		}
+	}
+	return name + extension
 }
 
 // fileWriter writes whole lines, without secrets.
