@@ -56,8 +56,12 @@ func TestControlsInABrowser(t *testing.T) {
 	s.stage(2, "a", "meter_inactive")
 	s.check(tab, "/items")
 	s.check(tab, "/controls")
-	for _, window := range []int64{861, 1001, 1081, 1181} {
+	for _, window := range []int64{320, phoneWidth, 800, 861, 1023, 1024, 1081, 1181} {
 		tab.Look(window, "light")
+		var box int64
+		if tab.Eval(`document.querySelector("#find").offsetWidth`, &box); box < 100 {
+			t.Errorf("the search box is %d pixels wide in a window of %d", box, window)
+		}
 		var width int64
 		if tab.Eval(`document.documentElement.scrollWidth`, &width); width > window {
 			t.Errorf("the page is %d pixels wide in a window of %d", width, window)

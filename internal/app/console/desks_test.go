@@ -26,6 +26,6 @@ func TestDecisionNeedsRoleReasonAndToken(t *testing.T) {
 	p.get("/queue").has("cus_3")
 
 	p.post("/decisions", "of", of, "token", token, "reason", "waived").is(http.StatusOK).has("is written off")
-	p.post("/decisions", "of", of, "token", token, "reason", "waived").is(http.StatusConflict)
+	p.post("/decisions", "of", of, "token", token, "reason", "waived").has(confirmedBefore)
 	p.get("/queue").lacks("cus_3")
 }

@@ -12,25 +12,26 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// firstScreenJS lists what is wrong with the first 900 pixels of the overview.
+// firstScreenJS lists what is wrong with the part of the overview that shows without scrolling.
 const firstScreenJS = `(() => {
 	const all = selector => [...document.querySelectorAll(selector)];
 	const named = (selector, text) => all(selector).find(e => e.textContent.trim() === text);
 	const faults = [];
 	const shows = (name, e) => {
 		const box = e?.checkVisibility() && e.getBoundingClientRect();
-		if (!box || box.bottom + scrollY > 900 || box.right > innerWidth) faults.push(name + " isn't on the first screen");
+		if (!box || box.bottom + scrollY > innerHeight || box.right > innerWidth) faults.push(name + " isn't on the first screen");
 	};
 	shows("the headline", all("h1")[0]);
-	shows("what to do", named("h2", "What to do"));
-	all("[data-need]").slice(0, 4).forEach(e => shows("the need " + e.dataset.need, e));
+	shows("the search", all("#find")[0]);
 	for (const label of ["Lag of delivery", "Replication lag"]) shows(label, named(".figs dt", label)?.parentElement);
 	const lanes = named("caption", "Items in each state, by lane").parentElement;
 	for (const state of "pending leased accepted confirmed uncertain rejected quarantined".split(" ")) {
 		const cells = [...lanes.querySelectorAll("[data-l=" + state + "]")];
 		if (cells.length < 3) faults.push("a lane lacks the state " + state);
-		cells.forEach(e => shows(state, e));
+		cells.filter(e => innerWidth > 860 || e.textContent.trim() !== "0").forEach(e => shows(state, e));
 	}
+	if (innerWidth < 1400) return faults;
+	all("[data-need]").slice(0, 4).forEach(e => shows("the need " + e.dataset.need, e));
 	for (const tile of all(".figs > div")) {
 		const height = [...tile.querySelectorAll("dd.x")].reduce((sum, e) => sum + e.offsetHeight, 0);
 		if (height > 20) faults.push("more than one line in the tile " + tile.innerText);
@@ -40,22 +41,29 @@ const firstScreenJS = `(() => {
 
 func checkFirstScreen(t *testing.T, tab *browser.Tab, state string) {
 	t.Helper()
-	var faults []string
-	tab.Eval(firstScreenJS, &faults)
-	if len(faults) > 0 {
-		t.Errorf("%s:\n%s", state, strings.Join(faults, "\n"))
-	}
-	if folder := os.Getenv("WEIR_TEST_SHOTS"); folder != "" {
-		tab.Screenshot(filepath.Join(folder, "first-screen-"+state+".png"))
+	for width, height := range map[int64]int64{phoneWidth: phoneHeight, 800: 720, 1024: 720, 1280: 720, 1400: 900} {
+		tab.Window(width, height, "light")
+		var faults []string
+		tab.Eval(firstScreenJS, &faults)
+		if len(faults) > 0 {
+			t.Errorf("%s, at %d by %d:\n%s", state, width, height, strings.Join(faults, "\n"))
+		}
+		shoot(tab, fmt.Sprint("first-screen-", state, "-", width))
 	}
 }
 
-// At 1,400 by 900, the gauges show without scrolling, however much there is to do.
+// shoot saves a picture of the window, if WEIR_TEST_SHOTS names a folder.
+func shoot(tab *browser.Tab, name string) {
+	if folder := os.Getenv("WEIR_TEST_SHOTS"); folder != "" {
+		tab.Picture(filepath.Join(folder, name+".png"))
+	}
+}
+
+// At every width, the headline, both lags and the states show without scrolling, however much there is to do.
 func TestFirstScreenHasTheGauges(t *testing.T) {
 	pgtest.Long(t)
 	p := newPlant(t)
 	tab := p.tab()
-	tab.Look(1400, "light")
 	p.relay()
 	p.audit()
 	p.commit(3, "ledger", "acme", "")
@@ -83,8 +91,8 @@ func TestDefinitionsOpenByKeyboard(t *testing.T) {
 	tab := p.tab()
 	tab.Open(p.url("/"))
 	definitions := []struct{ id, text string }{
-		{"flow-terms", "An item is one message for a destination"},
 		{"state-terms", "may or may not have arrived"},
+		{"flow-terms", "An item is one message for a destination"},
 		{"safe-terms", "Rows that weir has taken and can't account for"},
 	}
 	for _, d := range definitions {

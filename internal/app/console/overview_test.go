@@ -36,7 +36,7 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 
 	p.commit(31, "apac", "acme", "")
 	p.get("/").has("Not billed until you act 31items") // it waits for no relay
-	p.shows("/", `(?s)What to do.*Is it flowing\?.*Lanes and states.*Is the money safe\?`)
+	p.shows("/", `(?s)Lanes and states.*What to do.*Is it flowing\?.*Is the money safe\?`)
 	p.shows("/", "One thing needs you", `\[unserved\]`, "31 items are addressed to lane apac, which no relay runs.", "from source checkout")
 	p.shows("/lanes", "No relay runs apac", "Items waiting 31 ")
 
@@ -214,7 +214,7 @@ func TestOverviewShowsWhatRelaysHaveInspected(t *testing.T) {
 	p.get("/").lacks("2 rows are there")
 }
 
-// Whoever is woken up sees on the phone's first screen what to do first.
+// On a phone, what to do follows the lanes' states, the most urgent first.
 func TestPhoneShowsWhatToDoFirstByDeadline(t *testing.T) {
 	p := newPlant(t)
 	tab := p.tab()
@@ -236,16 +236,14 @@ VALUES ('stripe', 'test', 'tokens', 'soon', date_bin('1 hour', now(), '2000-01-0
 		tab.Open(p.url("/"))
 		var seen struct {
 			Headings, Needs []string
-			FirstScreen     bool
 		}
 		tab.Eval(`(shown => ({
 			headings: shown("main h2").map(e => e.innerText),
 			needs: shown("[data-need]").map(e => e.dataset.need),
-			firstScreen: shown("[data-need]")[0].getBoundingClientRect().bottom < 568,
 		}))(selector => [...document.querySelectorAll(selector)].filter(e => e.checkVisibility())
 			.sort((a, b) => a.getBoundingClientRect().top - b.getBoundingClientRect().top))`, &seen)
-		if want := "[unserved progress drift reason stale slot]"; seen.Headings[0] != "What to do" || fmt.Sprint(seen.Needs) != want || !seen.FirstScreen {
-			t.Errorf("at %d pixels, want What to do on the first screen, with %s: got %+v", width, want, seen)
+		if want := "[unserved progress drift reason stale slot]"; seen.Headings[1] != "What to do" || fmt.Sprint(seen.Needs) != want {
+			t.Errorf("at %d pixels, want What to do second, with %s: got %+v", width, want, seen)
 		}
 	}
 }

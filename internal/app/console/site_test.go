@@ -39,6 +39,12 @@ const (
 	testUsers     = "oncall operate " + operatorToken + "\nsupport read " + readerToken
 )
 
+// The window of a small phone, in pixels.
+const (
+	phoneWidth  = 390
+	phoneHeight = 720
+)
+
 // withPages returns the features that have pages. Package feature can't be imported: the demo runs a console.
 func withPages() Features {
 	return Features{bills.Feature(), items.Feature(), status.Feature(), usage.Feature()}
@@ -290,7 +296,7 @@ func (s *site) check(tab *browser.Tab, path string) {
 		width       int64
 		rules       []string
 	}{
-		{"phone", "light", 390, nil},
+		{"phone", "light", phoneWidth, nil},
 		{"narrow", "dark", 320, []string{"target-size"}},
 		{"dark", "dark", 1440, []string{"color-contrast", "link-in-text-block"}}, // only colours differ
 		{"light", "light", 1440, nil},
@@ -303,7 +309,7 @@ func (s *site) check(tab *browser.Tab, path string) {
 	}
 	tab.Eval(`document.querySelectorAll("main details").forEach(e => e.open = true); true`, nil)
 	for _, look := range looks {
-		tab.Look(look.width, look.theme)
+		tab.Window(look.width, phoneHeight, look.theme)
 		var width int64
 		if tab.Eval(`document.documentElement.scrollWidth`, &width); width > look.width {
 			s.t.Errorf("%s is %d pixels wide in a window of %d", path, width, look.width)

@@ -14,8 +14,15 @@ import (
 // Look sets the window's width in pixels, and the system's theme: light or dark.
 func (tab *Tab) Look(width int64, theme string) {
 	tab.t.Helper()
-	tab.do(Step{Kind: Window, Width: width, Text: theme})
-	tab.Until(fmt.Sprintf(`innerWidth === %d && matchMedia("(prefers-color-scheme: %s)").matches`, width, theme))
+	tab.Window(width, 844, theme)
+}
+
+// Window is Look with a height.
+func (tab *Tab) Window(width, height int64, theme string) {
+	tab.t.Helper()
+	tab.do(Step{Kind: Window, Width: width, Height: height, Text: theme})
+	tab.Until(fmt.Sprintf(`innerWidth === %d && innerHeight === %d && matchMedia("(prefers-color-scheme: %s)").matches`,
+		width, height, theme))
 }
 
 // Zone sets the browser's time zone, such as Asia/Kolkata.

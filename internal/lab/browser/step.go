@@ -4,10 +4,11 @@ import "time"
 
 // Step is what a Tab asks of the command internal/lab/thirdparty/chromium, which drives the browser.
 type Step struct {
-	Tab   int
-	Kind  Kind
-	Text  string
-	Width int64
+	Tab    int
+	Kind   Kind
+	Text   string
+	Width  int64
+	Height int64
 }
 
 // Kind is the kind of a Step.
@@ -17,7 +18,7 @@ const (
 	Navigate    Kind = iota // to the URL in Text
 	Evaluate                // the script in Text; the result is its value in JSON
 	Keys                    // press those in Text
-	Window                  // give it Width pixels, and the theme in Text
+	Window                  // give it Width by Height pixels, and the theme in Text
 	TimeZone                // set the one in Text
 	ScriptsOff              // for the pages, not for Evaluate
 	ShootPage               // the result is a PNG file
