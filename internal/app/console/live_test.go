@@ -14,8 +14,9 @@ func TestOnlyPagesThatMoveSayLive(t *testing.T) {
 		"/items": false, "/customer?q=cus_a": false, "/queue": false, "/operations": false, "/usage?tenant=t_a": false,
 	} {
 		tab.Open(s.url(path))
-		s.stage(1, "b", "meter_inactive") // a badge shows that an update has come
-		tab.Until(`!document.querySelector("[data-key=q] .n").hidden`)
+		const badge = `document.querySelector("[data-key=q] .n span").textContent` // each update writes it
+		tab.Eval(badge+` = "old"`, nil)
+		tab.Until(badge + ` !== "old"`)
 		var got bool
 		if tab.Eval(`document.querySelector("#live").checkVisibility()`, &got); got != want {
 			t.Errorf("%s says live: %t, want %t", path, got, want)

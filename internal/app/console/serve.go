@@ -33,5 +33,6 @@ func (c *Console) serveDatabase(w http.ResponseWriter, r *http.Request) error {
 
 // show answers a form with a view.
 func (c *Console) show(w http.ResponseWriter, r *http.Request, v *web.View) {
-	c.servePage(w, r, web.Route{Read: func(*http.Request) (*web.View, error) { return v, nil }})
+	read := func(*http.Request) (*web.View, error) { return v, nil }
+	c.servePage(w, r, web.Route{Read: read, Parameters: []string{"*"}}) // the form is handled, whatever its address has
 }

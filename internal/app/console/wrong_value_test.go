@@ -20,7 +20,7 @@ func TestWrongValueKeepsTheForm(t *testing.T) {
 	s.get("/queue?state=rejected&tenant=t_a&age=old&key=").refuses("age", "old").lacks("Preview:").find(`<option selected>(rejected)`)
 	s.get("/operations?item=x").refuses("item", "x")
 	s.get("/reconcile?from=%3Cb%3E").refuses("from", "&lt;b&gt;")
-	s.post("/previews", "of", "act=replay", "lane", "events", "since", "1h", "until", "noon").refuses("until", "noon").has("Preview: replay")
+	s.post("/previews?from=controls", "of", "act=replay", "lane", "events", "since", "1h", "until", "noon").refuses("until", "noon").has("Preview: replay")
 	s.get("/items?since=1h&until=2h").is(http.StatusBadRequest).has("must be before until", "Enqueued since")
 }
 
@@ -32,6 +32,7 @@ func TestWrongValueInABrowser(t *testing.T) {
 	tab.Window(phoneWidth, phoneHeight, "light")
 	tab.Wait("only equal values")
 	tab.Fill("Payload has", "value = 2.50")
-	tab.Click("Find")
+	tab.Until(`document.activeElement.name === "payload"`)
+	tab.Press("\r")
 	tab.Wait("1 item matches.")
 }
