@@ -25,10 +25,11 @@
 //   - The page Items finds an id, an identifier, a customer's items, or a customer's hour of raw usage by index. A
 //     search by tenant has no index: the page searches 20,000 items at a time, and says how far it got. weir list
 //     searches all. If a name is both a customer's and a tenant's, the page goes further back only for the customer.
-//   - Pages are live while their tab is visible. Lists and previews never move under your cursor.
+//   - A page that says "live" follows the database while its tab is visible. Lists and previews never move under your
+//     cursor, and don't say so.
 //   - Without JavaScript, only live updates, keys, and the switches for zone and theme are missing.
 //
-// An action continues if you close the page.
+// An action continues if you close the page. Its confirmation counts once, at whichever console: see package action.
 //
 // # Protections and limits
 //
