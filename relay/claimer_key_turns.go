@@ -19,7 +19,7 @@ const sortPage = 100
 
 // keysTakeTurns reports whether the next claim, of up to n items, has to choose them by their keys.
 func (c *claimer) keysTakeTurns(n int, now time.Time) bool {
-	if c.due.Sorted() || c.flow.Troubled(now) || c.mustNameItems(now) {
+	if c.due.Sorted() || c.flow.Troubled(now) || now.Before(c.flow.HeldUntil()) || c.mustNameItems(now) {
 		return true
 	}
 	return c.sender.keyed() && (c.sender.keys.busy() || c.due.Crowded(n, now))

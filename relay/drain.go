@@ -115,6 +115,11 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 		if cleared, old = d.sender.old.ClearNow(ctx); cleared > 0 {
 			before = -1
 		}
+		if held := d.heldTenantsWait(); held > 0 {
+			before = -1
+			d.paused = time.Now()
+			d.deferred = max(d.deferred, held)
+		}
 		wait(ctx, d.deferred)
 	}
 	s := d.status()
@@ -130,6 +135,16 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 		return refused.Explain(ctx, d.config.Pool)
 	}
 	return old
+}
+
+// heldTenantsWait returns how long to wait for tenants or customers that the provider has asked to wait, or 0. The rule is
+// that of permitted for a pause of the whole lane.
+func (d *drain) heldTenantsWait() time.Duration {
+	held := time.Until(d.flow.HeldUntil())
+	if !d.due.Sorted() || held > drainPause || d.flow.Succeeded().Before(d.paused) {
+		return 0
+	}
+	return max(held, 0)
 }
 
 // round sends what a sweep finds, and what is next in line after that, until all is settled.

@@ -33,16 +33,16 @@ func newDueLanes(r *Relay) *due.Lanes {
 // addTo returns what finds the lane's due items.
 func (l *lane) addTo(all *due.Lanes) *due.Lane {
 	return all.Add(due.LaneConfig{
-		Name:         l.name,
-		Order:        l.order,
-		Store:        l.store,
-		Log:          l.log,
-		Claimant:     l.claimant,
-		Refused:      l.refused.holds,
-		CanSend:      l.canSend,
-		Keyed:        l.sender.keyed(),
-		KeyOf:        l.sender.keyOf,
-		UntriedFirst: l.sender.keyed() && !l.sender.bills(), // customers keep their turns, and batches their order
+		Name:     l.name,
+		Order:    l.order,
+		Store:    l.store,
+		Log:      l.log,
+		Claimant: l.claimant,
+		Refused:  l.refused.holds,
+		CanSend:  l.canSend,
+		Keyed:    l.sender.keyed(),
+		KeyOf:    l.sender.keyOf,
+		Messages: l.sender.keyed() && !l.sender.bills(), // customers keep their turns, and batches their order
 		Events: due.Events{
 			Inserted: func() { l.observers.emit(itemInserted{}) },
 			Woken:    func(source string) { l.observers.emit(itemWoken(source)) },

@@ -141,13 +141,12 @@ func (s *sender) admits(key string, h *claimedItem) bool {
 	if h.pass {
 		return true
 	}
-	admit := s.flow.Admit
-	if h.probe {
-		admit = s.flow.Asked
+	delay := s.flow.Asked(key, h.item.TenantKey, time.Now())
+	if delay == 0 && !h.probe {
+		delay = s.flow.Admit(key, time.Now())
 	}
-	delay := admit(key, time.Now())
 	if delay > 0 {
-		s.handBack(*h, delay, "the provider fails for its key")
+		s.handBack(*h, delay, "the provider fails for its key or tenant")
 	}
 	return delay == 0
 }

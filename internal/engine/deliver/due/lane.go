@@ -33,8 +33,9 @@ type LaneConfig struct {
 	Keyed bool
 	// KeyOf returns that key, or "".
 	KeyOf func(*machine.Item) string
-	// UntriedFirst lets items that were never sent go before retries.
-	UntriedFirst bool
+	// Messages reports that the keys only keep single messages in order, as a webhook's do. Tenants then take turns before
+	// keys do, and items that were never sent go before retries.
+	Messages bool
 
 	Events Events
 }
@@ -128,7 +129,7 @@ func (l *Lane) WakeSuccessors(ctx context.Context, settled []machine.Item) bool 
 
 // Called tells how a call with an item has ended, which decides about the next turn of its key.
 func (l *Lane) Called(key string, it *machine.Item, failed bool) {
-	l.queue.Tried(turnOf(key, it), failed)
+	l.queue.Tried(l.tenantOf(it), turnOf(key, it), failed)
 }
 
 // State says how much a lane has to do.

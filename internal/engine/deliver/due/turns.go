@@ -26,8 +26,16 @@ func turnOf(key string, it *machine.Item) string {
 	return key
 }
 
-// IsUnkeyed reports whether a key that Room gets stands for a tenant's items without a key. Any number of those may be
-// in flight together.
+// tenantOf returns the name under which all keys of an item's tenant share their turns, or "" if they don't.
+func (l *Lane) tenantOf(it *machine.Item) string {
+	if !l.config.Messages {
+		return ""
+	}
+	return queue.Unkeyed(it.TenantKey)
+}
+
+// IsUnkeyed reports whether a key that Room gets stands for a tenant, or for its items without a key. Any number of
+// those may be in flight together.
 func IsUnkeyed(key string) bool { return queue.IsUnkeyed(key) }
 
 // Sorted reports whether items wait for the turns of their keys. Next doesn't return those.
@@ -86,7 +94,8 @@ func (l *Lane) sortWoken(ctx context.Context, store *machine.Store, wakes []Wake
 // queueForTurn lets a due item wait for the turn of its key.
 func (l *Lane) queueForTurn(it *machine.Item, w Wake) {
 	w.Enqueued = it.InsertedAt
-	w.Retry = l.config.UntriedFirst && !it.Untried
+	w.Tenant = l.tenantOf(it)
+	w.Retry = l.config.Messages && !it.Untried
 	l.queue.Turn(turnOf(l.config.KeyOf(it), it), w)
 }
 

@@ -20,7 +20,8 @@ const (
 	recordsBound = 1 << 17
 )
 
-// subject is what fails: either a key with all its items, such as a billing provider's customer, or a single item.
+// subject is what fails: either a key with all its items, such as a billing provider's customer, or a single item. A
+// webhook's tenant has a record only for its rate limit, under the name that queue.Unkeyed gives it.
 type subject struct {
 	key  string
 	item int64
@@ -34,10 +35,10 @@ type record struct {
 	own        bool      // others have worked since firstSent, as of the latest failure
 	collisions int       // see Flow.collided
 
-	held       bool // the key's items keep their attempts, and one at a time is sent as a trial
-	pause      time.Duration
-	trialAt    time.Time
-	askedUntil time.Time // until then the provider wants nothing for the key
+	held    bool // the key's items keep their attempts, and one at a time is sent as a trial
+	pause   time.Duration
+	trialAt time.Time
+	asked   rateLimit // if the subject is a party
 }
 
 // failures remembers what keeps failing. An item is held back only by its own backoff, which is in the table.
@@ -90,17 +91,13 @@ func (f *Flow) trialWait(key string, r *record, further int, now time.Time) time
 	return 0
 }
 
-// Admit returns how long an item of key has to wait. If that is 0, the caller must send it, or call NotSent.
+// Admit returns how long an item of key has to wait for a trial. Call Asked first. If both are 0, the caller must
+// send it, or call NotSent.
 func (f *Flow) Admit(key string, now time.Time) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := f.failures.records[subject{key: key}]
-	switch {
-	case r == nil:
-		return 0
-	case now.Before(r.askedUntil):
-		return r.askedUntil.Sub(now)
-	case !r.held:
+	if r == nil || !r.held {
 		return 0
 	}
 	wait := f.trialWait(key, r, 0, now)
@@ -128,7 +125,9 @@ func (f *Flow) Allowance(now time.Time) func(key string) int {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		switch r := f.failures.records[subject{key: key}]; {
-		case r == nil || r.Failures == 0 || now.Before(r.askedUntil):
+		case r != nil && r.asked.lasts(now):
+			return 0
+		case r == nil || r.Failures == 0:
 			return MaxClaim
 		case !r.held:
 			return 1
@@ -148,11 +147,6 @@ func (f *Flow) known(who subject) record {
 		return *r
 	}
 	return record{}
-}
-
-// Asked returns how much longer the provider wants nothing for key. It is Admit for the lane's probe.
-func (f *Flow) Asked(key string, now time.Time) time.Duration {
-	return max(0, f.known(subject{key: key}).askedUntil.Sub(now))
 }
 
 // Holds reports whether key is held, so that a failure says nothing about the item.
@@ -180,7 +174,7 @@ func (f *Flow) ForgetFailures(oldestOpen, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.failures.records, func(_ subject, r *record) bool {
-		return r.failedAt.Before(oldestOpen) && !now.Before(r.askedUntil)
+		return r.failedAt.Before(oldestOpen) && !r.asked.lasts(now)
 	})
 	if len(f.failures.records) == 0 {
 		clear(f.gate.failed)
@@ -205,14 +199,15 @@ func (f *Flow) Isolated(most int, now time.Time) (n int, longest []Isolated) {
 	f.mu.Lock()
 	for _, r := range f.failures.records {
 		beforePause := f.gate.reason != "" && !r.failedAt.IsZero() && f.succeeded.Sub(r.Since) > lately
-		if r.Failures < isolateAfter && !beforePause && !now.Before(r.askedUntil) {
+		if r.Failures < isolateAfter && !beforePause && !r.asked.lasts(now) {
 			continue
 		}
 		if other, listed := byKey[r.Key]; !listed || r.Since.Before(other.Since) {
 			one := r.Isolated
-			one.Key = strings.ToValidUTF8(strings.ReplaceAll(strings.TrimPrefix(r.Key, "\x00"), "\x00", " "), "�")
+			name := strings.TrimPrefix(strings.TrimPrefix(r.Key, queue.Unkeyed("")), "\x00")
+			one.Key = strings.ToValidUTF8(strings.ReplaceAll(name, "\x00", " "), "�")
 			one.Failures = max(r.Failures, 1)
-			one.Probe = latest(now, latest(r.trialAt, r.askedUntil))
+			one.Probe = latest(now, latest(r.trialAt, r.asked.until))
 			byKey[r.Key] = one
 		}
 	}

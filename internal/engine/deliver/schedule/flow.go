@@ -60,6 +60,8 @@ type Flow struct {
 	jammedAt   time.Time // when a timeout last counted as an overload
 	succeeded  time.Time // when a call last succeeded
 	workedFrom time.Time // when the newest call began that has succeeded
+	heldUntil  time.Time // no party's pause lasts longer
+	unrefused  int       // successes of parties that weren't asked for fewer calls
 }
 
 // NewFlow returns the flow of a lane whose exporter has these limits.
@@ -125,7 +127,7 @@ func (f *Flow) troubled(now time.Time) bool {
 func (f *Flow) OldestConnection(now time.Time) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	failing := f.lastFailed.After(f.succeeded) || f.gate.wait > 0
+	failing := f.lastFailed.After(f.succeeded) || f.gate.wait.length > 0
 	switch {
 	case f.gate.reason != "", failing && now.Sub(f.succeeded) >= lately:
 		return f.lastEnded
@@ -140,7 +142,7 @@ func (f *Flow) OldestConnection(now time.Time) time.Time {
 func (f *Flow) PrefersNewest(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.limit.small() && (f.gate.wait > 0 || now.Sub(f.jammedAt) < f.limits.Timeout)
+	return f.limit.small() && (f.gate.wait.length > 0 || now.Sub(f.jammedAt) < f.limits.Timeout)
 }
 
 // Advance does what depends on time alone: an idle lane's limit begins anew, and a full lane ends the calls that hang at a
@@ -148,7 +150,7 @@ func (f *Flow) PrefersNewest(now time.Time) bool {
 func (f *Flow) Advance(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.limit.used(f.calls) && f.calls > 0 || f.troubled(now) || f.gate.wait > 0 {
+	if f.limit.used(f.calls) && f.calls > 0 || f.troubled(now) || f.gate.wait.length > 0 {
 		f.limit.usedAt = now
 	} else if now.Sub(f.limit.usedAt) > max(lately, f.limit.usual) {
 		f.limit.restart(f.calls)
@@ -173,12 +175,15 @@ type Permit struct {
 func (f *Flow) Room(now time.Time) Permit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	state := f.gate.state(now)
+	state, single := f.gate.claims(now)
 	calls := int(f.limit.calls) - f.calls
 	notBefore := latest(f.turnAt(), f.gate.probeAt)
+	if single {
+		notBefore = latest(notBefore, f.lastSent.Add(ProbeEvery))
+	}
 	switch {
 	case state == waiting:
-		notBefore = f.gate.waitUntil
+		notBefore = earliest(f.gate.wait.until, f.gate.othersAt)
 	case state == probing && f.limit.small():
 		calls = 1 - f.calls
 	case state == probing:
@@ -208,8 +213,8 @@ func (f *Flow) Room(now time.Time) Permit {
 	if f.limit.batch < f.limits.Batch {
 		n = min(n, f.limit.batch) // the lane would join the items of several calls
 	}
-	if state == probing && n > 0 {
-		return Permit{Items: 1, Probe: true}
+	if (state == probing || single) && n > 0 {
+		return Permit{Items: 1, Probe: state == probing}
 	}
 	return Permit{Items: n, Ahead: min(f.ahead(now), f.fit()-n)}
 }
@@ -374,6 +379,13 @@ func (f *Flow) Free() {
 	case f.Freed <- struct{}{}:
 	default:
 	}
+}
+
+func earliest(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
 }
 
 func latest(a, b time.Time) time.Time {

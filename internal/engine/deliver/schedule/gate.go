@@ -24,9 +24,7 @@ const (
 	longestProbeGap = 2 * time.Second
 	// FirstPause is the first pause of a customer that fails, and of an item that the destination had no room for.
 	FirstPause = time.Second
-	// doubtfulWait is how long the lane waits at first after a refusal that may concern only one key.
-	doubtfulWait = 30 * time.Second
-	// longestPause ends the doubling of that wait, and of a failing customer's pause.
+	// longestPause ends the doubling of a failing customer's pause, and of gate.othersGap.
 	longestPause = 5 * time.Minute
 )
 
@@ -36,7 +34,7 @@ type state uint8
 const (
 	sending state = iota // as many calls as the limit allows
 	probing              // single items, to find out whether the destination works again
-	waiting              // nothing, since the destination has asked for that
+	waiting              // nothing for those whom the destination has asked to wait, and single items of others
 )
 
 // gate is a circuit breaker: https://martinfowler.com/bliki/CircuitBreaker.html.
@@ -46,25 +44,39 @@ const (
 //	probing   a call succeeds, or a check passes              sending
 //	either    the destination asks for fewer calls            waiting
 //	waiting   the time is over                                the state before
+//	waiting   a call of another party succeeds                sending
 type gate struct {
 	reason    string              // why the lane probes; "" if it doesn't
 	changedAt time.Time           // when it last began or ceased to
 	probeAt   time.Time           // no call begins before, unless one succeeds
 	failed    map[string]struct{} // keys or items, since the last success; at most blockedAfter
 
-	waitUntil time.Time
-	wait      time.Duration // the length of the latest wait; 0 after a success
-	binding   bool          // the wait goes on even if a call in flight succeeds
+	wait      pause
+	othersAt  time.Time     // from then on, parties that weren't refused may try single calls during the wait
+	othersGap time.Duration // how long they had to wait for that; 0 after a success
 }
 
 func (g *gate) state(now time.Time) state {
 	switch {
-	case now.Before(g.waitUntil):
+	case g.wait.lasts(now):
 		return waiting
 	case g.reason != "":
 		return probing
 	}
 	return sending
+}
+
+// claims returns the state by which items are claimed. single reports that the lane waits, but that it is time for an
+// item of a party that wasn't refused.
+func (g *gate) claims(now time.Time) (s state, single bool) {
+	s = g.state(now)
+	switch {
+	case s != waiting || now.Before(g.othersAt):
+		return s, false
+	case g.reason != "":
+		return probing, true
+	}
+	return sending, true
 }
 
 // paused returns why the lane is paused, or "".
@@ -95,7 +107,7 @@ func (g *gate) probeGap(longest time.Duration, now time.Time) time.Duration {
 	return max(ProbeEvery, min(now.Sub(g.changedAt)/4, longest))
 }
 
-// startProbing pauses the lane. Like the next two methods, it needs mu.
+// startProbing pauses the lane. Like the next method, it needs mu.
 func (f *Flow) startProbing(reason string, now time.Time) {
 	if f.gate.reason == "" {
 		f.gate.changedAt = now
@@ -104,29 +116,10 @@ func (f *Flow) startProbing(reason string, now time.Time) {
 	f.gate.reason = reason
 }
 
-// startWaiting pauses the lane after a refusal that asks for fewer calls. If that names no time, the wait doubles up to
-// longest, or FirstPause if that is more.
-func (f *Flow) startWaiting(o *exporter.Outcome, longest time.Duration, now time.Time) {
-	g := &f.gate
-	switch {
-	case g.state(now) == waiting && (!o.All || o.Pause <= g.wait): // the calls in flight all say the same
-		return
-	case o.Pause == 0:
-		g.wait = max(ProbeEvery, min(2*g.wait, max(longest, FirstPause)))
-	case o.All || o.Pause <= doubtfulWait:
-		g.wait = o.Pause
-	default:
-		g.wait = min(max(2*g.wait, doubtfulWait), longestPause, o.Pause)
-		f.startProbing(RateLimited, now)
-	}
-	g.waitUntil = now.Add(f.jitter(g.wait))
-	g.binding = o.Pause > 0 && f.limit.small()
-}
-
 // startSending ends a pause, since the destination works.
 func (f *Flow) startSending(now time.Time) {
 	g := &f.gate
-	if (g.reason != "" || g.wait > lately) && f.limit.usual < lately { // a slow destination may have been overloaded, not down
+	if (g.reason != "" || g.wait.length > lately) && f.limit.usual < lately { // a slow destination may have been overloaded, not down
 		f.limit.slowStart = true
 	}
 	if f.jammedAt.After(f.succeeded) && f.limit.usual > 0 && f.limit.usual < ProbeEvery { // so quick that the items were at fault
@@ -134,10 +127,8 @@ func (f *Flow) startSending(now time.Time) {
 	}
 	clear(g.failed)
 	g.probeAt = time.Time{}
-	if !g.binding || g.state(now) != waiting {
-		g.wait = 0
-		g.waitUntil = time.Time{}
-	}
+	g.wait.end(now)
+	g.othersGap = 0
 	if g.reason == "" {
 		return
 	}
@@ -153,7 +144,7 @@ func (f *Flow) Paused(now time.Time) (reason string, next *time.Time) {
 	defer f.mu.Unlock()
 	switch f.gate.state(now) {
 	case waiting:
-		next = new(f.gate.waitUntil)
+		next = new(f.gate.wait.until)
 	case probing:
 		next = new(latest(now, f.gate.probeAt))
 	}
@@ -186,7 +177,7 @@ func (f *Flow) Pause(now time.Time) bool {
 func (f *Flow) Resume() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.gate.binding = false
+	f.gate.wait.binding = false
 	f.startSending(f.now)
 }
 
@@ -194,11 +185,12 @@ func (f *Flow) Resume() {
 func (f *Flow) RetryNow() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.gate.waitUntil = time.Time{}
+	f.gate.wait.until = time.Time{}
+	f.heldUntil = time.Time{}
 	f.gate.probeAt = time.Time{}
 	f.failures.release()
 	for _, r := range f.failures.records {
-		r.askedUntil = time.Time{}
+		r.asked.until = time.Time{}
 	}
 	f.Free()
 }

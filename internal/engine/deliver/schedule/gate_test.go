@@ -124,20 +124,19 @@ func TestWaitDoublesUntilASuccess(t *testing.T) {
 	p.await(t, ProbeEvery)
 }
 
-// A long pause that may be asked of one customer stops the others for half a minute. If they are refused too, probes find
-// out when it is over. The customer waits to its end.
+// A long pause that may be asked of one customer stops the others for a moment, and twice as long whenever another is
+// refused too. The customer waits to its end.
 func TestAskedForALongPause(t *testing.T) {
 	p := newProvider()
-	for i := range 6 {
+	for i := range 14 {
 		p.answer(i, askedFor(time.Hour))
-		p.CancelProbe()
-		if permit := p.await(t, min(doubtfulWait<<i, longestPause)); !permit.Probe {
-			t.Fatalf("want a probe, got %+v", permit)
+		if permit := p.await(t, min(ProbeEvery<<i, longestPause)); permit.Items != 1 {
+			t.Fatalf("want a single item, got %+v", permit)
 		}
 	}
 	p.answer("good", accepted)
-	if n, _ := p.Isolated(0, p.at); p.reason() != "" || n != 6 || p.Admit("0", p.at) < 30*time.Minute {
-		t.Errorf("paused for %q, with %d customers listed; want only those six to wait", p.reason(), n)
+	if n, _ := p.Isolated(0, p.at); p.reason() != "" || n != 14 || p.Asked("0", "", p.at) < 30*time.Minute {
+		t.Errorf("paused for %q, with %d customers listed; want only those 14 to wait", p.reason(), n)
 	}
 	forAll := askedFor(time.Hour)
 	forAll.All = true
@@ -153,7 +152,7 @@ func TestRetryNowEndsAllWaits(t *testing.T) {
 	}
 	p.answer("asked", askedFor(time.Hour))
 	p.RetryNow()
-	if p.Room(p.at).Items == 0 || p.Admit("held", p.at) != 0 || p.Admit("asked", p.at) != 0 {
+	if p.Room(p.at).Items == 0 || p.Admit("held", p.at) != 0 || p.Asked("asked", "", p.at) != 0 {
 		t.Error("the lane or a customer still waits")
 	}
 }

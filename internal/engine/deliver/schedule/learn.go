@@ -16,6 +16,7 @@ import (
 // These are the codes of responses that say more than their Health does.
 const (
 	codeForbidden      = "http_403" // how a firewall refuses one body
+	codeTooMany        = "http_429" // how a receiver limits one tenant, or all
 	codeBadGateway     = "http_502" // how a proxy says that the server is down
 	codeUnavailable    = "http_503" // how a server refuses a call for which it has no room
 	codeGatewayTimeout = "http_504" // how a proxy says that it has left a call in the server's queue
@@ -91,7 +92,7 @@ func (f *Flow) LearnItems(c Call, items []machine.Item, outcomes []exporter.Outc
 		f.limit.usedAt = now
 	}
 	n := News{Cause: e.cause, Was: f.gate.paused(now)}
-	if f.gate.wait > 0 { // nothing has succeeded since a wait
+	if f.gate.wait.length > 0 { // nothing has succeeded since a wait
 		n.Was = cmp.Or(n.Was, RateLimited)
 	}
 	switch health := e.cause.Health; {
@@ -121,6 +122,7 @@ func (f *Flow) LearnItems(c Call, items []machine.Item, outcomes []exporter.Outc
 
 // worked learns from a call that the destination has dealt with.
 func (f *Flow) worked(e *ended) {
+	f.partyWorked(e)
 	f.startSending(e.now)
 	if slices.ContainsFunc(e.outcomes, isHealthy) {
 		f.limit.responded(e)
@@ -177,39 +179,6 @@ func (f *Flow) failed(e *ended, i int, n *News) {
 		f.lastFailed = e.now
 	}
 	f.remember(e, r, n)
-}
-
-// rateLimited learns from a refusal that asks for fewer calls, and reports whether it may concern the whole lane.
-func (f *Flow) rateLimited(e *ended, r *record) bool {
-	o := e.cause
-	if !o.All && e.Key != "" {
-		if o.Pause > 0 {
-			key := f.failures.of(subject{key: e.Key}, e.Key, e.began, e.now)
-			key.askedUntil = e.now.Add(f.jitter(o.Pause))
-			key.Code = o.Code
-		}
-		if r.own && r.Since.Before(e.now) || o.Pause == 0 && e.now.Sub(f.succeeded) < lately {
-			return false
-		}
-	}
-	longest := o.After
-	chance := false
-	if f.limit.small() && o.Pause == 0 && e.items != nil { // it may concern only this item
-		r.pause = min(max(2*r.pause, FirstPause), o.After)
-		o.After = f.jitter(r.pause)
-		if r.own && r.Failures > 0 {
-			return true
-		}
-		if !e.items[0].Untried { // a retry lengthens its own wait, and not the lane's
-			longest = 0
-		}
-		chance = f.gate.wait == 0 && f.limit.slowStart
-	}
-	if f.gate.state(e.now) != waiting && !chance {
-		f.limit.refused(e)
-	}
-	f.startWaiting(o, longest, e.now)
-	return true
 }
 
 // overload shrinks the limit if too many calls may have caused a failure, and reports whether that excuses it.

@@ -25,6 +25,7 @@ var (
 	firstSeed  = flag.Uint64("start", usualStart, "the seed of the first draw")
 	drawCount  = flag.Int("draws", usualDraws, "how many receivers to draw")
 	jitterSeed = flag.Uint64("jitter", 1, "the seed of the random part of pacing's waits")
+	tenants    = flag.Int("tenants", 1, "among how many unequal tenants to divide the items")
 )
 
 // The usual draws are always the same receivers, so the only chance in their repeats is that of the jitter. The bounds
@@ -76,6 +77,7 @@ func newDraw(seed uint64) *draw {
 	}
 	d.drawTraffic(d.drawService())
 	d.drawFault()
+	d.drawTenants(*tenants)
 	return d
 }
 
@@ -159,6 +161,18 @@ func (d *draw) drawFault() {
 	d.faultEnds = from + oneOf(d, 2*second, 8*second, 30*second, 120*second)
 	d.describe("; %s after %v from %v to %v", fault.Code, d.faultTakes, from, d.faultEnds)
 	d.fault = during(from, d.faultEnds, fault)
+}
+
+// drawTenants gives each item a tenant, which is that of its key. The nth tenant has about 1/n as many as the first.
+func (d *draw) drawTenants(n int) {
+	ofKey := map[string]string{}
+	for i := range d.items {
+		it := &d.items[i]
+		it.tenant = cmp.Or(ofKey[it.key], fmt.Sprint(int(math.Pow(float64(n+1), d.random.Float64()))))
+		if it.key != "" {
+			ofKey[it.key] = it.tenant
+		}
+	}
 }
 
 // during returns the fault of an outage.
@@ -296,7 +310,7 @@ func TestPopulation(t *testing.T) {
 		t.Skip("a long simulation")
 	}
 	var inTime, fewRepeats, recovered, fixedInTime, fixedFewRepeats score
-	repeats := 0
+	repeats, refused := 0, 0
 	for i := range uint64(*drawCount) {
 		d := newDraw(*firstSeed + i)
 		s := d.play(0, stalledAfter)
@@ -311,6 +325,7 @@ func TestPopulation(t *testing.T) {
 			t.Errorf("needless repeats: %d, although all calls were answered in time: %s", s.repeats(), d.text)
 		}
 		repeats += s.repeats()
+		refused += s.refused
 		fixedInTime.add(widest.longestWait() <= allowed(best))
 		if !inTime.add(s.longestWait() <= allowed(best)) {
 			t.Logf("slow: %.0f s, and %.0f s at best: %s", s.longestWait().Seconds(), best.Seconds(), d.text)
@@ -330,8 +345,8 @@ func TestPopulation(t *testing.T) {
 	}
 	t.Logf("in time: %v; overloaded, with few repeats: %v; recovered: %v", inTime, fewRepeats, recovered)
 	t.Logf("a fixed limit of 32 is in time in %v, and has few repeats in %v", fixedInTime, fixedFewRepeats)
-	t.Logf("repeated items: %d", repeats)
-	if *firstSeed == usualStart && *drawCount == usualDraws {
+	t.Logf("repeated items: %d; refused calls: %d", repeats, refused)
+	if *firstSeed == usualStart && *drawCount == usualDraws && *tenants == 1 {
 		if misses := fewRepeats.of - fewRepeats.met; misses > mostMisses {
 			t.Errorf("%d receivers got over a tenth of their items twice, and chance explains %d", misses, mostMisses)
 		}

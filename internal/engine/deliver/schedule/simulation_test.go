@@ -73,6 +73,7 @@ var (
 type simItem struct {
 	id       int
 	key      string
+	tenant   string
 	service  time.Duration     // 0: the receiver's
 	poison   *exporter.Outcome // what it always gets; nil for a healthy item
 	enqueued time.Duration
@@ -85,8 +86,9 @@ type simItem struct {
 	taken    int           // how often the receiver has taken it in
 }
 
-func (it *simItem) name() string { return strconv.Itoa(it.id) }
-func (it *simItem) turn() string { return cmp.Or(it.key, queue.Unkeyed("")) }
+func (it *simItem) name() string  { return strconv.Itoa(it.id) }
+func (it *simItem) turn() string  { return cmp.Or(it.key, it.party()) }
+func (it *simItem) party() string { return queue.Unkeyed(it.tenant) }
 
 type simCall struct {
 	relay *simRelay
@@ -202,7 +204,7 @@ func (s *simulation) commit(items []*simItem) {
 func (s *simulation) wake(it *simItem) {
 	it.due = true
 	for _, r := range s.relays {
-		w := queue.Wake{ID: int64(it.id), Enqueued: s.now().Add(it.enqueued - s.at)}
+		w := queue.Wake{ID: int64(it.id), Tenant: it.party(), Enqueued: s.now().Add(it.enqueued - s.at)}
 		w.Retry = it.tried
 		if s.fixed > 0 {
 			w.Retry = it.key == "" && it.attempts > 0
@@ -263,10 +265,11 @@ func (s *simulation) claim(r *simRelay) bool {
 		return false
 	}
 	permit := s.permit(r)
+	allowed := r.Allowance(s.now())
 	room := func(key string) int {
 		switch {
 		case queue.IsUnkeyed(key):
-			return MaxClaim
+			return allowed(key)
 		case r.busy[key]:
 			return 0
 		}
@@ -372,11 +375,11 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 		call.Enqueued = s.now().Add(first.enqueued - s.at)
 		var items []machine.Item
 		for _, it := range c.items {
-			items = append(items, machine.Item{ID: int64(it.id), Attempts: it.attempts + 1, Untried: !it.tried})
+			items = append(items, machine.Item{ID: int64(it.id), TenantKey: it.tenant, Attempts: it.attempts + 1, Untried: !it.tried})
 		}
 		news = c.relay.LearnItems(call, items, outcomes, s.now())
 		if !news.Overloaded {
-			c.relay.queue.Tried(first.turn(), o != accepted)
+			c.relay.queue.Tried(first.party(), first.turn(), o != accepted)
 		}
 	}
 	c.relay.FreeSlot()

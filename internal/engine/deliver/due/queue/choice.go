@@ -57,7 +57,7 @@ func Unkeyed(tenant string) string { return unkeyed + tenant }
 // IsUnkeyed reports whether name is from Unkeyed.
 func IsUnkeyed(name string) bool { return strings.HasPrefix(name, unkeyed) }
 
-// choice has the keys with due ids, in the order of each way, and remembers how the calls of keys have ended.
+// choice has a tenant's keys with due ids, in the order of each way. The tenants themselves are the keys of another.
 //
 // Invariant: a key in failures is neither in began, added nor working.
 type choice struct {
@@ -69,15 +69,20 @@ type choice struct {
 	share   int // counts turns, up to workedShare
 	crowded int // counts turns in long rounds, up to newestShare
 
-	successes int // in a row; see retriesAfter
-
 	newest   int64     // the highest id so far
 	enqueued time.Time // when that item was enqueued
 	burst    *turn     // the key that stands for its burst in added; nil if none does
 
+	history
+}
+
+// history remembers how the calls of keys have ended. Its copies share what they know.
+type history struct {
 	failures map[string]int      // in a row, of at most turnsBound keys
 	works    map[string]struct{} // keys whose last call worked, at most Bound
 }
+
+func newHistory() history { return history{failures: map[string]int{}, works: map[string]struct{}{}} }
 
 // places are where a turn is in a choice. They are nil or -1 where it isn't.
 type places struct {
@@ -159,35 +164,37 @@ func (c *choice) served(t *turn) {
 	}
 }
 
-// record learns how a call of key has ended. t is nil if the key has no due ids.
-func (c *choice) record(key string, t *turn, failed bool) {
+// record learns how a call of key has ended.
+func (h history) record(key string, failed bool) {
 	if !failed {
-		c.successes++
-		delete(c.failures, key)
-		if len(c.works) >= Bound {
-			clear(c.works)
+		delete(h.failures, key)
+		if len(h.works) >= Bound {
+			clear(h.works)
 		}
-		c.works[key] = struct{}{}
-		if t != nil && t.inWorking == nil {
-			t.inWorking = c.working.PushBack(t)
-		}
+		h.works[key] = struct{}{}
 		return
 	}
-	c.successes = 0
-	delete(c.works, key)
-	if len(c.failures) >= turnsBound {
-		clear(c.failures)
+	delete(h.works, key)
+	if len(h.failures) >= turnsBound {
+		clear(h.failures)
 	}
-	c.failures[key]++
-	if t != nil {
+	h.failures[key]++
+}
+
+// called moves a waiting key after one of its calls has ended.
+func (c *choice) called(t *turn, failed bool) {
+	switch {
+	case failed:
 		c.doubt(t)
+	case t.inWorking == nil:
+		t.inWorking = c.working.PushBack(t)
 	}
 }
 
 // takesNewest reports whether the key's newest id goes next, instead of its oldest. Items without a key have only their
 // tenant in common, so after a failure the newest is the least likely to fail too.
-func (c *choice) takesNewest(key string) bool {
-	n := c.failures[key]
+func (h history) takesNewest(key string) bool {
+	n := h.failures[key]
 	return n > 0 && IsUnkeyed(key) || n%newestEvery == IsolateAfter+1
 }
 

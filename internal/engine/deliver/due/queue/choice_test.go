@@ -17,7 +17,7 @@ func TestNewerKeyPassesFailingOnes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			q := New(Bound)
-			q.Tried("0", true)
+			q.Tried("", "0", true)
 			q.Turn("good", Wake{ID: good})
 			for _, i := range rand.Perm(failing) {
 				q.Turn(fmt.Sprint(i), Wake{ID: int64(1 + i)})
@@ -65,7 +65,7 @@ func TestProbesGoRound(t *testing.T) {
 	q := New(Bound)
 	key := func(id int64) string { return fmt.Sprint(id % keys) }
 	for id := range int64(keys * each) {
-		q.Tried(key(id), id%4 == 0) // most have worked before
+		q.Tried("", key(id), id%4 == 0) // most have worked before
 		q.Turn(key(id), Wake{ID: id})
 	}
 	for round := range 2 * each {
@@ -76,7 +76,7 @@ func TestProbesGoRound(t *testing.T) {
 				t.Fatalf("round %d: key %s is probed twice, after %d keys", round, key(w.ID), len(probed))
 			}
 			probed[key(w.ID)] = true
-			q.Tried(key(w.ID), true)
+			q.Tried("", key(w.ID), true)
 			q.Turn(key(w.ID), w)
 		}
 	}
@@ -92,7 +92,7 @@ func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
 	for range 6 {
 		w := q.ChooseProbe(roomy)[0]
 		order = append(order, w.ID)
-		q.Tried(Unkeyed("t"), true)
+		q.Tried("", Unkeyed("t"), true)
 		q.Turn(Unkeyed("t"), w)
 	}
 	if want := []int64{3, 2, 1, 0, 3, 2}; !slices.Equal(order, want) {
@@ -104,8 +104,8 @@ func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
 func TestWorkingKeysKeepMostTurns(t *testing.T) {
 	const untried, turns = 1000, 160
 	q := New(Bound)
-	q.Tried("bad", true)
-	q.Tried("good", false)
+	q.Tried("", "bad", true)
+	q.Tried("", "good", false)
 	for id := range int64(untried) {
 		q.Turn(fmt.Sprint(id), Wake{ID: id})
 		q.Turn("good", Wake{ID: untried + id})

@@ -21,6 +21,9 @@
 // Stripe's rate, so the newest items get a share of the turns, and an occasional one waits only for a few calls. In an
 // ordered lane a turn may have several items of a key.
 //
+// A webhook's tenant may have any number of keys. So there the tenants take turns, and each gives its turn to its keys by
+// the same rules.
+//
 // When calls fail, weir can't know whether the provider is down or fails for some customers, so it treats both alike.
 // Customers that haven't failed go first, the newest of them first. One that has failed waits until every other waiting
 // customer was tried. For destinations without customers, the tenant counts as the customer.

@@ -18,6 +18,7 @@ type Wake struct {
 	firstMiss   time.Time     // when a claim first missed it; zero if none has
 	missBackoff time.Duration // the pause after the last miss
 	Enqueued    time.Time     // when its item was inserted, for Queue.Turn; zero if unknown
+	Tenant      string        // whose turns its key shares in Queue.Turn, as Unkeyed names it; "" if only keys take turns
 	Retry       bool          // some relay has sent it before, so in Queue.Turn it goes after untried items: see retriesAfter
 	Swept       bool          // a sweep found it
 	Inserted    bool          // it is for the item's insert, in the stream

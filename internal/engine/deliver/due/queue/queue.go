@@ -356,11 +356,11 @@ func (q *Queue) ChooseNewest(n int, room func(key string) int) []Wake {
 	return q.turns.choose(n, true, room)
 }
 
-// Tried records how a call for key has ended, which decides about the key's next turn.
-func (q *Queue) Tried(key string, failed bool) {
+// Tried records how a call for key has ended, which decides about the next turn of the key and of its Wake.Tenant.
+func (q *Queue) Tried(tenant, key string, failed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.turns.record(key, q.turns.keys[key], failed)
+	q.turns.record(tenant, key, q.turns.keys[key], failed)
 }
 
 // Waits reports whether any id waits for the turn of its key.

@@ -6,7 +6,7 @@ import (
 )
 
 // turns holds the due ids of each key, and takes them from one key after the other, so that one customer's bulk keeps
-// nobody else waiting. Its choice says which key is next.
+// nobody else waiting. Its tenants say which key is next.
 //
 // It is bounded. If it is full, a key with fewer ids than its share takes the place of others' latest ones. So every
 // key finds room, and each of several bulks gets as much. Ids that don't fit stay in the table, and short says when it
@@ -14,7 +14,7 @@ import (
 type turns struct {
 	most int
 
-	choice
+	tenants
 	keys  map[string]*turn
 	has   map[int64]struct{}
 	takes uint64 // the number of the latest take
@@ -23,9 +23,10 @@ type turns struct {
 	short bool
 }
 
-// turn has the due ids of one key.
+// turn has the due ids of one key. A tenant's place among the tenants is a turn too, without ids.
 type turn struct {
 	places
+	tenant  *tenant
 	key     string
 	first   int64  // its lowest id, while it is untried
 	last    int64  // its highest id so far
@@ -36,7 +37,6 @@ type turn struct {
 	low     int    // the key is short of ids if it has no more than this
 	room    int    // how many more ids may be chosen from this key
 	asked   uint64 // the take for which room is valid
-
 }
 
 func (t *turn) len() int { return len(t.again) + len(t.wakes) + len(t.retries) }
@@ -87,7 +87,7 @@ func (s seen) wake() Wake {
 
 func newTurns(most int) *turns {
 	s := &turns{most: most, keys: map[string]*turn{}, has: map[int64]struct{}{}, sweep: 1}
-	s.failures, s.works = map[string]int{}, map[string]struct{}{}
+	s.tenants = newTenants()
 	return s
 }
 
@@ -102,7 +102,7 @@ func (s *turns) add(key string, w Wake) bool {
 	switch {
 	case t != nil && t.left == s.sweep: // earlier ones stayed in the table
 		return false
-	case len(s.has) < s.most || s.makeRoom(t):
+	case len(s.has) < s.most || s.makeRoom(t) || t == nil && s.makeRoomForTenant(w.Tenant):
 	case t == nil:
 		s.left = true
 		return false
@@ -113,7 +113,7 @@ func (s *turns) add(key string, w Wake) bool {
 	if t == nil {
 		t = &turn{key: key, first: w.ID, last: w.ID - 1}
 		s.keys[key] = t
-		s.join(t)
+		s.join(w.Tenant, t)
 	}
 	s.grew(t, w)
 	switch {
@@ -125,6 +125,7 @@ func (s *turns) add(key string, w Wake) bool {
 		t.again = append(t.again, seenOf(w))
 	}
 	s.has[w.ID] = struct{}{}
+	t.tenant.ids++
 	return true
 }
 
@@ -145,8 +146,8 @@ func (s *turns) makeRoom(t *turn) bool {
 		return false
 	}
 	longest := &turn{}
-	for e := s.all.Front(); e != nil; e = e.Next() {
-		if other := e.Value.(*turn); other.len() > longest.len() {
+	for _, other := range s.keys {
+		if other.len() > longest.len() {
 			longest = other
 		}
 	}
@@ -155,16 +156,52 @@ func (s *turns) makeRoom(t *turn) bool {
 		return false
 	}
 	all := slices.Concat(longest.again, longest.wakes, longest.retries)
-	for _, w := range all[keep:] {
-		delete(s.has, w.id)
-	}
+	s.forget(longest, all[keep:]...)
 	longest.again, longest.wakes, longest.last = nil, all[:keep], all[keep-1].id
 	longest.retries = nil
 	longest.stay(s.sweep)
 	return true
 }
 
-// take removes and returns up to n wakes: one of each key in turn, and of no key more than room returns.
+// makeRoomForTenant is makeRoom for a new key, if there are so many keys that each has its share with one id. Unless its
+// tenant has its share too, it removes the last keys of the tenant that has most ids.
+func (s *turns) makeRoomForTenant(name string) bool {
+	have, tenants := 0, len(s.byName)+1
+	if t := s.byName[name]; t != nil {
+		have, tenants = t.ids, len(s.byName)
+	}
+	share := s.most / tenants
+	if have >= share {
+		return false
+	}
+	largest := &tenant{}
+	for _, other := range s.byName {
+		if other.ids > largest.ids {
+			largest = other
+		}
+	}
+	for keep := max(share, largest.ids-1-largest.ids/yieldedPart); largest.ids > keep; {
+		t := largest.keys.all.Back().Value.(*turn)
+		s.forget(t, slices.Concat(t.again, t.wakes, t.retries)...)
+		delete(s.keys, t.key)
+		s.leave(t)
+		s.left = true
+	}
+	return len(s.has) < s.most
+}
+
+// A tenant that has to make room gives up one in yieldedPart of its ids. With half, it would be short of ids at once.
+const yieldedPart = 8
+
+// forget removes ids that their key has given up.
+func (s *turns) forget(t *turn, ids ...seen) {
+	for _, w := range ids {
+		delete(s.has, w.id)
+	}
+	t.tenant.ids -= len(ids)
+}
+
+// take removes and returns up to n wakes: one of each tenant in turn, and of no key more than room returns.
 func (s *turns) take(n int, room func(key string) int) []Wake { return s.choose(n, false, room) }
 
 // choose is take. If probe is set, a chosen key has no further turn before the others, unless its call works.
@@ -183,12 +220,12 @@ func (s *turns) choose(n int, probe bool, room func(key string) int) (out []Wake
 		}
 		return t.len() > 0 && t.room > 0
 	}
-	keys := search{choice: &s.choice, ready: ready}
+	keys := s.search(room, ready)
 	for len(out) < n {
 		t := keys.next(probe)
 		if t == nil && retriesWait && !retriesGo {
 			retriesGo = true
-			keys = search{choice: &s.choice, ready: ready}
+			keys = s.search(room, ready)
 			continue
 		}
 		if t == nil {
@@ -199,15 +236,13 @@ func (s *turns) choose(n int, probe bool, room func(key string) int) (out []Wake
 			s.successes = retriesAfter - 1
 			w = t.popRetry()
 		} else {
-			w = t.pop(s.takesNewest(t.key) || probe && IsUnkeyed(t.key))
+			w = t.pop(s.ofKeys.takesNewest(t.key) || probe && IsUnkeyed(t.key))
 		}
 		out = append(out, w.wake())
-		delete(s.has, w.id)
+		s.forget(t, w)
 		t.room--
 		s.short = s.short || t.left > 0 && t.len() <= t.low || s.left && len(s.has) <= s.most/2
-		if s.served(t); probe {
-			s.doubt(t)
-		}
+		s.served(t, probe)
 		s.tidy(t)
 	}
 	return out

@@ -38,7 +38,7 @@ func TestTurns(t *testing.T) {
 	if got := idsOf(s.take(9, room)); !slices.Equal(got, []int64{3, 4}) {
 		t.Errorf("with room for two of the bulk: got %v", got)
 	}
-	if got := idsOf(s.take(9, roomy)); len(got) != 6 || s.len() != 0 || len(s.keys) != 0 || s.all.Len() != 0 {
+	if got := idsOf(s.take(9, roomy)); len(got) != 6 || s.len() != 0 || len(s.keys) != 0 || len(s.byName) != 0 {
 		t.Errorf("want the rest and nothing left, got %v, %d ids, %d keys", got, s.len(), len(s.keys))
 	}
 }
