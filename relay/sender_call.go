@@ -35,7 +35,7 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	if oldest := s.flow.OldestConnection(time.Now()); !oldest.IsZero() {
 		calling = transmit.NotBefore(calling, oldest)
 	}
-	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe}
+	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe, Follows: s.flow.LatestRefusal()}
 	start := time.Now()
 	var outcomes []exporter.Outcome
 	if s.waitsOut(key, on) {

@@ -219,6 +219,7 @@ func (f *Flow) add(l *Lane) {
 	if l.Since != nil && l.Standstill() == "" {
 		l.Delay = l.progress().delay(f.Now)
 		l.adviseOnBusyCustomer(f.Age(*l.Since))
+		l.adviseOnBusyCalls(f.Age(*l.Since))
 	}
 	f.Lanes = append(f.Lanes, l)
 }

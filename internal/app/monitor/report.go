@@ -64,6 +64,7 @@ type LaneReport struct {
 	Sent          float64             `json:"sent"`
 	InFlight      int                 `json:"in_flight"`                // items
 	Window        int                 `json:"concurrency_limit"`        // calls, as the limiter has found
+	Calls         float64             `json:"calls,omitempty"`          // in flight, on average over ten seconds
 	StandsBy      bool                `json:"stands_by,omitempty"`      // another relay sends
 	Overflows     bool                `json:"overflows,omitempty"`      // as in relay.LaneStatus
 	StreamFailure string              `json:"stream_failure,omitempty"` // likewise
@@ -115,6 +116,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 			Concurrency: l.Limits.Concurrency, Batch: l.Limits.Batch, Rate: l.Limits.Rate, Timeout: l.Limits.Timeout,
 			Lease: l.Policy.Lease, Horizon: l.Policy.Horizon, Attempts: l.Policy.MaxAttempts,
 		}
+		lane.Calls = (l.Activity.Calling - was.Calling).Seconds() / max(s.at.Sub(earlier.at).Seconds(), 1)
 		lane.StandsBy = l.StandsBy
 		lane.Overflows = l.Overflows
 		lane.StreamFailure = clean(l.StreamFailure)

@@ -12,10 +12,12 @@
 //
 // README.md has the rules. A Flow keeps these parts under one lock:
 //
-//	limit.go      how many calls at once: additive increase, multiplicative decrease
-//	gate.go       whether the lane sends, probes or waits
-//	failures.go   which items and customers keep failing
-//	hanging.go    which calls to a billing provider end early
+//	limit.go         how many calls at once: additive increase, multiplicative decrease
+//	gate.go          whether the lane sends, probes or waits
+//	rate_limits.go   who waits after a 429: one tenant or customer, or all
+//	full.go          whether a 503 means that the receiver is full
+//	failures.go      which items and customers keep failing
+//	hanging.go       which calls to a billing provider end early
 //
 // learn.go judges each call for all of them. Judge a change by TestPopulation, on seeds that you haven't looked at.
 package schedule

@@ -44,6 +44,7 @@ type Flow struct {
 	limit    limit
 	gate     gate
 	failures failures
+	next     nextCalls
 	flights  []*flight // oldest first
 
 	items int // claimed, without an outcome yet
@@ -60,8 +61,10 @@ type Flow struct {
 	jammedAt   time.Time // when a timeout last counted as an overload
 	succeeded  time.Time // when a call last succeeded
 	workedFrom time.Time // when the newest call began that has succeeded
-	heldUntil  time.Time // no party's pause lasts longer
-	unrefused  int       // successes of parties that weren't asked for fewer calls
+
+	heldUntil     time.Time // no party's pause lasts longer
+	unrefused     int       // successes of parties that weren't asked for fewer calls
+	refusedInARow int       // pauses of parties that have begun since the latest of those
 }
 
 // NewFlow returns the flow of a lane whose exporter has these limits.
@@ -167,7 +170,7 @@ type Permit struct {
 	Items int
 	Ahead int       // further items for which slots will most likely be free in a moment
 	Probe bool      // the one item is a probe of a paused lane
-	Again time.Time // if Items is 0: when to ask again; zero: when something has changed
+	Again time.Time // when to ask again if nothing is claimed; zero: when something has changed
 	Rated bool      // the lane's own rate limit allows none
 }
 
@@ -213,8 +216,11 @@ func (f *Flow) Room(now time.Time) Permit {
 	if f.limit.batch < f.limits.Batch {
 		n = min(n, f.limit.batch) // the lane would join the items of several calls
 	}
-	if (state == probing || single) && n > 0 {
-		return Permit{Items: 1, Probe: state == probing}
+	if single && n > 0 {
+		return Permit{Items: 1, Probe: state == probing, Again: f.gate.wait.until}
+	}
+	if state == probing && n > 0 {
+		return Permit{Items: 1, Probe: true}
 	}
 	return Permit{Items: n, Ahead: min(f.ahead(now), f.fit()-n)}
 }

@@ -42,6 +42,8 @@ type Call struct {
 	Took   time.Duration
 	Probe  bool // it was the lane's probe
 	Hung   bool // it was ended early
+	// Follows is what Flow.LatestRefusal returned when the call began.
+	Follows *refusal
 	// Enqueued is when its first item was enqueued. If it is zero, a failure uses an attempt even if the destination has
 	// taken nothing else.
 	Enqueued time.Time
@@ -95,6 +97,7 @@ func (f *Flow) LearnItems(c Call, items []machine.Item, outcomes []exporter.Outc
 	if f.gate.wait.length > 0 { // nothing has succeeded since a wait
 		n.Was = cmp.Or(n.Was, RateLimited)
 	}
+	f.watchNextCalls(e)
 	switch health := e.cause.Health; {
 	case c.Hung:
 		f.remember(e, f.recordOf(e, i), &n)
@@ -197,12 +200,13 @@ func (f *Flow) overload(e *ended, r *record) bool {
 		}
 		return e.inFlight > 1
 	}
-	if !f.limit.small() || e.cause.Code != codeUnavailable || f.gate.reason != "" {
+	if !f.mayBeFull(e) {
 		return false
 	}
 	loaded = loaded || e.inFlight > 1
-	if loaded && f.lastFailed.After(f.succeeded) { // one refusal may be chance: a full destination refuses the next call too
+	if loaded && f.lastFailed.After(f.succeeded) && !f.next.pass() { // one refusal may be chance
 		f.limit.refused(e)
+		f.limit.seemedFull = true
 		f.gate.probeAt = e.now.Add(ProbeEvery)
 	}
 	full := loaded && f.limits.Concurrency > 1 && (r.Failures < isolateAfter || f.limit.decreasedAt.After(r.failedAt))

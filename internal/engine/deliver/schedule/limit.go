@@ -44,7 +44,8 @@ type limit struct {
 	calls       float64
 	batch       int // the most items of a call
 	slowStart   bool
-	streak      int // timely responses since the last overload
+	seemedFull  bool // a 503 was the last to lower it
+	streak      int  // timely responses since the last overload
 	decreasedAt time.Time
 	usedAt      time.Time     // when half of the limit was last in flight
 	timelyFrom  time.Time     // when the newest call began whose response wasn't slow
@@ -171,6 +172,7 @@ func (l *limit) refused(e *ended) {
 func (l *limit) lower(to float64, now time.Time) {
 	l.calls = max(l.least(), to)
 	l.slowStart = false
+	l.seemedFull = false
 	l.streak = 0
 	l.decreasedAt = now
 }

@@ -72,7 +72,9 @@ func (f *Flow) refusedParty(e *ended) *rateLimit {
 	party := &r.asked
 	if !party.lasts(e.now) {
 		// A party that makes most of the calls may be what overloads the destination, so the limit has to fall.
-		party.alone = party.refused && f.unrefused-party.othersThen > party.taken
+		othersGoOn := party.refused && f.unrefused-party.othersThen > party.taken
+		f.refusedInARow++
+		party.alone = othersGoOn && f.refusedInARow < outageAfter
 	}
 	party.refused = true
 	party.taken = 0
@@ -153,6 +155,7 @@ func (f *Flow) partyWorked(e *ended) {
 	r := f.failures.records[subject{key: f.partyOf(e)}]
 	if r == nil || !r.asked.refused {
 		f.unrefused++
+		f.refusedInARow = 0
 		return
 	}
 	r.asked.taken++

@@ -96,6 +96,8 @@ type simCall struct {
 	began time.Duration
 	probe bool
 	ended bool
+
+	follows *refusal
 }
 
 type simRelay struct {
@@ -120,9 +122,10 @@ type simulation struct {
 	at        time.Duration
 	events    []event // the next one is last
 
-	items []*simItem
-	lines map[string]*simItem // the last item of each
-	open  int                 // healthy items that aren't accepted
+	items   []*simItem
+	lines   map[string]*simItem // the last item of each
+	tenants map[string]bool
+	open    int // healthy items that aren't accepted
 
 	working  int
 	queue    []*simCall // that wait for a worker
@@ -136,7 +139,7 @@ type simulation struct {
 func newSimulation(limits exporter.Limits, relays int, r receiver) *simulation {
 	s := &simulation{
 		receiver: r, limits: limits, random: rand.New(rand.NewPCG(1, 2)),
-		lines: map[string]*simItem{}, admitted: map[time.Duration]int{},
+		lines: map[string]*simItem{}, tenants: map[string]bool{}, admitted: map[time.Duration]int{},
 	}
 	for range relays {
 		flow := NewFlow(limits)
@@ -177,6 +180,7 @@ func (s *simulation) add(items ...simItem) {
 	first := len(s.items)
 	for _, it := range items {
 		it.id = len(s.items)
+		s.tenants[it.tenant] = true
 		s.items = append(s.items, &it)
 		if it.poison == nil {
 			s.open++
@@ -251,8 +255,15 @@ func (s *simulation) permit(r *simRelay) Permit {
 	}
 	r.Advance(s.now())
 	permit := r.Room(s.now())
-	wait := max(permit.Again.Sub(s.now()), ms)
-	if !permit.Again.IsZero() && (r.alarm <= s.at || s.at+wait < r.alarm) {
+	again := permit.Again
+	switch reason, next := r.Paused(s.now()); {
+	case len(s.tenants) == 1 && reason == RateLimited: // no other tenant could use an earlier permit
+		again = *next
+	case len(s.tenants) > 1 && again.IsZero() && s.now().Before(r.HeldUntil()): // nothing signals the end of a tenant's pause
+		again = s.now().Add(ProbeEvery)
+	}
+	wait := max(again.Sub(s.now()), ms)
+	if !again.IsZero() && (r.alarm <= s.at || s.at+wait < r.alarm) {
 		r.alarm = s.at + wait
 		s.after(wait, func() {})
 	}
@@ -296,6 +307,7 @@ func (s *simulation) claim(r *simRelay) bool {
 
 func (s *simulation) send(c *simCall) {
 	first := c.items[0]
+	c.follows = c.relay.LatestRefusal()
 	c.relay.TakeSlot()
 	c.relay.Token(s.now())
 	c.relay.busy[first.key] = true
@@ -372,6 +384,7 @@ func (s *simulation) end(c *simCall, o exporter.Outcome) {
 	var news News
 	if s.fixed == 0 {
 		call := Call{Key: first.key, Domain: cmp.Or(first.key, first.name()), Took: s.at - c.began, Probe: c.probe}
+		call.Follows = c.follows
 		call.Enqueued = s.now().Add(first.enqueued - s.at)
 		var items []machine.Item
 		for _, it := range c.items {
