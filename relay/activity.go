@@ -25,6 +25,8 @@ type Activity struct {
 	Latency Histogram
 	// Answers has the durations of the calls to which the provider has responded.
 	Answers Histogram
+	// Calling is the sum of the durations of all calls.
+	Calling time.Duration
 	// Pause is the latest pause, which may be over, or nil. It is never changed.
 	Pause *Pause
 }
@@ -92,6 +94,7 @@ func (a *activity) called(c callJudged) {
 	for i := range c.outcomes {
 		a.calls.Outcomes[c.outcomes[i].Kind]++
 	}
+	a.calls.Calling += took
 	health := c.Cause.Health
 	if health == exporter.NotCalled {
 		return

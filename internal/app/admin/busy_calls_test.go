@@ -1,0 +1,57 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/machine"
+)
+
+// A higher concurrency is advised only if the lane's own calls are all that holds it back.
+func TestAdviceOnBusyCalls(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	type report = monitor.LaneReport
+	for name, c := range map[string]struct {
+		change func(*Lane, *report)
+		value  string
+		needs  bool
+	}{
+		"for a minute":       {change: func(*Lane, *report) {}, value: "188"},
+		"for an hour":        {change: func(l *Lane, _ *report) { *l.Since = now.Add(-time.Hour) }, value: "188", needs: true},
+		"nothing new comes":  {change: func(l *Lane, _ *report) { *l.Committed = 0 }, value: "64"},
+		"two relays":         {change: func(l *Lane, _ *report) { l.Relays, l.Sent = append(l.Relays, l.Relays[0]), new(64.0) }, value: "94"},
+		"a short burst":      {change: func(l *Lane, _ *report) { *l.Since = now }},
+		"one old retry":      {change: func(l *Lane, _ *report) { l.States[machine.Pending] = 40 }},
+		"a few busy keys":    {change: func(_ *Lane, r *report) { r.Calls = 3 }},
+		"a slowing receiver": {change: func(_ *Lane, r *report) { r.Window, r.Calls = 8, 8 }},
+		"at its rate":        {change: func(_ *Lane, r *report) { r.Rate = 35 }},
+		"calls fail":         {change: func(_ *Lane, r *report) { r.Isolated = 1 }},
+	} {
+		r := &report{Sent: 32, InFlight: 32, Calls: 31.5, Window: 32, Concurrency: 32, Batch: 1}
+		l := &Lane{
+			Backlog:   monitor.Backlog{Lane: "hooks", Since: new(now.Add(-time.Minute))},
+			Settings:  home.Lane{Type: "webhook"},
+			States:    map[machine.State]int64{machine.Pending: 7000},
+			Committed: new(150.0),
+			Sent:      &r.Sent,
+			Relays:    []LaneRelay{{Report: r}},
+		}
+		c.change(l, r)
+		f := &Flow{Fleet: monitor.Fleet{Now: now}, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
+		f.Slot.Active = true
+		f.add(l)
+		value := ""
+		if l.Delay != nil {
+			_, rest, _ := strings.Cut(l.Delay.Fix, "set `lanes.hooks.webhook.concurrency` to ")
+			value, _, _ = strings.Cut(rest, ".")
+		}
+		if needs := l.Level() != health.Info; value != c.value || needs != c.needs {
+			t.Errorf("%s: got %+v", name, l.Delay)
+		}
+	}
+}
