@@ -207,7 +207,7 @@ func TestManualPredictsRetries(t *testing.T) {
 			in.down = errors.New("down")
 		}},
 	}
-	rows := tableRows(readPage(t, "schedule/README.md"))
+	rows := tableRows(readPage(t, "../internal/engine/deliver/schedule/README.md"))
 	if len(rows) != len(plays) {
 		t.Fatalf("the table has %d rows, and the test %d", len(rows), len(plays))
 	}

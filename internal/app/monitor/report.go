@@ -116,7 +116,9 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 			Concurrency: l.Limits.Concurrency, Batch: l.Limits.Batch, Rate: l.Limits.Rate, Timeout: l.Limits.Timeout,
 			Lease: l.Policy.Lease, Horizon: l.Policy.Horizon, Attempts: l.Policy.MaxAttempts,
 		}
-		lane.Calls = (l.Activity.Calling - was.Calling).Seconds() / max(s.at.Sub(earlier.at).Seconds(), 1)
+		if lane.Sent > 0 { // it would change the report of a relay that isn't busy
+			lane.Calls = (l.Activity.Calling - was.Calling).Seconds() / max(s.at.Sub(earlier.at).Seconds(), 1)
+		}
 		lane.StandsBy = l.StandsBy
 		lane.Overflows = l.Overflows
 		lane.StreamFailure = clean(l.StreamFailure)
