@@ -78,6 +78,9 @@ func (c *Cutter) emitFree(ctx context.Context, tx *store.Pipeline, a store.Aside
 	all := cmp.Or(c.Items, 10000)
 	for n := min(cmp.Or(c.part, all), all); ; n = max(n/2, 1) {
 		err := try(n)
+		if err := blameTable(ctx, tx, err); err != nil {
+			return err
+		}
 		locked := machine.IsLocked(err)
 		cause := store.DataError(err)
 		if errors.Is(err, store.ErrSkipped) {

@@ -92,6 +92,9 @@ func (c *crossing) compare(ctx context.Context, gauges []string) error {
 	if err == nil {
 		c.items += items
 	}
+	if err := blameTable(ctx, c.tx, err); err != nil {
+		return err
+	}
 	cause := store.Refusal(err)
 	if cause == "" {
 		return err
