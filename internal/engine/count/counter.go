@@ -54,9 +54,10 @@ type Counter struct {
 	largeRows int  // 0: the usual number
 	once      bool // Once runs, not Run
 
-	mu     sync.Mutex
-	status Status
-	drift  []string // that has been logged, and is still there
+	mu      sync.Mutex
+	status  Status
+	drift   []string  // that has been logged, and is still there
+	passing time.Time // when the pass began that is running; zero if none is
 
 	compared     time.Time       // when the meters were compared with those in force last; zero: they aren't configured yet
 	plans        string          // of all relays then
@@ -111,7 +112,18 @@ type Status struct {
 func (c *Counter) Status() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.status
+	status := c.status
+	if status.Error == "" && !c.passing.IsZero() && time.Since(c.passing) > longestRivalry {
+		status.Error = "a pass has been waiting for Postgres for over a minute: look for it in pg_stat_activity"
+	}
+	return status
+}
+
+// notePass records when a pass has begun, or with the zero time that it has ended. One that hangs returns no error.
+func (c *Counter) notePass(began time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.passing = began
 }
 
 func (c *Counter) change(f func(*Status)) {

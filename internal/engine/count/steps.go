@@ -192,7 +192,9 @@ func (c *Counter) runPass(ctx context.Context, position uint64, sources []string
 	}
 	began := time.Now()
 	var wire store.Wire
+	c.notePass(began)
 	done, err := c.cut(ctx, sources, &wire)
+	c.notePass(time.Time{})
 	if ctx.Err() != nil {
 		return cadence.Wait
 	}
