@@ -22,6 +22,10 @@ func (r *Relay) Run(ctx context.Context) error {
 	if err := r.greet(ctx); err != nil {
 		return err
 	}
+	pool, follows := r.config.Pool.(*connect.Pool)
+	if follows {
+		ctx = pool.Tie(ctx)
+	}
 	outer := context.WithoutCancel(ctx)
 	streaming, stopStream := context.WithCancel(connect.Patient(outer, true))
 	defer stopStream()
@@ -48,6 +52,9 @@ func (r *Relay) Run(ctx context.Context) error {
 		r.peers.Run(streaming, time.Time{})
 	})
 	stream.Go(func() { r.lifeline.Run(streaming, r.peers.Hurry) })
+	if follows {
+		stream.Go(func() { pool.Follow(streaming, r.serverChanged) })
+	}
 	if r.stream != nil {
 		stream.Go(func() {
 			if err := r.follow(streaming); err != nil {
@@ -90,6 +97,12 @@ func (r *Relay) Run(ctx context.Context) error {
 		return &UnsettledError{left}
 	}
 	return nil
+}
+
+// serverChanged is called when the pool has reached another server. That may happen without any error.
+func (r *Relay) serverChanged() {
+	r.home.Suspect()
+	r.takeover.ConnectionLost()
 }
 
 // welcome calls OnReady when every lane has reached the database.

@@ -359,6 +359,7 @@ groups:
             {{- if not $value }}no relay works in this database
             {{- else if printf "weir_database_refusal{database=%q, cause='login'}" $labels.database | query }}Postgres refuses the relays' login
             {{- else if printf "weir_database_refusal{database=%q, cause='connection_limit'}" $labels.database | query }}Postgres has no connection left for the relays
+            {{- else if printf "weir_database_refusal{database=%q, cause='read_only'}" $labels.database | query }}Postgres is read-only
             {{- else }}weir can't connect to Postgres{{ end }}, so nothing is sent
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/relays.md#weirdatabasedown
           description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}doctor` says why, or else the relays'' log. They continue by themselves after the fix.'

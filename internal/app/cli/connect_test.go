@@ -90,7 +90,7 @@ func TestImposedSettings(t *testing.T) {
 			for name, value := range map[string]string{
 				"client_encoding": "LATIN1", "DateStyle": "German, DMY", "TimeZone": "Asia/Kathmandu", "IntervalStyle": "sql_standard",
 				"bytea_output": "escape", "extra_float_digits": "-15", "standard_conforming_strings": "off", "array_nulls": "off",
-				"transform_null_equals": "on", "backslash_quote": "off", "default_transaction_read_only": "on",
+				"transform_null_equals": "on", "backslash_quote": "off",
 				"default_transaction_isolation": "serializable", "statement_timeout": "20", "lock_timeout": "1",
 				"idle_in_transaction_session_timeout": "1", "idle_session_timeout": "300", "exit_on_error": "on",
 				"client_min_messages": "error", "session_replication_role": "replica", "wal_sender_timeout": "10",

@@ -66,8 +66,11 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 UPDATE weir.deliveries SET from_state = state, state = 'leased', lease_owner = 'r', lease_expires_at = now(), lease_token = 1, attempts = 1, first_attempt_at = now();
 UPDATE weir.deliveries SET from_state = state, state = 'uncertain', lease_owner = NULL, lease_expires_at = NULL, last_error = 'timeout'`},
 		"lanes: is blocked by item 1", "", "", `weir_lane_paused{exporter="stripe",reason="halted"}`, "is blocked by item 1"},
-	{"a read-only default, tiny timeouts, a foreign `search_path` of role or database", []string{
-		`ALTER DATABASE DB SET default_transaction_read_only = on`, `ALTER ROLE ROLE SET statement_timeout = '1ms'`, `ALTER ROLE ROLE SET search_path = 'nowhere'`,
+	{"a database that is read-only by default", []string{
+		`ALTER DATABASE DB SET default_transaction_read_only = on`, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ROLE'`},
+		"database: is read-only", "is read-only", "is read-only", `weir_database_refusal{cause="read_only"}`, "is read-only"},
+	{"tiny timeouts, a foreign `search_path` of role or database", []string{
+		`ALTER ROLE ROLE SET statement_timeout = '1ms'`, `ALTER ROLE ROLE SET search_path = 'nowhere'`,
 		`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ROLE'`},
 		"", "", "", "", ""},
 }

@@ -218,7 +218,7 @@ func (w *outageWatch) scrape(m metric.Scrape) {
 	cause := w.cause
 	w.mu.Unlock()
 	refused := m.Series("database_refusal",
-		"1 while Postgres or its pooler refuses the relay's connections, by cause: login, connection_limit.", "cause")
+		"1 while Postgres or its pooler refuses the relay, by cause: login, connection_limit, read_only.", "cause")
 	if cause != "" {
 		refused(1, cause)
 	}

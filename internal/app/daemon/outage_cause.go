@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
@@ -14,6 +15,8 @@ import (
 func refusalCause(err error) string {
 	refusal, behindPooler := errors.AsType[*doctor.RefusalError](err)
 	switch {
+	case errors.Is(err, connect.ErrFenced):
+		return "read_only"
 	case pgerr.NoConnectionLeft(err), behindPooler && refusal.Full:
 		return "connection_limit"
 	case pgerr.Is(err, "28", "42501"), behindPooler:

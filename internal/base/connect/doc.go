@@ -19,6 +19,16 @@
 //
 // The startup packet contains only what every pooler accepts. Statement mode is refused: it has no transactions.
 //
+// # Another primary
+//
+// A server is fenced if it, or the database, has default_transaction_read_only on. weir never overrides that setting, and
+// passes such a server over like a standby. Only the connection string or the role can turn it off.
+//
+// Each new connection learns which server it has reached, and behind a pooler each single statement does. Once one of a
+// pool's has reached another server, all connections to the former one are closed, also those in use, and those that are
+// tied to the pool. The same happens to the connections to a server that is found fenced. weir closes only its own end of
+// them, so that needs no privilege, and no answer from a server that hangs.
+//
 // # Settings and poolers
 //
 // A trigger of yours on weir's tables must set its own search_path. weir works as the role that logs in, unless the

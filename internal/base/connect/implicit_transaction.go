@@ -12,13 +12,10 @@ import (
 
 // implicitOpening returns the statement that makes the settings of a transaction without BEGIN.
 //
-// A SELECT comes too late to change the transaction's mode. So its last two calls do nothing if the mode is right, and
-// otherwise fail, as when another client has left its defaults in the session.
+// A SELECT comes too late to change the isolation level, or to allow writes. So those two calls do nothing if the mode is
+// right, and otherwise fail, as when another client has left its defaults in the session.
 func (s *server) implicitOpening(conn *pgx.Conn) string {
-	version := major(conn.PgConn().ParameterStatus("server_version"))
-	return "SELECT " + settings(s.more, version, "true") +
-		", pg_catalog.set_config('transaction_isolation', 'read committed', true)" +
-		", pg_catalog.set_config('transaction_read_only', 'off', true)"
+	return s.settingsSQL(conn, pgx.ReadWrite) + ", pg_catalog.set_config('transaction_isolation', 'read committed', true)"
 }
 
 // wrongMode reports whether implicitOpening has found another isolation level, or a transaction that can't write.

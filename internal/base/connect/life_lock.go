@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"sync/atomic"
@@ -33,7 +34,17 @@ type poolLock struct {
 	key    LifeLock    // 0 if the pool has none
 	taken  atomic.Bool // a session has taken it
 	missed atomic.Bool // a session works without it, so the lock shows nothing
+	marks  atomic.Bool // behind a pooler, each transaction takes the lock of markSQL
 }
+
+// A session of a pooler holds no life lock. While it runs a transaction of such a pool, it holds the key 0 instead. So
+// either way a shared lock of LifeLockClass shows that a session works for a relay.
+const (
+	markFunction = "pg_try_advisory_xact_lock_shared"
+	mayMarkSQL   = `pg_catalog.has_function_privilege('pg_catalog.` + markFunction + `(integer, integer)', 'execute')`
+)
+
+var markSQL = fmt.Sprintf("pg_catalog.%s(%d, 0)", markFunction, LifeLockClass)
 
 // HoldLifeLock makes each session of the pool hold the same life lock, unless a pooler stands between. Call it before
 // the pool is used.

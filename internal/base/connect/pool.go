@@ -43,7 +43,9 @@ func OpenTraced(ctx context.Context, url string, size int, more map[string]strin
 	// By default the pool pings a connection that was idle for a second: before each claim of a single item, and each
 	// check of the slot. A caller that finds the connection dead tries again anyway.
 	s.pingAfter = time.Minute
-	config.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool { return p.IdleDuration > s.pingAfter }
+	config.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
+		return p.IdleDuration > s.pingAfter && !s.answers(ctx, p.Conn) // if the ping fails too, the pool takes another one
+	}
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, err
@@ -94,18 +96,23 @@ func (p *Pool) acquire(ctx context.Context) (*lent, error) {
 		done()
 		return nil, err
 	}
-	return &lent{conn: conn, done: done}, nil
+	linkOf(conn.Conn().PgConn()).lentAt.Store(new(time.Now()))
+	return &lent{conn: conn, server: p.server, done: done}, nil
 }
 
 // lent is a connection in use.
 type lent struct {
-	conn *pgxpool.Conn
-	done func() // is called when it is back
+	conn   *pgxpool.Conn
+	server *server
+	done   func() // is called when it is back
 }
 
 // Release returns the connection to the pool, unless that is done.
 func (l *lent) Release() {
 	if l.conn != nil {
+		pg := l.Conn().PgConn()
+		linkOf(pg).lentAt.Store(nil)
+		l.server.checkReported(pg)
 		l.conn.Release()
 		l.conn = nil
 		l.done()
@@ -195,7 +202,8 @@ func (p *Pool) begin(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error)
 	return &tx{began, conn}, nil
 }
 
-// begin returns a BEGIN that spells out everything that a role's defaults would decide otherwise.
+// begin returns a BEGIN that spells out everything that a session's defaults would decide otherwise. The statement with
+// the settings then makes the transaction read-only on a fenced server.
 func begin(o pgx.TxOptions) string {
 	if o.BeginQuery != "" {
 		return o.BeginQuery
@@ -233,13 +241,18 @@ func Direct(ctx context.Context, url string, more map[string]string, change func
 		return nil, err
 	}
 	s := newServer(url, config.ConnConfig, more)
-	if change != nil {
-		change(config.ConnConfig)
+	s.direct = true
+	if tied, ok := ctx.Value(tieKey{}).(*links); ok {
+		s.links = tied
 	}
-	sign(config.ConnConfig)
 	connect := func() (*pgx.Conn, error) {
 		attempt := config.ConnConfig.Copy()
-		s.checkOwner(attempt, false)
+		l := s.newLink(attempt) // first, so that change can wrap its sockets
+		if change != nil {
+			change(attempt)
+		}
+		sign(attempt)
+		s.checkOwner(attempt, false, l)
 		return pgx.ConnectConfig(ctx, attempt)
 	}
 	conn, err := persist(ctx, connect)

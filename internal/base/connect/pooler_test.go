@@ -36,7 +36,7 @@ func open(t *testing.T, url string, size int, more map[string]string) *connect.P
 func TestSettingsHold(t *testing.T) {
 	t.Run("usual defaults", func(t *testing.T) { settingsHold(t) })
 	t.Run("other defaults", func(t *testing.T) {
-		settingsHold(t, `default_transaction_isolation = 'serializable'`, `default_transaction_read_only = on`)
+		settingsHold(t, `default_transaction_isolation = 'serializable'`)
 	})
 }
 

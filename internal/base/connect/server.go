@@ -39,6 +39,12 @@ type server struct {
 	// files is what the password file and the certificates had when they could last be read; nil before the first connection.
 	files atomic.Pointer[files]
 
+	overridesFence bool        // the connection string says that weir may write to a fenced server
+	readOnlyRole   atomic.Bool // the latest connection has found that the role itself is read-only by default
+
+	links  *links
+	direct bool // its connections aren't a pool's
+
 	pingAfter time.Duration // a pool checks a connection that was idle for longer
 	life      poolLock
 }
@@ -64,6 +70,8 @@ func newServer(url string, config *pgx.ConnConfig, more map[string]string) *serv
 	if s.more == nil {
 		s.more = map[string]string{}
 	}
+	s.links = &links{}
+	s.overridesFence = overridesFence(config.RuntimeParams)
 	for name, value := range config.RuntimeParams {
 		if slices.Contains(packet, name) {
 			continue
@@ -95,16 +103,25 @@ func (s *server) adapt(_ context.Context, config *pgx.ConnConfig) error {
 	if pooled && prepares && (!s.chosen || s.unprepared.Load()) {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // a prepared statement would stay in a session that isn't weir's
 	}
-	s.checkOwner(config, pooled)
+	s.checkOwner(config, pooled, s.newLink(config))
 	return nil
 }
 
+// newLink makes the connection of a configuration one of s.links.
+func (s *server) newLink(config *pgx.ConnConfig) *link {
+	l := &link{all: s.links, leads: !s.direct}
+	config.DialFunc = l.dial(config.DialFunc)
+	s.links.tryLatestHostFirst(&config.Config)
+	return l
+}
+
 // greet makes the settings of a new session, or reports that a pooler may own it.
-func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToken) (pooled bool, err error) {
+func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToken, l *link) (pooled bool, err error) {
 	defer crash.End()
 	other := token.foreignSessionSQL(pg)
 	version := major(pg.ParameterStatus("server_version"))
-	results, err := insist(ctx, pg, "SELECT pg_catalog.pg_is_in_recovery(), "+other+", "+settings(token.restoreName(s.more), version, other)+"; COMMIT")
+	columns := []string{serverSQL, readOnlySourceSQL, other, settings(token.restoreName(s.more), version, other), mayMarkSQL}
+	results, err := insist(ctx, pg, "SELECT "+strings.Join(columns, ", ")+"; COMMIT")
 	if unknown := code(err) == "42704" || code(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
 		return false, errUnknownKeyword
 	}
@@ -115,12 +132,19 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToke
 		return true, nil // whatever responds, it isn't Postgres
 	}
 	answer := results[len(results)-2].Rows[0]
-	if string(answer[0]) == "t" {
+	reached := string(answer[0])
+	if reached == "" {
 		return false, ErrStandby
 	}
-	if string(answer[1]) == "f" {
+	if s.isFenced(string(answer[1])) {
+		l.fenced(reached)
+		return false, ErrFenced
+	}
+	s.reached(l, reached)
+	if string(answer[2]) == "f" {
 		return false, nil
 	}
+	s.life.marks.Store(s.life.key != 0 && string(answer[len(answer)-1]) == "t")
 	if _, err := insist(ctx, pg, LimitWaitSQL(BriefWait)); err != nil {
 		return true, fmt.Errorf("%w that takes no transactions: put it into transaction or session mode: %w", ErrPooler, err)
 	}
@@ -128,6 +152,13 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToke
 		return true, err
 	}
 	return true, s.checkDefaults(ctx, pg)
+}
+
+// reached records which server a connection leads to. If that is a new primary, the pool forgets its closed connections.
+func (s *server) reached(l *link, server string) {
+	if l.reached(server) {
+		s.stale()
+	}
 }
 
 // insist begins a transaction without a role's own timeouts, and runs sql in it. Those timeouts apply until they are
@@ -206,6 +237,9 @@ func (s *server) onError(_ *pgconn.PgConn, err *pgconn.PgError) bool {
 	}
 	if err.Code == "57P01" { // the server shuts down, so each of the other connections would fail once too
 		s.stale()
+	}
+	if err.Code == "42501" && strings.Contains(err.Message, markFunction) { // the privilege was taken away meanwhile
+		s.life.marks.Store(false)
 	}
 	// A pooler shares a prepared statement among its clients, so preparing it again would meet the same one.
 	if s.pooled.Load() && pgerr.BadPreparedStatement(err) && !s.unprepared.Swap(true) {

@@ -19,16 +19,20 @@ type startupToken struct {
 }
 
 // checkOwner makes a connection fail with ErrPooler unless it shows that its session is its own, or expects a pooler.
-func (s *server) checkOwner(config *pgx.ConnConfig, expectsPooler bool) {
+func (s *server) checkOwner(config *pgx.ConnConfig, expectsPooler bool, l *link) {
 	var token startupToken
 	if s.proxied.Load() && !expectsPooler {
 		token = startupToken{value: "weir-" + rand.Text(), name: config.RuntimeParams["application_name"]}
 		config.RuntimeParams["application_name"] = token.value
 	}
 	config.ValidateConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
-		foreign, err := s.greet(ctx, pg, token)
-		if err != nil || !foreign || expectsPooler {
+		foreign, err := s.greet(ctx, pg, token, l)
+		if err != nil {
 			return err
+		}
+		if !foreign || expectsPooler {
+			l.connected(pg)
+			return nil
 		}
 		s.proxied.Store(true)
 		if token.value != "" {

@@ -54,8 +54,13 @@ func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		}
 		return err
 	}
-	for range ahead {
-		_, err := results.Exec()
+	for i := range ahead {
+		var err error
+		if i < ahead-1 {
+			_, err = results.Exec()
+		} else {
+			err = s.readSettings(conn, results)
+		}
 		if hurried(ctx, err) || !explicit && wrongMode(err) { // the server has skipped the statement
 			s.needsBegin.Store(true)
 			_ = finish() // forget that it was described
@@ -81,7 +86,42 @@ func readCommit(results pgx.BatchResults) error {
 // opening returns the statements that begin a transaction and make the settings.
 func (s *server) opening(conn *pgx.Conn, o pgx.TxOptions) []string {
 	version := major(conn.PgConn().ParameterStatus("server_version"))
-	return append(append([]string{begin(o)}, strings.Split(unhurried(version), "; ")...), "SELECT "+settings(s.more, version, "true"))
+	return append(append([]string{begin(o)}, strings.Split(unhurried(version), "; ")...), s.settingsSQL(conn, o.AccessMode))
+}
+
+// settingsSQL returns the statement that makes the settings of one transaction. Its first two columns are the server,
+// and whether the transaction is read-only.
+func (s *server) settingsSQL(conn *pgx.Conn, access pgx.TxAccessMode) string {
+	version := major(conn.PgConn().ParameterStatus("server_version"))
+	readOnly := s.readOnlySQL()
+	if access == pgx.ReadOnly {
+		readOnly = "'on'"
+	}
+	columns := []string{serverSQL, "pg_catalog.set_config('transaction_read_only', " + readOnly + ", true)", settings(s.more, version, "true")}
+	if s.life.marks.Load() {
+		columns = append(columns, markSQL)
+	}
+	return "SELECT " + strings.Join(columns, ", ")
+}
+
+// readSettings reads the answer to settingsSQL. A pooler may lead a connection to another server at any time.
+func (s *server) readSettings(conn *pgx.Conn, results pgx.BatchResults) error {
+	rows, err := results.Query()
+	if err != nil {
+		return err
+	}
+	var server, readOnly string
+	for rows.Next() {
+		server = string(rows.RawValues()[0])
+		readOnly = string(rows.RawValues()[1])
+	}
+	if err := rows.Err(); err != nil {
+		return err
+	}
+	if fenced := !s.setsReadOnly() && s.sawDefault(readOnly); !fenced {
+		s.reached(linkOf(conn.PgConn()), server)
+	}
+	return nil
 }
 
 // open runs these statements, after a rollback if a failed transaction is still open.

@@ -97,7 +97,6 @@ var always = map[string]string{
 
 	// Fences need to see the latest commit.
 	"default_transaction_isolation":  "read committed",
-	"default_transaction_read_only":  "off",
 	"default_transaction_deferrable": "off",
 	// A policy would hide rows silently; this way it causes an error.
 	"row_security": "off",
