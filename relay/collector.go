@@ -56,7 +56,7 @@ func (c *collector) metrics(s Status) metric.Scraped {
 		collectTroubles(m, s)
 		collectLanes(m, s.Lanes, reads)
 		c.counts(m, s, reads)
-		c.stream(m.If(s.Stream != nil), cmp.Or(s.Stream, &replication.Status{}))
+		c.stream(m.If(s.Stream != nil), cmp.Or(s.Stream, &replication.Status{}), reads)
 	}
 }
 
@@ -186,11 +186,14 @@ func collectTroubles(m metric.Scrape, s Status) {
 	}
 }
 
-func (c *collector) stream(m metric.Scrape, s *replication.Status) {
-	m.If(s.Mode == replication.Streaming).Value("replication_lag_bytes", float64(s.LagBytes),
+func (c *collector) stream(m metric.Scrape, s *replication.Status, reads bool) {
+	// A stream from a server that hangs is as quiet as one that has caught up.
+	known := reads || s.LagSeconds > 0
+	m.If(known && s.Mode == replication.Streaming).Value("replication_lag_bytes", float64(s.LagBytes),
 		"Bytes of write-ahead log that the server has written and the relay has not yet read.")
 	// Before its first connection, a relay knows no lag.
-	m.If(s.Mode != replication.Connecting || s.Reconnects > 0).Value("replication_lag_seconds", s.LagSeconds,
+	known = known && (s.Mode != replication.Connecting || s.Reconnects > 0)
+	m.If(known).Value("replication_lag_seconds", s.LagSeconds,
 		"Age of the oldest position in the write-ahead log that the stream hasn't passed; 0 if there is "+
 			"none, and on a relay that stands by or must poll. It keeps growing while the stream is broken, "+
 			"or while no relay reads the slot.")
