@@ -13,6 +13,8 @@ type Survey struct {
 	Waits    time.Duration // see Unacknowledged
 	Standbys string
 	Staged   bool // new items get their row in weir.deliveries; if not, see ErrUnstaged
+	// HalfSent names the waits of relays' sessions for the rest of a request: see EndHalfSent.
+	HalfSent []string
 	// Oldest is the age of the oldest open item of each exporter that has any.
 	Oldest map[string]time.Duration
 	// First is the id of that item.
@@ -31,6 +33,7 @@ const attentionMost = 10000
 func surveySQL(lanes string) string {
 	return `
 SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby_names'), ` + stagedSQL + `,
+       ARRAY(SELECT wait FROM (` + halfSentSQL + `) h),
        e.name, oldest.age, coalesce(oldest.id, e.start),
        a.uncertain, a.rejected, a.quarantined
   FROM ` + lanes + `
@@ -54,7 +57,7 @@ func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) 
 	lanes, arg := s.lanesFrom(exporters...)
 	before := time.Now()
 	rows := fetch.Rows(ctx, s.db, "survey", surveySQL(lanes), arg, attentionMost)
-	columns := []any{&at, &waits, &v.Standbys, &v.Staged, &exporter, &oldest, &first,
+	columns := []any{&at, &waits, &v.Standbys, &v.Staged, &v.HalfSent, &exporter, &oldest, &first,
 		&uncertain, &rejected, &quarantined}
 	err := rows.Each(columns, func() error {
 		v.OpenFrom[exporter] = first

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -57,10 +58,11 @@ type watcher struct {
 	began    time.Time // the latest check
 	rested   time.Time // from then on the dear checks may run again
 	schemaAt time.Time // when the schema was last compared
+	halfSent takeover.HalfSent
 }
 
 func newWatcher(r *Relay) *watcher {
-	return &watcher{Relay: r, every: r.checkEvery()}
+	return &watcher{Relay: r, every: r.checkEvery(), halfSent: takeover.HalfSent{Store: r.store, Log: r.log}}
 }
 
 // check makes the checks that are due, whose failures are troubles. It returns the result of the audit of items.
@@ -160,6 +162,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	if err != nil {
 		return err
 	}
+	w.halfSent.Saw(ctx, seen.HalfSent)
 	r.commits(ctx, seen)
 	if try || r.trouble.fails("", StepLook) {
 		for _, l := range r.lanes {
