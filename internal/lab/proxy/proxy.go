@@ -65,6 +65,13 @@ func (p *Proxy) Connections() int {
 // Lead closes all connections, and leads new ones to another server, like a changed DNS name.
 func (p *Proxy) Lead(server string) { p.reset(func() { p.server = server }) }
 
+// Redirect leads new connections to another server, and leaves the others as they are.
+func (p *Proxy) Redirect(server string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.server = server
+}
+
 // Reset closes all connections.
 func (p *Proxy) Reset() { p.reset(func() {}) }
 

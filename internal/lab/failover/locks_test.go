@@ -1,0 +1,145 @@
+//go:build linux
+
+package failover
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// A relay's host vanishes behind a TCP proxy, after a part of a batch has reached the session that has the cursor.
+func halfABatch(s *scene) {
+	t := s.t
+	trap := newTrap(t, s.primary.front)
+	doomed := s.start(trap.Addr().String(), s.primary.address)
+	s.within(patience, "the relay works", s.relaysWork)
+	s.sell("cus_caught")
+	s.within(patience, "a session waits for the rest of a batch", func() error {
+		if !trap.sprung.Load() {
+			return errors.New("no batch has come")
+		}
+		return s.holds(`EXISTS (SELECT FROM pg_stat_activity a JOIN weir.cursors c ON c.xmax = a.backend_xid
+			WHERE a.state = 'active' AND a.wait_event = 'ClientRead')`)
+	})
+	check(t, doomed.Kill())
+	s.relays = nil
+	s.start(s.primary.front, s.primary.address)
+	s.sell("cus_new")
+	s.within(time.Minute, "the other relay counts", func() error {
+		return s.holds(`SELECT count(DISTINCT tenant_key) = 2 FROM weir.windows`)
+	})
+}
+
+// trap is a TCP proxy. Once a connection has locked the cursor, it passes on only the first statement of its next
+// batch. From then on it passes nothing on to the server, and keeps all connections to it open.
+type trap struct {
+	net.Listener
+	sprung atomic.Bool
+}
+
+func newTrap(t *testing.T, address string) *trap {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { listener.Close() })
+	p := &trap{Listener: listener}
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer client.Close()
+				server, err := net.Dial("tcp", address)
+				if err != nil {
+					return
+				}
+				defer server.Close()
+				go io.Copy(client, server) //nolint:errcheck // it ends with either connection
+				p.carry(client, server)
+				if p.sprung.Load() {
+					<-t.Context().Done()
+				}
+			}()
+		}
+	}()
+	return p
+}
+
+func (p *trap) carry(client io.Reader, server io.Writer) {
+	buffer := make([]byte, 1<<20)
+	hasCursor := false
+	for {
+		n, err := client.Read(buffer)
+		if err != nil || p.sprung.Load() {
+			return
+		}
+		piece := buffer[:n]
+		if ends := statementEnds(piece); hasCursor && len(ends) > 1 {
+			p.sprung.Store(true)
+			piece = piece[:ends[0]]
+		}
+		hasCursor = hasCursor || bytes.Contains(piece, []byte("FOR UPDATE OF c SKIP LOCKED"))
+		if _, err := server.Write(piece); err != nil {
+			return
+		}
+	}
+}
+
+// statementEnds returns where the Execute messages of a piece end.
+func statementEnds(piece []byte) (ends []int) {
+	for at := 0; at+5 <= len(piece); {
+		kind := piece[at]
+		at += 1 + int(binary.BigEndian.Uint32(piece[at+1:]))
+		if kind == 'E' && at <= len(piece) {
+			ends = append(ends, at)
+		}
+	}
+	return ends
+}
+
+// Somebody builds an index on weir.outbox for 8 seconds, while usage comes in.
+func lockedOutbox(s *scene) {
+	t := s.t
+	s.start(s.primary.front, s.primary.address)
+	s.start(s.primary.front, s.primary.address)
+	s.warmUp()
+	locker := s.connect()
+	defer locker.Close(t.Context())
+	_, err := locker.Exec(t.Context(), `BEGIN; LOCK weir.outbox IN SHARE MODE`)
+	check(t, err)
+	locked := time.Now()
+	customers := []string{"cus_a", "cus_b", "cus_c"}
+	for _, customer := range customers {
+		s.use(customer)
+	}
+	nobodyIsBlamed := func() {
+		check(t, s.holds(`NOT EXISTS (SELECT FROM weir.windows WHERE held IS NOT NULL) AND (SELECT bool_and(failure IS NULL) FROM weir.cursors)`))
+	}
+	s.within(patience, "the index is built", func() error {
+		nobodyIsBlamed()
+		if time.Since(locked) < 8*time.Second {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	_, err = locker.Exec(t.Context(), `COMMIT`)
+	check(t, err)
+	s.within(15*time.Second, "all flows", func() (err error) {
+		nobodyIsBlamed()
+		for _, customer := range customers {
+			err = errors.Join(err, s.billed(customer))
+		}
+		return err
+	})
+	if out, err := s.weir(url("weir_relay", s.primary.front), "status"); err != nil || !strings.Contains(out, "Usage flows.") {
+		t.Errorf("weir status ends with %v, and says:\n%s", err, out)
+	}
+}
