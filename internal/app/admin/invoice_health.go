@@ -37,13 +37,14 @@ func (lanes InvoiceLanes) Total() (t invoice.Summary) {
 	for _, l := range lanes {
 		t.Equal, t.Unsettled, t.Settled, t.NotCompared = t.Equal+l.Equal, t.Unsettled+l.Unsettled, t.Settled+l.Settled, t.NotCompared+l.NotCompared
 		t.Settling += l.Settling
+		t.Unpriced += l.Unpriced
 	}
 	return t
 }
 
 // differ says how many lines differ, or is "".
 func (lanes InvoiceLanes) differ() string {
-	if n := lanes.Total().Unsettled; n > 0 {
+	if n := lanes.Total().Differing(); n > 0 {
 		return linesDiffer(n)
 	}
 	return ""
@@ -170,8 +171,11 @@ func (b wrongBill) problem() health.Problem {
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	fix += " " + SettledByHand
-	p := health.New("invoice."+string(b.fault), health.Bad, fix, "%s For %s, %s of `%s` %s.",
-		linesDiffer(b.lines), whom, b.lacks.Abs(), b.Meter, fault.what)
+	p := health.New("invoice."+string(b.fault), health.Bad, fix, "For %s, %s of `%s` %s.",
+		whom, b.lacks.Abs(), b.Meter, fault.what)
+	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
+		p.Text = linesDiffer(b.lines) + " " + p.Text
+	}
 	if b.note != "" && slices.Contains([]invoice.Code{otherDifference, "dropped", lateUsage, unknownCause}, b.fault) {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
 	}

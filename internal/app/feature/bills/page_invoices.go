@@ -50,10 +50,12 @@ func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 // Headline returns the page's answer.
 func (p *invoicesPage) Headline() string {
 	switch t := p.Total; {
-	case t.Unsettled == 1:
+	case t.Differing() == 1:
 		return "1 invoice line differs from weir's number."
-	case t.Unsettled > 1:
-		return fmt.Sprintf("%s invoice lines differ from weir's numbers.", web.Number(t.Unsettled))
+	case t.Differing() > 1:
+		return fmt.Sprintf("%s invoice lines differ from weir's numbers.", web.Number(t.Differing()))
+	case t.Unpriced > 0:
+		return "Some usage is on no invoice, since it has no subscription or no price."
 	case t.Settled > 0:
 		return "Every difference that weir has found is settled."
 	case t.Equal > 0:

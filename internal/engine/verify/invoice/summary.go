@@ -26,7 +26,15 @@ type Summary struct {
 	Problem string `json:"problem,omitempty"`
 	// Settling counts the lines that the standing policy is about to settle.
 	Settling int `json:"settling,omitempty"`
+	// Unpriced counts those of Unsettled that are on no invoice, but stand for usage without a subscription or a price.
+	Unpriced int `json:"-"`
 }
+
+// Differing counts the unsettled lines that aren't Unpriced.
+func (s Summary) Differing() int { return s.Unsettled - s.Unpriced }
+
+const unpricedSQL = `(invoice = '' AND (` + questionSQL + ` OR lacks > carried + written_off
+       AND result @? '$.causes[*] ? (@.code == "no_subscription" || @.code == "no_price")'))`
 
 const versionSQL = `
 SELECT concat_ws(' ', (SELECT max(id) FROM weir.invoice_lines),
@@ -100,15 +108,17 @@ func noteCounts(ctx context.Context, db machine.DB, anew bool) error {
 
 // summarySQL takes the lines that wait out of the counts.
 const summarySQL = lineCountsSQL + `, waiting AS MATERIALIZED (
-    SELECT exporter, status, lacks, ` + settlingSQL + ` AS settling FROM weir.invoice_lines WHERE ` + openSQL + `
+    SELECT exporter, status, lacks, ` + settlingSQL + ` AS settling, ` + unpricedSQL + ` AS unpriced
+      FROM weir.invoice_lines WHERE ` + openSQL + `
 )
 SELECT exporter, greatest(c.equal - l.equal, 0), l.unsettled, greatest(c.flawed - l.flawed, 0), coalesce(c.uncompared, 0),
-       r.invoices_at, coalesce(r.invoices_problem, ''), l.settling
+       r.invoices_at, coalesce(r.invoices_problem, ''), l.settling, l.unpriced
   FROM (SELECT exporter FROM counts UNION SELECT exporter FROM weir.reconcilers WHERE invoices_next_at IS NOT NULL) e
   LEFT JOIN counts c USING (exporter)
   LEFT JOIN (SELECT * FROM weir.reconcilers WHERE invoices_next_at IS NOT NULL) r USING (exporter),
        LATERAL (SELECT count(*) FILTER (WHERE status = 'equal') AS equal, count(*) FILTER (WHERE ` + flawedSQL + `) AS flawed,
-                       count(*) FILTER (WHERE NOT settling) AS unsettled, count(*) FILTER (WHERE settling) AS settling
+                       count(*) FILTER (WHERE NOT settling) AS unsettled, count(*) FILTER (WHERE settling) AS settling,
+                       count(*) FILTER (WHERE unpriced AND NOT settling) AS unpriced
                   FROM waiting w
                  WHERE w.exporter = e.exporter) l
  ORDER BY exporter`
