@@ -158,8 +158,8 @@
 //
 // If usage was already carried from an invoice that is then regenerated, it is now billed twice. weir lists that as
 // regenerated, and weir invoices carry takes it back with a negative item in the current period. With carry_forward,
-// relays do that by themselves. They notice it within a day, for periods that ended in the last 80 days. After you
-// regenerate an older invoice, run weir invoices with a --since that covers it.
+// relays do that by themselves. They notice it within a day for periods that ended in the last 80 days, and otherwise
+// at the customer's next turn.
 //
 // Metronome lists invoices only by customer. Relays ask about the customers that the lane's items name, with three
 // requests each, and read the products once in such a round:

@@ -198,6 +198,8 @@ type Visit struct {
 	Aliases       []string       `json:"aliases,omitempty"`
 	Invoices      uint64         `json:"invoices,omitempty,string"` // a digest of their lines
 	Subscriptions []Subscription `json:"subscriptions,omitempty"`
+	// Carried means that usage was carried from one of the customer's invoices, so the visits never end.
+	Carried bool `json:"carried,omitempty"`
 }
 
 // Draft is an invoice that isn't finalized.

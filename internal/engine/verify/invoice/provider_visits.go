@@ -59,6 +59,8 @@ type visitor struct {
 	watched  map[string]time.Time // the customers who are visited daily, and from when on
 	// onChange, if set, is called for a customer whose subscriptions differ from those of the last visit.
 	onChange func(customer string)
+	// carried, if set, returns a customer's invoices from which usage was carried.
+	carried func(ctx context.Context, customer string) (carriedInvoices, error)
 }
 
 // ids returns the customer that each alias means.
@@ -122,12 +124,20 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 		}
 		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-lookBack))
 		since = ledger.Earlier(since, cmp.Or(v.watched[id], since))
-		a, failed := v.Account(ctx, id, since, b)
+		var carried carriedInvoices
+		if v.carried != nil {
+			var err error
+			if carried, err = v.carried(ctx, id); err != nil {
+				return err
+			}
+		}
+		a, failed := carried.read(ctx, v.Accounts, id, since, b)
 		if failed == nil {
 			read = true
 			customer := cmp.Or(a.ID, id)
 			before := p.Visits[customer]
 			news := p.note(id, a, now)
+			p.Visits[customer].Carried = len(carried) > 0
 			v.reportChange(customer, before)
 			if err := take(news); err != nil {
 				return err
@@ -180,7 +190,7 @@ func (v *visitor) due(now time.Time, b *Budget) []string {
 		switch age := now.Sub(c.Read); {
 		case !c.Due.IsZero() && !c.Due.After(now):
 			at[id] = c.Due
-		case c.Due.IsZero() && !watched && now.Sub(c.Active) > 2*lookBack+idleFor:
+		case c.Due.IsZero() && !watched && !c.Carried && now.Sub(c.Active) > 2*lookBack+idleFor:
 			delete(p.Visits, id)
 		case age >= turn || watched && age >= visitsApart:
 			at[id] = now

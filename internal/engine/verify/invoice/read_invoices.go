@@ -119,6 +119,7 @@ func (r *round) prepareVisits(ctx context.Context) error {
 	}
 	v.interval = r.Interval
 	v.onChange = func(customer string) { r.Updated = append(r.Updated, customer) }
+	v.carried = r.carriedInvoices
 	v.watched = map[string]time.Time{}
 	var customer string
 	var since time.Time
