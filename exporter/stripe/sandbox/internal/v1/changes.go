@@ -11,7 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
-// ListChanges serves GET /v1/events, newest first. It tells of subscriptions, invoices, credit notes and deletions.
+// ListChanges serves GET /v1/events, newest first. It tells of subscriptions, invoices, credit notes, deletions
+// and meters.
 func ListChanges(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	pattern, types, created := f.text("type"), f.list("types"), f.within("created")
@@ -58,6 +59,9 @@ func showChange(c *wire.Call, e invoicing.Event) object {
 		downgrade(c, e, o)
 	}
 	data := object{"object": o}
+	if e.Meter != nil {
+		data["object"] = showMeter(*e.Meter, c.World.Live)
+	}
 	if e.Previous != nil {
 		previous := showSubscription(c, e.Previous)
 		if c.Books.OldEvents {

@@ -78,6 +78,7 @@ func CreateMeter(c *wire.Call) *wire.Response {
 	if rival != "" {
 		return wire.Invalid("event_name", "", "An active meter already exists for the event name %q", p["event_name"])
 	}
+	c.Books.TellMeter("created", m)
 	return wire.Object(showMeter(m, c.World.Live))
 }
 
@@ -97,12 +98,20 @@ func UpdateMeter(c *wire.Call) *wire.Response {
 
 // DeactivateMeter serves POST /v1/billing/meters/{id}/deactivate.
 func DeactivateMeter(c *wire.Call) *wire.Response {
-	return meter(c)(c.World.SetMeterStatus(c.Request.PathValue("id"), ledger.StatusInactive, c.Now()))
+	return setMeterStatus(c, ledger.StatusInactive, "deactivated")
 }
 
 // ReactivateMeter serves POST /v1/billing/meters/{id}/reactivate.
 func ReactivateMeter(c *wire.Call) *wire.Response {
-	return meter(c)(c.World.SetMeterStatus(c.Request.PathValue("id"), ledger.StatusActive, c.Now()))
+	return setMeterStatus(c, ledger.StatusActive, "reactivated")
+}
+
+func setMeterStatus(c *wire.Call, status, event string) *wire.Response {
+	m, p := c.World.SetMeterStatus(c.Request.PathValue("id"), status, c.Now())
+	if p == nil {
+		c.Books.TellMeter(event, m)
+	}
+	return meter(c)(m, p)
 }
 
 // meter returns a function that turns the ledger's result into a response.

@@ -120,6 +120,11 @@ func (b *Books) tell(e Event) {
 	b.events = append(b.events, e)
 }
 
+// TellMeter records that a meter was created, deactivated or reactivated.
+func (b *Books) TellMeter(what string, m ledger.Meter) {
+	b.tell(Event{Type: "billing.meter." + what, Meter: &m})
+}
+
 // tellSubscription ends every change of a subscription.
 func (b *Books) tellSubscription(what string, s *Subscription) {
 	b.watch(s)

@@ -129,7 +129,8 @@ type charge struct {
 	counts, recounts  bool                // the quantity is read from the ledger for the draft; for finalizing
 }
 
-// Event is a change of a subscription or an invoice, with a copy of one of them, a credit note, or a customer's deletion.
+// Event is a change of a subscription or an invoice, with a copy of one of them, a credit note, a customer's
+// deletion, or a meter's new status.
 type Event struct {
 	ID, Type     string
 	Created      time.Time
@@ -137,6 +138,7 @@ type Event struct {
 	Previous     *Subscription // before an update of its items; otherwise nil
 	Invoice      *Invoice
 	CreditNote   *CreditNote
+	Meter        *ledger.Meter
 	Customer     string
 
 	listed time.Time
