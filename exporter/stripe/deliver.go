@@ -84,6 +84,9 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 	if held := checkTimestamp(time.Unix(ev.Timestamp, 0), item.ClaimedAt); held != nil && !e.sendsAnyway(item, held) {
 		return nil, held
 	}
+	if held := e.admitSubscriptions(item, ev); held != nil {
+		return nil, held
+	}
 	if held := e.admitMeter(ctx, item, ev); held != nil && !e.sendsAnyway(item, held) {
 		return nil, held
 	}

@@ -35,6 +35,8 @@ type Exporter struct {
 	reading     chan struct{}    // holds a token while an original is read
 	now         func() time.Time // only for durations: decisions about an item use its ClaimedAt
 	wrongMode   *atomic.Bool     // set by the first response from the other mode, and never cleared
+
+	doubled func(customer, meter string, at time.Time) bool // see Holding
 }
 
 var _ interface {

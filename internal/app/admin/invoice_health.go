@@ -69,6 +69,11 @@ var lineFaults = map[invoice.Code]lineFault{
 		what: "is billed by two lines",
 		fix:  "Cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off %[1]s`.",
 	},
+	"meter_replaced": {
+		what: "isn't billed, since the line's price is on a meter that was deactivated",
+		fix: "First give the subscription a price on the new meter, unless it has one. Then run `weir invoices carry %[1]s`. " +
+			"If that refuses, bill the amount by hand, and run `weir invoices write-off %[1]s`.",
+	},
 	"no_price": {
 		what: "isn't billed, since the subscription has no price for it",
 		fix:  "Add the price, or take the meter off the tenant's `meters`. " + billByHand,
@@ -176,7 +181,7 @@ func (b wrongBill) problem() health.Problem {
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
 		p.Text = linesDiffer(b.lines) + " " + p.Text
 	}
-	if b.note != "" && slices.Contains([]invoice.Code{otherDifference, "dropped", lateUsage, unknownCause}, b.fault) {
+	if b.note != "" && slices.Contains([]invoice.Code{otherDifference, "meter_replaced", "dropped", lateUsage, unknownCause}, b.fault) {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
 	}
 	if len(b.refunds) > 0 {

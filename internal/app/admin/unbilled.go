@@ -157,6 +157,7 @@ var problemTitles = map[string]string{
 	"payers.unnamed":    "A subscriber has no tenant",
 
 	"payers.no_subscription": "The customer has no subscription",
+	"payers.meter_replaced":  "The price is on a meter that was replaced",
 }
 
 // problemParts returns the usage of all other problems that leave some unbilled, so that a new check needs no code here.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 )
@@ -25,6 +26,8 @@ func (f *Flow) pages(p health.Problem) bool {
 		"usage.no_meters", "usage.source", "usage.uncounted", "subscription.failing", "tables.unreadable", "tables.unrecorded":
 		return p.Level != health.Info
 	case "paused.lane", "paused.deadline": // refused credentials; a horizon
+		return p.Level == health.Bad
+	case payers.DoubledCode: // what is held makes its lane fall behind
 		return p.Level == health.Bad
 	case "slot.at_risk":
 		return deref(f.Slot).RetainedBytes > mostRetained

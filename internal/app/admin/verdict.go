@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/core/health"
 )
 
@@ -39,6 +40,8 @@ func (o *Overview) harm() string {
 		return agreeing(lost, "row is", "rows are") + " lost."
 	case twice > 0:
 		return agreeing(twice, "item", "items") + " may be billed twice."
+	case slices.ContainsFunc(o.Needs, func(p health.Problem) bool { return p.Code == payers.DoubledCode && p.Broken }):
+		return "Two subscriptions bill the same usage."
 	case o.Invoices.differ() != "":
 		return o.Invoices.differ()
 	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):

@@ -44,7 +44,7 @@ func (s *subscribed) warnsOfTwoSubscriptions(customers ...string) []string {
 	return texts
 }
 
-func TestSecondSubscriptionIsAWarningBeforeTheInvoices(t *testing.T) {
+func TestSecondSubscriptionWithoutUsageIsAWarning(t *testing.T) {
 	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	meters := []string{"disk", "seats", "tokens", "users"}
@@ -55,7 +55,6 @@ func TestSecondSubscriptionIsAWarningBeforeTheInvoices(t *testing.T) {
 	for _, meter := range meters {
 		second[meter] = s.subscribe(30*time.Second, meter, "classic", meter).ID
 	}
-	s.use(time.Hour, "tokens", "tokens", 1000)
 	s.work()
 	text := s.warnsOfTwoSubscriptions(meters...)[2]
 	s.run("doctor").wants(exitOK, second["tokens"])
@@ -88,10 +87,13 @@ func TestTwoPricesOfAPlanAreDismissedForAllCustomers(t *testing.T) {
 	}
 	s.subscribe(0, "z", "classic", "tokens")
 	s.subscribe(0, "z", "classic", "tokens")
+	s.use(time.Hour, "0", "tokens", 7)
 	s.work()
+	s.has("cus_0 7", sentSQL)
+	s.run("doctor").wants(exitOK, "cus_0 has two prices", "cus_z has the subscriptions")
 	s.yes("usage", "settle", "--why", "two_subscriptions", "--customer", "cus_0", "--dismiss", "--all-customers",
 		"--reason", "a surcharge").wants(exitOK, "dismissed")
-	s.warnsOfTwoSubscriptions()
+	s.warnsOfTwoSubscriptions("z")
 	s.work()
 	s.warnsOfTwoSubscriptions("z")
 }

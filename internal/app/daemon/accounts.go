@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -27,6 +28,7 @@ type billingLanes struct {
 	log    *slog.Logger
 
 	lanes      []*billingLane
+	holds      *periods.Holds         // after on, of that database
 	secrets    *secretWatch           // also of the lanes that don't bill
 	mismatches *prometheus.CounterVec // exporter
 	findings   *prometheus.GaugeVec   // exporter, severity
@@ -55,6 +57,7 @@ func newBillingLanes(c *config.Config, log *slog.Logger, registry prometheus.Reg
 // on returns the lanes for the work in one database.
 func (s *billingLanes) on(d *shards.Database) *billingLanes {
 	one := *s
+	one.holds = &periods.Holds{}
 	if one.config = d.Settings; d.Label != "" {
 		one.log = s.log.With("database", d.Label)
 	}
@@ -86,7 +89,7 @@ func (s *billingLanes) open() error {
 func (s *billingLanes) sender(name string, db machine.DB) (exporter.Exporter, error) {
 	for _, l := range s.lanes {
 		if l.name == name {
-			return l.On(db), nil
+			return l.On(db, s.holds), nil
 		}
 	}
 	return lanes.New(s.config, name, s.log)

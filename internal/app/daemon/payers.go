@@ -21,7 +21,7 @@ func (w *work) followPayers(counter *count.Counter) {
 	c := w.Settings
 	unread := slices.Collect(maps.Keys(c.Lanes))
 	for _, l := range w.accounts.lanes {
-		if lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log) != nil {
+		if learner := lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log); learner != nil && len(learner.Meters) > 0 {
 			unread = slices.DeleteFunc(unread, func(lane string) bool { return lane == l.name })
 		}
 	}

@@ -47,8 +47,12 @@ func (w *work) keepCalendar() {
 			"exporter"),
 	}
 	for _, l := range w.accounts.lanes {
-		if learner := lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log); learner != nil {
+		switch learner := lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log); {
+		case learner == nil:
+		case len(learner.Meters) > 0:
 			k.learners = append(k.learners, learner)
+		case learner.Provider != nil:
+			w.jobs = append(w.jobs, w.subscriptionsJob(learner))
 		}
 	}
 	for name := range sorted.Map(c.Usage.Meters) {
@@ -133,7 +137,7 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 		next, ran = min(next, due), true
 	}
 	if ran {
-		states, _ := periods.States(ctx, k.Pool) // the round has said if the database fails
+		states, _ := k.readPeriods(ctx) // the round has said if the database fails
 		k.unlearnt = slices.ContainsFunc(states, func(s periods.State) bool { return s.Error != "" })
 		for _, s := range states {
 			k.failing.WithLabelValues(s.Lane).Set(metric.Flag(s.Error != "" || s.Unheard() > s.Every))

@@ -104,6 +104,9 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	}
 	w.state.run = func(ctx context.Context) error {
 		_ = noteLanes(ctx) // its job tries again, and reports a failure
+		if len(accounts.lanes) > 0 {
+			_, _ = w.readPeriods(ctx) // likewise
+		}
 		if s.with.Once {
 			defer runner.Once(ctx, old.jobs()...)
 			defer w.reconcileOnce(ctx, reconcilers)

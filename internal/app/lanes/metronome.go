@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -27,7 +28,7 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	b := Billing{
 		Exporter: e,
 		Records:  e.Records(),
-		On:       func(machine.DB) exporter.Exporter { return e },
+		On:       func(machine.DB, *periods.Holds) exporter.Exporter { return e },
 		Misfits: func(ctx context.Context) (found []string, _ error) {
 			issues, err := e.Inspect(ctx)
 			for _, issue := range issues {

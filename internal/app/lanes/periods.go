@@ -11,15 +11,12 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
-// Learner returns what learns the billing periods of a lane, or nil if the lane sends no raw usage.
+// Learner returns what learns the billing periods of a lane, or nil if its provider has none.
 func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, records reconcile.Records, log *slog.Logger) *periods.Learner {
 	var meters []periods.Meter
 	for name, event := range events(c, lane) {
 		m := c.Usage.Meters[name]
 		meters = append(meters, periods.Meter{Name: name, Event: event, Periodic: m.Aggregate == "max" || m.Aggregate == "unique", NeedsCustomer: m.Customers == "table"})
-	}
-	if meters == nil {
-		return nil
 	}
 	var databases []periods.Database
 	for _, d := range all {
@@ -28,6 +25,7 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 		}})
 	}
 	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane).ForPeriods()}
+	l.Usage = usageReader(db, all, lane, records)
 	switch records := records.(type) {
 	case interface{ Subscriptions() periods.Provider }:
 		l.Provider = records.Subscriptions()

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
@@ -31,8 +32,8 @@ type Records interface {
 type Billing struct {
 	Exporter exporter.Exporter
 	Records  Records
-	// On returns the Exporter for the items of one database.
-	On func(machine.DB) exporter.Exporter
+	// On returns the Exporter for the items of one database, which has these holds.
+	On func(machine.DB, *periods.Holds) exporter.Exporter
 	// Lookup returns one for the items of a database. It is nil unless the provider has Lookups.
 	Lookup func(machine.DB) Lookup
 	// Misfits returns why the provider would bill the lane's meters of raw usage wrongly.

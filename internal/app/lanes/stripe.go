@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/combinations"
@@ -33,8 +34,9 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 	b := Billing{
 		Exporter: e.Sender(),
 		Records:  e.Records(),
-		On: func(db machine.DB) exporter.Exporter {
-			return e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db}).Sender()
+		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
+			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})
+			return on.Holding(holds.Of(lane)).Sender()
 		},
 		Lookup: func(db machine.DB) Lookup {
 			return &stripeLookup{Exporter: e, windows: &count.Aggregates{DB: db}, customers: map[string]bool{}}

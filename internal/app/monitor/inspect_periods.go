@@ -48,6 +48,9 @@ func checkPeriods(ctx context.Context, in *Inspection) error {
 		if err := in.addAll(payers.Doubled(ctx, in.DB, s)); err != nil {
 			return err
 		}
+		if err := in.addAll(payers.Replaced(s), nil); err != nil {
+			return err
+		}
 		if err := checkUnclaimed(ctx, in, s.Lane); err != nil {
 			return err
 		}

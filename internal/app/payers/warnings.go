@@ -3,50 +3,15 @@ package payers
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
 )
 
 // This file has what probably makes a bill wrong, but may be intended.
-
-// TwoSubscriptions is the reason under which weir usage settle dismisses the warning of Doubled.
-const TwoSubscriptions = "two_subscriptions"
-
-// Doubled returns a warning for each customer who has two prices on one meter, unless somebody has dismissed it.
-func Doubled(ctx context.Context, db machine.DB, s periods.State) ([]health.Problem, error) {
-	overlaps, err := s.OpenOverlaps(ctx, db)
-	var all []health.Problem
-	for _, o := range overlaps {
-		all = append(all, DoubledWarning(s.Lane, o))
-	}
-	return all, err
-}
-
-// DoubledWarning describes an overlap.
-func DoubledWarning(lane string, o periods.Overlap) health.Problem {
-	has := "the subscriptions " + strings.Join(o.Subscriptions, " and ")
-	remedy := "cancel one at the provider, without invoicing the usage that another bills too"
-	if len(o.Subscriptions) == 1 {
-		has = "two prices in subscription " + o.Subscriptions[0]
-		remedy = "remove one price at the provider"
-	}
-	fix := fmt.Sprintf("%s; if this is intended, run `weir usage settle --why %s --customer %s --dismiss`",
-		remedy, TwoSubscriptions, sanitize.Argument(o.Customer))
-	p := health.New("payers.two_subscriptions", health.Warn, fix,
-		"customer %s has %s for %s, so it will pay twice for the same usage",
-		o.Customer, has, strings.Join(o.Meters, ", "))
-	p.Subject = health.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
-	p.Since = &o.Since
-	p.By = &o.Ends
-	return p
-}
 
 // withoutCustomerSQL returns for each of the lanes $1 the tenant that has been paying without a customer for longest,
 // and how many have been for a day. Only their own history is read.

@@ -18,8 +18,8 @@ func (w *world) doubled(s periods.State, want string) {
 	w.must(err)
 	var got []string
 	for _, p := range warnings {
-		if got = append(got, p.Customer); p.Fails() {
-			w.t.Errorf("%+v fails weir doctor", p)
+		if got = append(got, p.Customer); !p.Fails() {
+			w.t.Errorf("%+v doesn't fail weir doctor", p)
 		}
 	}
 	if strings.Join(got, " ") != want {
@@ -27,7 +27,7 @@ func (w *world) doubled(s periods.State, want string) {
 	}
 }
 
-func TestOnlySubscriptionsThatRunTogetherAreAWarning(t *testing.T) {
+func TestOnlySubscriptionsThatRunTogetherAreAProblem(t *testing.T) {
 	w := newWorld(t)
 	w.subscribe("twice", -10*day, 20*day)
 	w.subscribe("twice", -day, 29*day)

@@ -28,6 +28,9 @@ func causeAdvice(code invoice.Code) string {
 	case "no_price", "no_subscription":
 		return "No price bills some usage: correct the subscription and the bill, and write the difference off. If it is a " +
 			"free tier's, weir status shows the setting that says so."
+	case "meter_replaced":
+		return "A price is on a deactivated meter: give the subscription a price on the new meter. Only then can the " +
+			"usage be carried forward."
 	case "draft":
 		return "An invoice is still a draft: finalize it, which bills its usage."
 	case "credit":

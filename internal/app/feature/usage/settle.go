@@ -24,7 +24,8 @@ func settleCommand() *kit.Command {
 		Long: `Bill or dismiss the usage of a table in usage.tables that is unbilled for one reason. Your table
 stays as it is. Neither choice can be undone.
 
-It also dismisses the warning that a customer has two subscriptions on one meter.`,
+It also says that two subscriptions or prices are meant to bill one meter. weir then sends the
+usage that it holds.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme
   weir usage settle --why two_subscriptions --customer cus_42 --dismiss`,
@@ -35,7 +36,7 @@ It also dismisses the warning that a customer has two subscriptions on one meter
 	cause := c.String("cause", "", "only this `cause`, if weir queue names several")
 	tenant := c.String("tenant", "", "only the usage of this `tenant`")
 	dismiss := c.Bool("dismiss", false, "discard the usage, so that it is never billed")
-	customer := c.String("customer", "", "with --why two_subscriptions: the `customer` that the warning names")
+	customer := c.String("customer", "", "with --why two_subscriptions: the `customer` that the problem names")
 	allCustomers := c.Bool("all-customers", false, "with --customer: also dismiss it for all others with the same prices")
 	c.Check = func(*kit.App) error {
 		switch {

@@ -3,6 +3,7 @@ package usage
 import (
 	"context"
 	"net/url"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -35,7 +36,7 @@ func openOverlaps(ctx context.Context, db *admin.Database) (all []laneOverlap, _
 	return all, err
 }
 
-// dismissTwoSubscriptions ends the warning that a customer pays twice. It changes no bill.
+// dismissTwoSubscriptions records that a customer is meant to pay twice, which ends the hold of its usage.
 func dismissTwoSubscriptions(ctx context.Context, a *kit.App, customer string, allCustomers bool) error {
 	first := a.DB.First()
 	overlaps, err := openOverlaps(ctx, first)
@@ -62,7 +63,8 @@ func dismissTwoSubscriptions(ctx context.Context, a *kit.App, customer string, a
 		}
 		w := a.Result(done)
 		w.Say("The %s.", warning)
-		w.Say("Dismissing this changes no bill, and weir still reports invoices that bill usage twice. %s", scope)
+		w.Say("If you dismiss this, relays send what they hold, each price bills all of the usage, and weir accepts "+
+			"such invoices. %s", scope)
 		a.Conclude(w, "The warning is dismissed.")
 		return nil
 	}
@@ -73,7 +75,7 @@ func overlapsDesk() kit.Desk {
 	dismiss := func() *kit.Command {
 		c := settleCommand()
 		c.Short = "Dismiss the warning of two subscriptions"
-		c.Long = "Both subscriptions go on billing the same usage."
+		c.Long = "Relays send what they hold, and both subscriptions bill all of the usage."
 		return c
 	}
 	return kit.Desk{
@@ -85,13 +87,14 @@ func overlapsDesk() kit.Desk {
 
 func overlapCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
 	overlaps, err := openOverlaps(ctx, db)
+	overlaps = slices.DeleteFunc(overlaps, func(o laneOverlap) bool { return o.OnePlan })
 	for _, o := range overlaps[:min(len(overlaps), kit.MostCases)] {
 		p := payers.DoubledWarning(o.lane, o.Overlap)
 		flags := url.Values{"why": {payers.TwoSubscriptions}, "customer": {o.Customer}, "dismiss": {"true"}}
 		all = append(all, kit.Case{
 			Subject:  health.Subject{Lane: o.lane, Customer: o.Customer, Meter: p.Meter},
 			Why:      "The " + p.Text + ".",
-			Advice:   "Remove one at the provider, or dismiss the warning if both are intended.",
+			Advice:   "Cancel one at the provider, without a last invoice, or dismiss the warning if both are intended.",
 			Choices:  []kit.Choice{{Command: "dismiss warning", Flags: flags}},
 			Replaces: p.Code,
 		})

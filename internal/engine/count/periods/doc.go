@@ -46,7 +46,9 @@
 //
 // Each round looks for them among the customers whose subscriptions have changed, and at least hourly among all. It
 // asks Stripe once a period whether each of them is a trial or paused. Of Metronome's contracts, only those count whose
-// invoices have the meter. See overlaps.go.
+// invoices have the meter. See overlaps.go. A lane to Stripe holds such a customer's usage: see holds.go.
+//
+// Each round also looks for subscriptions whose price is on a meter that was replaced: see replaced.go.
 //
 // # Repeated levels
 //

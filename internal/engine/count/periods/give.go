@@ -81,7 +81,7 @@ func (r *round) give(ctx context.Context, d Database, mine State) (followed *tim
 		}
 	}
 	told := State{From: r.Databases[0].Label, Every: r.Interval, Term: theirs.Term, Followed: theirs.Followed, Conflicts: theirs.Conflicts,
-		Denied: mine.Denied, Blind: mine.Blind, Error: mine.Error, Failing: mine.Failing, Meters: mine.Meters}
+		Denied: mine.Denied, Blind: mine.Blind, Error: mine.Error, Failing: mine.Failing, Meters: mine.Meters, Held: mine.Holds()}
 	// Until the first database knows as much as this one, as after its restore, this one keeps its periods.
 	known := mine.Followed
 	if mine.Blind != "" { // only listings can catch up

@@ -18,13 +18,15 @@ type Learner struct {
 	// Databases are all that bill to the account, if there are several. DB is the first, and gives the others their edges.
 	Databases []Database
 	Lane      string
-	Meters    []Meter
+	Meters    []Meter // without any, it only looks for wrong subscriptions
 	// One of Provider and Schedules is required.
 	Provider  Provider
 	Schedules Schedules
 	Allowance Allowance
-	Interval  time.Duration // between rounds
-	Logger    *slog.Logger
+	// Usage adds up the usage of a meter that some customers have had, each from its own time on. It may be nil.
+	Usage    func(ctx context.Context, event string, since map[string]time.Time) (Used, error)
+	Interval time.Duration // between rounds
+	Logger   *slog.Logger
 }
 
 // State is how far a lane has come.
@@ -48,9 +50,11 @@ type State struct {
 	Meters json.RawMessage `json:"meters,omitempty"`
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
-	// Overlaps are the first 20 that nobody had dismissed. Idle has the subscriptions that were asked about for them.
+	// Overlaps are those that nobody had dismissed. Idle has the subscriptions that were asked about for them.
 	Overlaps []Overlap           `json:"overlaps,omitempty"`
 	Idle     map[string]Idleness `json:"idle,omitempty"`
+	// Replaced has the deactivated meters that subscriptions still bill.
+	Replaced []Replaced `json:"replaced,omitempty"`
 	// Unnamed are the first 20, as of Searched. SearchAt is when a Directory is next listed for them.
 	Unnamed  []Unnamed `json:"unnamed,omitempty"`
 	Searched time.Time `json:"searched,omitzero"`
@@ -76,6 +80,8 @@ type State struct {
 	Every   time.Duration `json:"every,omitempty"`
 	Given   time.Time     `json:"given,omitzero"`
 	Awaited time.Time     `json:"awaited,omitzero"`
+	// Held is what Holds returns in the first.
+	Held []Hold `json:"held,omitempty"`
 }
 
 const (
@@ -171,9 +177,15 @@ func (r *round) run(ctx context.Context) (err error) {
 		if errors.Is(err, ErrDenied) {
 			r.state.Unnamed = nil
 			r.state.Overlaps = nil
-			err = cmp.Or(assumeSubscribed(ctx, r.DB, r.Lane), err)
+			r.state.Replaced = nil
+			if len(r.Meters) > 0 {
+				err = cmp.Or(assumeSubscribed(ctx, r.DB, r.Lane), err)
+			}
 		}
 	}()
+	if err := r.forgetDismissed(ctx); err != nil {
+		return err
+	}
 	read := r.read
 	if r.Schedules != nil {
 		read = r.visit
@@ -189,6 +201,12 @@ func (r *round) run(ctx context.Context) (err error) {
 		return err
 	}
 	unread := read(ctx)
+	if len(r.Meters) == 0 {
+		if unread != nil {
+			return unread
+		}
+		return r.findWrong(ctx, true)
+	}
 	if unread == nil {
 		unread = r.findDropped(ctx)
 	}
@@ -198,7 +216,7 @@ func (r *round) run(ctx context.Context) (err error) {
 	}
 	search := r.searchDue()
 	if unread == nil {
-		unread = r.findOverlaps(ctx, search)
+		unread = r.findWrong(ctx, search)
 	}
 	if !search {
 		return unread
@@ -208,6 +226,14 @@ func (r *round) run(ctx context.Context) (err error) {
 		return err
 	}
 	return r.findUnnamed(ctx)
+}
+
+// findWrong looks for subscriptions that bill usage twice, or not at all. See doubledItems for all.
+func (r *round) findWrong(ctx context.Context, all bool) error {
+	if err := r.findOverlaps(ctx, all); err != nil {
+		return err
+	}
+	return r.findReplaced(ctx)
 }
 
 // searchDue paces the checks that read all tenants: the more there are, the rarer, down to once an hour. What they

@@ -24,6 +24,24 @@ type Overlap struct {
 	Prices        []string  `json:"prices"`        // one that two subscriptions have comes twice
 	Since         time.Time `json:"since"`
 	Ends          time.Time `json:"ends"` // the first of the running periods
+
+	// OnePlan means that no meter is in two subscriptions. A plan may well have two prices on one.
+	OnePlan bool `json:"one_plan,omitempty"`
+	// Doubled has the meters that are. Only the first overlaps have amounts.
+	Doubled []Doubled `json:"doubled,omitempty"`
+	// Holds means that their usage isn't sent: see holds.go.
+	Holds bool `json:"holds,omitempty"`
+	// Renewed is when one of the periods last ended. Over means that only its draft invoice still overlaps.
+	Renewed time.Time `json:"renewed,omitzero"`
+	Over    bool      `json:"over,omitempty"`
+}
+
+// Doubled is a meter that two subscriptions bill.
+type Doubled struct {
+	Meter string    `json:"meter"`
+	Event string    `json:"event"` // the provider's name for it
+	Since time.Time `json:"since"`
+	Used
 }
 
 // dismissal begins the selection of an act that dismisses an Overlap. That record is all that weir keeps of the
@@ -59,7 +77,33 @@ func (d dismissals) cover(lane string, o Overlap) bool {
 	return d[o.Dismissal(lane)] || d[o.PlanDismissal(lane)]
 }
 
-// OpenOverlaps returns s.Overlaps without those that somebody has dismissed since the round.
+// Intended returns a test of whether somebody has dismissed two prices of a customer, each with its subscription.
+func Intended(ctx context.Context, db machine.DB, lane string) (func(customer string, subscriptions, prices [2]string) bool, error) {
+	all, err := readDismissals(ctx, db)
+	listed := func(selection, prefix string) []string {
+		rest, found := strings.CutPrefix(selection, dismissal+lane+": "+prefix)
+		if !found {
+			return nil
+		}
+		names, _, _ := strings.Cut(rest, ", meters ")
+		return strings.Fields(names)
+	}
+	return func(customer string, subscriptions, prices [2]string) bool {
+		for selection := range all {
+			own := listed(selection, "customer "+customer+", subscriptions ")
+			if slices.Contains(own, subscriptions[0]) && slices.Contains(own, subscriptions[1]) {
+				return true
+			}
+			plan := listed(selection, "all customers, prices ")
+			if i := slices.Index(plan, prices[0]); i >= 0 && slices.Contains(slices.Delete(plan, i, i+1), prices[1]) {
+				return true
+			}
+		}
+		return false
+	}, err
+}
+
+// OpenOverlaps returns s.Overlaps without those that are over, or that somebody has dismissed since the round.
 func (s State) OpenOverlaps(ctx context.Context, db machine.DB) ([]Overlap, error) {
 	if len(s.Overlaps) == 0 {
 		return nil, nil
@@ -68,10 +112,12 @@ func (s State) OpenOverlaps(ctx context.Context, db machine.DB) ([]Overlap, erro
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(s.Overlaps), func(o Overlap) bool { return dismissed.cover(s.Lane, o) }), nil
+	closed := func(o Overlap) bool { return o.Over || dismissed.cover(s.Lane, o) }
+	return slices.DeleteFunc(slices.Clone(s.Overlaps), closed), nil
 }
 
 const (
+	// maxOverlaps limits those of one plan, and those that get amounts.
 	maxOverlaps = 20
 	// changeTakes is how long an application may need to cancel a subscription after it has created the next.
 	changeTakes = 5 * time.Minute
@@ -137,15 +183,16 @@ const sendsSQL = `
 SELECT EXISTS (SELECT FROM weir.awaiting WHERE exporter = $1 AND mode = ANY ('{live,test}') AND meter = $2)
     OR EXISTS (SELECT FROM weir.buckets WHERE exporter = $1 AND mode = ANY ('{live,test}') AND meter = $2)`
 
-// sentMeters returns the names of the meters that the lane sends raw usage or other items to, by the provider's ids.
-func (r *round) sentMeters(ctx context.Context) (map[string]string, error) {
-	names := map[string]string{}
+// sentMeters returns the meters that the lane sends raw usage or other items to, by the provider's ids.
+func (r *round) sentMeters(ctx context.Context) (map[string]Meter, error) {
+	names := map[string]Meter{}
 	for _, m := range r.Meters {
-		id := r.meters[m.Event]
-		names[id] = max(names[id], m.Name)
+		if id := r.meters[m.Event]; m.Name > names[id].Name {
+			names[id] = m
+		}
 	}
 	for event, id := range r.meters {
-		if names[id] != "" {
+		if names[id].Name != "" {
 			continue
 		}
 		sends, err := fetch.Value[bool](ctx, r.DB, "look for a meter's items", sendsSQL, r.Lane, event)
@@ -153,17 +200,17 @@ func (r *round) sentMeters(ctx context.Context) (map[string]string, error) {
 			return nil, err
 		}
 		if sends {
-			names[id] = event
+			names[id] = Meter{Name: event, Event: event}
 		}
 	}
 	return names, nil
 }
 
 // overlapOf returns the overlap among one customer's items, which come the newest first, if there is one.
-func overlapOf(items []runningItem, names map[string]string) (o Overlap, found bool) {
+func overlapOf(items []runningItem, names map[string]Meter) (o Overlap, found bool) {
 	byMeter := map[string][]runningItem{}
 	for _, it := range items {
-		if name := names[it.Meter]; name != "" {
+		if name := names[it.Meter].Name; name != "" {
 			byMeter[name] = append(byMeter[name], it)
 		}
 	}
@@ -178,6 +225,9 @@ func overlapOf(items []runningItem, names map[string]string) (o Overlap, found b
 			found = true
 		}
 		o.Meters = append(o.Meters, name)
+		if since, doubled := secondSubscription(same); doubled {
+			o.Doubled = append(o.Doubled, Doubled{Meter: name, Event: names[same[0].Meter].Event, Since: since})
+		}
 		o.Since = earlier(o.Since, same[len(same)-2].Added).UTC()
 		for _, it := range same {
 			o.Subscriptions = append(o.Subscriptions, it.Subscription)
@@ -188,7 +238,18 @@ func overlapOf(items []runningItem, names map[string]string) (o Overlap, found b
 	slices.Sort(o.Prices)
 	slices.Sort(o.Subscriptions)
 	o.Subscriptions = slices.Compact(o.Subscriptions)
+	o.OnePlan = o.Doubled == nil
 	return o, found
+}
+
+// secondSubscription returns since when the items of a meter, which come the newest first, are of two subscriptions.
+func secondSubscription(items []runningItem) (since time.Time, found bool) {
+	for _, it := range slices.Backward(items) {
+		if it.Subscription != items[len(items)-1].Subscription {
+			return it.Added.UTC(), true
+		}
+	}
+	return since, false
 }
 
 // findOverlaps sets State.Overlaps. See doubledItems for all.
@@ -199,7 +260,7 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 	}
 	r.forgetIdle(doubled, all)
 	if len(doubled) == 0 {
-		r.state.Overlaps = nil
+		r.state.Overlaps = r.withDrafts(nil)
 		return nil
 	}
 	names, err := r.sentMeters(ctx)
@@ -210,13 +271,19 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
+	known := byCustomer(r.state.Overlaps)
 	var overlaps []Overlap
+	plans := 0
 	leftAtFirst := r.left
-	for _, items := range sorted.Map(doubled) {
-		if len(overlaps) == maxOverlaps || leftAtFirst-r.left >= maxIdleQuestions {
-			break
+	for customer, items := range sorted.Map(doubled) {
+		o, found := overlapOf(items, names)
+		if !found || dismissed.cover(r.Lane, o) || o.OnePlan && plans == maxOverlaps {
+			continue
 		}
-		if o, found := overlapOf(items, names); !found || dismissed.cover(r.Lane, o) {
+		if leftAtFirst-r.left >= maxIdleQuestions { // a later round asks
+			if before, was := known[customer]; was {
+				overlaps = append(overlaps, before)
+			}
 			continue
 		}
 		billing, err := r.withoutIdle(ctx, items)
@@ -224,11 +291,48 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 			return err
 		}
 		if o, found := overlapOf(billing, names); found && !dismissed.cover(r.Lane, o) {
+			o.Holds = !o.OnePlan && r.Schedules == nil
 			overlaps = append(overlaps, o)
+			if o.OnePlan {
+				plans++
+			}
 		}
 	}
-	r.state.Overlaps = overlaps
+	r.addAmounts(ctx, overlaps)
+	r.state.Overlaps = r.withDrafts(overlaps)
 	return nil
+}
+
+func byCustomer(overlaps []Overlap) map[string]Overlap {
+	all := map[string]Overlap{}
+	for _, o := range overlaps {
+		all[o.Customer] = o
+	}
+	return all
+}
+
+// addAmounts sets the amounts of the first overlaps.
+func (r *round) addAmounts(ctx context.Context, overlaps []Overlap) {
+	left := maxOverlaps
+	for _, o := range overlaps {
+		if o.OnePlan || left == 0 {
+			continue
+		}
+		left--
+		for i, d := range o.Doubled {
+			o.Doubled[i].Used = r.used(ctx, d.Event, map[string]time.Time{o.Customer: d.Since})
+		}
+	}
+}
+
+// forgetDismissed removes those from State.Overlaps. That needs no request, so it also works while rounds fail.
+func (r *round) forgetDismissed(ctx context.Context) error {
+	if len(r.state.Overlaps) == 0 {
+		return nil
+	}
+	dismissed, err := readDismissals(ctx, r.DB)
+	r.state.Overlaps = slices.DeleteFunc(r.state.Overlaps, func(o Overlap) bool { return dismissed.cover(r.Lane, o) })
+	return err
 }
 
 // idleReader is a Provider whose subscriptions can run without billing.

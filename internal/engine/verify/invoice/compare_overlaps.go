@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -66,12 +68,20 @@ func (t *tally) twice(o overlap) decimal.Decimal {
 	return read(t).scale(amount)
 }
 
-// judgeOverlaps takes from each line's expected quantity what an earlier line has already billed.
+// judgeOverlaps takes from each line's expected quantity what an earlier line has already billed, unless
+// somebody has said that both are meant to.
 func (c *comparison) judgeOverlaps(ctx context.Context) {
+	intended := sync.OnceValue(func() func(string, [2]string, [2]string) bool {
+		covers, _ := periods.Intended(ctx, c.DB, c.Lane) // in doubt, the line differs
+		return covers
+	})
 	for _, t := range c.tallies {
 		for _, o := range t.overlaps {
 			amount := decimal.Min(t.twice(o), t.Expected.Decimal)
 			if !amount.IsPositive() || c.mayBeFree(ctx, t) || c.mayBeFree(ctx, o.earlier) {
+				continue
+			}
+			if intended()(t.Customer, [2]string{t.Subscription, o.earlier.Subscription}, [2]string{t.Price, o.earlier.Price}) {
 				continue
 			}
 			t.Status = Differs

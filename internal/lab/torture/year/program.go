@@ -62,7 +62,7 @@ type problem struct{ Level, Code, What, Fix string }
 
 // codes has the problem that names each mistake.
 var codes = map[Mistake]string{
-	Overlap:      "invoice.billed_twice",
+	Overlap:      "payers.two_subscriptions",
 	Draft:        "invoice.draft",
 	NoPrice:      "invoice.no_price",
 	Forgotten:    "payers.unnamed",

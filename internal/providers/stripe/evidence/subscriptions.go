@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 	"unique"
 
@@ -114,6 +115,7 @@ func (r subscriptions) complete(ctx context.Context, s *subscriptionJSON) error 
 func (r subscriptions) Changes(ctx context.Context, since time.Time, after string) (found []periods.Subscription, next string, err error) {
 	type event struct {
 		ID      string `json:"id"`
+		Type    string `json:"type"`
 		Created int64  `json:"created"`
 		Data    struct {
 			Object subscriptionJSON `json:"object"`
@@ -123,14 +125,24 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 	for i, change := range []string{"created", "updated", "deleted", "paused", "resumed"} {
 		query.Set(fmt.Sprintf("types[%d]", i), "customer.subscription."+change)
 	}
+	query.Set("types[5]", "billing.meter.created")
+	query.Set("types[6]", "billing.meter.reactivated")
 	list, err := page[event](ctx, r.Records, "/v1/events", query, after)
+	newMeter := false
 	for _, e := range list.Data {
+		if strings.HasPrefix(e.Type, "billing.meter.") {
+			newMeter = true
+			continue
+		}
 		s := e.Data.Object.state()
 		s.At = second(e.Created)
 		found = append(found, s)
 	}
 	if list.HasMore {
 		next = list.Data[len(list.Data)-1].ID
+	}
+	if newMeter { // it may have taken another one's event name
+		_, _ = r.account.Meters(ctx) // if this fails, the hourly listing tells
 	}
 	return found, next, permitted(err, "event_read")
 }

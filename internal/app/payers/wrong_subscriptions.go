@@ -1,0 +1,119 @@
+package payers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/machine"
+)
+
+// This file describes subscriptions that bill usage twice, or not at all.
+
+const (
+	// TwoSubscriptions is the reason under which weir usage settle dismisses a problem of Doubled.
+	TwoSubscriptions = "two_subscriptions"
+	// DoubledCode is the code of those problems.
+	DoubledCode = "payers." + TwoSubscriptions
+
+	doubledNamed = 20
+)
+
+// Doubled returns a problem for each of the first customers who have two subscriptions on one meter, and one note for
+// all who have two prices in one. It leaves out what somebody has dismissed.
+func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.Problem, _ error) {
+	overlaps, err := s.OpenOverlaps(ctx, db)
+	onePlan := func(o periods.Overlap) bool { return o.OnePlan }
+	doubled := slices.DeleteFunc(slices.Clone(overlaps), onePlan)
+	for _, o := range doubled[:min(len(doubled), doubledNamed)] {
+		all = append(all, DoubledWarning(s.Lane, o))
+	}
+	if rest := len(doubled) - doubledNamed; rest > 0 {
+		p := health.New(DoubledCode, health.Bad, "settle the customers that are named, and the next ones will be",
+			"%d customers have two subscriptions on one meter, and only %d are named", len(doubled), doubledNamed)
+		all = append(all, p.In(s.Lane))
+	}
+	if i := slices.IndexFunc(overlaps, onePlan); i >= 0 {
+		all = append(all, DoubledWarning(s.Lane, overlaps[i]))
+	}
+	return all, err
+}
+
+// DoubledWarning describes an overlap. It fails weir doctor once there is usage that two subscriptions would bill.
+func DoubledWarning(lane string, o periods.Overlap) health.Problem {
+	dismiss := fmt.Sprintf("weir usage settle --why %s --customer %s --dismiss", TwoSubscriptions, sanitize.Argument(o.Customer))
+	subject := health.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
+	if o.OnePlan {
+		p := health.New(DoubledCode, health.Info,
+			"if that is your plan, run `"+dismiss+" --all-customers` once, and weir accepts such invoices; otherwise remove one price",
+			"customer %s has two prices for %s in one subscription, and each bills all of the usage",
+			o.Customer, strings.Join(o.Meters, ", "))
+		p.Subject = subject
+		return p
+	}
+	level := health.Warn
+	if slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return !d.None() }) {
+		level = health.Bad
+	}
+	remedy := "end one at the provider, without invoicing the usage that another bills too"
+	if o.Holds {
+		remedy = "cancel the wrong one in Stripe at once, without `invoice_now` or proration, and void any invoice of it " +
+			"that has the same usage; relays then send what waits by themselves"
+	}
+	p := health.New(DoubledCode, level,
+		remedy+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
+		"customer %s has the subscriptions %s for %s, so it would pay twice for the same usage%s",
+		o.Customer, strings.Join(o.Subscriptions, " and "), strings.Join(o.Meters, ", "), doubledAmounts(o))
+	p.Subject = subject
+	p.Since = &o.Since
+	p.By = &o.Ends
+	return p
+}
+
+func doubledAmounts(o periods.Overlap) (text string) {
+	for _, d := range o.Doubled {
+		if !d.Sent.IsZero() {
+			text += fmt.Sprintf("; %s of %s is already on both", d.Sent, d.Meter)
+		}
+		if !d.Waiting.IsZero() {
+			text += fmt.Sprintf("; %s of %s waits", d.Waiting, d.Meter)
+		}
+	}
+	if o.Holds {
+		text += "; weir holds further usage"
+	}
+	return text
+}
+
+// Replaced returns a problem for each meter that was replaced, while subscriptions have a price only on the old one. No
+// answer about free usage ends it: such a price was meant to bill.
+func Replaced(s periods.State) (all []health.Problem) {
+	for _, r := range s.Replaced {
+		whom := "customer " + r.First[0] + " has"
+		if r.Customers > 1 {
+			whom = fmt.Sprintf("%d customers, such as %s, have", r.Customers, strings.Join(r.First, ", "))
+		}
+		p := health.New("payers.meter_replaced", health.Bad,
+			"create a price on the meter "+r.NewID+", add it to each of these subscriptions, and remove the old price only "+
+				"after the period's invoice; weir then names what that invoice lacks, and `weir invoices carry` bills it on the next",
+			"the meter of %s was deactivated and created again, but %s a price only on the old one, which bills no new usage",
+			r.Meter, whom)
+		p.Subject = health.Subject{Lane: s.Lane, Meter: r.Meter}
+		if r.Customers == 1 {
+			p.Customer = r.First[0]
+		}
+		if amount := r.Sent.Add(r.Waiting); amount.IsPositive() {
+			p.Text += fmt.Sprintf("; so far, the running period lacks %s", amount)
+			p.Amount = amount.String()
+			p.Unbilled = true
+		}
+		p.Since = &r.Since
+		p.By = &r.Ends
+		all = append(all, p)
+	}
+	return all
+}
