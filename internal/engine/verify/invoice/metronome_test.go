@@ -81,6 +81,7 @@ func (r *contracted) send(customer, value, model string, stamped, at time.Durati
 func (r *contracted) sendItem(id int64, at time.Duration) {
 	r.Helper()
 	item := r.claim(id, at)
+	item.ClaimedAt = r.zero.Add(at)
 	if r.at(at); r.exporter.Deliver(r.Context(), []machine.Item{item})[0].Kind != exporter.Accepted {
 		r.Fatalf("item %d isn't accepted", id)
 	}
