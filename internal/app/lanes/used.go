@@ -21,7 +21,7 @@ const usedWithin = 35 * 24 * time.Hour
 
 // usageReader returns periods.Learner.Usage.
 func usageReader(db machine.DB, all shards.Set, lane string, records reconcile.Records,
-) func(context.Context, string, map[string]time.Time) (periods.Used, error) {
+) func(context.Context, string, map[string]time.Time, time.Time) (periods.Used, error) {
 	parts := ledger.Ledger{{DB: db, Lane: lane, Records: records}}
 	if len(all) > 1 {
 		parts = nil
@@ -29,14 +29,14 @@ func usageReader(db machine.DB, all shards.Set, lane string, records reconcile.R
 			parts = append(parts, ledger.Part{DB: d.Pool, Label: d.Label, Lane: lane, Records: records})
 		}
 	}
-	return func(ctx context.Context, event string, since map[string]time.Time) (used periods.Used, _ error) {
+	return func(ctx context.Context, event string, since map[string]time.Time, now time.Time) (used periods.Used, _ error) {
 		meters, err := records.MetersByEvent(ctx)
 		if err != nil {
 			return used, err
 		}
 		sent := totals{}
 		waiting := totals{}
-		q := queryOfCustomers(since)
+		q := queryOfCustomers(since, now)
 		_, err = parts.Read(ctx, q, func(e *ledger.Entry) {
 			from, concerned := since[e.Customer]
 			switch {
@@ -54,8 +54,7 @@ func usageReader(db machine.DB, all shards.Set, lane string, records reconcile.R
 }
 
 // queryOfCustomers lets the database add up each customer's accepted items from its time on.
-func queryOfCustomers(since map[string]time.Time) ledger.Query {
-	now := time.Now()
+func queryOfCustomers(since map[string]time.Time, now time.Time) ledger.Query {
 	oldest := now.Add(-usedWithin)
 	soon := now.Add(time.Hour)
 	runs := &ledger.Runs{Spans: map[string][]ledger.Span{}, Suffices: func(*ledger.Entry) bool { return true }}

@@ -24,7 +24,7 @@ type Learner struct {
 	Schedules Schedules
 	Allowance Allowance
 	// Usage adds up the usage of a meter that some customers have had, each from its own time on. It may be nil.
-	Usage    func(ctx context.Context, event string, since map[string]time.Time) (Used, error)
+	Usage    func(ctx context.Context, event string, since map[string]time.Time, now time.Time) (Used, error)
 	Interval time.Duration // between rounds
 	Logger   *slog.Logger
 }

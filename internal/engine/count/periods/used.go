@@ -23,7 +23,7 @@ func (r *round) used(ctx context.Context, event string, since map[string]time.Ti
 	if r.Usage == nil {
 		return Used{}
 	}
-	u, err := r.Usage(ctx, event, since)
+	u, err := r.Usage(ctx, event, since, r.now)
 	if err != nil {
 		r.Logger.Debug("usage not added up", "meter", event, "error", err)
 		return Used{}
