@@ -41,7 +41,7 @@ SKIPS     ?= show
 RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./relay ./replication ./internal/providers/... \
              $(addprefix ./internal/engine/,collect/subscription collect/ingest count/... deliver/... verify/reconcile/...) \
              $(addprefix ./internal/app/,bulk config console daemon doctor explain monitor otlp payers web) \
-             $(addprefix ./internal/base/,connect redact transmit walend) \
+             $(addprefix ./internal/base/,connect dial redact transmit walend) \
              $(addprefix ./internal/core/,fanout job ledger turn))
 # Those of them on an item's way through a relay. make test-concurrent gives their short tests the race detector.
 CONCURRENT ?= ./relay ./replication ./checkpoint ./exporter/kafka ./exporter/webhook \
