@@ -15,7 +15,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/setting"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/machine"
 )
@@ -58,13 +57,13 @@ type Config struct {
 	// further ones after accepting them, so weir quarantines their items. 0: Stripe's limit, 100. -1: no limit.
 	MaxCombinations int `yaml:"max_combinations"`
 	// Meters whose payload keys aren't Stripe's defaults, by event name.
-	Meters map[string]payload.MeterConfig `yaml:"meters" entry:"event_name"`
+	Meters map[string]MeterConfig `yaml:"meters" entry:"event_name"`
 	// Which meter gets the usage of a feature, for payloads that name a feature and no meter.
-	Mapping payload.Mapping `yaml:"mapping"`
+	Mapping Mapping `yaml:"mapping"`
 	// Originals finds the items that corrections name. If it is nil, the producer is trusted.
 	Originals Originals
 	// Usage lists the meters of raw usage that the lane sends, so that the account's checks cover their formulas.
-	Usage []account.Use
+	Usage []MeterUse
 	// Windows finds the aggregate of a window's item. If it is nil, only a meter that counts is refused for windows.
 	Windows Windows
 	// Combinations counts the combinations of dimensions. If it is nil, MaxCombinations has no effect.
@@ -99,7 +98,7 @@ type Windows interface {
 type Combinations interface {
 	// Reserve records the event's combination, unless its customer has limit others on the meter. It reports whether
 	// the combination is recorded, by this call or an earlier one.
-	Reserve(ctx context.Context, mode payload.Mode, ev *payload.Event, limit int) (bool, error)
+	Reserve(ctx context.Context, mode Mode, ev *Event, limit int) (bool, error)
 }
 
 // Key is a secret or restricted API key. Printed, logged or encoded, it shows only its prefix; string(key) is the key.
