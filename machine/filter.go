@@ -206,12 +206,15 @@ type Queued struct {
 	// These are the first item's. Meter and Value are "" if its payload has no usable ones, and Value also if there are
 	// more items.
 	Tenant, Meter, Value string
+
+	ByLane map[string]int64 // divides Items
 }
 
 const queueSQL = `
-SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.meter, 255), ''), coalesce(%s, '')
+SELECT g.state, g.reason, g.lanes, g.items, g.oldest, a.tenant, coalesce(left(a.meter, 255), ''), coalesce(%s, ''),
+       g.by_lane
   FROM (SELECT state, reason, array_agg(lane ORDER BY lane) AS lanes, sum(items)::bigint AS items,
-               min(oldest) AS oldest, min(first) AS first
+               min(oldest) AS oldest, min(first) AS first, jsonb_object_agg(lane, items) AS by_lane
           FROM (SELECT state, reason, lane, count(*) AS items, min(since) AS oldest, min(id) AS first
                   FROM weir.attention
                  GROUP BY 1, 2, 3) l

@@ -29,6 +29,9 @@ func (l *Lane) waitsForBusyCustomer() bool {
 	if !provider.Of(l.Settings.Type).SerialCalls || ordered || l.Sent == nil || *l.Sent == 0 {
 		return false
 	}
+	if l.progress().resumed.After(*l.Since) { // the backlog is what a standstill has left
+		return false
+	}
 	claimed := 0
 	for _, r := range l.Relays {
 		if r.Report == nil || r.Report.Batch > 1 {

@@ -27,6 +27,8 @@ func TestAdviceOnABusyCustomer(t *testing.T) {
 		"ordered":         {change: func(l *Lane, _ *monitor.LaneReport) { l.Settings.Order = machine.StopTheLine }},
 		"with the stream": {change: func(_ *Lane, r *monitor.LaneReport) { r.Batch = 100 }},
 		"at its rate":     {change: func(_ *Lane, r *monitor.LaneReport) { r.Rate = 10 }},
+		"after an outage": {change: func(_ *Lane, r *monitor.LaneReport) { r.Resumed = now.Add(-5 * time.Second) }},
+		"an old outage":   {change: func(_ *Lane, r *monitor.LaneReport) { r.Resumed = now.Add(-time.Hour) }, advised: true},
 		"calls fail":      {change: func(_ *Lane, r *monitor.LaneReport) { r.Isolated = 1 }},
 	} {
 		report := &monitor.LaneReport{Sent: 10, InFlight: 4, Batch: 1, Rate: 950}

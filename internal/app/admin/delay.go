@@ -40,6 +40,11 @@ type progress struct {
 	longest schedule.Isolated
 	newest  time.Time // since when the last of the keys that the relays name has failed
 	success time.Time // the latest
+
+	provider   string
+	idle       bool      // all relays report that nothing was accepted in the last seconds
+	unanswered time.Time // since when a relay's calls have had no response; zero if there is none
+	resumed    time.Time // when the lane last went on after it had stood still
 }
 
 func (p *progress) add(r *monitor.LaneReport) {
@@ -55,7 +60,14 @@ func (p *progress) add(r *monitor.LaneReport) {
 	if r.LastSuccess != nil && r.LastSuccess.After(p.success) {
 		p.success = *r.LastSuccess
 	}
+	p.unanswered = earlier(p.unanswered, r.Unanswered)
+	if r.Resumed.After(p.resumed) {
+		p.resumed = r.Resumed
+	}
 }
+
+// hangs reports whether the destination responds to no relay's calls.
+func (p progress) hangs() bool { return p.idle && !p.unanswered.IsZero() && !p.sentSince(p.unanswered) }
 
 // sentSince reports whether the destination has taken an item after t, and not in a call that was then under way.
 func (p progress) sentSince(t time.Time) bool { return p.success.Sub(t) > time.Second }
@@ -100,6 +112,17 @@ func (p progress) delay(now time.Time) *Delay {
 			d.Text = fmt.Sprintf("Lane `%s` keeps %s, although it has sent other items meanwhile.", p.Lane, d.Brief)
 		}
 		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
+	case p.hangs():
+		d.Code = "delayed.unanswered"
+		d.Since = &p.unanswered
+		d.Brief = "no call is answered"
+		d.Text = fmt.Sprintf("Lane `%s` has had no answer from %s for %s.", p.Lane, p.provider, units.Age(now.Sub(p.unanswered)))
+		d.Fix = "weir keeps trying. If this lasts, check whether " + p.provider + " is down, and whether the relays' hosts " +
+			"reach the lane's URL."
+		if now.Sub(p.unanswered) <= outageAfter && age <= behindAfter {
+			d.Level = health.Info
+			d.By = nil
+		}
 	case p.failing == 0 && (age <= behindAfter || p.AwaitsSums && age < sumsTake): // the latter has a problem of its own
 		return nil
 	case age <= behindAfter:

@@ -225,7 +225,8 @@ func (f *Flow) add(l *Lane) {
 }
 
 func (l *Lane) progress() progress {
-	p := progress{Backlog: l.Backlog, catchUp: l.CatchUp()}
+	p := progress{Backlog: l.Backlog, catchUp: l.CatchUp(), provider: l.Provider()}
+	p.idle = l.Sent != nil && *l.Sent == 0
 	for _, r := range l.Relays {
 		p.alive = p.alive || !r.Silent && !r.Gone
 		if r.Report != nil {

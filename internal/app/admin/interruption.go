@@ -14,7 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
-// underWay is how long an event may wait before the first line mentions it.
+// underWay is how long an event may wait before the first line mentions it. While one does, the lane flows only if an
+// item was accepted within that time.
 const underWay = 10 * time.Second
 
 // extent is how much of the flow an interruption stops, the worst first.
@@ -159,8 +160,15 @@ func (f *Flow) laneInterruption(l *Lane) (interruption, bool) {
 		stop.why = "the relay may have died"
 	case l.Since != nil && p.failing > 0 && !p.sentSince(p.newest):
 		stop.why = "sends fail with " + cmp.Or(p.longest.Code, "errors") + keepsTrying
-	case f.Age(*waiting) > behindAfter && !p.sentSince(*waiting):
-		stop.why = cmp.Or(f.delayCause(l), "the relays send nothing")
+	case p.hangs() && l.Since != nil:
+		stop.why = l.Provider() + " answers no call" + keepsTrying
+	case p.idle && f.Age(stop.since) > underWay, f.Age(*waiting) > behindAfter && !p.sentSince(*waiting):
+		cause := f.delayCause(l)
+		stop.why = cmp.Or(cause, "nothing is accepted")
+		if cause != "" && l.Paused == nil && p.sentSince(*waiting) { // the rest has passed, and the lane is quiet
+			stop.extent = stopsSome
+			stop.since = *waiting
+		}
 	default:
 		late := interruption{extent: onlyDelays, lane: l, since: *waiting, why: f.delayCause(l)}
 		return late, f.Age(*waiting) > underWay
@@ -222,14 +230,36 @@ func (o *Overview) Stopped() bool {
 	return len(all) > 0 && all[0].extent != onlyDelays
 }
 
+// Stoppage says what has stopped, as in "Events in lane hooks have stopped", or is "" if nothing has.
+func (o *Overview) Stoppage() string {
+	stops := slices.DeleteFunc(o.interruptions(), func(i interruption) bool { return i.extent == onlyDelays })
+	if len(stops) == 0 {
+		return ""
+	}
+	worst := stops[0]
+	alone := worst.lane != nil && !slices.ContainsFunc(stops, func(i interruption) bool { return i.lane != worst.lane })
+	s := subjectOf(o.OnlyMessages())
+	if alone {
+		s = subjectOf(o.types.onlyMessages(worst.lane.Lane))
+	}
+	name := s.name
+	if worst.extent == stopsSome || !alone && worst.lane != nil && len(stops) < len(o.Lanes) {
+		name = s.some
+	}
+	if alone {
+		name += " in lane " + worst.lane.Lane
+	}
+	return sanitize.Line(name + " " + s.has + " stopped")
+}
+
 // subject has the words for what lanes carry.
-type subject struct{ name, some, flows, doesNot, hasNot string }
+type subject struct{ name, some, flows, doesNot, has, hasNot string }
 
 func subjectOf(onlyMessages bool) subject {
 	if onlyMessages {
-		return subject{name: "Events", some: "Some events", flows: "flow", doesNot: "don't", hasNot: "haven't"}
+		return subject{name: "Events", some: "Some events", flows: "flow", doesNot: "don't", has: "have", hasNot: "haven't"}
 	}
-	return subject{name: "Usage", some: "Some usage", flows: "flows", doesNot: "doesn't", hasNot: "hasn't"}
+	return subject{name: "Usage", some: "Some usage", flows: "flows", doesNot: "doesn't", has: "has", hasNot: "hasn't"}
 }
 
 // flows says whether usage or events flow, and otherwise since when and why they don't.

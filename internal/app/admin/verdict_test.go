@@ -39,6 +39,12 @@ func (s *situation) outage(reason string, d time.Duration) {
 	s.sends.Pause = &relay.Pause{Since: *s.ago(d)}
 }
 
+func (s *situation) hang(d time.Duration) {
+	s.lane.Since = s.ago(d)
+	s.sends.LastSuccess = s.ago(d + time.Second)
+	s.sends.Unanswered = *s.ago(d)
+}
+
 func (s *situation) pause(d time.Duration) {
 	s.lane.Since = s.ago(d)
 	s.lane.PausedBy = &OperatorPause{Pause: control.Pause{Actor: "ann", Since: *s.ago(d)}}
@@ -97,6 +103,26 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 		},
 		"Usage flows, but up to 20s late: Stripe asks for fewer calls. Nothing needs you.": func(s *situation) {
 			s.outage(schedule.RateLimited, 20*time.Second)
+			s.sends.LastSuccess = s.ago(3 * time.Second)
+		},
+		"Usage hasn't flowed for 20s: Stripe asks for fewer calls. Nothing needs you.": func(s *situation) {
+			s.outage(schedule.RateLimited, 20*time.Second)
+		},
+		"Usage hasn't flowed for 12s: Stripe answers no call, and weir keeps trying. Nothing needs you.": func(s *situation) {
+			s.hang(12 * time.Second)
+		},
+		"Usage hasn't flowed for 2m0s: Stripe answers no call, and weir keeps trying. " +
+			"Nothing needs you yet: act only if this lasts another 3m0s.": func(s *situation) { s.hang(2 * time.Minute) },
+		"Usage flows, but up to 40s late. Nothing needs you.": func(s *situation) { // by a relay whose clock is behind
+			s.lane.Since = s.ago(40 * time.Second)
+			s.sends.LastSuccess = s.ago(30 * time.Second)
+			s.sends.Sent = 5
+		},
+		"Some usage hasn't flowed for 2m0s: sends fail for 1 key. Nothing needs you.": func(s *situation) {
+			s.lane.Since = s.ago(2 * time.Minute)
+			s.sends.Isolated = 1
+			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since}}
+			s.sends.LastSuccess = s.ago(time.Minute)
 		},
 		"Usage hasn't flowed for 30s: sends fail with api_error, and weir keeps trying. Nothing needs you.": func(s *situation) {
 			s.lane.Since = s.ago(30 * time.Second)
@@ -119,6 +145,7 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 		"Usage flows, but up to 40s late: the old snapshot of process 7 slows counting. Nothing needs you.": func(s *situation) {
 			s.report.Usage = &count.Status{SlowedBy: "process 7"}
 			s.usageWaits(40 * time.Second)
+			s.sends.LastSuccess = s.ago(3 * time.Second)
 		},
 		"Usage hasn't flowed for 6m0s: it waits to become items." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
 		"Usage hasn't flowed for 2d0h: old items wait, since the key may not read the provider's sums." +

@@ -106,6 +106,7 @@ func (r *Recorder) take(s *sample) {
 	for len(r.samples) > 1 && s.at.Sub(r.samples[1].at) >= rateOver {
 		r.samples = r.samples[1:]
 	}
+	s.followLanes(before)
 	r.report = s.report(r.samples[0], r.Redact)
 	problems, fresh := r.episodes.follow(s.at, s.symptoms(before))
 	if r.Problems != nil {

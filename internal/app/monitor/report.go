@@ -74,6 +74,10 @@ type LaneReport struct {
 	NextProbe     *time.Time          `json:"next_probe,omitempty"`
 	Isolated      int                 `json:"isolated_keys"`
 	Longest       []schedule.Isolated `json:"isolated_longest,omitempty"`
+	// Unanswered is since when its calls have had no response, if that is some seconds.
+	Unanswered time.Time `json:"unanswered_since,omitzero"`
+	// Resumed is when it last had an item accepted after it had stood still.
+	Resumed time.Time `json:"resumed_at,omitzero"`
 	// OpenFrom is relay.LaneStatus.OpenFrom, rounded down to a multiple of openFromStep.
 	OpenFrom int64 `json:"open_from,omitempty"`
 	// OldItems is why the lane can't ask the provider about its old items, or "".
@@ -95,7 +99,8 @@ type sample struct {
 	relay.Status
 	at        time.Time
 	usage     *count.Status
-	verifying map[string]*Verifying // by lane
+	verifying map[string]*Verifying     // by lane
+	responses map[string]responsiveness // likewise
 }
 
 func (s *sample) streams() bool { return s.Stream != nil && s.Stream.Mode == replication.Streaming }
@@ -119,6 +124,11 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 		if lane.Sent > 0 { // it would change the report of a relay that isn't busy
 			lane.Calls = (l.Activity.Calling - was.Calling).Seconds() / max(s.at.Sub(earlier.at).Seconds(), 1)
 		}
+		responses := s.responses[l.Name]
+		if responses.silent(s.at) {
+			lane.Unanswered = responses.unanswered
+		}
+		lane.Resumed = responses.resumed
 		lane.StandsBy = l.StandsBy
 		lane.Overflows = l.Overflows
 		lane.StreamFailure = clean(l.StreamFailure)
