@@ -1,9 +1,10 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/payload"
@@ -17,8 +18,47 @@ type causes struct {
 	db    *Database
 	lanes map[string]lanes.Lookup
 
-	stays, unknown     int    // items
-	whyStays, whyBlind string // of the first
+	stays, unknown findings
+}
+
+// findings counts items by what was found out about them.
+type findings struct {
+	items   int
+	reasons []finding // the first mostFindings
+}
+
+type finding struct {
+	why   string
+	items int
+}
+
+// mostFindings limits the reasons that an answer names. Those with a customer or a value may differ for every item.
+const mostFindings = 3
+
+func (f *findings) add(why string) {
+	f.items++
+	if i := slices.IndexFunc(f.reasons, func(r finding) bool { return r.why == why }); i >= 0 {
+		f.reasons[i].items++
+	} else if len(f.reasons) < mostFindings {
+		f.reasons = append(f.reasons, finding{why: why, items: 1})
+	}
+}
+
+// words names the reasons, each with its number of items unless all have the same.
+func (f *findings) words() string {
+	if len(f.reasons) == 1 {
+		return f.reasons[0].why
+	}
+	var parts []string
+	rest := f.items
+	for _, r := range f.reasons {
+		parts = append(parts, fmt.Sprintf("%s (%s)", r.why, units.Plural(r.items, "item")))
+		rest -= r.items
+	}
+	if rest > 0 {
+		parts = append(parts, "other reasons ("+units.Plural(rest, "item")+")")
+	}
+	return strings.Join(parts, "; ")
 }
 
 // lane returns a lane, or nil if these settings can't look its items up.
@@ -39,12 +79,12 @@ func (c *causes) check(ctx context.Context, r *machine.Record) string {
 	case p != nil && p.Code == "mapping_changed":
 		return p.Detail
 	case p != nil:
-		c.stays, c.whyStays = c.stays+1, cmp.Or(c.whyStays, p.Detail)
+		c.stays.add(p.Detail)
 	case blind != "":
 		if r.Code() == maybeSentBefore {
 			blind = "only you can tell whether a row is a new event"
 		}
-		c.unknown, c.whyBlind = c.unknown+1, cmp.Or(c.whyBlind, blind)
+		c.unknown.add(blind)
 	}
 	return ""
 }
@@ -92,11 +132,15 @@ func lookUp(ctx context.Context, l lanes.Lookup, r *machine.Record) (p *payload.
 
 func (c *causes) answer() Answer {
 	const question = "Is the cause gone?"
-	switch {
-	case c.stays > 0:
-		return Answer{question, fmt.Sprintf("No. %s would be quarantined again: %s.", units.Plural(c.stays, "item"), c.whyStays), true}
-	case c.unknown > 0:
-		return Answer{question, fmt.Sprintf("Unknown for %s: %s.", units.Plural(c.unknown, "item"), c.whyBlind), true}
+	var found []string
+	if n := c.stays.items; n > 0 {
+		found = append(found, fmt.Sprintf("No. %s would be quarantined again: %s.", units.Plural(n, "item"), c.stays.words()))
+	}
+	if n := c.unknown.items; n > 0 {
+		found = append(found, fmt.Sprintf("Unknown for %s: %s.", units.Plural(n, "item"), c.unknown.words()))
+	}
+	if found != nil {
+		return Answer{question, strings.Join(found, " "), true}
 	}
 	yes := "Yes, if the relays run with the same settings as this preview."
 	if len(c.lanes) > 0 {

@@ -8,12 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // check answers what a person asks before they confirm.
@@ -22,6 +20,8 @@ func (d *draft) check(ctx context.Context) error {
 	case d.Ready == 0:
 	case d.request.Action == Requeue:
 		d.Checks = append(d.Checks, d.causes.answer())
+		d.Again = d.causes.stays.items
+		d.Unchecked = d.causes.unknown.items
 	case d.request.Action == Resend:
 		d.Checks = append(d.Checks, d.resendChecks()...)
 	case d.request.Action == Retry:
@@ -77,33 +77,6 @@ func (d *draft) twice() Answer {
 		a.Answer = fmt.Sprintf("No. An earlier attempt may have arrived for %s, but weir repeats an item only within the lane's horizon. After that it becomes uncertain.", units.Plural(s.tried, "item"))
 	}
 	return a
-}
-
-func (d *draft) inTime(ctx context.Context) error {
-	var tenants []string
-	var times []time.Time
-	for tenant, at := range d.sends.usage {
-		tenants, times = append(tenants, tenant), append(times, at)
-	}
-	if len(tenants) == 0 {
-		return nil
-	}
-	end, err := count.FirstPeriodEnd(ctx, d.db, tenants, times)
-	closes := end.Add(d.provider().InvoiceGrace).UTC()
-	const basis = "By weir.edges, or else the calendar month,"
-	a := Answer{Question: "Is it in time?", Warn: true}
-	switch {
-	case pgerr.Missing(err):
-		a.Answer = "Unknown: this role may not read weir.edges."
-	case err != nil:
-		return err
-	case closes.After(d.sends.now):
-		a.Warn, a.Answer = false, fmt.Sprintf("Yes. %s the first invoice closes at %s, in %s.", basis, closes.Format(time.RFC3339), units.Age(closes.Sub(d.sends.now)))
-	default:
-		a.Answer = fmt.Sprintf("Not for all. %s an invoice closed at %s: what comes later isn't on it.", basis, closes.Format(time.RFC3339))
-	}
-	d.Checks = append(d.Checks, a)
-	return nil
 }
 
 func (d *draft) howLong(ctx context.Context) error {

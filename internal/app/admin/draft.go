@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -35,7 +35,7 @@ func newDraft(db *Database, q Request) *draft {
 		db:      db, request: q, moves: map[Move]int{}, bills: map[Bill]int{},
 		causes: causes{db: db, lanes: map[string]lanes.Lookup{}},
 		keyed:  keyedItems{},
-		sends:  sends{lanes: map[string]int{}, usage: map[string]time.Time{}},
+		sends:  sends{lanes: map[string]int{}, usage: usageTimes{}},
 	}
 }
 
@@ -78,7 +78,11 @@ func (d *draft) add(r *machine.Record, result Result) {
 		if promises.Forgetful() && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
 			d.sends.old++
 		}
-		if risky := d.sends.add(r, u, promises.Forgetful(), promises.Remembers, late); risky && d.onWord() {
+		if promises.Bills() && !u.At.IsZero() {
+			meter := cmp.Or(d.db.Settings.Features(r.Exporter)[u.Meter], u.Meter)
+			d.sends.usage.add(monitor.Used{Lane: r.Exporter, Customer: u.Customer, Meter: meter, Tenant: r.TenantKey, At: u.At})
+		}
+		if risky := d.sends.add(r, promises.Remembers, late); risky && d.onWord() {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}
 	}

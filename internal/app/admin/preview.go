@@ -48,6 +48,11 @@ type Preview struct {
 	Bills     []Bill   `json:"bills,omitempty"` // the largest first; the database keeps 1,000
 	Items     []Result `json:"items"`           // the database keeps 200 that are ready, and 200 others
 
+	// These are the results of the Checks, from which a headline is made.
+	Again     int      `json:"quarantined_again,omitempty"` // items whose cause is still there
+	Unchecked int      `json:"cause_unknown,omitempty"`     // those of which weir can't tell
+	Late      Lateness `json:"late,omitempty"`
+
 	OutOfOrder *OutOfOrder `json:"out_of_order,omitempty"`
 
 	Uncertain *UncertainMessages `json:"uncertain,omitempty"` // only for Resend

@@ -9,23 +9,20 @@ import (
 // sends describes the items that an action would make pending.
 type sends struct {
 	now    time.Time
-	lanes  map[string]int       // items
-	usage  map[string]time.Time // the earliest of each tenant, in Stripe lanes
-	tried  int                  // items with an earlier attempt, whose horizon stays
-	old    int                  // items that Stripe's sums must clear first
-	risky  int                  // items that may have arrived, and that the provider may not recognise
-	rows   int                  // those of them whose row may have been sent as another item
-	forget time.Time            // when the provider may forget the first of the uncertain items that aren't risky
+	lanes  map[string]int // items
+	usage  usageTimes     // in lanes that bill
+	tried  int            // items with an earlier attempt, whose horizon stays
+	old    int            // items that Stripe's sums must clear first
+	risky  int            // items that may have arrived, and that the provider may not recognise
+	rows   int            // those of them whose row may have been sent as another item
+	forget time.Time      // when the provider may forget the first of the uncertain items that aren't risky
 }
 
 // add reports whether the item is risky. One that is late always is. memory is how long its billing provider recognises an
 // identifier, 0 if it has none.
-func (s *sends) add(r *machine.Record, u Usage, toStripe bool, memory time.Duration, late bool) bool {
+func (s *sends) add(r *machine.Record, memory time.Duration, late bool) bool {
 	s.now = r.Now
 	s.lanes[r.Exporter]++
-	if toStripe && !u.At.IsZero() {
-		s.usage[r.TenantKey] = earlier(s.usage[r.TenantKey], u.At)
-	}
 	d := doubtOf(r)
 	if d == nil {
 		return false

@@ -50,9 +50,9 @@
 //     its own lanes. "Sent" is unknown while one of the lane's relays is silent.
 //   - "commit to provider": Time from an item's commit to its first send, or from its insertion if a sweep found it.
 //     Estimated from 22 histogram buckets.
-//   - "deadline": When the invoice closes: an hour after the tenant's next row in weir.edges, or else after the end of
-//     the month, counted from the item's insertion. The queue's deadline is that of its 200 oldest items. For an
-//     uncertain item: 24 hours after its first attempt.
+//   - "deadline": When the invoice closes, by the customer's invoice lines, its subscription or the tenant's rows in
+//     weir.edges, or else by the month, counted from the item's insertion. The queue's deadline is that of its 200
+//     oldest items. For an uncertain item: 24 hours after its first attempt.
 //   - "recorded, aggregated, in items, counted by Stripe": A meter's usage at each step to the bill (A, B, C and D in
 //     weir.ledger). The reasons beside each difference add up to it.
 //

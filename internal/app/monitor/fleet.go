@@ -241,6 +241,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
   FROM ((SELECT lane FROM waiting WHERE n > 0 LIMIT 100) UNION SELECT unnest($1::text[] || $4::text[])) l
   LEFT JOIN LATERAL (
        SELECT o.id, o.tenant_key AS tenant, o.source,
+              l.lane, o.payload ->> 'customer' AS customer, o.payload ->> 'meter' AS meter,
               CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
          FROM weir.outbox o
         WHERE o.id = (` + openSQL + ` LIMIT 1)

@@ -27,6 +27,3 @@ func list[T any](ctx context.Context, db machine.DB, step, sql string, args ...a
 
 // Most is how many rows a read counts. A count that has reached it means: at least so many.
 const Most = 5000
-
-// closesSQL is when the invoice for usage of the tenant u.tenant at u.since closes: $2 seconds after its period or price ends.
-const closesSQL = `((SELECT until FROM weir.period(u.tenant COLLATE "C", NULL, u.since)) + $2 * interval '1 second')`

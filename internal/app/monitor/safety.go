@@ -88,6 +88,7 @@ SELECT json_agg(h ORDER BY since, meter)
   FROM (SELECT u.*, ` + closesSQL + ` AS closes
           FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
                        trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
+                       NULL::text AS lane, NULL::text AS customer,
                        json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows)) AS shares,
                        sum(sum(windows)) OVER () >= ` + unbilled.MostWindowsSQL + ` OR count(*) OVER () > 20 AS partial
                   FROM (` + unbilled.HeldSQL + `) w
@@ -135,12 +136,12 @@ SELECT (SELECT at FROM latest) AS audited,
                FROM drifts, jsonb_array_elements(candidates) c
               WHERE side = 'provider' AND formula <> 'last' AND c ->> 'state' = 'accepted' AND (c ->> 'value')::numeric > 0
               ORDER BY 1) AS twice,
-       (SELECT min(` + closesSQL + `) FROM (SELECT tenant, since FROM weir.attention ORDER BY id LIMIT 200) u) AS closes,
+       (SELECT min(` + closesSQL + `) FROM (SELECT lane, customer, meter, tenant, since FROM weir.attention ORDER BY id LIMIT 200) u) AS closes,
        (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + $3 * interval '1 second'
           FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
        (SELECT count(*) FROM drifts) AS differ,
        (SELECT json_agg(json_build_object('meter', meter, 'customer', customer, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closesSQL + `))
-          FROM (SELECT meter, customer, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
+          FROM (SELECT exporter AS lane, meter, customer, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
                        coalesce((SELECT tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(d.customer) AND c.customer = d.customer LIMIT 1), customer) AS tenant
                   FROM drifts d
                  ORDER BY hour, meter, customer

@@ -209,11 +209,6 @@ func PeriodEnds(ctx context.Context, db machine.DB, tenants []string, times []ti
 	return report.PeriodEnds(ctx, db, tenants, times)
 }
 
-// FirstPeriodEnd calls [report.FirstPeriodEnd].
-func FirstPeriodEnd(ctx context.Context, db machine.DB, tenants []string, times []time.Time) (end time.Time, err error) {
-	return report.FirstPeriodEnd(ctx, db, tenants, times)
-}
-
 // ReadProgress calls [report.ReadProgress].
 func ReadProgress(ctx context.Context, db Queryer) (p Progress, err error) {
 	return report.ReadProgress(ctx, db)

@@ -108,8 +108,10 @@ func (p *previewPage) Title() string {
 		items = web.Number(p.Ready) + " of " + items
 	}
 	effect := ""
-	if billed := p.valueTo(machine.Pending); billed != "" {
-		effect = " and bill " + billed
+	if caveat := p.Caveat(); caveat != "" {
+		effect = caveat
+	} else if billed := p.valueTo(machine.Pending); billed != "" {
+		effect = " and bill " + billed + p.Condition()
 	} else if unbilled := p.valueTo(machine.Rejected, machine.Quarantined); unbilled != "" && p.Doubtful == 0 {
 		effect = " and leave " + unbilled + " unbilled"
 	}
@@ -141,7 +143,7 @@ func (p *previewPage) Metered() bool { return metered(p.Preview) }
 func (p *previewPage) Whom() string {
 	billed, unbilled := p.valueTo(machine.Pending, machine.Accepted) != "", p.valueTo(machine.Rejected, machine.Quarantined) != ""
 	switch {
-	case billed == unbilled, unbilled && p.Doubtful > 0:
+	case billed == unbilled, unbilled && p.Doubtful > 0, p.Caveat() != "":
 		return "Whose usage it is"
 	case billed:
 		return "Who is billed"

@@ -2,7 +2,6 @@ package report
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -18,13 +17,4 @@ SELECT p.until
 // edges of all meters count.
 func PeriodEnds(ctx context.Context, db machine.DB, tenants []string, times []time.Time) ([]time.Time, error) {
 	return fetch.Values[time.Time](ctx, db, "read the ends of periods", periodEndsSQL, tenants, times)
-}
-
-// FirstPeriodEnd returns the earliest of the PeriodEnds, or zero if there are no tenants.
-func FirstPeriodEnd(ctx context.Context, db machine.DB, tenants []string, times []time.Time) (end time.Time, err error) {
-	ends, err := PeriodEnds(ctx, db, tenants, times)
-	if len(ends) == 0 {
-		return end, err
-	}
-	return slices.MinFunc(ends, time.Time.Compare), err
 }

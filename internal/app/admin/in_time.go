@@ -1,0 +1,126 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/settle"
+)
+
+// Lateness says whether the usage that an action sends reaches its invoice.
+type Lateness string
+
+// The cases, other than being in time.
+const (
+	AllLate   Lateness = "all"   // weir has seen each of the invoices finalized
+	SomeLate  Lateness = "some"  // it has seen one
+	MaybeLate Lateness = "maybe" // one should have closed by now
+)
+
+// billHowLate says how usage that has missed its invoice is billed. Both commands can be repeated.
+const billHowLate = "Once it is sent, weir invoices%[1]s finds it, and weir invoices carry%[1]s bills it on a later invoice, " +
+	"unless carry_forward has done so."
+
+// inTime checks whether the usage that would be sent reaches its invoice.
+func (d *draft) inTime(ctx context.Context) error {
+	usage := d.sends.usage.extremes()
+	if len(usage) == 0 {
+		return nil
+	}
+	const question = "Is it in time?"
+	closings, err := d.closings(ctx, usage)
+	if pgerr.Missing(err) {
+		d.warn(question, "Unknown: this role may not read billing periods and invoice lines.")
+		return nil
+	} else if err != nil {
+		return err
+	}
+	finalized := func(c monitor.Closing) bool { return c.Finalized }
+	isOpen := func(c monitor.Closing) bool { return !c.Finalized }
+	first := slices.MinFunc(closings, func(a, b monitor.Closing) int { return a.At.Compare(b.At) })
+	if i := slices.IndexFunc(closings, finalized); i >= 0 {
+		first = closings[i]
+	}
+	at := first.At.UTC().Format(time.RFC3339)
+	remedy := fmt.Sprintf(billHowLate, onlyCustomer(usage))
+	const guess = "weir doesn't know the billing period. If that is a month,"
+	switch left := first.At.Sub(d.sends.now); {
+	case !slices.ContainsFunc(closings, isOpen):
+		d.Late = AllLate
+		d.warn(question, fmt.Sprintf("No. Its invoice closed at %s. %s", at, remedy))
+	case first.Finalized:
+		d.Late = SomeLate
+		d.warn(question, fmt.Sprintf("Not for all. An invoice closed at %s without its part. %s", at, remedy))
+	case left <= 0 && first.Known:
+		d.Late = MaybeLate
+		d.warn(question, fmt.Sprintf("Maybe not. An invoice was to close at %s, and may lack it. %s", at, remedy))
+	case left <= 0:
+		d.Late = MaybeLate
+		d.warn(question, fmt.Sprintf("Unknown: %s an invoice closed at %s. %s", guess, at, remedy))
+	case slices.ContainsFunc(closings, func(c monitor.Closing) bool { return !c.Known }):
+		answer := fmt.Sprintf("Probably: %s the first invoice closes at %s, in %s.", guess, at, units.Age(left))
+		d.Checks = append(d.Checks, Answer{Question: question, Answer: answer})
+	default:
+		answer := fmt.Sprintf("Yes. The first invoice closes at %s, in %s.", at, units.Age(left))
+		d.Checks = append(d.Checks, Answer{Question: question, Answer: answer})
+	}
+	return nil
+}
+
+// closings returns when the invoice closes for each usage. Of several databases, only the first has invoice lines, and
+// each has the edges of its own tenants.
+func (d *draft) closings(ctx context.Context, usage []monitor.Used) ([]monitor.Closing, error) {
+	own, err := monitor.ReadClosings(ctx, d.db, d.provider(), usage)
+	if err != nil || d.db.Settings.First() {
+		return own, err
+	}
+	asking, cancel := context.WithTimeout(ctx, quick)
+	defer cancel()
+	// While the first database is down, items must still be settled in the others.
+	invoiced, _ := monitor.ReadClosings(asking, d.db.First(), d.provider(), usage)
+	for i, c := range invoiced {
+		if c.Finalized || c.Known && !own[i].Known {
+			own[i] = c
+		}
+	}
+	return own, nil
+}
+
+// onlyCustomer returns the flag that selects the customer of all the usage, or "" if there are several.
+func onlyCustomer(usage []monitor.Used) string {
+	customer := usage[0].Customer
+	if customer == "" || slices.ContainsFunc(usage, func(u monitor.Used) bool { return u.Customer != customer }) {
+		return ""
+	}
+	return " --customer " + sanitize.Argument(customer)
+}
+
+// usageTimes has the first and the last time of usage for each account, which is a monitor.Used without a time.
+type usageTimes map[monitor.Used]settle.Span
+
+func (t usageTimes) add(u monitor.Used) {
+	at := u.At
+	u.At = time.Time{}
+	span := t[u]
+	span.Start = earlier(span.Start, at)
+	if at.After(span.End) {
+		span.End = at
+	}
+	t[u] = span
+}
+
+// extremes returns the first and the last usage of each account. What lies between is as late as they are, at most.
+func (t usageTimes) extremes() (all []monitor.Used) {
+	for u, span := range t {
+		for _, u.At = range slices.CompactFunc([]time.Time{span.Start, span.End}, time.Time.Equal) {
+			all = append(all, u)
+		}
+	}
+	return all
+}

@@ -1,0 +1,76 @@
+package monitor
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
+)
+
+// closingSQL says when the invoice closes for the usage u, which has a lane, a customer, a meter, a tenant and the time
+// since. The first three may be NULL. An invoice closes $2 seconds after its period or price ends, unless it is seen to
+// be finalized. This is the only definition of a deadline, with the columns of a Closing.
+//
+// The earliest end counts of those that the customer's invoice lines, its subscriptions and the tenant's edges show.
+// Without any, months repeat from the last edge, or else from the last line, or else follow the calendar.
+const closingSQL = `
+SELECT coalesce(line.finalized, coalesce(shown.ends, repeated.ends, edges.until) + $2 * interval '1 second') AS closes,
+       line.finalized IS NOT NULL AS finalized, shown.ends IS NOT NULL AS known
+  FROM weir.period(u.tenant COLLATE "C", NULL, u.since) edges, LATERAL (
+       SELECT min(period_end) FILTER (WHERE covers) AS ends, max(period_end) FILTER (WHERE period_end <= u.since) AS last_end,
+              -- A subscription's first invoice only announces its period.
+              min(fixed) FILTER (WHERE covers AND period_end <= fixed + interval '1 minute' AND fixed <= now()) AS finalized
+         FROM (SELECT period_end, period_start <= u.since AND u.since < period_end AS covers,
+                      (facts #>> '{Line,Fixed}')::timestamptz AS fixed,
+                      rank() OVER (ORDER BY meter = u.meter COLLATE "C" DESC) AS preference
+                 FROM weir.invoice_lines
+                WHERE (exporter, customer) = (u.lane COLLATE "C", u.customer COLLATE "C") AND mode = ANY ('{live,test}')
+                  AND invoice <> '' AND NOT facts ? 'Why') l
+        WHERE preference = 1) line, LATERAL (
+       SELECT least(line.ends, CASE WHEN edges.anchor IS NOT NULL AND NOT edges.assumed THEN edges.until END, min(ends)) AS ends
+         FROM (SELECT * FROM weir.periods WHERE customer = u.customer COLLATE "C" OFFSET 0) p
+        WHERE exporter = u.lane COLLATE "C" AND item <> '' AND begins <= u.since AND u.since < ends) shown, LATERAL (
+       SELECT CASE WHEN edges.edge IS NULL THEN min(ends) END AS ends
+         FROM generate_series(1, 12) months,
+              timezone('UTC', timezone('UTC', line.last_end) + make_interval(months => months)) ends
+        WHERE ends > u.since) repeated`
+
+// closesSQL is the time of closingSQL alone.
+const closesSQL = `(SELECT closes FROM (` + closingSQL + `) closing)`
+
+// Used says whose usage something is, and of when.
+type Used struct {
+	Lane     string    `json:"lane"`
+	Customer string    `json:"customer"`
+	Meter    string    `json:"meter"` // the provider's
+	Tenant   string    `json:"tenant"`
+	At       time.Time `json:"since"`
+}
+
+// Closing is when the invoice for some usage closes.
+type Closing struct {
+	At time.Time `json:"closes"`
+	// Known reports that At follows from the customer's billing period. Otherwise it assumes periods of a month.
+	Known bool `json:"known"`
+	// Finalized reports that weir has seen the invoice, which closed at that time.
+	Finalized bool `json:"finalized"`
+}
+
+const closingsSQL = `
+SELECT closing.*
+  FROM ROWS FROM (json_to_recordset($1::text::json) AS (lane text, customer text, meter text, tenant text, since timestamptz))
+       WITH ORDINALITY u (lane, customer, meter, tenant, since, n),
+       LATERAL (` + closingSQL + `) closing
+ ORDER BY u.n`
+
+// ReadClosings returns a Closing for each usage.
+func ReadClosings(ctx context.Context, db machine.DB, p provider.Provider, usage []Used) ([]Closing, error) {
+	const step = "read when invoices close"
+	text, err := json.Marshal(usage)
+	if err != nil {
+		return nil, machine.Wrap(step, err)
+	}
+	return list[Closing](ctx, db, step, closingsSQL, string(text), p.InvoiceGrace.Seconds())
+}
