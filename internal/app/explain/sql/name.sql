@@ -9,6 +9,8 @@
       ORDER BY noted_at DESC LIMIT 1)
      UNION ALL
     (SELECT NULL FROM weir.strays WHERE tenant_key = ANY ($1) LIMIT 1)
+     UNION ALL
+    (SELECT NULL FROM weir.written_off_strays WHERE tenant_key = ANY ($1) LIMIT 1)
 )
 SELECT ARRAY(SELECT DISTINCT customer FROM billed WHERE customer IS NOT NULL),
        EXISTS (SELECT FROM billed),

@@ -1,5 +1,6 @@
 -- Follows meters.sql. Adds up the windows whose totals add up, by hour and by dimensions. $2 are the bounds of the periods.
--- A window belongs where its latest item does. Usage of a meter that isn't configured counts as a window that is held.
+-- A window belongs where its latest item does. Usage of a meter that isn't configured counts as a window that is held,
+-- or written off.
 --
 -- If weir learnt of a bound late, a window may have sent earlier items in the period before. Their usage is moved there.
 , earlier AS MATERIALIZED (
@@ -41,6 +42,10 @@
     SELECT source, tenant_key, meter, 'sum', rtrim(dimensions), '{}', from_at, from_at, from_at, rows, last_at, value, 0, 0, 0, 0, true, 'unknown_meter', false, false, false
       FROM weir.strays t
      WHERE tenant_key = ANY ($1) AND NOT EXISTS (SELECT FROM weir.meters m WHERE m.meter = t.meter AND m.valid_from <= t.from_at)
+     UNION ALL
+    SELECT 'usage', tenant_key, meter, 'sum', '{}', '{}', from_at, from_at, from_at, rows, last_at, value, 0, 0, value, 0, false, NULL, false, false, false
+      FROM weir.written_off_strays
+     WHERE tenant_key = ANY ($1)
 ), addresses AS MATERIALIZED ( -- of windows that have sent nothing. Finding one is dear, and all series of an hour share it.
     SELECT jsonb_object_agg(concat_ws(' ', s.meter, s.from_at, s.tenant_key), (
            SELECT (SELECT a.address FROM weir.address(w) a)

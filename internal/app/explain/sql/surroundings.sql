@@ -13,7 +13,9 @@ SELECT now(),
        array_remove(ARRAY[
            (SELECT min((SELECT min(w.from_at) FROM weir.windows w
                          WHERE (w.source, w.tenant_key, w.meter) = (m.source, m.tenant_key, m.meter))) FROM meters m),
-           (SELECT max((w).last_at) FROM latest)], NULL),
+           (SELECT max((w).last_at) FROM latest),
+           (SELECT min(from_at) FROM weir.written_off_strays WHERE tenant_key = ANY ($1)),
+           (SELECT max(last_at) FROM weir.written_off_strays WHERE tenant_key = ANY ($1))], NULL),
        (SELECT json_object_agg(coalesce(meter, ''), json_build_object('from', begins, 'to', ends, 'known', known))
           FROM (SELECT DISTINCT ON (meter) * FROM periods ORDER BY meter, known DESC, rank, tenant_key, begins) p),
        -- Items go in the order of their age, so the oldest that a lane has left tells how far that has got.

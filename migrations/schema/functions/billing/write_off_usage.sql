@@ -1,6 +1,6 @@
 -- Writes off held usage that began before a time, and returns how much. A null argument selects all. A window gives up
 -- what it owed when it was held, and bills what has come since. Usage without a meter moves to weir.past_windows, so
--- the audit still adds up.
+-- the audit still adds up, and to weir.written_off_strays, so its tenant's page still shows it.
 CREATE OR REPLACE FUNCTION weir.write_off_usage(tenant text, meter_name text, cause text, before timestamp with time zone)
  RETURNS TABLE(tenant_key text, meter text, held text, windows bigint, amount numeric)
  LANGUAGE sql
@@ -34,6 +34,11 @@ WITH chosen AS MATERIALIZED (
     INSERT INTO weir.past_windows AS p (source, meter, windows, rows, value, total, emitted, corrected)
     SELECT source, meter, 0, sum(rows), sum(value), 0, 0, 0 FROM strays GROUP BY source, meter
         ON CONFLICT (source, meter) DO UPDATE SET rows = p.rows + excluded.rows, value = p.value + excluded.value
+), attributed AS (
+    INSERT INTO weir.written_off_strays AS o (tenant_key, meter, from_at, rows, value, last_at)
+    SELECT tenant_key, meter, from_at, sum(rows), sum(value), max(last_at) FROM strays GROUP BY 1, 2, 3
+        ON CONFLICT (tenant_key, meter, from_at) DO UPDATE
+       SET rows = o.rows + excluded.rows, value = o.value + excluded.value, last_at = greatest(o.last_at, excluded.last_at)
 )
 SELECT tenant_key, meter, held, count(*), CASE WHEN bool_and(aggregate = 'last') THEN max(owed) ELSE sum(owed) END FROM chosen GROUP BY 1, 2, 3
  UNION ALL

@@ -14,6 +14,7 @@ DECLARE
     before  timestamptz := clock_timestamp() - greatest(keep, interval '36 days');
     removed integer;
 BEGIN
+    DELETE FROM weir.written_off_strays WHERE last_at < before;
     IF NOT EXISTS (SELECT FROM weir.windows WHERE next_at IS NULL AND to_at < before) THEN
         RETURN 0;
     END IF;

@@ -11,6 +11,8 @@ WITH windows AS (
     INSERT INTO weir.past_windows AS p (source, meter, windows, rows, value, total, emitted, corrected)
     SELECT source, meter, 0, sum(rows), sum(value), 0, 0, 0 FROM (TABLE windows UNION ALL TABLE strays) w GROUP BY source, meter
         ON CONFLICT (source, meter) DO UPDATE SET rows = p.rows + excluded.rows, value = p.value + excluded.value, total = 0, emitted = 0, corrected = 0
+), written_off AS (
+    DELETE FROM weir.written_off_strays
 ), keys AS (
     DELETE FROM weir.seen
 ), levels AS (
