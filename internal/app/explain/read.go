@@ -131,7 +131,10 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 		for _, item := range samples {
 			d.extend(item)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return d.readSubscribed(ctx, r.Customers)
 	})
 	if err != nil {
 		return err

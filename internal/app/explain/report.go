@@ -103,7 +103,9 @@ type Bill struct {
 	Provider string    `json:"provider"` // what people call the lane's destination
 	From     time.Time `json:"from"`
 	To       time.Time `json:"to"`   // exclusive
-	Open     bool      `json:"open"` // the period hasn't ended
+	Open     bool      `json:"open"` // the period hasn't ended, and nor has the subscription
+	// Ended is by when the customer's last subscription had ended, if the bill has no invoice and reaches that time.
+	Ended time.Time `json:"subscription_ended,omitzero"`
 	// CalendarMonth means that weir doesn't know the billing period, and From and To only follow the calendar.
 	CalendarMonth bool `json:"calendar_month,omitempty"`
 	// Aggregate is that of the meter in weir, or the provider's formula for a producer's own items.

@@ -67,15 +67,19 @@ func (r *reader) readTakenBack(ctx context.Context) error {
 			ofTenant := len(b.Tenants) == 0 || slices.ContainsFunc(b.Tenants, func(s Share) bool { return s.Name == t.Tenant })
 			if ofMeter && ofTenant {
 				b.TakenBack = append(b.TakenBack, t.TakenBack)
-				b.Notes = append(b.Notes, t.note())
+				b.Notes = append(b.Notes, t.note(d.Label))
 			}
 		}
 	}
 	return err
 }
 
-func (t TakenBack) note() string {
+func (t TakenBack) note(database string) string {
+	command := "weir usage repeats"
+	if database != "" {
+		command += " --database " + database
+	}
 	return fmt.Sprintf("weir has taken back %s that the table %s had billed a second time, for %s of tenant %s. "+
-		"The command weir usage repeats lists those rows.",
-		units.Thousands(t.Quantity.String()), t.Table, units.Plural(t.Rows, "row"), t.Tenant)
+		"The command %s lists those rows.",
+		units.Thousands(t.Quantity.String()), t.Table, units.Plural(t.Rows, "row"), t.Tenant, command)
 }

@@ -87,6 +87,10 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("The invoice has %s, and weir has recorded %s.", Number(b.Invoice.Quantity), total)
 	case b.Free():
 		said = fmt.Sprintf("%s used free of charge.", total)
+	case b.allWrittenOff():
+		said = fmt.Sprintf("%s used, and written off.", total)
+	case !b.Ended.IsZero():
+		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later one.", total, moment(b.Ended))
 	case b.CalendarMonth && b.Open:
 		said = fmt.Sprintf("%s used so far. weir doesn't know the billing period yet, so the invoice may cover other days.", total)
 	case b.CalendarMonth:
@@ -105,6 +109,10 @@ func (b *Bill) summary() string {
 		said += " weir hasn't confirmed that this is right."
 	}
 	return said
+}
+
+func (b *Bill) allWrittenOff() bool {
+	return b.Sent.IsZero() && len(b.Steps) == 1 && b.Steps.has(WrittenOff)
 }
 
 // Outcome says what has become of the usage that the line lacks, or "" if it lacks none.
@@ -137,6 +145,8 @@ func (i Item) Name() string { return strings.TrimPrefix(fmt.Sprint(i.Database, "
 func (b *Bill) Period() string {
 	period := between(b.From, b.To)
 	switch {
+	case !b.Ended.IsZero() && !b.Ended.After(b.From):
+		return period + " (without a subscription)"
 	case !b.CalendarMonth:
 		return period
 	case b.To.Equal(b.From.AddDate(0, 1, 0)):
