@@ -187,9 +187,10 @@ type Group struct {
 	// Overtaken is set by Todo, if later messages have passed some of the items in a lane with an order.
 	Overtaken *Overtaken `json:"overtaken,omitempty"`
 
-	settled bool           // its usage is written off; likewise
-	first   health.Subject // of its first item
-	value   string         // likewise
+	settled bool             // its usage is written off; likewise
+	first   health.Subject   // of its first item
+	value   string           // likewise
+	byLane  map[string]int64 // divides Items
 }
 
 // Filter selects the group's items.
@@ -243,7 +244,7 @@ func Queue(ctx context.Context, db machine.DB) (*Waiting, error) {
 		w.Items += q.Items
 		w.Groups = append(w.Groups, Group{
 			Reason: ReasonFor(q.State, q.Code), State: q.State, Lanes: q.Lanes, Items: q.Items, Oldest: q.Oldest,
-			first: health.Subject{Tenant: q.Tenant, Meter: q.Meter}, value: q.Value,
+			first: health.Subject{Tenant: q.Tenant, Meter: q.Meter}, value: q.Value, byLane: q.ByLane,
 		})
 	}
 	noteDatedAhead(ctx, db, w)

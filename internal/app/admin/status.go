@@ -60,7 +60,8 @@ type Status struct {
 	// OnlyWaits is that of the Overview.
 	OnlyWaits bool `json:"-"`
 
-	allStandBy bool // something other than a relay has the slot
+	queue      *Waiting // nil if it isn't known
+	allStandBy bool     // something other than a relay has the slot
 }
 
 // Status returns an overview. It takes the number of items from the last checkpoint, or with recount, from the table.
@@ -117,6 +118,11 @@ func (db *Database) Status(ctx context.Context, recount bool) (s *Status, err er
 	return s, nil
 }
 
+// Shown returns a lane's States with the Settled items apart.
+func (s *Status) Shown(lane string) map[machine.State]int64 {
+	return s.queue.Shown(lane, s.States[lane])
+}
+
 // health adds what the Overview knows to be wrong.
 func (db *Database) health(ctx context.Context, s *Status) error {
 	o, err := db.overview(ctx, inspectIfQuick)
@@ -133,6 +139,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 	s.Title, s.Unverified, s.Needs, s.Halted = o.Title, o.Unverified, o.Problems(), map[string]int64{}
 	s.Subtitle = o.Subtitle
 	s.Usage = o.Usage
+	s.queue = o.Queue
 	s.OldestUnknown = o.LagUnknown
 	s.OnlyMessages = o.OnlyMessages()
 	s.OnlyWaits = o.OnlyWaits()

@@ -38,8 +38,11 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 	if p.Overview, err = c.Overview(r.Context(), web.GlanceOf(r)); err != nil {
 		return nil, err
 	}
-	confirmed := func(l *admin.Lane) bool { return l.States[machine.Confirmed] > 0 }
-	p.States = shownStates(!p.OnlyMessages() || slices.ContainsFunc(p.Lanes, confirmed))
+	var lanes []map[machine.State]int64
+	for _, l := range p.Lanes {
+		lanes = append(lanes, p.Items(l))
+	}
+	p.States = shownStates(p.OnlyMessages(), lanes)
 	p.Events, p.EventsErr = monitor.ReadEvents(r.Context(), c.Read, 8)
 	p.Retitle(p.EventsErr, t.Err)
 	p.Latency = t.Over(t.All, t.Steps-2, 2).Latency
@@ -48,6 +51,11 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 	p.Lag, p.Kept = t.Chart(t.Of(""), charts.LagCurve), t.Chart(t.Of(""), charts.KeptCurve)
 	p.Throughput.Tall = true
 	return &web.View{Data: p, Live: "main"}, nil
+}
+
+// Items returns the numbers of a lane's items for the table of states.
+func (p *overviewPage) Items(l *admin.Lane) map[machine.State]int64 {
+	return p.Queue.Shown(l.Lane, l.States)
 }
 
 // UsageRows returns the rows of usage that were counted in a second since LatencySince, or nil if that isn't known.

@@ -28,7 +28,7 @@ func statusCommand() *kit.Command {
 		Short: "Show whether usage flows, the items in each state, and the relays",
 		Long: `The first line says whether usage or events flow, and whether anybody has to act now. The second
 has the state of the bills. Then come the number of items in each state, the age of the oldest
-open one, the slot, the relays, and what needs a person.
+open one, the slot, the relays, and what needs a person. SETTLED items were replaced or abandoned.
 
 The numbers come from the relay's last checkpoint. With --count, they come from the table, which
 takes long if that is big.
@@ -75,12 +75,12 @@ func printStatus(w kit.Text, s *admin.Status) {
 	w.Say("")
 	states := statusStates(s)
 	t := w.Table(stateHeader("LANE", states)...)
-	for exporter, counts := range sorted.Map(s.States) {
+	for exporter := range sorted.Map(s.States) {
 		waits := "–"
 		if oldest, ok := s.Oldest[exporter]; ok {
 			waits = units.Age(seconds(oldest))
 		}
-		t.Row(append(stateRow(exporter, states, counts), lagCell(waits, s.OldestUnknown))...)
+		t.Row(append(stateRow(exporter, states, s.Shown(exporter)), lagCell(waits, s.OldestUnknown))...)
 	}
 	ago := func(t time.Time) string { return units.Age(max(0, s.Now.Sub(t))) }
 	if s.Counted == "checkpoint" { // newer items may exist, and even wait for a person
@@ -226,20 +226,25 @@ func PrintSlot(w kit.Text, s *admin.Slot) {
 }
 
 // shownStates returns the states that get a column. Only a billing provider's sums confirm items as a rule.
-func shownStates(confirms bool) []machine.State {
-	return slices.DeleteFunc(slices.Clone(machine.States[:]), func(s machine.State) bool { return s == machine.Confirmed && !confirms })
+func shownStates(onlyMessages bool, lanes []map[machine.State]int64) []machine.State {
+	lacking := func(s machine.State) bool {
+		optional := s == admin.Settled || s == machine.Confirmed && onlyMessages
+		return optional && !slices.ContainsFunc(lanes, func(items map[machine.State]int64) bool { return items[s] > 0 })
+	}
+	return slices.DeleteFunc(append(slices.Clone(machine.States[:]), admin.Settled), lacking)
 }
 
 // statusStates returns the states that get a column in the status of some databases.
 func statusStates(all ...*admin.Status) []machine.State {
-	confirms := len(all) == 0
+	onlyMessages := len(all) > 0
+	var lanes []map[machine.State]int64
 	for _, s := range all {
-		confirms = confirms || !s.OnlyMessages
-		for _, counts := range s.States {
-			confirms = confirms || counts[machine.Confirmed] > 0
+		onlyMessages = onlyMessages && s.OnlyMessages
+		for lane := range s.States {
+			lanes = append(lanes, s.Shown(lane))
 		}
 	}
-	return shownStates(confirms)
+	return shownStates(onlyMessages, lanes)
 }
 
 // stateHeader returns the header of a table with a column for each state.

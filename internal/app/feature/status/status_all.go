@@ -117,8 +117,8 @@ func statusRow(label string, s *admin.Status, shown []machine.State, totals map[
 		label += " " + units.Age(seconds(s.Lag))
 	}
 	items := map[machine.State]int64{}
-	for _, states := range s.States {
-		for state, n := range states {
+	for lane := range s.States {
+		for state, n := range s.Shown(lane) {
 			items[state] += n
 			totals[state] += n
 		}
