@@ -7,8 +7,9 @@ import (
 
 var (
 	// forOne matches the commands that may need --database. The others cover all databases, or use none.
-	forOne = regexp.MustCompile(`(^|[^\w./-])weir (abandon|adopt|enqueue|gc|hold|inbox|invoices|list|mend|migrate down|operations|queue|` +
-		`reconcile|recover|release|replace|requeue|retention|show|slot|subscriptions|top|usage)\b`)
+	forOne = regexp.MustCompile(`(^|[^\w./-])weir (abandon|adopt|enqueue|gc|hold|inbox|invoices|list|mend|migrate down|migrate remove|` +
+		`operations|pause|queue|reconcile|recover|release|replace|replay|requeue|resume|retention|retry|show|slot|subscriptions|` +
+		`test billed|test reset|top|usage)\b`)
 	// ownSettings matches the settings whose place a listed database's entry takes.
 	ownSettings = regexp.MustCompile(`(^|[^\w.])(database\.url|database\.replication_url|replication\.slot|http\.console\.database_url)\b`)
 	ownKeys     = map[string]string{

@@ -144,7 +144,8 @@ func PrintAlike[T any](w Text, outcomes []Outcome[T], print func(Text, T)) {
 		if o.Error == "" {
 			var text strings.Builder
 			print(Text{Writer: &text}, o.Result)
-			texts.Add(text.String(), o.Database, o.Settings.Advise(text.String()))
+			advised := o.Settings.Advise(text.String()) // a command is for one database, so it stands for no other's
+			texts.Add(advised, o.Database, advised)
 		}
 	}
 	for _, t := range texts.Groups {

@@ -22,21 +22,35 @@ func queueCommand() *kit.Command {
 print the command that previews the next step. weir list --attention lists the items.
 
 Add up the usage that isn't billed until somebody acts, by meter, reason and tenant. The text names
-the 50 largest tenants of each reason, and --json all. No relay has to run.`,
+the 50 largest tenants of each reason, and --json all. No relay has to run.
+
+With several databases, it shows all, unless --database picks one.`,
 		Example: `  weir queue`,
-		Run: func(ctx context.Context, a *kit.App) error {
-			q, err := a.DB.Todo(ctx)
-			if err != nil {
-				return err
-			}
-			now, err := machine.Now(ctx, a.DB)
-			if err != nil {
-				return err
-			}
-			printQueue(a.Result(q), q, a.DB.TableNotes(ctx), now)
-			return nil
-		},
+		On:      kit.AllDatabases,
+		Run: kit.Each[*todo]{
+			Do:    readTodo,
+			Print: func(w kit.Text, t *todo) { printQueue(w, t.Todo, t.tableNotes, t.now) },
+		}.Run,
 	}
+}
+
+// todo is what weir queue finds in one database.
+type todo struct {
+	*admin.Todo
+	tableNotes []string
+	now        time.Time
+}
+
+func readTodo(ctx context.Context, db *admin.Database) (*todo, error) {
+	found, err := db.Todo(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now, err := machine.Now(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	return &todo{Todo: found, tableNotes: db.TableNotes(ctx), now: now}, nil
 }
 
 func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {

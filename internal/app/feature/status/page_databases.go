@@ -84,6 +84,20 @@ func (p *databasesPage) add() {
 	slices.SortStableFunc(p.Rows, func(a, b *summary) int { return slices.Index(order, a.Level()) - slices.Index(order, b.Level()) })
 }
 
+// Stoppage says what has stopped in the Stopped databases: in their own words, if they agree.
+func (p *databasesPage) Stoppage() string {
+	var said []string
+	for _, s := range p.Rows {
+		if s.Overview != nil && s.Overview.Stopped() {
+			said = append(said, s.Overview.Stoppage())
+		}
+	}
+	if said = slices.Compact(said); len(said) == 1 {
+		return said[0]
+	}
+	return "Lanes have stopped"
+}
+
 // OnlyMessages reports whether databases have answered, and none of them bills.
 func (p *databasesPage) OnlyMessages() bool {
 	bills := func(s *summary) bool { return s.Overview != nil && !s.Overview.OnlyMessages() }
