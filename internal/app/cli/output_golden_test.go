@@ -98,7 +98,6 @@ doctor --offline
 // masks are what differs from run to run.
 var masks = []struct{ pattern, by string }{
 	{`(?m)\b(?:[0-9a-z]{9,12}-)?[2-9A-Z]{4}-[2-9A-Z]{4}([ ":]|$)`, "TOKEN$1"},
-	{`(Probably|Unknown): weir doesn't know the billing period[^"\n]*(",\s*"warn": \w+)?`, "BY THE DAY OF THE MONTH"},
 	{`("looked_by": ?"|\(preview: )[^")]*`, "${1}USER"},
 	{`weir_[0-9a-f]{64}`, "weir_HASH"},
 	{`("(lease_token|[a-z_]*_bytes|active_pid)": ?)\d+`, "${1}N"},

@@ -18,7 +18,7 @@ func TestAllThatMatchAndTheTickedOnes(t *testing.T) {
 	s.stage(412, "a", "meter_inactive")
 	s.stage(5, "b", "meter_inactive")
 	queue := s.get("/queue?tenant=t_a&before=100&n=12").has("All 412 that match")
-	all := s.press(queue, "Preview: requeue all").has("This would requeue 412 items and bill 1,030 seat_minutes.", "Is the cause gone? Yes", "Can it bill twice? No", "cus_a t_a 412 1,030")
+	all := s.press(queue, "Preview: requeue all").has("This would requeue 412 items and bill 1,030 seat_minutes", "Is the cause gone? Yes", "Can it bill twice? No", "cus_a t_a 412 1,030")
 	s.linked(all, "CSV").has("cus_a,t_a,seat_minutes,412,1030")
 	ticked := s.press(queue, "Preview: requeue ticked", "ticked", "on", "id", queue.listed()).has("Requeue 12 items")
 	s.linked(ticked, "The 12 items").lists(queue.listed()...)

@@ -13,7 +13,7 @@ func TestHeadlineOfARequeueIsTheResultOfItsCheck(t *testing.T) {
 	s.db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, quarantine_reason, payload)
 SELECT 't', ref, 'test', reason, jsonb_build_object('customer', 'cus_a', 'meter', meter, 'value', value, 'timestamp', now())
-  FROM (VALUES ('a', 'nowhere', '77', 'meter_unknown'), ('b', 'seat_minutes', 'abc', NULL),
+  FROM (VALUES ('a', 'nowhere', '77', 'meter_unknown'), ('b', 'seat_minutes', 'abc', 'value_invalid'),
                ('c', 'seat_minutes', '5', 'meter_unknown'), ('d', 'seat_minutes', '6', 'my_own')) v (ref, meter, value, reason)`)
 	preview := func(ids string) *response { return s.post("/previews", "of", "act=requeue&"+ids) }
 	for _, id := range []string{"id=1", "id=2"} {
