@@ -15,7 +15,7 @@ import (
 
 // Most causes aren't exported, so only the source of package invoice lists them all.
 func declaredCauses(t *testing.T) map[invoice.Code]bool {
-	paths, err := filepath.Glob("../../../invoice/*.go")
+	paths, err := filepath.Glob("../../engine/verify/invoice/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
