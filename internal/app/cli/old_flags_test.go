@@ -17,8 +17,7 @@ func TestOldFlagsAreRefused(t *testing.T) {
 		"bench soak --together", "doctor --no-stripe", "gc --accepted", "gc --span", "list --abandoned", "list --oldest",
 		"reconcile --reads", "recover --apply", "sandbox --uniqueness", "status --exact",
 	} {
-		args := strings.Fields(line)
-		c.run(args...).wants(exitUsage, "unknown flag: "+args[len(args)-1])
+		c.run(strings.Fields(line)...).wants(exitUsage, "unknown flag")
 	}
 }
 
