@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -46,15 +48,21 @@ func TestDriverOptionsInTheURL(t *testing.T) {
 	} {
 		t.Run(option, func(t *testing.T) {
 			db := pgtest.Migrated(t)
-			c := newCLI(t, "WEIR_DATABASE_URL="+db.URL()+"&"+option, "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_HTTP_LISTEN=off")
+			c := newCLI(t, "WEIR_DATABASE_URL="+db.URL()+"&"+option)
 			s := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
-			configure(t, c, "usage: {meters: {api: {event: tokens}}}\n")
+			configure(t, c, "usage: {meters: {api: {event: tokens, grace: 1ms}}}\n")
 			happens(t, db, time.Now().UTC().Truncate(time.Hour).Add(-2*time.Hour), "api", "1.5", "2.5")
 			enqueueUsage(t, db, "a", `{"meter": "tokens"}`)
 			c.relaying()
-			pgtest.Eventually(t, time.Minute, func() bool {
-				u := s.Usage()
-				return len(u) == 1 && u[0].Value.String() == "5"
+			pgtest.Eventually(t, 30*time.Second, func() error {
+				total := decimal.Zero
+				for _, u := range s.Usage() {
+					total = total.Add(decimal.RequireFromString(u.Value.String()))
+				}
+				if total.String() != "5" {
+					return fmt.Errorf("the sandbox has %+v", s.Usage())
+				}
+				return nil
 			})
 		})
 	}

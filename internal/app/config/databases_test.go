@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/app/destinations"
 	"github.com/weir-relay/weir/internal/base/redact"
 )
 
@@ -17,7 +17,7 @@ func loadList(t *testing.T, text string, env ...string) (*config.Config, error) 
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return config.Load(config.Sources{Types: lanes.Types(), File: file, Env: env, Secrets: &redact.Secrets{}})
+	return config.Load(config.Sources{Types: destinations.Types(), File: file, Env: env, Secrets: &redact.Secrets{}})
 }
 
 func TestListOfDatabases(t *testing.T) {
