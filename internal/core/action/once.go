@@ -47,9 +47,11 @@ func (a *Action) Renew(ctx context.Context, databases ...DB) (err error) {
 
 func recorded(ctx context.Context, db DB, token string) (found bool, _ error) {
 	err := Rehearse(ctx, db, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.acts WHERE token = $1)`, token).Scan(&found)
+		acts, err := machine.Acts(ctx, tx, machine.ActFilter{Token: token})
+		found = len(acts) > 0
+		return err
 	})
-	return found, machine.Wrap("look for an earlier confirmation", err)
+	return found, err
 }
 
 // RecordOnce is Record for a step that does the whole action. Of two who confirm one renewed token at once, the second
