@@ -15,7 +15,7 @@ import (
 // A SELECT comes too late to change the isolation level, or to allow writes. So those two calls do nothing if the mode is
 // right, and otherwise fail, as when another client has left its defaults in the session.
 func (s *server) implicitOpening(conn *pgx.Conn) string {
-	return s.settingsSQL(conn, pgx.ReadWrite) + ", pg_catalog.set_config('transaction_isolation', 'read committed', true)"
+	return s.settingsSQL(conn, s.readOnlySQL()) + ", pg_catalog.set_config('transaction_isolation', 'read committed', true)"
 }
 
 // wrongMode reports whether implicitOpening has found another isolation level, or a transaction that can't write.

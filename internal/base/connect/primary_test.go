@@ -64,6 +64,23 @@ func TestFence(t *testing.T) {
 	}
 }
 
+// A transaction that begins read-only stays so.
+func TestReadOnlyTransaction(t *testing.T) {
+	db := pgtest.New(t)
+	for name, way := range ways {
+		pool := open(t, way(t, db.URL()), 1, nil)
+		for _, options := range []pgx.TxOptions{{AccessMode: pgx.ReadOnly}, {BeginQuery: "BEGIN READ ONLY"}} {
+			var readOnly string
+			err := pgx.BeginTxFunc(t.Context(), pool, options, func(tx pgx.Tx) error {
+				return tx.QueryRow(t.Context(), `SHOW transaction_read_only`).Scan(&readOnly)
+			})
+			if err != nil || readOnly != "on" {
+				t.Errorf("%s, %+v: transaction_read_only is %q: %v", name, options, readOnly, err)
+			}
+		}
+	}
+}
+
 // A pool that only reads leaves a fenced server too, as the console's must. It comes back when the fence is lifted.
 func TestReaderLeavesAFencedServer(t *testing.T) {
 	pgtest.Long(t)

@@ -86,17 +86,14 @@ func readCommit(results pgx.BatchResults) error {
 // opening returns the statements that begin a transaction and make the settings.
 func (s *server) opening(conn *pgx.Conn, o pgx.TxOptions) []string {
 	version := major(conn.PgConn().ParameterStatus("server_version"))
-	return append(append([]string{begin(o)}, strings.Split(unhurried(version), "; ")...), s.settingsSQL(conn, o.AccessMode))
+	readOnly := "CASE WHEN " + s.readOnlySQL() + "::boolean THEN 'on' ELSE pg_catalog.current_setting('transaction_read_only') END"
+	return append(append([]string{begin(o)}, strings.Split(unhurried(version), "; ")...), s.settingsSQL(conn, readOnly))
 }
 
-// settingsSQL returns the statement that makes the settings of one transaction. Its first two columns are the server,
-// and whether the transaction is read-only.
-func (s *server) settingsSQL(conn *pgx.Conn, access pgx.TxAccessMode) string {
+// settingsSQL returns the statement that makes the settings of one transaction. readOnly is an SQL expression: on or off.
+// The first two columns are the server, and that value.
+func (s *server) settingsSQL(conn *pgx.Conn, readOnly string) string {
 	version := major(conn.PgConn().ParameterStatus("server_version"))
-	readOnly := s.readOnlySQL()
-	if access == pgx.ReadOnly {
-		readOnly = "'on'"
-	}
 	columns := []string{serverSQL, "pg_catalog.set_config('transaction_read_only', " + readOnly + ", true)", settings(s.more, version, "true")}
 	if s.life.marks.Load() {
 		columns = append(columns, markSQL)
