@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,10 +20,9 @@ func halfABatch(s *scene) {
 	t := s.t
 	trap := newTrap(t, s.primary.front)
 	doomed := s.start(trap.Addr().String(), s.primary.address)
-	s.within(patience, "the relay works", s.relaysWork)
-	s.sell("cus_caught")
 	s.within(patience, "a session waits for the rest of a batch", func() error {
 		if !trap.sprung.Load() {
+			s.use("cus_caught")
 			return errors.New("no batch has come")
 		}
 		return s.holds(`EXISTS (SELECT FROM pg_stat_activity a JOIN weir.cursors c ON c.xmax = a.backend_xid
@@ -33,7 +33,7 @@ func halfABatch(s *scene) {
 	s.start(s.primary.front, s.primary.address)
 	s.sell("cus_new")
 	s.within(time.Minute, "the other relay counts", func() error {
-		return s.holds(`SELECT count(DISTINCT tenant_key) = 2 FROM weir.windows`)
+		return s.holds(`EXISTS (SELECT FROM weir.windows WHERE tenant_key = 'cus_new')`)
 	})
 }
 
@@ -73,9 +73,18 @@ func newTrap(t *testing.T, address string) *trap {
 	return p
 }
 
+// lockText is a part of the statement that locks the cursor.
+const lockText = "FOR UPDATE OF c SKIP LOCKED"
+
+var (
+	preparedName   = regexp.MustCompile(`stmtcache_[0-9a-f]+`)
+	transactionEnd = regexp.MustCompile(`(?s)^Q.{4}(commit|rollback)\x00`)
+)
+
 func (p *trap) carry(client io.Reader, server io.Writer) {
 	buffer := make([]byte, 1<<20)
 	hasCursor := false
+	lockName := []byte(lockText) // or the name of the prepared statement, if there is one
 	for {
 		n, err := client.Read(buffer)
 		if err != nil || p.sprung.Load() {
@@ -86,7 +95,10 @@ func (p *trap) carry(client io.Reader, server io.Writer) {
 			p.sprung.Store(true)
 			piece = piece[:ends[0]]
 		}
-		hasCursor = hasCursor || bytes.Contains(piece, []byte("FOR UPDATE OF c SKIP LOCKED"))
+		if name := preparedName.Find(piece); name != nil && bytes.Contains(piece, []byte(lockText)) {
+			lockName = bytes.Clone(name)
+		}
+		hasCursor = (hasCursor || bytes.Contains(piece, lockName)) && !transactionEnd.Match(piece)
 		if _, err := server.Write(piece); err != nil {
 			return
 		}

@@ -37,8 +37,8 @@ func switchover(s *scene) {
 func (s *scene) awaitNewPrimary() {
 	s.t.Helper()
 	promoted := time.Now()
-	s.sell("cus_steady")
-	s.sell("cus_new")
+	s.use("cus_steady")
+	s.use("cus_new")
 	s.within(30*time.Second-time.Since(promoted), "both relays count on the new primary", func() error {
 		failures := []error{s.billed("cus_new")}
 		for i, r := range s.relays {
@@ -51,6 +51,7 @@ func (s *scene) awaitNewPrimary() {
 		failures = append(failures, s.holds(`SELECT count(*) = 2 FROM weir.reports WHERE at > $1`, promoted))
 		return errors.Join(failures...)
 	})
+	s.sell("cus_later") // an outbox row from before the failover's end would wait for Stripe's sums
 }
 
 // A hosted provider makes a server read-only while its disk is full. Nothing claims that all is well meanwhile.
