@@ -74,7 +74,7 @@ func newTrap(t *testing.T, address string) *trap {
 }
 
 // lockText is a part of the statement that locks the cursor.
-const lockText = "FOR UPDATE OF c SKIP LOCKED"
+const lockText = "weir.cursors c, pg_current_snapshot() ours"
 
 var (
 	preparedName   = regexp.MustCompile(`stmtcache_[0-9a-f]+`)
