@@ -225,7 +225,7 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 		probe("halts", 0, func(s *Store) error { return errorOf(s.Halts(ctx, burst.Lane)) }),
 		probe("unserved", 2000, func(s *Store) error { return some(s.Unserved(ctx, lanes)) }),
 		probe("attention", 0, func(s *Store) error { return errorOf(CountAttention(ctx, s.db)) }),
-		probe("glance", 0, func(s *Store) error { return errorOf(ReadGlance(ctx, s.db)) }),
+		probe("glance", 0, func(s *Store) error { return Glance(ctx, s.db) }),
 		probe("in doubt", 0, func(s *Store) error { return errorOf(InDoubt(ctx, s.db)) }),
 		probe("refused", 0, func(s *Store) error { return errorOf(Refused(ctx, s.db)) }),
 		probe("inherited", 0, func(s *Store) error { return errorOf(Inherited(ctx, s.db)) }),
@@ -244,3 +244,6 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 		probe("merge", 0, func(s *Store) error { return errorOf(s.Merge(ctx, burst.Lane, 0, 1000, 1050)) }),
 	}
 }
+
+// Glance is set by glance_test.go, which may import package inspect.
+var Glance func(context.Context, DB) error

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -21,7 +22,7 @@ func TestColumnsInEachProtocol(t *testing.T) {
 		var null bool
 		var at time.Time
 		err := db.QueryRow(t.Context(), sql, mode, zeronull.Timestamptz{}, zeronull.Timestamptz(now)).
-			Scan((*secondsColumn)(&took), (*identityColumn)(&identity), &null, (*zeronull.Timestamptz)(&at))
+			Scan((*secondsColumn)(&took), (*fetch.Digest)(&identity), &null, (*zeronull.Timestamptz)(&at))
 		if err != nil || took != 1500*time.Millisecond || identity != [32]byte{1, 2} || !null || !at.Equal(now) {
 			t.Errorf("%v: got %v, %x, %v, %v, %v", mode, took, identity, null, at, err)
 		}

@@ -107,8 +107,8 @@ func TestRecoveredItemsAreInDoubt(t *testing.T) {
 		}
 		check := func(want bool) {
 			t.Helper()
-			if found, err := Records(ctx, f.pool, Filter{IDs: []int64{id}, Limit: 1}); err != nil || len(found) != 1 || found[0].InDoubt != want {
-				t.Fatalf("%v: want in doubt %t: %v", tt, want, err)
+			if recordOf(t, f.pool, id).InDoubt != want {
+				t.Fatalf("%v: want in doubt %t", tt, want)
 			}
 		}
 		item := claim()

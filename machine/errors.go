@@ -57,10 +57,6 @@ var (
 	// rules that the person didn't check. Test with errors.Is.
 	ErrMappingChanged = errors.New("machine: the item was staged under another mapping version")
 
-	// ErrNoPreview reports that no preview has a token: it is mistyped, or of another database, or more than a day old.
-	// Test with errors.Is.
-	ErrNoPreview = errors.New("there is no preview with this token, so nothing was done: run the preview again")
-
 	// ErrNotFound reports that there is no such item. Test with errors.Is.
 	ErrNotFound = errors.New("machine: no such item")
 )

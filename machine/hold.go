@@ -67,7 +67,7 @@ func (s *Store) EndHolds(ctx context.Context, holds []StandingHold, by Operator)
 }
 
 // ReleaseLeft releases the items of holds that have ended, unless another one covers them. It returns their ids. A producer
-// that was open at the end may commit more: see Producers.
+// that was open at the end may commit more: see locks.Producers.
 func (s *Store) ReleaseLeft(ctx context.Context, ended []StandingHold, by Operator) ([]int64, error) {
 	items, err := s.covered(ctx, ended, `d.attention AND d.quarantine_reason = '`+Held+`'
    AND NOT EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = o.tenant_key COLLATE "C" AND h.exporter IN ('', d.exporter))`)
@@ -77,21 +77,10 @@ func (s *Store) ReleaseLeft(ctx context.Context, ended []StandingHold, by Operat
 	return s.RequeueAll(ctx, items, by)
 }
 
-// Producers names the open transactions that have written to the outbox: all for nil, and otherwise those that are among
-// the given ones.
-func Producers(ctx context.Context, db DB, among []string) ([]string, error) {
-	return fetch.Values[string](ctx, db, "find open producers", `
-SELECT virtualtransaction
-  FROM pg_locks
- WHERE relation = 'weir.outbox'::regclass AND mode = 'RowExclusiveLock'
-   AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-   AND (virtualtransaction = ANY ($1::text[])) IS NOT FALSE`, among)
-}
-
 func (s *Store) covered(ctx context.Context, holds []StandingHold, condition string) ([]Version, error) {
 	tenants, lanes := holdKeys(holds)
 	rows := fetch.Rows(ctx, s.db, "find the tenant's items", coveredSQL+condition, tenants, lanes)
-	return fetch.Fields(rows, func(v *Version) []any { return []any{&v.ID, &v.Token, (*identityColumn)(&v.Identity)} })
+	return fetch.Fields(rows, func(v *Version) []any { return []any{&v.ID, &v.Token, (*fetch.Digest)(&v.Identity)} })
 }
 
 func holdKeys(holds []StandingHold) (tenants, lanes []string) {

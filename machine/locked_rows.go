@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -14,7 +15,7 @@ import (
 // LockedRow is an item whose row a transaction keeps locked.
 type LockedRow struct {
 	ID int64
-	By Transaction
+	By locks.Transaction
 }
 
 // lockedFor is how long a transaction must last for LockedRows to report it.
@@ -32,24 +33,24 @@ SELECT id
 // LockedRows returns some items whose rows are locked by transactions that last. If there is such a transaction, it may
 // have to read all of weir.deliveries, and gives that up after a few seconds.
 func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
-	holders, err := Transactions(ctx, db)
-	holders = slices.DeleteFunc(holders, func(t Transaction) bool { return t.Lock == 0 || t.xid == "" })
+	holders, err := locks.Transactions(ctx, db)
+	holders = slices.DeleteFunc(holders, func(t locks.Transaction) bool { return t.Lock == 0 || t.XID == "" })
 	if err != nil || len(holders) == 0 {
 		return nil, err
 	}
 	if err := wait.For(ctx, lockedFor); err != nil {
 		return nil, err
 	}
-	still, err := Transactions(ctx, db)
+	still, err := locks.Transactions(ctx, db)
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range holders {
-		if len(locked) == namedMost || !slices.ContainsFunc(still, func(s Transaction) bool { return s.xid == t.xid }) {
+		if len(locked) == namedMost || !slices.ContainsFunc(still, func(s locks.Transaction) bool { return s.XID == t.XID }) {
 			continue
 		}
 		_ = Try(ctx, db, Patience{Statement: wholePatience.Statement, Lock: partPatience.Lock}, func(db DB) error {
-			id, err := fetch.Value[int64](ctx, db, "find locked items", lockedRowSQL, t.xid, t.ID)
+			id, err := fetch.Value[int64](ctx, db, "find locked items", lockedRowSQL, t.XID, t.ID)
 			if err == nil {
 				locked = append(locked, LockedRow{ID: id, By: t})
 			}

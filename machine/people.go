@@ -143,27 +143,6 @@ func (s *Store) operateAll(ctx context.Context, step string, by Operator, sql st
 	return s.changed(ctx, step, sql, append([]any{ids, tokens, identities, by.Actor, by.Reason, nil}, more...)...)
 }
 
-// Operation is a row of weir.operations: a change that a person made to an item.
-type Operation struct {
-	At        time.Time `json:"at"`
-	Actor     string    `json:"actor"`
-	Action    string    `json:"action"`
-	FromState string    `json:"from_state"`
-	ToState   string    `json:"to_state"`
-	Reason    string    `json:"reason"`
-	Act       int64     `json:"operation,omitempty"` // of which it is a part; 0 if none
-}
-
-// Operations returns what people did to an item, in the order of time.
-func Operations(ctx context.Context, db DB, id int64) ([]Operation, error) {
-	return fetch.Structs[Operation](ctx, db, "read operations", `
-SELECT at, actor, action, from_state,
-       CASE WHEN action = 'replace' AND to_state = 'quarantined' THEN from_state ELSE to_state END, reason, coalesce(act_id, 0)
-  FROM weir.operations
- WHERE item_id = $1
- ORDER BY id`, id)
-}
-
 // Replacement is an abandoned item and the item that was enqueued instead.
 type Replacement struct{ Old, New int64 }
 

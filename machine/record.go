@@ -2,17 +2,10 @@ package machine
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Record is everything that weir knows about an item: its row of weir.items. Now is the server's time of the query.
@@ -118,7 +111,8 @@ func (p PayloadText) MarshalJSON() ([]byte, error) { return json.RawMessage(p).M
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *PayloadText) UnmarshalJSON(b []byte) error { return (*json.RawMessage)(p).UnmarshalJSON(b) }
 
-var recordsSQL = `
+// RecordsSQL selects Records. Its verbs are for the payload, for FROM and WHERE, for the order and for the limit.
+var RecordsSQL = `
 SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version,
        'weir_' || encode(o.identity, 'hex') AS identifier, %s AS payload, o.order_key, o.source, o.traceparent, o.inserted_at,
        d.from_state, d.attempts, d.next_attempt_at, d.first_attempt_at, d.lease_owner, d.lease_expires_at, d.lease_token,
@@ -126,57 +120,9 @@ SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.d
        d.abandon_reason, clock_timestamp() AS now, ` + billedSQL + `
 %s%s LIMIT %d`
 
-// Records returns the items that f selects.
-func Records(ctx context.Context, db DB, f Filter) (found []*Record, err error) {
-	err = EachRecord(ctx, db, f, func(r *Record) error { found = append(found, r); return nil })
-	return found, err
-}
-
-// EachRecord calls do for each item that f selects. It holds only one in memory.
-func EachRecord(ctx context.Context, db DB, f Filter, do func(*Record) error) error {
-	payload, s := "o.payload", f.selection()
-	if f.Brief {
-		payload = "NULL::jsonb"
-	}
-	rows, err := db.Query(ctx, fmt.Sprintf(recordsSQL, payload, s.items, f.order(), f.Limit), s.args...)
-	if err != nil {
-		return fmt.Errorf("read items: %w", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		r, err := pgx.RowToAddrOfStructByName[Record](rows)
-		if err != nil {
-			return fmt.Errorf("read items: %w", err)
-		}
-		if err := do(r); err != nil {
-			return err
-		}
-	}
-	return Wrap("read items", rows.Err())
-}
-
 // NameError reports a text that can't name any item.
 type NameError struct{ Name string }
 
 func (e *NameError) Error() string {
 	return fmt.Sprintf("%q is neither an id nor an identifier: write a number, or weir_ and 64 hex digits", e.Name)
-}
-
-// FindID returns the id of the item that a person names, by its id or by the identifier that the provider has.
-//
-// Errors: *NameError; ErrNotFound if no item has the identifier. FindID doesn't check that an id exists.
-func FindID(ctx context.Context, db DB, name string) (int64, error) {
-	if id, err := strconv.ParseInt(name, 10, 64); err == nil && id > 0 {
-		return id, nil
-	}
-	identity, ok := ParseIdentifier(strings.ToLower(name))
-	if !ok {
-		return 0, &NameError{name}
-	}
-	id, err := fetch.Value[int64](ctx, db, "find "+name,
-		`SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])
-	if errors.Is(err, pgx.ErrNoRows) {
-		return 0, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, ErrNotFound)
-	}
-	return id, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 )
 
 // ErrUnchanged reports that a statement ended without an error, but skipped a row that met its conditions. Test with
@@ -125,9 +126,9 @@ func (e *RowError) explain(ctx context.Context, db DB) error {
 	if !locked {
 		return nil
 	}
-	open, err := Transactions(ctx, db)
-	open = slices.DeleteFunc(open, func(t Transaction) bool { return t.Lock == 0 })
-	if i := slices.IndexFunc(open, func(t Transaction) bool { return t.xid == xmax }); i >= 0 {
+	open, err := locks.Transactions(ctx, db)
+	open = slices.DeleteFunc(open, func(t locks.Transaction) bool { return t.Lock == 0 })
+	if i := slices.IndexFunc(open, func(t locks.Transaction) bool { return t.XID == xmax }); i >= 0 {
 		e.cause, e.fix = "its row is locked by "+open[i].String(), open[i].End
 	} else if len(open) > 0 { // xmax names neither a savepoint's transaction nor those that share a lock
 		e.cause, e.fix = "its row is locked, probably by "+open[0].String(), open[0].End
@@ -146,7 +147,7 @@ SELECT 'refused_' || state, 'warn', exporter, id, $2, current_user
 // record adds the first rows to weir.events, if it can. It leaves out locks, which LockedRows finds while they last.
 func (all RowErrors) record(ctx context.Context, db DB) {
 	for _, e := range all[:min(namedMost, len(all))] {
-		if !IsLocked(e) {
+		if !locks.IsLocked(e) {
 			_ = Try(ctx, db, partPatience, func(db DB) error {
 				_, err := db.Exec(ctx, recordRefusalSQL, e.ID, "The database refused to change "+e.Error())
 				return err

@@ -42,7 +42,7 @@ SELECT d.id, o.identity, d.state
    AND o.mode = $4
  ORDER BY d.id + 0
    FOR UPDATE OF d`, column(identities, func(i *[32]byte) []byte { return i[:] }), from.Exporter, from.Account, from.Mode)
-	return fetch.Fields(rows, func(r *Reported) []any { return []any{&r.ID, (*identityColumn)(&r.Identity), &r.State} })
+	return fetch.Fields(rows, func(r *Reported) []any { return []any{&r.ID, (*fetch.Digest)(&r.Identity), &r.State} })
 }
 
 // Original is the status of an item that a correction refers to.

@@ -208,12 +208,8 @@ SELECT c.id
  ORDER BY c.id
  LIMIT $2`
 
-// RemovableRecords returns up to limit of the items that Remove would remove, oldest first, from the one after the item
+// RemovableIDs returns up to limit of the items that Remove would remove, oldest first, from the one after the item
 // after on.
-func (s *Store) RemovableRecords(ctx context.Context, r Retention, after int64, limit int) ([]*Record, error) {
-	ids, err := s.changed(ctx, "find finished items", removableIDsSQL, s.retentionArgs(r, after, int64(limit))...)
-	if err != nil || len(ids) == 0 {
-		return nil, err
-	}
-	return Records(ctx, s.db, Filter{IDs: ids, OldestFirst: true, Limit: limit})
+func (s *Store) RemovableIDs(ctx context.Context, r Retention, after int64, limit int) ([]int64, error) {
+	return s.changed(ctx, "find finished items", removableIDsSQL, s.retentionArgs(r, after, int64(limit))...)
 }

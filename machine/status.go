@@ -127,7 +127,7 @@ func (s *Store) due(ctx context.Context, c Claimer, part string, show func(*Item
 	sql, args := s.laneStatement(c, part, v, parameters)
 	var it Item
 	columns := []any{&it.ID, &it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
-		&it.MappingVersion, (*identityColumn)(&it.Identity), &it.InsertedAt, &it.OrderKey, &it.Source, &it.Untried,
+		&it.MappingVersion, (*fetch.Digest)(&it.Identity), &it.InsertedAt, &it.OrderKey, &it.Source, &it.Untried,
 		(*[]byte)(&it.Payload)}
 	return fetch.Rows(ctx, s.db, "find due items", sql, args...).Each(columns, func() error {
 		show(new(it))

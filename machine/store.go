@@ -108,14 +108,6 @@ func (d *secondsColumn) ScanFloat64(seconds pgtype.Float8) error {
 	return nil
 }
 
-// identityColumn reads an identity.
-type identityColumn [32]byte
-
-func (i *identityColumn) ScanBytes(identity []byte) error {
-	copy(i[:], identity)
-	return nil
-}
-
 // maxStep limits a step, so that a bigint has room for about 16 million claims of one item.
 const maxStep = 1 << 40
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -35,12 +36,12 @@ func (r *Relay) compareSchema(ctx context.Context) {
 
 // named adds to err who holds the lock for which a check has waited.
 func (r *Relay) named(ctx context.Context, err error) error {
-	if !machine.IsLocked(err) {
+	if !locks.IsLocked(err) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	holders, unknown := machine.Holders(ctx, r.config.Pool)
+	holders, unknown := locks.Holders(ctx, r.config.Pool)
 	if unknown != nil || len(holders) == 0 {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -14,18 +15,18 @@ func (r *Relay) Parked(ctx context.Context, limit int) ([]*machine.Record, error
 	if limit <= 0 {
 		return nil, fmt.Errorf("relay: parked items: the limit is %d: it must be above zero", limit)
 	}
-	return machine.Records(ctx, r.config.Pool, machine.Filter{Attention: true, OldestFirst: true, Limit: limit})
+	return inspect.Records(ctx, r.config.Pool, inspect.Filter{Attention: true, OldestFirst: true, Limit: limit})
 }
 
 // Item returns an item in any state. name is its identifier, or its id in decimal digits: outbox.Receipt has both.
 //
 // Errors: machine.ErrNotFound, *machine.NameError.
 func (r *Relay) Item(ctx context.Context, name string) (*machine.Record, error) {
-	id, err := machine.FindID(ctx, r.config.Pool, name)
+	id, err := inspect.FindID(ctx, r.config.Pool, name)
 	if err != nil {
 		return nil, err
 	}
-	found, err := machine.Records(ctx, r.config.Pool, machine.Filter{IDs: []int64{id}, Limit: 1})
+	found, err := inspect.Records(ctx, r.config.Pool, inspect.Filter{IDs: []int64{id}, Limit: 1})
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -51,7 +52,7 @@ func (s *settler) recordAttempts(ctx context.Context, store *machine.Store, batc
 		s.log.Warn("attempts not recorded", "error", err, "hint", "items are delivered all the same, but weir show may lack attempts; run weir doctor")
 	}
 	s.attempts.failing = err != nil
-	if machine.IsLocked(err) {
+	if locks.IsLocked(err) {
 		s.attempts.resumes = time.Now().Add(lockedHistoryPause)
 	}
 }

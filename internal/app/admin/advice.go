@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -73,7 +74,7 @@ func Advice(r *machine.Record, fate Fate) []string {
 			return warned(r, fate, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
 		}
 		if r.Code() == reconcile.UnknownCustomer {
-			all := Misaddressed{machine.Misaddressed{Lane: r.Exporter, Customer: UsageOf(r).Customer, Tenants: []string{r.TenantKey}, Partial: true}}
+			all := Misaddressed{inspect.Misaddressed{Lane: r.Exporter, Customer: UsageOf(r).Customer, Tenants: []string{r.TenantKey}, Partial: true}}
 			return warned(r, fate, explain(r), all.Command()+"   # all such items of the tenant; write the right id for …",
 				command("or never send it", "abandon %d", r.ID))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -17,13 +18,13 @@ import (
 type Confirmation struct {
 	Token        string
 	By           machine.Operator
-	MayBillTwice bool               // the separate yes that a preview with Risky items needs
-	Progress     func(*machine.Act) // is called after each transaction; may be nil
+	MayBillTwice bool              // the separate yes that a preview with Risky items needs
+	Progress     func(*action.Act) // is called after each transaction; may be nil
 }
 
 // Applied is what a confirmation has done.
 type Applied struct {
-	*machine.Act
+	*action.Act
 	Repeated bool `json:"repeated"` // it was finished before, and this is the result of then
 
 	Standing []machine.StandingHold `json:"standing_holds,omitempty"` // that have begun or ended
@@ -46,7 +47,7 @@ func CheckReason(reason string) error {
 // Confirm does what a preview has shown, 1,000 items a transaction. Items that have changed since stay as they are; if
 // an hour has, nothing is done. After an error, or if ctx ends, what is done stays done, and the same call continues.
 //
-// Errors: InputError, machine.ErrNoPreview, machine.ErrAltered, ErrLapsed, *ChangedError.
+// Errors: InputError, action.ErrNoPreview, action.ErrAltered, ErrLapsed, *ChangedError.
 func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, error) {
 	if err := CheckReason(c.By.Reason); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	if err != nil {
 		return nil, err
 	}
-	act := machine.Act{Token: p.Token, Action: p.Action, Selection: p.Selection, LookedBy: p.LookedBy, Asked: p.Ready}
+	act := action.Act{Token: p.Token, Action: p.Action, Selection: p.Selection, LookedBy: p.LookedBy, Asked: p.Ready}
 	for _, m := range p.Moves {
 		if !slices.Contains(act.From, m.From) {
 			act.From = append(act.From, m.From)
@@ -91,7 +92,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	}
 	applied := &Applied{Standing: p.Standing}
 	for {
-		done, err := action.Record(ctx, db, act, c.By, func(tx pgx.Tx, a *machine.Act) (err error) {
+		done, err := action.Record(ctx, db, act, c.By, func(tx pgx.Tx, a *action.Act) (err error) {
 			if p.Ready > 0 {
 				err = next(tx, a)
 			}
@@ -118,8 +119,8 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 // portion returns the step that moves the next items of a preview.
 func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator) (action.Step, error) {
 	act, err := ActionNamed(p.Action, "")
-	return func(tx pgx.Tx, a *machine.Act) error {
-		same, left, err := machine.MoveShown(ctx, tx, p.Token, p.digests, func(part machine.DB, items []machine.Recovery) ([]int64, error) {
+	return func(tx pgx.Tx, a *action.Act) error {
+		same, left, err := action.MoveShown(ctx, tx, p.Token, p.digests, func(part machine.DB, items []machine.Recovery) ([]int64, error) {
 			return act.move(ctx, machine.NewStore(part, db.Settings.Policy), items, by)
 		})
 		if err != nil {
@@ -130,7 +131,7 @@ func (db *Database) portion(ctx context.Context, p *Preview, by machine.Operator
 }
 
 // note adds a portion to the record. A preview that has none left has lapsed.
-func note(a *machine.Act, moved []machine.Recovery, left []machine.LeftItem) error {
+func note(a *action.Act, moved []machine.Recovery, left []action.LeftItem) error {
 	if len(moved)+len(left) == 0 {
 		return ErrLapsed
 	}
@@ -149,7 +150,7 @@ func (db *Database) resending(ctx context.Context, p *Preview, c Confirmation) (
 	if err != nil {
 		return nil, err
 	}
-	rest := machine.Filter{Preview: p.Token, States: Resend.From, OldestFirst: true}
+	rest := inspect.Filter{Preview: p.Token, States: Resend.From, OldestFirst: true}
 	known, err := db.rejections(ctx, rest, types, &Correction{})
 	if err != nil {
 		return nil, err
@@ -163,8 +164,8 @@ func (db *Database) resending(ctx context.Context, p *Preview, c Confirmation) (
 		}
 		return nil
 	})
-	return func(tx pgx.Tx, a *machine.Act) error {
-		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
+	return func(tx pgx.Tx, a *action.Act) error {
+		same, left, err := action.TakeShown(ctx, tx, p.Token, p.digests)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -82,7 +83,7 @@ func (d *desk) interrupt(p *Preview) {
 	ctx, stop := context.WithCancel(d.t.Context())
 	defer stop()
 	c := yesTo(p)
-	c.Progress = func(*machine.Act) { stop() }
+	c.Progress = func(*action.Act) { stop() }
 	if _, err := d.Confirm(ctx, c); !errors.Is(err, context.Canceled) {
 		d.t.Fatalf("got %v", err)
 	}
@@ -170,7 +171,7 @@ func TestConfirmLeavesAndNamesWhatHasMoved(t *testing.T) {
 
 func TestPreviewsLapse(t *testing.T) {
 	d := newDesk(t)
-	d.stage(machine.Portion+1, "odd", `{}`)
+	d.stage(action.Portion+1, "odd", `{}`)
 	refuses := func(p *Preview, want error) {
 		t.Helper()
 		if _, err := d.Confirm(t.Context(), yesTo(p)); !errors.Is(err, want) {
@@ -185,14 +186,14 @@ func TestPreviewsLapse(t *testing.T) {
 	refuses(begun, ErrLapsed)
 	d.pass("1 day")
 	d.look(Hold)
-	refuses(unconfirmed, machine.ErrNoPreview)
+	refuses(unconfirmed, action.ErrNoPreview)
 	d.has(`SELECT id, (SELECT count(*) FROM weir.proofs) FROM weir.attention`, "(1001,0)")
 }
 
 // An act is stopped between two transactions, dies within one, and is taken up by two people at once.
 func TestInterruptedActMovesEachItemOnce(t *testing.T) {
 	d := newDesk(t)
-	d.stage(2*machine.Portion+5, "odd", `{}`)
+	d.stage(2*action.Portion+5, "odd", `{}`)
 	p := d.look(Requeue)
 	d.interrupt(p)
 	d.pass("11 minutes")
@@ -295,7 +296,7 @@ func TestAlteredPreviewDoesNothing(t *testing.T) {
 	} {
 		mine, other := d.look(Abandon, "1"), d.look(Abandon, "2")
 		d.pg.Exec(t, strings.NewReplacer("'MINE'", "'"+mine.Token+"'", "'OTHER'", "'"+other.Token+"'").Replace(sql))
-		if _, err := d.Confirm(t.Context(), yesTo(mine)); !errors.Is(err, machine.ErrAltered) {
+		if _, err := d.Confirm(t.Context(), yesTo(mine)); !errors.Is(err, action.ErrAltered) {
 			t.Errorf("%s: got %v", sql, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -68,7 +69,7 @@ func (db *Database) noteCorrections(ctx context.Context, items []rejectedUsage, 
 		rejected = append(rejected, it.id)
 		originals = append(originals, it.original)
 	}
-	ids, unseen, err := machine.Corrections(ctx, db, items[0].lane, slices.Min(originals), rejected, mostCorrections)
+	ids, unseen, err := inspect.Corrections(ctx, db, items[0].lane, slices.Min(originals), rejected, mostCorrections)
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (db *Database) noteCorrections(ctx context.Context, items []rejectedUsage, 
 	slices.Sort(ids)
 	var later []likeness
 	attempted := map[int64]time.Time{} // none for an original that is removed
-	err = each(ctx, db, machine.Filter{IDs: append(originals, ids...)}, func(r *machine.Record) error {
+	err = each(ctx, db, inspect.Filter{IDs: append(originals, ids...)}, func(r *machine.Record) error {
 		attempted[r.ID] = deref(cmp.Or(r.FirstAttemptAt, &r.InsertedAt))
 		if _, found := slices.BinarySearch(ids, r.ID); found {
 			later = append(later, likenessOf(r))

@@ -4,17 +4,18 @@ import (
 	"context"
 	"slices"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
 // doubted narrows f to the items in doubt. If it names items, it returns those that aren't, so that the preview can say so.
-func (d *draft) doubted(ctx context.Context, f *machine.Filter) (sure []int64, err error) {
+func (d *draft) doubted(ctx context.Context, f *inspect.Filter) (sure []int64, err error) {
 	if f.IDs == nil {
 		f.InDoubt = true
 		return nil, nil
 	}
 	sure = slices.Clone(f.IDs)
-	_, err = d.db.find(ctx, machine.Filter{IDs: f.IDs, InDoubt: true, OldestFirst: true, Brief: true}, func(r *machine.Record) {
+	_, err = d.db.find(ctx, inspect.Filter{IDs: f.IDs, InDoubt: true, OldestFirst: true, Brief: true}, func(r *machine.Record) {
 		sure = slices.DeleteFunc(sure, func(id int64) bool { return id == r.ID })
 	})
 	return sure, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -16,7 +17,7 @@ type draft struct {
 	*Preview
 	db      *Database
 	request Request
-	shown   []machine.Shown
+	shown   []action.Shown
 	moves   map[Move]int // where Moves has each, by a Move without numbers
 	bills   map[Bill]int // likewise
 	types   laneTypes
@@ -86,7 +87,7 @@ func (d *draft) add(r *machine.Record, result Result) {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}
 	}
-	d.shown = append(d.shown, machine.Shown{From: r.State, Recovery: machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why}})
+	d.shown = append(d.shown, action.Shown{From: r.State, Recovery: machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why}})
 	m := entry(&d.Moves, d.moves, Move{Lane: r.Exporter, From: r.State, To: result.To, Meter: u.Meter})
 	m.Items, m.Value = m.Items+1, m.Value.Add(u.Value)
 	if u.Customer != "" && (bills || IsUsage(r)) {

@@ -11,11 +11,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Export writes the items that f selects, as csv or ndjson: all of them if f.Limit is 0.
-func Export(ctx context.Context, db machine.DB, w io.Writer, format string, f machine.Filter) error {
+func Export(ctx context.Context, db machine.DB, w io.Writer, format string, f inspect.Filter) error {
 	write, err := ItemWriter(w, format)
 	if err != nil {
 		return err
@@ -39,8 +40,8 @@ func ItemWriter(w io.Writer, format string) (func(*machine.Record) error, error)
 }
 
 // ExportActs writes acts as csv or ndjson.
-func ExportActs(w io.Writer, format string, acts []*machine.Act) error {
-	return export(w, format, acts, "operation,at,looked_by,actor,action,selection,asked,done,left,reason,token,finished_at", func(a *machine.Act) []any {
+func ExportActs(w io.Writer, format string, acts []*action.Act) error {
+	return export(w, format, acts, "operation,at,looked_by,actor,action,selection,asked,done,left,reason,token,finished_at", func(a *action.Act) []any {
 		return []any{a.ID, a.At, a.LookedBy, a.Actor, a.Action, a.Selection, a.Asked, a.Done, a.Left, a.Reason, a.Token, deref(a.FinishedAt)}
 	})
 }

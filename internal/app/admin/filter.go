@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -37,7 +38,7 @@ type Value struct {
 const pageMost = 1000
 
 // Fields returns the fields of f: the one list of filters that the commands and the console have.
-func Fields(f *machine.Filter) []Field {
+func Fields(f *inspect.Filter) []Field {
 	return []Field{
 		{"id", "", "", list(&f.IDs, positive[int64])},
 		{"state", "", "", list(&f.States, state)},
@@ -69,7 +70,7 @@ func Fields(f *machine.Filter) []Field {
 // ParseFilter reads a filter from the query of an address. It ignores empty values, as forms send them.
 //
 // Errors: InputError, which names the parameter.
-func ParseFilter(query url.Values) (f machine.Filter, err error) {
+func ParseFilter(query url.Values) (f inspect.Filter, err error) {
 	if err := AddFilter(&f, query); err != nil {
 		return f, err
 	}
@@ -89,7 +90,7 @@ func (e FieldError) Error() string { return e.Err.Error() }
 func (e FieldError) Unwrap() error { return e.Err }
 
 // AddFilter adds the values of a query to f.
-func AddFilter(f *machine.Filter, query url.Values) error {
+func AddFilter(f *inspect.Filter, query url.Values) error {
 	fields := Fields(f)
 	var names []string
 	for _, field := range fields {
@@ -116,7 +117,7 @@ func AddFilter(f *machine.Filter, query url.Values) error {
 }
 
 // FilterValues is the inverse of ParseFilter.
-func FilterValues(f machine.Filter) url.Values {
+func FilterValues(f inspect.Filter) url.Values {
 	query := url.Values{}
 	for _, field := range Fields(&f) {
 		if all := field.All(); len(all) > 0 {
@@ -127,7 +128,7 @@ func FilterValues(f machine.Filter) url.Values {
 }
 
 // FilterWords says what f selects, as in "state quarantined, tenant t_1 or t_2".
-func FilterWords(f machine.Filter) string {
+func FilterWords(f inspect.Filter) string {
 	f.Limit = 0
 	say := map[string]string{"ref": "subject", "subject": "subject contains", "key": "order key", "since": "enqueued since", "until": "enqueued before",
 		"age": "age at least", "contains": "payload contains"}
@@ -228,8 +229,8 @@ func pair(s string) (string, error) {
 		return "", errors.New("name one value in it, as in buyer.id=7 or tags=vip")
 	case value[0] == '*' || value[len(value)-1] == '*':
 		return "", errors.New("only whole values can be searched: if the * belongs to it, put it in double quotes")
-	case len(machine.KeyParts(key)) > machine.MostKeyParts:
-		return "", fmt.Errorf("a key has at most %d parts: use weir list --payload-contains", machine.MostKeyParts)
+	case len(inspect.KeyParts(key)) > inspect.MostKeyParts:
+		return "", fmt.Errorf("a key has at most %d parts: use weir list --payload-contains", inspect.MostKeyParts)
 	case json.Unmarshal([]byte(value), &quoted) == nil && strings.ContainsRune(quoted, 0):
 		return CheckText(quoted)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // instant reads a time, or how long ago it was. A time without a zone is in UTC.
@@ -28,7 +28,7 @@ func instant(s string) (time.Time, error) {
 }
 
 // CheckTimes returns an InputError if the filter's range of time is empty.
-func CheckTimes(f machine.Filter) error {
+func CheckTimes(f inspect.Filter) error {
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
 		return action.Inputf("since (%s) must be before until (%s)", f.Since.Format(time.RFC3339), f.Until.Format(time.RFC3339))
 	}

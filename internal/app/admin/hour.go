@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -56,7 +57,7 @@ func (d *draft) ofHour(ctx context.Context) error {
 }
 
 func (d *draft) ofMissing(ctx context.Context) error {
-	f, err := d.db.choose(ctx, Missing, d.request.Names, machine.Filter{})
+	f, err := d.db.choose(ctx, Missing, d.request.Names, inspect.Filter{})
 	if err != nil {
 		return err
 	}
@@ -120,7 +121,7 @@ func (db *Database) decision(ctx context.Context, p *Preview, by machine.Operato
 			now = &c
 		}
 	}
-	return func(tx pgx.Tx, a *machine.Act) error {
+	return func(tx pgx.Tx, a *action.Act) error {
 		if now == nil || now.Fingerprint(p.Action) != p.Fingerprint {
 			return &ChangedError{db.Settings.Provider(p.Lane), p.Token, now}
 		}

@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Item is an item as weir show prints it, with everything that weir knows about it.
 type Item struct {
 	*machine.Record
-	Operations []machine.Operation `json:"operations"`
+	Operations []inspect.Operation `json:"operations"`
 	Next       []string            `json:"next"` // see Advice
 	Story      []Step              `json:"story"`
 	Resent     string              `json:"resent,omitempty"` // why it was sent more than once
@@ -23,18 +24,18 @@ type Item struct {
 
 // Item returns the item with the id or identifier name.
 func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
-	id, err := machine.FindID(ctx, db, name)
+	id, err := inspect.FindID(ctx, db, name)
 	if err != nil {
 		return nil, err
 	}
-	found, err := machine.Records(ctx, db, machine.Filter{IDs: []int64{id}, Limit: 1})
+	found, err := inspect.Records(ctx, db, inspect.Filter{IDs: []int64{id}, Limit: 1})
 	if err != nil {
 		return nil, err
 	}
 	if len(found) == 0 {
 		return nil, fmt.Errorf("no such item: %s: find items with weir list", name)
 	}
-	done, err := machine.Operations(ctx, db, id)
+	done, err := inspect.Operations(ctx, db, id)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,7 +30,7 @@ type Page struct {
 const searchMost = 100_000
 
 // List returns a page of the items that f selects: f.Limit of them, or 50.
-func List(ctx context.Context, db machine.DB, f machine.Filter) (*Page, error) {
+func List(ctx context.Context, db machine.DB, f inspect.Filter) (*Page, error) {
 	f, err := monitor.BoundByTime(ctx, db, f)
 	if err != nil {
 		return nil, err
@@ -37,14 +38,14 @@ func List(ctx context.Context, db machine.DB, f machine.Filter) (*Page, error) {
 	return page(ctx, db, f, searchMost)
 }
 
-func page(ctx context.Context, db machine.DB, f machine.Filter, most int) (p *Page, err error) {
+func page(ctx context.Context, db machine.DB, f inspect.Filter, most int) (p *Page, err error) {
 	p = &Page{}
 	if p.Next, err = bound(ctx, db, &f, most); err != nil {
 		return nil, err
 	}
 	want := cmp.Or(f.Limit, 50)
 	f.Limit = want + 1
-	if p.Items, err = machine.Records(ctx, db, f); err != nil {
+	if p.Items, err = inspect.Records(ctx, db, f); err != nil {
 		return nil, err
 	}
 	if len(p.Items) > want {
@@ -56,13 +57,13 @@ func page(ctx context.Context, db machine.DB, f machine.Filter, most int) (p *Pa
 }
 
 // bound makes a filter on payloads read at most so many of them. It returns where to go on, or 0 if that covers all.
-func bound(ctx context.Context, db machine.DB, f *machine.Filter, most int) (next int64, err error) {
+func bound(ctx context.Context, db machine.DB, f *inspect.Filter, most int) (next int64, err error) {
 	if len(f.Payload) == 0 && f.Contains == "" {
 		return 0, nil
 	}
 	wide := *f
 	wide.Payload, wide.Contains, wide.Limit = nil, "", most
-	id, err := machine.Beyond(ctx, db, wide)
+	id, err := inspect.Beyond(ctx, db, wide)
 	if err != nil || id == 0 {
 		return 0, err
 	}
@@ -75,11 +76,11 @@ func bound(ctx context.Context, db machine.DB, f *machine.Filter, most int) (nex
 }
 
 // Count returns how many items f selects on all of its pages. It stops after 100,000: then there are at least n.
-func Count(ctx context.Context, db machine.DB, f machine.Filter) (n int64, exact bool, err error) {
+func Count(ctx context.Context, db machine.DB, f inspect.Filter) (n int64, exact bool, err error) {
 	f.After, f.Before, f.Limit = 0, 0, searchMost+1
 	next, err := bound(ctx, db, &f, searchMost)
 	if err == nil {
-		n, err = machine.CountItems(ctx, db, f)
+		n, err = inspect.CountItems(ctx, db, f)
 	}
 	return min(n, searchMost), next == 0 && n <= searchMost, err
 }
@@ -94,13 +95,13 @@ var errPageFull = errors.New("the page is full")
 
 // each calls do for the items that f selects: at most f.Limit, or all if that is 0. No statement is open meanwhile, so
 // a slow reader holds up nothing.
-func each(ctx context.Context, db machine.DB, f machine.Filter, do func(*machine.Record) error) error {
+func each(ctx context.Context, db machine.DB, f inspect.Filter, do func(*machine.Record) error) error {
 	// The first page is small, since nothing is known of the payloads yet.
 	for rest, fit := cmp.Or(f.Limit, math.MaxInt), pageSize/20; rest > 0; {
 		var found []*machine.Record
 		bytes := 0
 		f.Limit = min(rest, fit, pageSize)
-		err := machine.EachRecord(ctx, db, f, func(r *machine.Record) error {
+		err := inspect.EachRecord(ctx, db, f, func(r *machine.Record) error {
 			if found, bytes = append(found, r), bytes+len(r.Payload); bytes > pageBytes {
 				return errPageFull
 			}
@@ -130,9 +131,9 @@ func each(ctx context.Context, db machine.DB, f machine.Filter, do func(*machine
 
 // choose returns the filter for what a person has chosen for an action: the items in names, or those of f that the
 // action takes, oldest first.
-func (db *Database) choose(ctx context.Context, act *Action, names []string, f machine.Filter) (machine.Filter, error) {
+func (db *Database) choose(ctx context.Context, act *Action, names []string, f inspect.Filter) (inspect.Filter, error) {
 	for _, name := range names {
-		id, err := machine.FindID(ctx, db, name)
+		id, err := inspect.FindID(ctx, db, name)
 		if err != nil && db.Settings.Lanes[name] != nil {
 			return f, action.Inputf("%s is a lane: write --lane %[1]s", sanitize.Argument(name))
 		}
@@ -156,7 +157,7 @@ func (db *Database) choose(ctx context.Context, act *Action, names []string, f m
 }
 
 // find is each, and returns the ids of f that no item has.
-func (db *Database) find(ctx context.Context, f machine.Filter, do func(*machine.Record)) (missing []int64, err error) {
+func (db *Database) find(ctx context.Context, f inspect.Filter, do func(*machine.Record)) (missing []int64, err error) {
 	seen := map[int64]bool{}
 	err = each(ctx, db, f, func(r *machine.Record) error {
 		seen[r.ID] = true
@@ -194,8 +195,8 @@ type Group struct {
 }
 
 // Filter selects the group's items.
-func (g Group) Filter() machine.Filter {
-	return machine.Filter{Attention: true, States: []machine.State{g.State}, Reasons: []string{g.Code}}
+func (g Group) Filter() inspect.Filter {
+	return inspect.Filter{Attention: true, States: []machine.State{g.State}, Reasons: []string{g.Code}}
 }
 
 // Commands returns the commands that preview what the group's Mend advises: two, if it leaves a choice.
@@ -235,7 +236,7 @@ func changeFor(code string) string {
 
 // Queue counts the items that wait for a person, by reason.
 func Queue(ctx context.Context, db machine.DB) (*Waiting, error) {
-	found, err := machine.Queue(ctx, db)
+	found, err := inspect.Queue(ctx, db)
 	if err != nil {
 		return nil, err
 	}

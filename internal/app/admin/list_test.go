@@ -13,10 +13,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
-func (d *desk) filter(query string) machine.Filter {
+func (d *desk) filter(query string) inspect.Filter {
 	d.t.Helper()
 	values, err := url.ParseQuery(query)
 	d.must(err)
@@ -75,7 +76,7 @@ func TestPayloadSearchGoesOnWhereItStopped(t *testing.T) {
 	d := newDesk(t)
 	d.stage(7, "odd", `{}`)
 	for oldestFirst, want := range map[bool]string{false: "[7 5 3 | 3 3 | 1 0 |]", true: "[1 3 3 | 5 3 | 7 0 |]"} {
-		f := machine.Filter{Attention: true, Payload: []string{"customer=cus_1"}, OldestFirst: oldestFirst}
+		f := inspect.Filter{Attention: true, Payload: []string{"customer=cus_1"}, OldestFirst: oldestFirst}
 		var got []any
 		for more := true; more; {
 			p, err := page(t.Context(), d, f, 3)
@@ -182,6 +183,6 @@ func TestPagesOfLargePayloadsMissNothing(t *testing.T) {
 	d := newDesk(t)
 	d.stage(7, "odd", `{"text": "`+strings.Repeat("x", 1_000_000)+`"}`)
 	var ids []int64
-	d.must(each(t.Context(), d, machine.Filter{}, func(r *machine.Record) error { ids = append(ids, r.ID); return nil }))
+	d.must(each(t.Context(), d, inspect.Filter{}, func(r *machine.Record) error { ids = append(ids, r.ID); return nil }))
 	d.is(ids, "[7 6 5 4 3 2 1]")
 }

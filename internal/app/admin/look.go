@@ -31,7 +31,7 @@ func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
 		return nil, err
 	}
 	p := d.Preview
-	kept := stored{p.abridged(), machine.Digests(d.shown), rand.Text()}
+	kept := stored{p.abridged(), action.Digests(d.shown), rand.Text()}
 	text, err := json.Marshal(kept)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (db *Database) Preview(ctx context.Context, q Request) (*Preview, error) {
 		return nil, err
 	}
 	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
-		p.At, err = machine.KeepPreview(ctx, tx, p.Token, kept, d.shown)
+		p.At, err = action.KeepPreview(ctx, tx, p.Token, kept, d.shown)
 		return err
 	})
 	if err != nil {

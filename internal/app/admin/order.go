@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -122,7 +123,7 @@ func (db *Database) recheckOrder(ctx context.Context, p *Preview) error {
 		return err
 	}
 	items := keyedItems{}
-	_, err = db.find(ctx, machine.Filter{Preview: p.Token, States: act.From, Brief: true}, items.add)
+	_, err = db.find(ctx, inspect.Filter{Preview: p.Token, States: act.From, Brief: true}, items.add)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -17,7 +18,7 @@ type Request struct {
 	Action *Action
 	Actor  string         // who looks
 	Names  []string       // ids or identifiers
-	Filter machine.Filter // a Limit of 0 selects all that match
+	Filter inspect.Filter // a Limit of 0 selects all that match
 
 	Lane        string          // for Acknowledge and Missing; "" for any
 	Hour        reconcile.Query // likewise: it must select one hour that differs
@@ -27,14 +28,14 @@ type Request struct {
 
 // Preview says what an action would do. Its token stands for exactly these items, as they are now.
 type Preview struct {
-	Token     string       `json:"token"`
-	Action    string       `json:"action"`
-	Selection string       `json:"selection"` // on what, in words
-	LookedBy  string       `json:"looked_by"`
-	At        time.Time    `json:"at"`
-	Until     time.Time    `json:"until"` // it can be confirmed until then, or continued if it was
-	Lapsed    bool         `json:"-"`
-	Act       *machine.Act `json:"-"` // nil until it is confirmed
+	Token     string      `json:"token"`
+	Action    string      `json:"action"`
+	Selection string      `json:"selection"` // on what, in words
+	LookedBy  string      `json:"looked_by"`
+	At        time.Time   `json:"at"`
+	Until     time.Time   `json:"until"` // it can be confirmed until then, or continued if it was
+	Lapsed    bool        `json:"-"`
+	Act       *action.Act `json:"-"` // nil until it is confirmed
 
 	Matched   int      `json:"matched"`
 	Ready     int      `json:"ready"`                   // those that would change; 1 for Acknowledge
@@ -131,30 +132,30 @@ func (p *Preview) abridged() Preview {
 
 // Previewed returns a stored preview, and what has come of it.
 //
-// Errors: machine.ErrNoPreview, machine.ErrAltered.
+// Errors: action.ErrNoPreview, action.ErrAltered.
 func Previewed(ctx context.Context, db machine.DB, token string) (*Preview, error) {
 	if !action.IsToken(token) {
-		return nil, machine.ErrNoPreview
+		return nil, action.ErrNoPreview
 	}
 	token = strings.ToUpper(token)
 	var text json.RawMessage
-	at, now, err := machine.ReadPreview(ctx, db, token, &text)
+	at, now, err := action.ReadPreview(ctx, db, token, &text)
 	if err != nil {
 		return nil, err
 	}
 	var kept stored
 	if is, err := action.TokenOfJSON(text); err != nil || is != token || json.Unmarshal(text, &kept) != nil {
-		return nil, machine.ErrAltered
+		return nil, action.ErrAltered
 	}
 	p := &kept.Preview
 	p.Token, p.digests = token, kept.Digests
-	acts, err := machine.Acts(ctx, db, machine.ActFilter{Token: p.Token})
+	acts, err := action.Acts(ctx, db, action.ActFilter{Token: p.Token})
 	if err != nil {
 		return nil, err
 	}
 	p.At, p.Until = at, at.Add(previewLife)
 	if len(acts) > 0 {
-		p.Act, p.Until = acts[0], at.Add(machine.ProofLife)
+		p.Act, p.Until = acts[0], at.Add(action.ProofLife)
 	}
 	p.Lapsed = now.After(p.Until) && (p.Act == nil || p.Act.FinishedAt == nil)
 	return p, nil

@@ -8,13 +8,14 @@ import (
 	"maps"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
 // investigate returns what the providers' records prove about the uncertain items of f: a search for their events, where
 // there is one, and else the sums.
-func (d *draft) investigate(ctx context.Context, f machine.Filter) (map[int64]reconcile.Proven, error) {
+func (d *draft) investigate(ctx context.Context, f inspect.Filter) (map[int64]reconcile.Proven, error) {
 	proven := map[int64]reconcile.Proven{}
 	unproven := func(id int64, why string) { proven[id] = reconcile.Proven{Recovery: machine.Recovery{Why: why}} }
 	lanes := map[string]map[int64]bool{}

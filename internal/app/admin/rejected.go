@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,7 +20,7 @@ type rejections struct {
 }
 
 // rejectedUsage returns those among the items that f selects. c is how they would be replaced.
-func (db *Database) rejectedUsage(ctx context.Context, f machine.Filter, types laneTypes, c *Correction) (all []rejectedUsage, err error) {
+func (db *Database) rejectedUsage(ctx context.Context, f inspect.Filter, types laneTypes, c *Correction) (all []rejectedUsage, err error) {
 	if len(f.States) > 0 && !slices.Contains(f.States, machine.Rejected) {
 		return nil, nil
 	}
@@ -60,7 +61,7 @@ func (db *Database) writtenOff(ctx context.Context, items []rejectedUsage, types
 		}
 		byCustomer[it.Customer] = append(byCustomer[it.Customer], it)
 	}
-	lines, err := machine.WriteOffs(ctx, db.First(), lanes, customers, aliased)
+	lines, err := inspect.WriteOffs(ctx, db.First(), lanes, customers, aliased)
 	settled := map[int64]bool{}
 	for _, l := range lines {
 		for _, name := range l.Names {
@@ -77,7 +78,7 @@ func (db *Database) writtenOff(ctx context.Context, items []rejectedUsage, types
 }
 
 // rejections reads them for the items that f selects. c is how they would be replaced.
-func (db *Database) rejections(ctx context.Context, f machine.Filter, types laneTypes, c *Correction) (*rejections, error) {
+func (db *Database) rejections(ctx context.Context, f inspect.Filter, types laneTypes, c *Correction) (*rejections, error) {
 	items, err := db.rejectedUsage(ctx, f, types, c)
 	if err != nil {
 		return nil, err

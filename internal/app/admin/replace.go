@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
@@ -26,7 +27,7 @@ import (
 // Replace does what weir replace asks for: it shows the items that would replace others. With the preview's
 // token, it abandons these and enqueues the others: all that have no problem, or none. A replacement has a new
 // identifier, so an item that may be billed already needs c.MayBillTwice.
-func (db *Database) Replace(ctx context.Context, names []string, f machine.Filter, c Correction, act *action.Action) (*Replacements, error) {
+func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filter, c Correction, act *action.Action) (*Replacements, error) {
 	f, err := db.choose(ctx, Replace, names, f)
 	if err != nil {
 		return nil, err
@@ -87,8 +88,8 @@ func (db *Database) Replace(ctx context.Context, names []string, f machine.Filte
 		}
 		out.Items = ready
 		out.Performed = true
-		entry := machine.Act{Action: Replace.Name, Selection: FilterWords(f), From: slices.Sorted(maps.Keys(moved)), Asked: len(ready)}
-		err := act.RecordOnce(ctx, db, entry, func(tx pgx.Tx, a *machine.Act) error {
+		entry := action.Act{Action: Replace.Name, Selection: FilterWords(f), From: slices.Sorted(maps.Keys(moved)), Asked: len(ready)}
+		err := act.RecordOnce(ctx, db, entry, func(tx pgx.Tx, a *action.Act) error {
 			maps.Copy(a.Moved, moved)
 			return replaceAll(ctx, tx, ready, act.By)
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
@@ -53,7 +54,7 @@ type message struct {
 
 // beginReplay refuses the lanes of usage that f names. If f names neither lanes nor items, it limits f to the lanes that
 // need not be named.
-func (db *Database) beginReplay(ctx context.Context, f *machine.Filter) (*replayDraft, error) {
+func (db *Database) beginReplay(ctx context.Context, f *inspect.Filter) (*replayDraft, error) {
 	all, err := purpose.Read(ctx, db, db.Settings)
 	if err != nil {
 		return nil, err
@@ -144,7 +145,7 @@ func replayOf(r *machine.Record, operation int64) outbox.Item {
 }
 
 // checkReplay adds what a person should know before they replay the messages of f.
-func (d *draft) checkReplay(ctx context.Context, f machine.Filter, replay *replayDraft) error {
+func (d *draft) checkReplay(ctx context.Context, f inspect.Filter, replay *replayDraft) error {
 	if len(replay.unnamed) > 0 {
 		d.warn("Which lanes are left out?", config.Some(replay.unnamed)+". Their receivers may add messages up, so name them with --lane.")
 	}
@@ -162,7 +163,7 @@ func (d *draft) checkReplay(ctx context.Context, f machine.Filter, replay *repla
 			d.warn("And in lane "+lane+"?", answer)
 		}
 		order := Answer{Question: "In which order?", Answer: "In their old order, behind all that are enqueued by then."}
-		if len(d.originals) > machine.Portion && !slices.IsSorted(d.originals) {
+		if len(d.originals) > action.Portion && !slices.IsSorted(d.originals) {
 			order.Warn = true
 			order.Answer += " Among so many, a message that was replaced may keep the later place of its replacement."
 		}
@@ -192,8 +193,8 @@ func (db *Database) replaying(ctx context.Context, p *Preview, by machine.Operat
 	if err := refuseReplay(all, p.lanes()...); err != nil {
 		return nil, err
 	}
-	return func(tx pgx.Tx, a *machine.Act) error {
-		same, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
+	return func(tx pgx.Tx, a *action.Act) error {
+		same, left, err := action.TakeShown(ctx, tx, p.Token, p.digests)
 		if err != nil {
 			return err
 		}

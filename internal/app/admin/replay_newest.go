@@ -13,7 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -64,7 +66,7 @@ func (db *Database) replayedKeys(ctx context.Context, operation int64) (map[stri
 		return nil, err
 	}
 	lanes := map[string]keyStarts{}
-	err = each(ctx, db, machine.Filter{Act: operation, OldestFirst: true, Brief: true}, func(r *machine.Record) error {
+	err = each(ctx, db, inspect.Filter{Act: operation, OldestFirst: true, Brief: true}, func(r *machine.Record) error {
 		item := keyedItem{place: originalOf(r), source: deref(r.Source), key: deref(r.OrderKey)}
 		order := db.orderOf(r.Exporter, relays)
 		if order == machine.BestEffort || item.line(order) == "" {
@@ -85,7 +87,7 @@ func (db *Database) replayedKeys(ctx context.Context, operation int64) (map[stri
 
 // copyNewest copies the newest message of each key that would end at an older one, as a part of act. It returns those
 // keys, each with the id of that message.
-func (db *Database) copyNewest(ctx context.Context, act machine.Act, lane string, keys keyStarts) (keyStarts, error) {
+func (db *Database) copyNewest(ctx context.Context, act action.Act, lane string, keys keyStarts) (keyStarts, error) {
 	purposes, err := purpose.Read(ctx, db, db.Settings)
 	if err != nil {
 		return nil, err
@@ -94,7 +96,7 @@ func (db *Database) copyNewest(ctx context.Context, act machine.Act, lane string
 	by := machine.Operator{Actor: act.Actor, Reason: act.Reason}
 	copied := keyStarts{}
 	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-		if _, err := machine.EnterAct(ctx, tx, act); err != nil { // first, so two who confirm at once take turns
+		if _, err := action.EnterAct(ctx, tx, act); err != nil { // first, so two who confirm at once take turns
 			return err
 		}
 		ids, err := newestOfStaleKeys(ctx, tx, act.ID, lane, keys)

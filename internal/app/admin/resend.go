@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,7 +33,7 @@ func resend(ctx context.Context, tx pgx.Tx, items []machine.Recovery, by machine
 func inOldOrder(ctx context.Context, tx pgx.Tx, items []machine.Recovery, do func([]*machine.Record) error) error {
 	ids := recoveryIDs(items)
 	originals := map[int64]int64{}
-	err := each(ctx, tx, machine.Filter{IDs: ids, OldestFirst: true, Brief: true}, func(r *machine.Record) error {
+	err := each(ctx, tx, inspect.Filter{IDs: ids, OldestFirst: true, Brief: true}, func(r *machine.Record) error {
 		originals[r.ID] = originalOf(r)
 		return nil
 	})
@@ -60,7 +62,7 @@ func recoveryIDs(items []machine.Recovery) []int64 {
 func inPages(ctx context.Context, tx pgx.Tx, items []int64, do func([]*machine.Record) error) error {
 	var page []*machine.Record
 	bytes := 0
-	return each(ctx, tx, machine.Filter{IDs: items, OldestFirst: true}, func(r *machine.Record) (err error) {
+	return each(ctx, tx, inspect.Filter{IDs: items, OldestFirst: true}, func(r *machine.Record) (err error) {
 		page = append(page, r)
 		bytes += len(r.Payload)
 		if bytes > pageBytes || len(items) == 1 {
@@ -98,7 +100,7 @@ func (d *draft) resendChecks() []Answer {
 		twice.Answer = fmt.Sprintf("Yes, for %s: see the caution. Look at what has arrived, and abandon the items that it covers.", units.Plural(d.Risky, "item"))
 	}
 	order := Answer{Question: "In which order?", Answer: "They are enqueued in their old order. Only a lane with stop_the_line has kept later items behind them."}
-	if len(d.originals) > machine.Portion && !slices.IsSorted(d.originals) {
+	if len(d.originals) > action.Portion && !slices.IsSorted(d.originals) {
 		order.Warn = true
 		order.Answer = "Among so many, the copies that were rejected again lose their place. If the order matters, first send those by their ids."
 	}

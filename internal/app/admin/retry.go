@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,7 +20,7 @@ var Retry = &Action{Name: "retry", From: []machine.State{machine.Pending}, to: m
 
 // retried narrows f to the items that have failed, since the backlog behind them is due anyway. If none has, it takes
 // the oldest: that may wait for its lane, which a retry wakes too.
-func (d *draft) retried(ctx context.Context, f machine.Filter) (machine.Filter, error) {
+func (d *draft) retried(ctx context.Context, f inspect.Filter) (inspect.Filter, error) {
 	if err := d.checkLanes(ctx, f.Lanes); err != nil {
 		return f, err
 	}
@@ -31,7 +32,7 @@ func (d *draft) retried(ctx context.Context, f machine.Filter) (machine.Filter, 
 	f.Errors = []string{""} // every error begins with that
 	anyFailed := f
 	anyFailed.Limit = 1
-	if n, err := machine.CountItems(ctx, d.db, anyFailed); n == 0 {
+	if n, err := inspect.CountItems(ctx, d.db, anyFailed); n == 0 {
 		return first, err
 	}
 	return f, nil
@@ -80,9 +81,9 @@ func retryChecks() []Answer {
 // retrying returns the step that makes the next items of a preview due. The last one wakes their lanes.
 func (db *Database) retrying(ctx context.Context, p *Preview, by machine.Operator) action.Step {
 	// A person may need longer to confirm than an item needs to fail once more.
-	failedAgain := func(item machine.LeftItem) bool { return item.Now == "pending again" }
-	return func(tx pgx.Tx, a *machine.Act) error {
-		waiting, left, err := machine.TakeShown(ctx, tx, p.Token, p.digests)
+	failedAgain := func(item action.LeftItem) bool { return item.Now == "pending again" }
+	return func(tx pgx.Tx, a *action.Act) error {
+		waiting, left, err := action.TakeShown(ctx, tx, p.Token, p.digests)
 		if err != nil {
 			return err
 		}

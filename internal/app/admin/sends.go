@@ -3,6 +3,7 @@ package admin
 import (
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -30,7 +31,7 @@ func (s *sends) add(r *machine.Record, memory time.Duration, late bool) bool {
 	switch forget := d.since.Add(memory); {
 	case r.State != machine.Uncertain && d.guarded:
 		s.tried++
-	case late || !d.guarded || memory == 0 || forget.Sub(r.Now) < machine.ProofLife: // the act may go on for so long
+	case late || !d.guarded || memory == 0 || forget.Sub(r.Now) < action.ProofLife: // the act may go on for so long
 		s.risky++
 		if r.Code() == maybeSentBefore {
 			s.rows++

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -47,7 +47,7 @@ func (db *Database) ownSlot(ctx context.Context, name string) (*Slot, error) {
 	if err != nil || s.database == "" {
 		return s, err
 	}
-	if own, err := machine.ReadGlance(ctx, db); err != nil || own.Database == s.database {
+	if own, err := inspect.ReadGlance(ctx, db); err != nil || own.Database == s.database {
 		return s, nil //nolint:nilerr // in doubt, the slot is shown
 	}
 	return &Slot{Name: name, Foreign: s.database}, nil

@@ -11,14 +11,16 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/purpose"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
 )
 
 // wholeTenants reports whether f selects by nothing but tenants and lanes. Such a filter also means future items.
-func wholeTenants(f machine.Filter) bool {
+func wholeTenants(f inspect.Filter) bool {
 	f.Tenants, f.Lanes = nil, nil
 	if slices.Equal(f.Reasons, []string{machine.Held}) {
 		f.Reasons = nil
@@ -27,7 +29,7 @@ func wholeTenants(f machine.Filter) bool {
 }
 
 // standing finds the standing holds that the preview's action would begin or end.
-func (d *draft) standing(ctx context.Context, f machine.Filter) error {
+func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 	switch act := d.request.Action; {
 	case act == Hold && wholeTenants(f) && len(f.Tenants) > 0:
 		lanes := f.Lanes
@@ -86,7 +88,7 @@ func (d *draft) mayHoldUsage(lanes []string) bool {
 func (d *draft) otherTenants(ctx context.Context, names []string) {
 	var others []string
 	// A role that may not read these gets no warning.
-	items, _ := machine.Records(ctx, d.db, machine.Filter{Customers: names, Limit: 100, Brief: true})
+	items, _ := inspect.Records(ctx, d.db, inspect.Filter{Customers: names, Limit: 100, Brief: true})
 	for _, r := range items {
 		if !slices.Contains(names, r.TenantKey) {
 			others = append(others, r.TenantKey)
@@ -133,11 +135,11 @@ func (db *Database) releaseLeft(ctx context.Context, applied *Applied, by machin
 // awaitProducers waits for the transactions that have written to the outbox by now, at most for producersWait. It returns
 // how many of them are still open.
 func (db *Database) awaitProducers(ctx context.Context) (int, error) {
-	open, err := machine.Producers(ctx, db, nil)
+	open, err := locks.Producers(ctx, db, nil)
 	until := time.Now().Add(producersWait)
 	if err == nil && len(open) > 0 {
 		err = wait.Until(ctx, 50*time.Millisecond, func() (_ bool, err error) {
-			open, err = machine.Producers(ctx, db, open)
+			open, err = locks.Producers(ctx, db, open)
 			return len(open) == 0 || time.Now().After(until), err
 		})
 	}

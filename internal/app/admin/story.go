@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,11 +20,11 @@ type Step struct {
 	Text      string             `json:"text"`
 	Detail    string             `json:"detail,omitempty"` // may come from outside
 	Attempt   *machine.Attempt   `json:"attempt,omitempty"`
-	Operation *machine.Operation `json:"-"`
+	Operation *inspect.Operation `json:"-"`
 }
 
 // story returns what happened to an item, in order. The item's own row adds what needs no history.
-func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operation) []Step {
+func story(r *machine.Record, attempts []machine.Attempt, done []inspect.Operation) []Step {
 	steps := []Step{{At: r.InsertedAt, Kind: "enqueued", Text: "Enqueued"}}
 	unrecorded := r.Attempts
 	if len(attempts) > 0 {
@@ -67,7 +68,7 @@ func story(r *machine.Record, attempts []machine.Attempt, done []machine.Operati
 	return slices.Insert(steps, at, last...)
 }
 
-func operationText(o *machine.Operation) string {
+func operationText(o *inspect.Operation) string {
 	if o.Action == Retry.Name || o.Action == Replay.Name { // they change no state
 		return o.Actor + ": " + o.Action
 	}
@@ -75,7 +76,7 @@ func operationText(o *machine.Operation) string {
 }
 
 // accepts reports whether a person has made the item accepted.
-func accepts(o machine.Operation) bool {
+func accepts(o inspect.Operation) bool {
 	return o.ToState == string(machine.Accepted) && o.FromState != o.ToState
 }
 
@@ -92,7 +93,7 @@ func ended(a *machine.Attempt) time.Time {
 }
 
 // lastClaim returns the step of the item's latest claim, if only the item's row tells of it.
-func lastClaim(r *machine.Record, attempts []machine.Attempt, done []machine.Operation) []Step {
+func lastClaim(r *machine.Record, attempts []machine.Attempt, done []inspect.Operation) []Step {
 	switch {
 	case slices.ContainsFunc(attempts, func(a machine.Attempt) bool { return a.Token == r.LeaseToken }):
 	case r.State == machine.Leased:

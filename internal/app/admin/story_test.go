@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -13,8 +14,8 @@ func TestStory(t *testing.T) {
 	tried := func(n int64, outcome string) machine.Attempt {
 		return machine.Attempt{Number: int(n), Token: n, At: at(10 * n), Outcome: outcome, Code: "timeout", Relay: "a", MayHaveArrived: true}
 	}
-	did := func(second int64, from, to string) []machine.Operation {
-		return []machine.Operation{{At: at(second), Actor: "ada", FromState: from, ToState: to}}
+	did := func(second int64, from, to string) []inspect.Operation {
+		return []inspect.Operation{{At: at(second), Actor: "ada", FromState: from, ToState: to}}
 	}
 	accepted := func(state machine.State, attempts int) machine.Record {
 		return machine.Record{State: state, Attempts: attempts, LeaseToken: int64(attempts), AcceptedAt: new(at(100)), LastError: new("e")}
@@ -24,7 +25,7 @@ func TestStory(t *testing.T) {
 	for name, c := range map[string]struct {
 		item          machine.Record
 		attempts      []machine.Attempt
-		done          []machine.Operation
+		done          []inspect.Operation
 		kinds, resent string
 	}{
 		"at once":          {confirmed, nil, nil, "accepted confirmed", ""},

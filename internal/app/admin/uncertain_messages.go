@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -33,7 +34,7 @@ func joinIDs(ids []int64, separator string) string {
 
 // uncertainMessages returns the uncertain messages beside the rejected ones that f has selected, or nil. The same bad deploy
 // leaves them with other reasons, such as attempts_exhausted, so f's reasons and errors don't apply.
-func (db *Database) uncertainMessages(ctx context.Context, f machine.Filter, types laneTypes, rejected []Result) (*UncertainMessages, error) {
+func (db *Database) uncertainMessages(ctx context.Context, f inspect.Filter, types laneTypes, rejected []Result) (*UncertainMessages, error) {
 	var lanes []string
 	for lane := range sorted.Map(types) {
 		concerned := slices.Contains(f.Lanes, lane)
@@ -75,7 +76,7 @@ func (db *Database) uncertainMessages(ctx context.Context, f machine.Filter, typ
 }
 
 // filterFlags returns a filter as the flags of a command.
-func filterFlags(f machine.Filter) string {
+func filterFlags(f inspect.Filter) string {
 	var flags []string
 	for _, field := range Fields(&f) {
 		if field.Flag == "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -27,14 +28,14 @@ const mendCustomer = "Correct the tenant's customer where it comes from. Then se
 func (g Group) NeedsCustomer() bool { return g.Mend == mendCustomer }
 
 // Misaddressed are such items that belong to the same customer, as far as weir can tell.
-type Misaddressed struct{ machine.Misaddressed }
+type Misaddressed struct{ inspect.Misaddressed }
 
 // mostMisaddressed limits the customers that the queue names.
 const mostMisaddressed = 50
 
 // ReadMisaddressed returns the customers with the most of them.
 func ReadMisaddressed(ctx context.Context, db machine.DB) (all []Misaddressed, _ error) {
-	found, err := machine.ReadMisaddressed(ctx, db, reconcile.UnknownCustomer, mostMisaddressed)
+	found, err := inspect.ReadMisaddressed(ctx, db, reconcile.UnknownCustomer, mostMisaddressed)
 	for _, m := range found {
 		all = append(all, Misaddressed{m})
 	}
@@ -155,7 +156,7 @@ func (db *Database) noteCancelled(ctx context.Context, items []rejectedUsage, wh
 		ids[it.dropped.identifier] = it.id
 		first = ledger.Earlier(first, it.likeness.inserted)
 	}
-	cancellations := machine.Filter{Lanes: []string{items[0].lane}, Kinds: []string{payload.Adjustment}, Since: first}
+	cancellations := inspect.Filter{Lanes: []string{items[0].lane}, Kinds: []string{payload.Adjustment}, Since: first}
 	return each(ctx, db, cancellations, func(r *machine.Record) error {
 		fields, p := payload.Parse(r.Payload)
 		if p != nil {
@@ -178,9 +179,9 @@ func (db *Database) noteRecordedAgain(ctx context.Context, target string, items 
 		return err
 	}
 	lane := items[0].lane
-	later := machine.Filter{Lanes: []string{lane}, Customers: []string{target}, Since: index.firstSent}
+	later := inspect.Filter{Lanes: []string{lane}, Customers: []string{target}, Since: index.firstSent}
 	for _, d := range db.All {
-		removed, err := machine.RemovedSince(ctx, d.Pool, lane, index.firstSent)
+		removed, err := inspect.RemovedSince(ctx, d.Pool, lane, index.firstSent)
 		if err != nil {
 			return d.Wrap(err)
 		}
@@ -233,7 +234,7 @@ func (db *Database) indexDropped(ctx context.Context, items []rejectedUsage) (*d
 		originals = append(originals, it.original)
 	}
 	attempted := map[int64]time.Time{} // none for an original that is removed
-	err := each(ctx, db, machine.Filter{IDs: originals, Brief: true}, func(r *machine.Record) error {
+	err := each(ctx, db, inspect.Filter{IDs: originals, Brief: true}, func(r *machine.Record) error {
 		attempted[r.ID] = r.InsertedAt
 		if r.FirstAttemptAt != nil {
 			attempted[r.ID] = *r.FirstAttemptAt

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -26,7 +27,7 @@ type word struct {
 const wordTimeout = 20 * time.Second
 
 // hear reads what is known about the uncertain items of f, for a recovery on a person's word.
-func (d *draft) hear(ctx context.Context, f machine.Filter) (err error) {
+func (d *draft) hear(ctx context.Context, f inspect.Filter) (err error) {
 	if d.risked, err = machine.Risked(ctx, d.db); err != nil {
 		return err
 	}

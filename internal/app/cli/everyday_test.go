@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -203,7 +204,7 @@ func TestLargeReplayAsOperator(t *testing.T) {
 	t.Parallel()
 	s := newOrderShop(t, machine.PerKey)
 	var all []string
-	for i := range 2*machine.Portion + 1 {
+	for i := range 2*action.Portion + 1 {
 		all = append(all, fmt.Sprint("a/scan", i))
 	}
 	s.deliver(all...)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -163,7 +164,7 @@ func TestShow(t *testing.T) {
 	var got struct {
 		ID         int64
 		State      string
-		Operations []machine.Operation
+		Operations []inspect.Operation
 		Next       []string
 	}
 	c.run("show", "7", "--json").json(&got)

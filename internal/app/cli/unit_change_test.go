@@ -3,9 +3,9 @@ package cli
 import (
 	"testing"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 const requestsSQL = `CREATE TABLE requests (id serial PRIMARY KEY, account text DEFAULT 'cus_1', tokens_in int,
@@ -62,7 +62,7 @@ func TestRecordHasTheSettledUsage(t *testing.T) {
 
 	t.Log(c.run("operations").wants(exitOK, "5 input_tokens for tenant cus_2", "106 input_tokens for tenant cus_1",
 		"7 tokns for tenant cus_3").stdout)
-	acts, err := machine.Acts(t.Context(), db.Pool(), machine.ActFilter{})
+	acts, err := action.Acts(t.Context(), db.Pool(), action.ActFilter{})
 	if err != nil || len(acts) != 3 || acts[1].Asked != 2 || acts[1].Done != 2 || acts[1].Moved["billed"] != 2 ||
 		acts[0].Moved["written off"] != 1 || acts[2].Moved["dismissed"] != 1 || acts[2].FinishedAt == nil {
 		t.Errorf("got %+v, %v", acts, err)

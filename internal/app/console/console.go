@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/sessions"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // Console is the handler of all pages. With several databases, it serves the pages about all of them and signs people in, and
@@ -32,7 +32,7 @@ type Console struct {
 	invitation   *invitation    // nil without Invite
 	reading      chan struct{}  // a value for each page that is being read
 	feeds        feeds
-	lastSeen     atomic.Pointer[machine.Glance] // set by each look that reaches the database
+	lastSeen     atomic.Pointer[inspect.Glance] // set by each look that reaches the database
 	onlyMessages atomic.Bool                    // likewise: no lane carries usage
 }
 
@@ -42,6 +42,6 @@ type Features = []kit.Feature
 // menuEntry leads to a route that has a key.
 type menuEntry struct {
 	Name, Path, Key string
-	badge           func(machine.Glance) int64
+	badge           func(inspect.Glance) int64
 	billing         bool
 }

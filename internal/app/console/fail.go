@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // fail shows an error as a page.
@@ -53,5 +53,5 @@ func (c *Console) logRefusal(r *http.Request, why string) {
 type failure struct {
 	Err               error
 	Down, Unreachable bool
-	Seen              *machine.Glance
+	Seen              *inspect.Glance
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // Menu returns the entries of the menu.
@@ -29,8 +29,8 @@ func (f *frame) Badge(entry menuEntry) string {
 		return ""
 	}
 	switch n := entry.badge(*f.Glance); {
-	case n > machine.GlanceLimit:
-		return web.Number(machine.GlanceLimit) + "+"
+	case n > inspect.GlanceLimit:
+		return web.Number(inspect.GlanceLimit) + "+"
 	case n == web.Unknown:
 		return "?"
 	case n > 0:
@@ -85,7 +85,7 @@ func (f *frame) Switch() (entries []switchEntry) {
 type frame struct {
 	*web.View
 	console  *Console
-	Glance   *machine.Glance // nil if unknown
+	Glance   *inspect.Glance // nil if unknown
 	Place    string          // the name of the deployment, or else of its database
 	Cost     *cost
 	User     web.User

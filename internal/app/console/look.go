@@ -7,15 +7,15 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // glance reads what every page shows. The pages about several databases depend on none of them.
-func (c *Console) glance(ctx context.Context) (machine.Glance, error) {
+func (c *Console) glance(ctx context.Context) (inspect.Glance, error) {
 	if c.Read == nil {
-		return machine.Glance{Now: time.Now()}, nil
+		return inspect.Glance{Now: time.Now()}, nil
 	}
-	return machine.ReadGlance(ctx, c.Read)
+	return inspect.ReadGlance(ctx, c.Read)
 }
 
 // look reads a page. Even with an error, the frame has what is known.

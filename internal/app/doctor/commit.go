@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
@@ -39,8 +40,8 @@ func (d *Doctor) commit(ctx context.Context) {
 
 // culprit returns which transaction is in the way, and the statement that ends it: the one with the greatest weight, and of these
 // the oldest. If there is none, end is otherwise.
-func (d *Doctor) culprit(ctx context.Context, weight func(machine.Transaction) int, otherwise string) (who, end string) {
-	found, err := machine.Transactions(ctx, d.db)
+func (d *Doctor) culprit(ctx context.Context, weight func(locks.Transaction) int, otherwise string) (who, end string) {
+	found, err := locks.Transactions(ctx, d.db)
 	most := 0
 	for _, t := range found {
 		if n := weight(t); err == nil && n > most {
@@ -56,7 +57,7 @@ const longTransaction = 10 * time.Minute
 // longTransactions looks for transactions that are older than limit. They hold back vacuum, and the creation of a slot.
 func (d *Doctor) longTransactions(ctx context.Context, limit time.Duration) {
 	const check = "transactions"
-	found, err := machine.Transactions(ctx, d.db)
+	found, err := locks.Transactions(ctx, d.db)
 	if d.failed(check, err) {
 		return
 	}

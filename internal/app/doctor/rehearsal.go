@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/control"
@@ -101,8 +102,8 @@ func (d *Doctor) hindered(ctx context.Context, step string, err error) {
 	if fix == "" {
 		fix = "look up this error in Postgres's log, which has the statement that fails: it also stops weir run"
 	}
-	if machine.IsLocked(err) || errors.Is(err, errPassedOver) {
-		who, fix = d.culprit(ctx, func(t machine.Transaction) int { return t.Lock }, fix)
+	if locks.IsLocked(err) || errors.Is(err, errPassedOver) {
+		who, fix = d.culprit(ctx, func(t locks.Transaction) int { return t.Lock }, fix)
 	}
 	if pgerr.Unpublishable(err) {
 		if culprits, err := fetch.Values[string](ctx, d.db, "read publications", unpublishable); err == nil && len(culprits) > 0 {

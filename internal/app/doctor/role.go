@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/machine"
 )
@@ -112,7 +113,7 @@ func (d *Doctor) obstacles(ctx context.Context) {
 		d.add(rehearsalCheck, Warn, "if relays can't claim items, have the owner run "+strings.Join(fixes, "; "),
 			"a publication or the replica identity may forbid updates of weir.deliveries")
 	}
-	holders, err := machine.Holders(ctx, d.db)
+	holders, err := locks.Holders(ctx, d.db)
 	d.failed(rehearsalCheck, err)
 	for _, t := range holders {
 		d.add(rehearsalCheck, Warn, "if it stays, have its user or an administrator run "+t.End+

@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/replication"
 )
@@ -189,7 +189,7 @@ func (d *Doctor) tryStream(ctx context.Context) {
 	case tried.Full:
 		d.add(check, Note, "", "wasn't tried, because the server has no free slot; a running relay needs only the one that it has")
 	case tried.Waited:
-		who, end := d.culprit(ctx, func(t machine.Transaction) int {
+		who, end := d.culprit(ctx, func(t locks.Transaction) int {
 			if t.Writes { // a new slot waits for it
 				return 1
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -160,7 +161,7 @@ func AtLeast1(flag string, n int) error {
 // holders returns who holds the lock for which the command has waited too long, and how to end that. It returns "" if err is
 // another error, or if the lock is free by now.
 func (a *App) holders(err error) string {
-	if !machine.IsLocked(err) || a.Settings == nil {
+	if !locks.IsLocked(err) || a.Settings == nil {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lockWait)
@@ -168,7 +169,7 @@ func (a *App) holders(err error) string {
 	if a.Connect(ctx, OneDatabase) != nil {
 		return ""
 	}
-	holders, unknown := machine.Holders(ctx, a.DB)
+	holders, unknown := locks.Holders(ctx, a.DB)
 	if unknown != nil {
 		return ""
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -37,11 +38,11 @@ type Drift struct {
 // Refused reports that the provider gives no sum for usage that it has accepted.
 func (d Drift) Refused() bool { return d.Side == "unclear" && d.Found.IsZero() && !d.Expected.IsZero() }
 
-// Differs is machine.DiffersSQL.
+// Differs is inspect.DiffersSQL.
 func (d Drift) Differs() bool { return !d.Explained && (d.Side != "unclear" || d.Refused()) }
 
 const driftsSQL = `
-SELECT *, NOT ` + machine.UnexplainedSQL + ` AS explained,
+SELECT *, NOT ` + inspect.UnexplainedSQL + ` AS explained,
        (SELECT json_object_agg(c ->> 'id', (SELECT state FROM weir.deliveries WHERE id = (c ->> 'id')::bigint)) FROM jsonb_array_elements(candidates) c) AS states
   FROM weir.drifts
  WHERE resolved_at IS NULL AND ` + hoursSQL + `

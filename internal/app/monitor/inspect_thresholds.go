@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/count"
@@ -72,7 +73,7 @@ func overdueThresholdsFix(ctx context.Context, db machine.DB) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	open, err := machine.Transactions(ctx, db)
+	open, err := locks.Transactions(ctx, db)
 	if err != nil {
 		return "", err
 	}

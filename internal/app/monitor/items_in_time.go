@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -16,7 +17,7 @@ SELECT coalesce(min(id), 1) - 1, coalesce(max(id), 0) + 1
  WHERE inserted_at >= $1 AND ($3 OR inserted_at < $2)`
 
 // BoundByTime limits a filter to the ids of its range of time, so that a search reads no row outside it.
-func BoundByTime(ctx context.Context, db machine.DB, f machine.Filter) (machine.Filter, error) {
+func BoundByTime(ctx context.Context, db machine.DB, f inspect.Filter) (inspect.Filter, error) {
 	if f.Since.IsZero() && f.Until.IsZero() || f.Attention {
 		return f, nil
 	}
@@ -44,7 +45,7 @@ SELECT count(*), min(o.inserted_at)
 
 // ReadDeliveredLate counts the messages that a filter's lanes delivered in its range of time, but that were enqueued
 // before it. It also returns when the earliest was enqueued, or nil if there is none.
-func ReadDeliveredLate(ctx context.Context, db machine.DB, f machine.Filter) (late int, earliest *time.Time, err error) {
+func ReadDeliveredLate(ctx context.Context, db machine.DB, f inspect.Filter) (late int, earliest *time.Time, err error) {
 	var until *time.Time
 	if !f.Until.IsZero() {
 		until = &f.Until

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -81,7 +82,7 @@ WITH windows AS MATERIALIZED (
     SELECT row_number() OVER () AS id, exporter, mode, meter, customer, hour, sum(differs) AS differs, sum(acknowledged) AS acknowledged
       FROM (SELECT exporter, mode, meter, customer, hour, found - expected AS differs, 0 AS acknowledged
               FROM weir.drifts
-             WHERE resolved_at IS NULL AND ` + machine.UnexplainedSQL + `
+             WHERE resolved_at IS NULL AND ` + inspect.UnexplainedSQL + `
              UNION ALL
             SELECT exporter, mode, meter, customer, hour, 0, found - expected
               FROM weir.acknowledgements

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -49,7 +50,7 @@ SELECT now(),
                         SELECT ` + hourTextSQL + `, s::text
                           FROM (SELECT from_at AS hour, meter, tenant_key, rows AS amount, value FROM weir.strays
                                  UNION ALL
-                                SELECT hour, meter, customer, expected, found FROM weir.drifts WHERE resolved_at IS NULL AND ` + machine.UnexplainedSQL + `
+                                SELECT hour, meter, customer, expected, found FROM weir.drifts WHERE resolved_at IS NULL AND ` + inspect.UnexplainedSQL + `
                                  UNION ALL
                                 SELECT hour, meter, customer, id, found FROM weir.acknowledgements WHERE undone_at IS NULL) s) facts (hour, fact)
                  WHERE hour IS NOT NULL

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -117,7 +118,7 @@ WITH audits AS (
 ), latest AS ( -- what a round has found counts before the round ends
     SELECT at, result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
 ), drifts AS (
-    SELECT * FROM weir.drifts WHERE ` + machine.DiffersSQL + ` LIMIT $1::integer
+    SELECT * FROM weir.drifts WHERE ` + inspect.DiffersSQL + ` LIMIT $1::integer
 )
 SELECT (SELECT at FROM latest) AS audited,
        (SELECT result -> 'unstaged' FROM latest) AS unstaged,

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
@@ -242,7 +243,7 @@ func TestJobTellsItsCause(t *testing.T) {
 		t.Errorf("at first: got %v", err)
 	}
 	w.mirror.FailSince(time.Now().Add(-time.Hour))
-	if err := w.mirror.Run(t.Context()); !machine.IsLocked(err) {
+	if err := w.mirror.Run(t.Context()); !locks.IsLocked(err) {
 		t.Errorf("after an hour: got %v", err)
 	}
 	w.must(tx.Rollback(t.Context()))

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -208,7 +209,7 @@ func (m *Mirror) copyView(ctx context.Context, last *copied, before int64) error
 		now.fingerprint = before
 	}
 	m.latest.Store(&now)
-	if machine.IsLocked(err) {
+	if locks.IsLocked(err) {
 		if time.Since(now.failing) < longestLock {
 			return job.ErrNotDue
 		}

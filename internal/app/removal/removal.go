@@ -22,6 +22,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
@@ -204,7 +205,7 @@ const lockPatience = 10 * time.Minute
 func (r Remover) dropObjects(ctx context.Context, shown *Plan) error {
 	for began := time.Now(); ; {
 		err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return r.dropLocked(ctx, tx, shown) })
-		if !machine.IsLocked(err) && !pgerr.Is(err, "40P01") {
+		if !locks.IsLocked(err) && !pgerr.Is(err, "40P01") {
 			return machine.Wrap("remove weir", err)
 		}
 		if time.Since(began) > lockPatience {

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/locks"
 )
 
 // waitingPlace is a place where usage waits on its way to a destination.
@@ -84,7 +84,7 @@ func (p *Plan) findUnsent(ctx context.Context, tx pgx.Tx) error {
 func (p *Plan) look(ctx context.Context, tx pgx.Tx, what string, optional bool, read func(pgx.Tx) error) error {
 	err := pgx.BeginFunc(ctx, tx, read)
 	pg, refused := errors.AsType[*pgconn.PgError](err)
-	if !refused || machine.IsLocked(err) {
+	if !refused || locks.IsLocked(err) {
 		return err
 	}
 	if !optional || pg.Code != "42P01" {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // needs is how many things needed a person in the latest overview.
@@ -22,7 +22,7 @@ type needs struct {
 const Unknown = -1
 
 // Overview reads the overview for a page, so that the page's badge shows the same number.
-func (c *Site) Overview(ctx context.Context, g machine.Glance) (*admin.Overview, error) {
+func (c *Site) Overview(ctx context.Context, g inspect.Glance) (*admin.Overview, error) {
 	o, err := c.Read.Overview(ctx)
 	if ctx.Err() == context.Canceled { // the reader has left
 		return o, err
@@ -43,7 +43,7 @@ func (c *Site) Overview(ctx context.Context, g machine.Glance) (*admin.Overview,
 
 // Needy returns how many things need a person. A page that doesn't read the overview doesn't wait for it either: it
 // gets the latest number, and a newer one with a live update.
-func (c *Site) Needy(g machine.Glance) int64 {
+func (c *Site) Needy(g inspect.Glance) int64 {
 	n := &c.needs
 	stale := time.Since(time.Unix(0, n.at.Load())) > 5*c.Interval || n.glanced.Load() != g.Attention+g.Drifts
 	if stale && n.reading.CompareAndSwap(false, true) {

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // Route declares a page, a download, or the target of a form.
@@ -19,7 +19,7 @@ type Route struct {
 	Menu  string                     // the entry of the menu that it belongs to
 	Key   string                     // the shortcut of that entry, if the entry leads here
 	Rank  int                        // of that entry: the lowest comes first
-	Badge func(machine.Glance) int64 // how much on the page needs a person
+	Badge func(inspect.Glance) int64 // how much on the page needs a person
 	// Billing leaves the entry out of the menu if no lane carries usage. The page still opens.
 	Billing bool
 

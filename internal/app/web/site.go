@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -55,14 +56,14 @@ func (c *Site) Redirect(w http.ResponseWriter, r *http.Request, path string, pai
 
 // FindItem returns the id of the item with an id or identifier, or 0.
 func (c *Site) FindItem(ctx context.Context, name string) (int64, error) {
-	id, err := machine.FindID(ctx, c.Read, name)
+	id, err := inspect.FindID(ctx, c.Read, name)
 	if _, malformed := errors.AsType[*machine.NameError](err); malformed || errors.Is(err, machine.ErrNotFound) {
 		return 0, nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	found, err := machine.Records(ctx, c.Read, machine.Filter{IDs: []int64{id}, Limit: 1, Brief: true})
+	found, err := inspect.Records(ctx, c.Read, inspect.Filter{IDs: []int64{id}, Limit: 1, Brief: true})
 	if len(found) == 0 {
 		return 0, err
 	}

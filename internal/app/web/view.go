@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // View is what a page has read.
@@ -59,8 +59,8 @@ type (
 func Now(r *http.Request) time.Time { return GlanceOf(r).Now }
 
 // GlanceOf returns what the console has read for every page.
-func GlanceOf(r *http.Request) machine.Glance {
-	glance, _ := r.Context().Value(GlanceKey{}).(machine.Glance)
+func GlanceOf(r *http.Request) inspect.Glance {
+	glance, _ := r.Context().Value(GlanceKey{}).(inspect.Glance)
 	return glance
 }
 

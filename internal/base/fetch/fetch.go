@@ -87,3 +87,12 @@ func (r Result) failure() error {
 	}
 	return fmt.Errorf("%s: %w", r.step, r.err)
 }
+
+// Digest reads a column that has a SHA-256, such as an item's identity.
+type Digest [32]byte
+
+// ScanBytes implements pgtype.BytesScanner.
+func (d *Digest) ScanBytes(column []byte) error {
+	copy(d[:], column)
+	return nil
+}

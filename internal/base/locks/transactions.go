@@ -1,4 +1,5 @@
-package machine
+// Package locks finds the open transactions for which weir may wait, and says who has them and how to end them.
+package locks
 
 import (
 	"context"
@@ -21,7 +22,7 @@ type Transaction struct {
 
 	Age time.Duration // how long it has been open; 0 if this role may not see it
 
-	xid string
+	XID string // "" if it has written nothing
 }
 
 func (t Transaction) String() string {
@@ -67,7 +68,7 @@ SELECT o.virtualtransaction,
                                      OR starts_with(a.application_name, 'weir') AND coalesce(a.state, 'active') = 'active')
             THEN 0 ELSE coalesce(o.strength, 0) END,
        coalesce(o.xid, ''),
-       coalesce(extract(epoch FROM clock_timestamp() - coalesce(p.prepared, a.xact_start)), 0)::float8
+       coalesce(clock_timestamp() - coalesce(p.prepared, a.xact_start), '0')
   FROM open o
   LEFT JOIN pg_prepared_xacts p ON o.pid IS NULL AND p.transaction::text = o.xid
   LEFT JOIN pg_stat_activity a ON a.pid = o.pid
@@ -75,14 +76,14 @@ SELECT o.virtualtransaction,
  ORDER BY coalesce(p.prepared, a.xact_start)`
 
 // Transactions returns the open transactions of others. Those that have been open longest come first.
-func Transactions(ctx context.Context, db DB) (found []Transaction, err error) {
+func Transactions(ctx context.Context, db fetch.DB) (found []Transaction, err error) {
 	return fetch.Fields(fetch.Rows(ctx, db, "find open transactions", transactionsSQL), func(t *Transaction) []any {
-		return []any{&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &t.xid, (*secondsColumn)(&t.Age)}
+		return []any{&t.ID, &t.Who, &t.End, &t.Writes, &t.Table, &t.Lock, &t.XID, &t.Age}
 	})
 }
 
 // Holders returns the transactions whose locks keep others from writing to weir's tables.
-func Holders(ctx context.Context, db DB) ([]Transaction, error) {
+func Holders(ctx context.Context, db fetch.DB) ([]Transaction, error) {
 	found, err := Transactions(ctx, db)
 	return slices.DeleteFunc(found, func(t Transaction) bool { return t.Lock < shareLock }), err
 }
@@ -92,3 +93,14 @@ const lockNotAvailable = "55P03"
 
 // IsLocked reports whether a statement failed because somebody else has locked a row or table for too long.
 func IsLocked(err error) bool { return pgerr.Is(err, lockNotAvailable) }
+
+// Producers names the open transactions that have written to the outbox: all for nil, and otherwise those that are among
+// the given ones.
+func Producers(ctx context.Context, db fetch.DB, among []string) ([]string, error) {
+	return fetch.Values[string](ctx, db, "find open producers", `
+SELECT virtualtransaction
+  FROM pg_locks
+ WHERE relation = 'weir.outbox'::regclass AND mode = 'RowExclusiveLock'
+   AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+   AND (virtualtransaction = ANY ($1::text[])) IS NOT FALSE`, among)
+}

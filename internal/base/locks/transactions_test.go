@@ -1,4 +1,4 @@
-package machine_test
+package locks_test
 
 import (
 	"context"
@@ -6,16 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // A transaction that locks a whole table is named, with the statement that ends it.
 func TestHoldersAreNamed(t *testing.T) {
 	db := pgtest.Migrated(t)
-	look := func() []machine.Transaction {
+	look := func() []locks.Transaction {
 		t.Helper()
-		found, err := machine.Holders(t.Context(), db.Pool())
+		found, err := locks.Holders(t.Context(), db.Pool())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package machine
+package action
 
 import (
 	"context"
@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Act is a row of weir.acts: what a person has confirmed, and what came of it. It has an Operation for each item that it
@@ -14,22 +17,22 @@ import (
 //
 // Invariant: Done + Left <= Asked, and they are equal if and only if FinishedAt is set.
 type Act struct {
-	ID              int64         `json:"operation"`
-	At              time.Time     `json:"at"`
-	Token           string        `json:"token"` // of its preview; "" if it isn't kept
-	Action          string        `json:"action"`
-	Selection       string        `json:"selection"` // on what, in words
-	LookedBy        string        `json:"looked_by"`
-	Actor           string        `json:"actor"` // who confirmed it
-	Reason          string        `json:"reason"`
-	From            []State       `json:"from"`
-	Asked           int           `json:"asked"` // items, or 1 for an hour
-	Done            int           `json:"done" db:"-"`
-	Moved           map[State]int `json:"moved"` // by state; for an action on usage, by a word such as "billed"
-	Left            int           `json:"left"`
-	LeftItems       []LeftItem    `json:"left_items"` // the first 1,000
-	Acknowledgement int64         `json:"acknowledgement,omitempty"`
-	FinishedAt      *time.Time    `json:"finished_at"` // nil while it runs, and after an interruption
+	ID              int64                 `json:"operation"`
+	At              time.Time             `json:"at"`
+	Token           string                `json:"token"` // of its preview; "" if it isn't kept
+	Action          string                `json:"action"`
+	Selection       string                `json:"selection"` // on what, in words
+	LookedBy        string                `json:"looked_by"`
+	Actor           string                `json:"actor"` // who confirmed it
+	Reason          string                `json:"reason"`
+	From            []machine.State       `json:"from"`
+	Asked           int                   `json:"asked"` // items, or 1 for an hour
+	Done            int                   `json:"done" db:"-"`
+	Moved           map[machine.State]int `json:"moved"` // by state; for an action on usage, by a word such as "billed"
+	Left            int                   `json:"left"`
+	LeftItems       []LeftItem            `json:"left_items"` // the first 1,000
+	Acknowledgement int64                 `json:"acknowledgement,omitempty"`
+	FinishedAt      *time.Time            `json:"finished_at"` // nil while it runs, and after an interruption
 }
 
 const leftMost = 1000
@@ -70,9 +73,9 @@ SELECT id, at, coalesce(token, ''), action, selection, looked_by, actor, reason,
  LIMIT nullif($6::bigint, 0)`
 
 // Acts returns the acts that f selects, newest first.
-func Acts(ctx context.Context, db DB, f ActFilter) ([]*Act, error) {
+func Acts(ctx context.Context, db machine.DB, f ActFilter) ([]*Act, error) {
 	rows, err := db.Query(ctx, actsSQL, f.ID, f.Token, f.Actor, f.Item, f.Before, f.Limit)
-	acts, err := Collect("read acts", rows, err, pgx.RowToAddrOfStructByPos[Act])
+	acts, err := fetch.Collect(fetch.Of("read acts", rows, err), pgx.RowToAddrOfStructByPos[Act])
 	for _, a := range acts {
 		a.count()
 	}
@@ -99,7 +102,7 @@ func EnterAct(ctx context.Context, tx pgx.Tx, a Act) (*Act, error) {
 		_, err = tx.Exec(ctx, `SELECT set_config('weir.act', $1::bigint::text, true)`, a.ID)
 	}
 	if err != nil {
-		return nil, Wrap("record the act", err)
+		return nil, machine.Wrap("record the act", err)
 	}
 	found, err := Acts(ctx, tx, ActFilter{ID: a.ID})
 	if err != nil {
@@ -126,32 +129,32 @@ func (a *Act) Save(ctx context.Context, tx pgx.Tx) error {
 	if err == nil {
 		err = tx.QueryRow(ctx, saveActSQL, a.ID, string(text), a.Left, a.Acknowledgement, whole).Scan(&a.FinishedAt)
 	}
-	return Wrap("record the act", err)
+	return machine.Wrap("record the act", err)
 }
 
 // MoveShown is TakeShown, and calls move for the items that are as they were shown. move returns the ids that it changed.
 // MoveShown returns the items that were moved, and the others. An item that the database refuses to move is among the
 // others, with the reason.
-func MoveShown(ctx context.Context, tx pgx.Tx, token string, digests []string, move func(DB, []Recovery) ([]int64, error)) (moved []Recovery, left []LeftItem, err error) {
+func MoveShown(ctx context.Context, tx pgx.Tx, token string, digests []string, move func(machine.DB, []machine.Recovery) ([]int64, error)) (moved []machine.Recovery, left []LeftItem, err error) {
 	shown, err := takePortion(ctx, tx, token, digests)
 	if err != nil || len(shown) == 0 {
 		return nil, nil, err
 	}
 	type result struct {
-		same []Recovery
+		same []machine.Recovery
 		left []LeftItem
 	}
-	parts, err := Apart(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db DB, shown []Shown) (r result, err error) {
+	parts, err := machine.Apart(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db machine.DB, shown []Shown) (r result, err error) {
 		if r.same, r.left, err = lockShown(ctx, db, shown); err != nil {
 			return r, err
 		}
 		ids, err := move(db, r.same)
 		if err == nil && len(ids) != len(r.same) {
-			err = ErrUnchanged
+			err = machine.ErrUnchanged
 		}
 		return r, err
 	})
-	var refused RowErrors
+	var refused machine.RowErrors
 	if err := refused.Keep(err); err != nil {
 		return nil, nil, err
 	}

@@ -163,8 +163,8 @@ func (a *Action) record(ctx context.Context, db DB, selection string, change fun
 	if effect.Usage != "" {
 		selection += ": " + strings.ReplaceAll(effect.Usage, "`", "")
 	}
-	act := machine.Act{Action: a.Name, Selection: selection, Asked: int(effect.Count)}
-	return a.RecordOnce(ctx, db, act, func(tx pgx.Tx, entry *machine.Act) error {
+	act := Act{Action: a.Name, Selection: selection, Asked: int(effect.Count)}
+	return a.RecordOnce(ctx, db, act, func(tx pgx.Tx, entry *Act) error {
 		entry.Moved = map[machine.State]int{machine.State(effect.Outcome): entry.Asked}
 		return change(tx)
 	})

@@ -126,7 +126,7 @@ func TestOnlyAConfirmedChangeIsKeptAndRecorded(t *testing.T) {
 	if c, err := try(Answer{}); err != nil || c.Changes[0] != 3 {
 		t.Errorf("want one change to be kept, got %+v, %v", c, err)
 	}
-	acts, err := machine.Acts(ctx, db.Pool(), machine.ActFilter{})
+	acts, err := Acts(ctx, db.Pool(), ActFilter{})
 	if err != nil || len(acts) != 1 || acts[0].Actor != "ann" || acts[0].Action != "raise" || acts[0].FinishedAt == nil {
 		t.Errorf("got the records %+v, %v", acts, err)
 	}

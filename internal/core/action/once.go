@@ -6,8 +6,6 @@ import (
 	"sort"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/machine"
 )
 
 // What a preview has shown can come back: a lane is resumed, or the same amount is held again. So that the old
@@ -47,7 +45,7 @@ func (a *Action) Renew(ctx context.Context, databases ...DB) (err error) {
 
 func recorded(ctx context.Context, db DB, token string) (found bool, _ error) {
 	err := Rehearse(ctx, db, func(tx pgx.Tx) error {
-		acts, err := machine.Acts(ctx, tx, machine.ActFilter{Token: token})
+		acts, err := Acts(ctx, tx, ActFilter{Token: token})
 		found = len(acts) > 0
 		return err
 	})
@@ -56,12 +54,12 @@ func recorded(ctx context.Context, db DB, token string) (found bool, _ error) {
 
 // RecordOnce is Record for a step that does the whole action. Of two who confirm one renewed token at once, the second
 // gets an error.
-func (a *Action) RecordOnce(ctx context.Context, db DB, act machine.Act, do Step) error {
+func (a *Action) RecordOnce(ctx context.Context, db DB, act Act, do Step) error {
 	if a.renewed {
 		act.Token = a.Token
 	}
 	first := false
-	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, entry *machine.Act) error {
+	_, err := Record(ctx, db, act, a.By, func(tx pgx.Tx, entry *Act) error {
 		first = true
 		return do(tx, entry)
 	})

@@ -1,6 +1,7 @@
-package machine
+package action
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,12 +14,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Shown is an item as a preview has shown it, and where it would go.
 type Shown struct {
-	Recovery
-	From State
+	machine.Recovery
+	From machine.State
 }
 
 // ProofLife is how long the items of a preview can be moved: later, the provider may have counted an event that it took
@@ -28,13 +30,17 @@ const ProofLife = time.Hour
 // Portion is how many items of an act one transaction moves.
 const Portion = 1000
 
+// ErrNoPreview reports that no preview has a token: it is mistyped, or of another database, or more than a day old.
+// Test with errors.Is.
+var ErrNoPreview = errors.New("there is no preview with this token, so nothing was done: run the preview again")
+
 // ErrAltered is returned for a stored preview that isn't what its token stands for.
 var ErrAltered = errors.New("this preview was altered in the database, so nothing more was done: " +
 	"find out who writes to weir.previews and weir.proofs, then run the preview again")
 
 // Digests returns a digest of each portion of a preview's items, for TakeShown.
 func Digests(items []Shown) (digests []string) {
-	items, _, _ = refs(items)
+	items = byID(items)
 	for portion := range slices.Chunk(items, Portion) {
 		h := sha256.New()
 		for _, s := range portion {
@@ -66,27 +72,23 @@ func KeepPreview(ctx context.Context, tx pgx.Tx, token string, summary any, item
 	const step = "save the preview"
 	text, err := json.Marshal(summary)
 	if err != nil {
-		return at, Wrap(step, err)
+		return at, machine.Wrap(step, err)
 	}
 	for part := range slices.Chunk(items, 10*Portion) {
-		part, ids, tokens := refs(part)
-		_, err := tx.Exec(ctx, keepShownSQL, token, ids, tokens,
-			column(part, func(s *Shown) []byte { return s.Identity[:] }),
-			column(part, func(s *Shown) string { return string(s.From) }),
-			column(part, func(s *Shown) string { return string(s.To) }),
-			column(part, func(s *Shown) string { return s.Why }))
+		c := columnsOf(part)
+		_, err := tx.Exec(ctx, keepShownSQL, token, c.ids, c.tokens, c.identities, c.from, c.to, c.why)
 		if err != nil {
-			return at, Wrap(step, err)
+			return at, machine.Wrap(step, err)
 		}
 	}
-	err = tx.QueryRow(ctx, keepPreviewSQL, token, string(text), toSeconds(ProofLife)).Scan(&at)
-	return at, Wrap(step, err)
+	err = tx.QueryRow(ctx, keepPreviewSQL, token, string(text), ProofLife.Seconds()).Scan(&at)
+	return at, machine.Wrap(step, err)
 }
 
 // ReadPreview reads what KeepPreview has stored into summary. It returns when that was, and the time now.
 //
 // Errors: ErrNoPreview.
-func ReadPreview(ctx context.Context, db DB, token string, summary any) (at, now time.Time, err error) {
+func ReadPreview(ctx context.Context, db machine.DB, token string, summary any) (at, now time.Time, err error) {
 	rows := fetch.Rows(ctx, db, "read the preview",
 		`SELECT shown, made_at, clock_timestamp() FROM weir.previews WHERE token = $1`, token)
 	if err = rows.One(summary, &at, &now); errors.Is(err, pgx.ErrNoRows) {
@@ -118,7 +120,7 @@ SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
 // as they were shown, and the others. It returns nothing at the end, and after ProofLife.
 //
 // Errors: ErrAltered, if the portion has none of the digests.
-func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (same []Recovery, left []LeftItem, err error) {
+func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (same []machine.Recovery, left []LeftItem, err error) {
 	shown, err := takePortion(ctx, tx, token, digests)
 	if err != nil {
 		return nil, nil, err
@@ -128,9 +130,9 @@ func TakeShown(ctx context.Context, tx pgx.Tx, token string, digests []string) (
 
 // takePortion removes and returns the next portion of a preview's items.
 func takePortion(ctx context.Context, tx pgx.Tx, token string, digests []string) ([]Shown, error) {
-	rows := fetch.Rows(ctx, tx, "read the preview's items", takeShownSQL, token, Portion, toSeconds(ProofLife))
+	rows := fetch.Rows(ctx, tx, "read the preview's items", takeShownSQL, token, Portion, ProofLife.Seconds())
 	shown, err := fetch.Fields(rows, func(s *Shown) []any {
-		return []any{&s.ID, &s.Token, (*identityColumn)(&s.Identity), &s.From, &s.To, &s.Why}
+		return []any{&s.ID, &s.Token, (*fetch.Digest)(&s.Identity), &s.From, &s.To, &s.Why}
 	})
 	if err != nil {
 		return nil, err
@@ -144,11 +146,10 @@ func takePortion(ctx context.Context, tx pgx.Tx, token string, digests []string)
 }
 
 // lockShown locks items, and returns those that are still as they were shown, and the others.
-func lockShown(ctx context.Context, tx DB, shown []Shown) (same []Recovery, left []LeftItem, err error) {
-	shown, ids, tokens := refs(shown)
-	locked, err := fetch.Structs[LeftItem](ctx, tx, "lock the preview's items", lockShownSQL, ids, tokens,
-		column(shown, func(s *Shown) []byte { return s.Identity[:] }),
-		column(shown, func(s *Shown) string { return string(s.From) }))
+func lockShown(ctx context.Context, tx machine.DB, shown []Shown) (same []machine.Recovery, left []LeftItem, err error) {
+	shown = byID(shown)
+	c := columnsOf(shown)
+	locked, err := fetch.Structs[LeftItem](ctx, tx, "lock the preview's items", lockShownSQL, c.ids, c.tokens, c.identities, c.from)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,4 +174,28 @@ func lockShown(ctx context.Context, tx DB, shown []Shown) (same []Recovery, left
 type LeftItem struct {
 	ID  int64  `json:"id"`
 	Now string `json:"now"` // what the act found instead, such as pending, abandoned or removed
+}
+
+// byID returns a copy of items in the order in which all statements lock them.
+func byID(items []Shown) []Shown {
+	return slices.SortedFunc(slices.Values(items), func(a, b Shown) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// shownColumns has items as the arrays that the statements unnest.
+type shownColumns struct {
+	ids, tokens   []int64
+	identities    [][]byte
+	from, to, why []string
+}
+
+func columnsOf(items []Shown) (c shownColumns) {
+	for _, s := range items {
+		c.ids = append(c.ids, s.ID)
+		c.tokens = append(c.tokens, s.Token)
+		c.identities = append(c.identities, s.Identity[:])
+		c.from = append(c.from, string(s.From))
+		c.to = append(c.to, string(s.To))
+		c.why = append(c.why, s.Why)
+	}
+	return c
 }

@@ -17,10 +17,10 @@ type DB interface {
 }
 
 // Step does a part of an action, or all of it, and notes in a what it has done.
-type Step func(tx pgx.Tx, a *machine.Act) error
+type Step func(tx pgx.Tx, a *Act) error
 
 // Record runs a step and records it, in one transaction, unless the action is finished. It returns the record.
-func Record(ctx context.Context, db DB, act machine.Act, by machine.Operator, do Step) (a *machine.Act, err error) {
+func Record(ctx context.Context, db DB, act Act, by machine.Operator, do Step) (a *Act, err error) {
 	if err := by.Validate(); err != nil {
 		return nil, InputError{err}
 	}
@@ -28,7 +28,7 @@ func Record(ctx context.Context, db DB, act machine.Act, by machine.Operator, do
 	act.Reason = by.Reason
 	act.LookedBy = cmp.Or(act.LookedBy, by.Actor)
 	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
-		if a, err = machine.EnterAct(ctx, tx, act); err != nil || a.FinishedAt != nil {
+		if a, err = EnterAct(ctx, tx, act); err != nil || a.FinishedAt != nil {
 			return err
 		}
 		if err := do(tx, a); err != nil {

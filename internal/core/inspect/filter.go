@@ -1,4 +1,4 @@
-package machine
+package inspect
 
 import (
 	"context"
@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Filter selects the items that fit all of its fields. An item fits a list if it has any of its values, and every item
 // fits an empty one. The zero value selects none, since its Limit is 0.
 type Filter struct {
 	IDs       []int64 // nil for any; an empty list selects none
-	States    []State
+	States    []machine.State
 	Attention bool // only those that wait for a person
 	Expired   bool // only leased ones whose lease has expired: the next claim takes them over
 	InDoubt   bool // only accepted ones that a failover has left in doubt
@@ -77,7 +78,7 @@ func (f *Filter) narrowing() []condition {
 		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``),
 		{len(f.Payload) > 0, payloadPredicate(f.Payload), `o.payload @@ (SELECT $::text::jsonpath)`, ``},
 		{f.Contains != "", f.Contains, `o.payload @> $::text::jsonb`, ``},
-		{f.Age > 0, toSeconds(f.Age), `o.inserted_at <= now() - $ * interval '1 second'`, `a.since <= now() - $ * interval '1 second'`},
+		{f.Age > 0, f.Age.Seconds(), `o.inserted_at <= now() - $ * interval '1 second'`, `a.since <= now() - $ * interval '1 second'`},
 		{!f.Since.IsZero(), f.Since, `o.inserted_at >= $`, `a.since >= $`},
 		{!f.Until.IsZero(), f.Until, `o.inserted_at < $`, `a.since < $`},
 		{f.Act != 0, f.Act, `d.id IN (SELECT item_id FROM weir.operations WHERE act_id = $)`, ``},
@@ -108,7 +109,11 @@ func (f *Filter) customersSQL() string {
 // patterns returns patterns for LIKE that have each text after before, and anything behind it.
 func patterns(before string, texts []string) []string {
 	escape := strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`)
-	return column(texts, func(text *string) string { return before + escape.Replace(*text) + "%" })
+	var all []string
+	for _, text := range texts {
+		all = append(all, before+escape.Replace(text)+"%")
+	}
+	return all
 }
 
 // Narrowed reports whether f selects by more than ids and states.
@@ -129,7 +134,7 @@ func (f *Filter) selection() (s selection) {
 		condition{f.IDs != nil, f.IDs, `d.id = ANY ($)`, ``},
 		condition{len(f.States) > 0, f.States, `d.state = ANY ($::text[])`, `a.state = ANY ($::text[])`},
 		condition{f.Expired, true, `$ AND d.state = 'leased' AND d.lease_expires_at < clock_timestamp()`, ``},
-		condition{f.InDoubt, true, `$ AND ` + InDoubtSQL, ``},
+		condition{f.InDoubt, true, `$ AND ` + machine.InDoubtSQL, ``},
 		condition{f.After != 0, f.After, `d.id > $ AND o.id > $`, `a.id > $`},
 		condition{f.Before != 0, f.Before, `d.id < $ AND o.id < $`, `a.id < $`},
 	) {
@@ -157,16 +162,16 @@ func (f *Filter) selection() (s selection) {
 
 // indexed returns the predicate of the partial index that has all items of f, if there is one.
 func (f *Filter) indexed() string {
-	only := func(states ...State) bool {
-		return len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s State) bool { return !slices.Contains(states, s) })
+	only := func(states ...machine.State) bool {
+		return len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s machine.State) bool { return !slices.Contains(states, s) })
 	}
 	abandoned := f.Abandoned || f.IDs != nil || f.Act != 0
 	switch {
-	case f.Attention, !abandoned && only(Uncertain, Rejected, Quarantined):
+	case f.Attention, !abandoned && only(machine.Uncertain, machine.Rejected, machine.Quarantined):
 		return `d.attention`
-	case f.Expired, only(Pending, Leased):
+	case f.Expired, only(machine.Pending, machine.Leased):
 		return `d.open`
-	case only(Accepted):
+	case only(machine.Accepted):
 		return `d.accepted_at IS NOT NULL AND d.confirmed_at IS NULL`
 	case abandoned:
 		return `true`
@@ -182,14 +187,14 @@ func (f *Filter) order() string {
 }
 
 // CountItems returns how many items f selects, up to f.Limit.
-func CountItems(ctx context.Context, db DB, f Filter) (n int64, err error) {
+func CountItems(ctx context.Context, db machine.DB, f Filter) (n int64, err error) {
 	s := f.selection()
 	return fetch.Value[int64](ctx, db, "count items",
 		`SELECT count(*) FROM (SELECT`+s.ids+` LIMIT `+strconv.Itoa(f.Limit)+`) s`, s.args...)
 }
 
 // Beyond returns the id of the first item that f would select after its Limit, or 0 if there is none.
-func Beyond(ctx context.Context, db DB, f Filter) (id int64, err error) {
+func Beyond(ctx context.Context, db machine.DB, f Filter) (id int64, err error) {
 	s := f.selection()
 	return fetch.Value[int64](ctx, db, "count items",
 		`SELECT coalesce((SELECT id`+s.ids+f.order()+` OFFSET `+strconv.Itoa(f.Limit)+` LIMIT 1), 0)`, s.args...)
@@ -197,7 +202,7 @@ func Beyond(ctx context.Context, db DB, f Filter) (id int64, err error) {
 
 // Queued are the items that wait for a person in one state and for one reason.
 type Queued struct {
-	State  State
+	State  machine.State
 	Code   string
 	Lanes  []string
 	Items  int64
@@ -229,7 +234,7 @@ SELECT substring(o.payload ->> 'value' FROM '^-?[0-9.]{1,40}$')
 
 // Queue counts the items that wait for a person, the most frequent reason first. It reads no other items. If the outbox
 // can't be read, the counts come without values.
-func Queue(ctx context.Context, db DB) ([]Queued, error) {
+func Queue(ctx context.Context, db machine.DB) ([]Queued, error) {
 	const step = "count the queue"
 	found, err := fetch.Structs[Queued](ctx, db, step, fmt.Sprintf(queueSQL, firstValueSQL))
 	if err == nil {

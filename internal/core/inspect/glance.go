@@ -1,10 +1,11 @@
-package machine
+package inspect
 
 import (
 	"context"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Glance is what every page of the console shows of a database.
@@ -37,7 +38,7 @@ SELECT clock_timestamp(), current_database()::text,
        pg_is_in_recovery() OR NOT has_table_privilege('weir.previews', 'INSERT')`
 
 // ReadGlance reads a Glance in one statement.
-func ReadGlance(ctx context.Context, db DB) (g Glance, err error) {
+func ReadGlance(ctx context.Context, db machine.DB) (g Glance, err error) {
 	err = fetch.Rows(ctx, db, "count what needs a person", glanceSQL, GlanceLimit+1).
 		One(&g.Now, &g.Database, &g.Attention, &g.Drifts, &g.ReadOnly)
 	return g, err

@@ -1,10 +1,11 @@
-package machine
+package inspect
 
 import (
 	"context"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Misaddressed are rejected items that wait for a person, and name the same customer.
@@ -33,7 +34,7 @@ SELECT lane, customer, successor, array_agg(tenant ORDER BY tenant), sum(items):
  LIMIT $2`
 
 // ReadMisaddressed returns the items that are rejected with a code, by customer and successor, the most first.
-func ReadMisaddressed(ctx context.Context, db DB, code string, limit int) ([]Misaddressed, error) {
+func ReadMisaddressed(ctx context.Context, db machine.DB, code string, limit int) ([]Misaddressed, error) {
 	return fetch.Structs[Misaddressed](ctx, db, "count the queue by customer", misaddressedSQL, code, limit)
 }
 
@@ -42,6 +43,6 @@ SELECT EXISTS (SELECT FROM weir.removals
                 WHERE greatest((unconfirmed ->> $1::text)::timestamptz, (confirmed ->> $1::text)::timestamptz) >= $2)`
 
 // RemovedSince reports whether retention may have removed an item that a lane has sent since a time.
-func RemovedSince(ctx context.Context, db DB, lane string, since time.Time) (bool, error) {
+func RemovedSince(ctx context.Context, db machine.DB, lane string, since time.Time) (bool, error) {
 	return fetch.Value[bool](ctx, db, "read what was removed", latestRemovedSQL, lane, since)
 }

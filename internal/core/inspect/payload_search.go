@@ -1,4 +1,4 @@
-package machine
+package inspect
 
 import (
 	"encoding/json"

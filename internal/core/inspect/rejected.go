@@ -1,10 +1,11 @@
-package machine
+package inspect
 
 import (
 	"context"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // This file reads what people may have done about the usage of rejected items, without touching the items.
@@ -47,13 +48,13 @@ type WriteOff struct {
 }
 
 // WriteOffs returns those of some customers in some lanes, and all in the lanes whose customers have aliases.
-func WriteOffs(ctx context.Context, db DB, lanes, customers, aliased []string) ([]WriteOff, error) {
+func WriteOffs(ctx context.Context, db machine.DB, lanes, customers, aliased []string) ([]WriteOff, error) {
 	return fetch.Structs[WriteOff](ctx, db, "read write-offs", writtenOffSQL, lanes, customers, aliased)
 }
 
 // Corrections returns up to limit items after an item, among which are any corrections of a lane's rejected items.
 // Those that were enqueued before unseen may be missing.
-func Corrections(ctx context.Context, db DB, lane string, after int64, rejected []int64, limit int) (ids []int64, unseen time.Time, err error) {
+func Corrections(ctx context.Context, db machine.DB, lane string, after int64, rejected []int64, limit int) (ids []int64, unseen time.Time, err error) {
 	err = fetch.Rows(ctx, db, "look for corrections", correctionsSQL, lane, after, rejected, limit).One(&ids, &unseen)
 	return ids, unseen, err
 }

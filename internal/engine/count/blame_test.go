@@ -9,10 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Relays that start together wait for each other. Neither may tell a person to end the other's transaction.
@@ -42,7 +42,7 @@ func TestUpkeepReportsOnlyALastingLock(t *testing.T) {
 	}
 	c.extended = time.Time{}
 	c.extend(t.Context())
-	if err := trim(t.Context()); !machine.IsLocked(err) || said.Len() == 0 {
+	if err := trim(t.Context()); !locks.IsLocked(err) || said.Len() == 0 {
 		t.Errorf("the second time: %v, with the log %q", err, &said)
 	}
 }

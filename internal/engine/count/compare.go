@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // compareEvery is how often a relay compares its meters with those in force, if no relay comes or goes.
@@ -47,7 +47,7 @@ func (c *Counter) compare(ctx context.Context) error {
 	var changed int64
 	if outdated || slices.ContainsFunc(found, mine) {
 		changed, err = c.store(ctx, plans)
-		if machine.IsLocked(err) {
+		if locks.IsLocked(err) {
 			c.log().Warn("this relay's meters aren't stored, since somebody has locked weir.meters; usage is counted by those in force",
 				"retry_in", compareEvery, "error", store.Blame(ctx, c.DB, err, "weir.meters"))
 		} else if err != nil {

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
 	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
 	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -224,7 +224,7 @@ const lockTimeout = 2 * time.Second
 // waited logs the second cut in a row that has waited for a lock in vain. The first may have met a locked window, which
 // the second gets past. For another relay, a cut doesn't wait.
 func (c *Counter) waited(ctx context.Context, err error, took time.Duration) {
-	if !machine.IsLocked(err) || took < lockTimeout {
+	if !locks.IsLocked(err) || took < lockTimeout {
 		c.timeouts = 0
 		return
 	}

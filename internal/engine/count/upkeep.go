@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
@@ -131,6 +132,6 @@ type lockStreak struct{ locked bool }
 // first takes the result of a try, and reports whether it met a lock while the try before didn't.
 func (s *lockStreak) first(err error) bool {
 	before := s.locked
-	s.locked = machine.IsLocked(err)
+	s.locked = locks.IsLocked(err)
 	return s.locked && !before
 }

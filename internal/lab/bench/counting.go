@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/machine"
 )
 
 // usageRig is what weir bench usage measures on: a rig that knows how many rows of raw usage it has inserted.
@@ -48,7 +48,7 @@ func (r *usageRig) proved(ctx context.Context, relay *process.Relay) error {
 SELECT weir.trim_usage('1000 years') IS NOT NULL
    AND NOT EXISTS (SELECT FROM weir.usage_partitions p, weir.cursors c
                     WHERE c.source = 'usage' AND p.hi <= pg_snapshot_xmin(c.snapshot) AND p.newest IS NULL AND p.drift IS NULL)`).Scan(&done)
-		if machine.IsLocked(err) { // by a long cut
+		if locks.IsLocked(err) { // by a long cut
 			return false, nil
 		}
 		return done, err

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 //go:embed templates
@@ -27,7 +27,7 @@ func pages(s *web.Site, _ []kit.Desk) []web.Route {
 			Parameters: []string{"q"}, Scope: web.Everywhere},
 		{Pattern: "/reconcile", Menu: "Reconcile", Key: "r", Rank: 70, Billing: true, Template: "reconcile", Read: c.reconcile,
 			Parameters: []string{"lane", "customer", "meter", "from", "to", "items"},
-			Badge:      func(g machine.Glance) int64 { return g.Drifts }},
+			Badge:      func(g inspect.Glance) int64 { return g.Drifts }},
 		{Pattern: "/reconcile.csv", Read: c.driftsFile,
 			Parameters: []string{"lane", "customer", "meter", "from", "to"}},
 		{Pattern: "/invoices", Menu: "Invoices", Key: "v", Rank: 80, Billing: true, Template: "invoices", Read: c.invoices,

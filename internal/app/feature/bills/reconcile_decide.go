@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 // decide shows what a person's decision about a differing hour would do.
@@ -51,8 +51,8 @@ func (r *reconciliation) decide(ctx context.Context, a *kit.App) error {
 // reportRejected says so if the items of --missing were all rejected with their unknown customer, and reports whether
 // they were.
 func (r *reconciliation) reportRejected(ctx context.Context, a *kit.App) (bool, error) {
-	dropped := machine.Filter{IDs: r.missing, Reasons: []string{reconcile.UnknownCustomer}, Limit: len(r.missing), Brief: true}
-	found, err := machine.Records(ctx, a.DB, dropped)
+	dropped := inspect.Filter{IDs: r.missing, Reasons: []string{reconcile.UnknownCustomer}, Limit: len(r.missing), Brief: true}
+	found, err := inspect.Records(ctx, a.DB, dropped)
 	if err != nil || len(found) < len(r.missing) {
 		return false, err
 	}
@@ -92,9 +92,9 @@ func undo(ctx context.Context, a *kit.App, number int64) error {
 	act := &a.Action
 	act.Name = "undo"
 	act.Show(number, k)
-	entry := machine.Act{Action: act.Name, Selection: admin.Place(k.Key), Asked: 1}
+	entry := action.Act{Action: act.Name, Selection: admin.Place(k.Key), Asked: 1}
 	err = act.Do(func() error {
-		_, err := action.Record(ctx, a.DB, entry, act.By, func(tx pgx.Tx, entry *machine.Act) error {
+		_, err := action.Record(ctx, a.DB, entry, act.By, func(tx pgx.Tx, entry *action.Act) error {
 			entry.Acknowledgement = number
 			return reconcile.Undo(ctx, tx, number, act.By)
 		})

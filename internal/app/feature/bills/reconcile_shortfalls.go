@@ -84,8 +84,8 @@ func billHours(ctx context.Context, a *kit.App, hours []reconcile.Shortfall) (fa
 	if billed == 0 {
 		return failure
 	}
-	entry := machine.Act{Action: a.Action.Name, Selection: "hours in weir reconcile list --resolved", Asked: billed}
-	_, err := action.Record(ctx, a.DB, entry, a.Action.By, func(_ pgx.Tx, entry *machine.Act) error {
+	entry := action.Act{Action: a.Action.Name, Selection: "hours in weir reconcile list --resolved", Asked: billed}
+	_, err := action.Record(ctx, a.DB, entry, a.Action.By, func(_ pgx.Tx, entry *action.Act) error {
 		entry.Moved = map[machine.State]int{"billed": billed}
 		return nil
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
@@ -95,7 +96,11 @@ func listRemovable(ctx context.Context, a *kit.App, rules ...machine.Retention) 
 	listed := 0
 	for _, r := range rules {
 		for after := int64(0); ; {
-			page, err := store.RemovableRecords(ctx, r, after, 1000)
+			ids, err := store.RemovableIDs(ctx, r, after, 1000)
+			if err != nil {
+				return err
+			}
+			page, err := inspect.Records(ctx, a.DB, inspect.Filter{IDs: append([]int64{}, ids...), OldestFirst: true, Limit: len(ids)})
 			if err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -81,7 +82,7 @@ func actionCommand(act *admin.Action, c *kit.Command) *kit.Command {
 // selection holds the flags of an action that say which items it takes.
 type selection struct {
 	act      *admin.Action
-	filter   machine.Filter
+	filter   inspect.Filter
 	states   []string
 	count    int  // --count
 	twice    bool // --may-bill-twice

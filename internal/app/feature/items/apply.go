@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -45,7 +46,7 @@ func Apply(ctx context.Context, a *kit.App, mayBillTwice bool, fits func(*admin.
 func confirm(ctx context.Context, a *kit.App, p *admin.Preview, mayBillTwice bool) (*admin.Applied, error) {
 	sofar := p.Act
 	yes := admin.Confirmation{Token: p.Token, By: a.Action.By, MayBillTwice: mayBillTwice}
-	yes.Progress = func(act *machine.Act) {
+	yes.Progress = func(act *action.Act) {
 		if sofar = act; (act.Done+act.Left)%progressFrom == 0 && act.FinishedAt == nil {
 			a.Stderr.Say("%d of %d", act.Done+act.Left, act.Asked)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 func unknownCustomerDesk() kit.Desk {
@@ -57,7 +57,7 @@ func changeCustomerCommand() *kit.Command {
 		Long:    "weir abandons each item, and enqueues a copy that names the new customer.",
 		Confirm: action.Signed,
 	}
-	var filter machine.Filter
+	var filter inspect.Filter
 	c.Func("items", "", func(query string) error { return addAddress(&filter, query) })
 	customer := c.String("customer", "", "")
 	c.Check = func(*kit.App) error {

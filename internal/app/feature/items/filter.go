@@ -8,11 +8,11 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // filterFlags adds the filters that list shares with the commands that change items, and with the console.
-func filterFlags(c *kit.Command, f *machine.Filter) {
+func filterFlags(c *kit.Command, f *inspect.Filter) {
 	for _, field := range admin.Fields(f) {
 		if field.Flag != "" {
 			c.Func(field.Flag, field.Usage, field.Add)
@@ -25,7 +25,7 @@ func filterFlags(c *kit.Command, f *machine.Filter) {
 	kit.Alias(&c.FlagSet, "quarantine-reason", "reason-code")
 }
 
-func addAddress(f *machine.Filter, text string) error {
+func addAddress(f *inspect.Filter, text string) error {
 	text, _, _ = strings.Cut(text, "#")
 	page, query, whole := strings.Cut(text, "?")
 	if !whole && strings.Contains(text, "=") {

@@ -10,12 +10,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
 // listCommand returns weir list, which lists items.
 func listCommand() *kit.Command {
-	var f machine.Filter
+	var f inspect.Filter
 	var l listing
 	var states []string
 	var watch bool
@@ -119,7 +120,7 @@ func (l *listing) resolve(a *kit.App) (int, error) {
 	return l.limit, kit.AtLeast1("--limit", l.limit)
 }
 
-func printPage(a *kit.App, p *admin.Page, f machine.Filter) {
+func printPage(a *kit.App, p *admin.Page, f inspect.Filter) {
 	PrintItems(a, p.Items)
 	next := fmt.Sprint("--before ", p.Next)
 	if f.OldestFirst {

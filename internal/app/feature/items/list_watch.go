@@ -9,12 +9,13 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
 // watchItems reads a page of items again and again, until ctx ends. A terminal shows the page; anything else gets the
 // items that have come or changed. Once it has begun, it outlasts a database that is away.
-func watchItems(ctx context.Context, a *kit.App, f machine.Filter, format string, every time.Duration) (err error) {
+func watchItems(ctx context.Context, a *kit.App, f inspect.Filter, format string, every time.Duration) (err error) {
 	var write func(*machine.Record) error
 	if format != "" {
 		if write, err = admin.ItemWriter(a.Stdout, format); err != nil {
@@ -52,7 +53,7 @@ func watchItems(ctx context.Context, a *kit.App, f machine.Filter, format string
 
 // itemWatch follows the first page of a filter. It misses what comes and goes between two looks.
 type itemWatch struct {
-	Filter machine.Filter
+	Filter inspect.Filter
 	known  map[int64]sighting
 }
 
@@ -75,7 +76,7 @@ func (w *itemWatch) Next(ctx context.Context, db machine.DB) (p *admin.Page, cha
 		delete(gone, r.ID)
 	}
 	if len(gone) > 0 {
-		if changed, err = machine.Records(ctx, db, machine.Filter{IDs: slices.Collect(maps.Keys(gone)), Limit: len(gone), Brief: w.Filter.Brief}); err != nil {
+		if changed, err = inspect.Records(ctx, db, inspect.Filter{IDs: slices.Collect(maps.Keys(gone)), Limit: len(gone), Brief: w.Filter.Brief}); err != nil {
 			return nil, nil, err
 		}
 	}

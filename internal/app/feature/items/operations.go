@@ -11,12 +11,11 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/machine"
 )
 
 // operationsCommand returns weir operations, which prints the record.
 func operationsCommand() *kit.Command {
-	var f machine.ActFilter
+	var f action.ActFilter
 	var l listing
 	c := &kit.Command{
 		Use:   "operations [NUMBER]",
@@ -42,7 +41,7 @@ changed, run weir list --operation NUMBER.`,
 			return nil
 		},
 		Run: func(ctx context.Context, a *kit.App) error {
-			acts, err := machine.Acts(ctx, a.DB, f)
+			acts, err := action.Acts(ctx, a.DB, f)
 			switch {
 			case err != nil:
 				return err
@@ -62,7 +61,7 @@ changed, run weir list --operation NUMBER.`,
 	return c
 }
 
-func printActs(a *kit.App, acts []*machine.Act, f machine.ActFilter) {
+func printActs(a *kit.App, acts []*action.Act, f action.ActFilter) {
 	if len(acts) == 0 {
 		a.Stderr.Say("No operations match.")
 		return
@@ -87,7 +86,7 @@ func printActs(a *kit.App, acts []*machine.Act, f machine.ActFilter) {
 	}
 }
 
-func printLeft(w kit.Text, act *machine.Act, most int) {
+func printLeft(w kit.Text, act *action.Act, most int) {
 	if act.Left == 0 {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -55,7 +56,7 @@ func (c *site) confirm(w http.ResponseWriter, r *http.Request) error {
 func (c *site) perform(ctx context.Context, p *admin.Preview, yes admin.Confirmation) error {
 	long := make(chan struct{})
 	isLong := sync.OnceFunc(func() { close(long) })
-	yes.Progress = func(a *machine.Act) {
+	yes.Progress = func(a *action.Act) {
 		if a.FinishedAt == nil {
 			isLong()
 		}

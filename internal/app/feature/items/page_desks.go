@@ -119,7 +119,7 @@ func (c *site) confirmedBefore(ctx context.Context, token string) string {
 		keepers = append(keepers, c.Front.Databases[0])
 	}
 	for _, s := range keepers {
-		acts, _ := machine.Acts(ctx, s.Read, machine.ActFilter{Token: token, Limit: 1}) // the refusal is true without it
+		acts, _ := action.Acts(ctx, s.Read, action.ActFilter{Token: token, Limit: 1}) // the refusal is true without it
 		if token != "" && len(acts) > 0 {
 			return s.Link(fmt.Sprint("/operations/", acts[0].ID), "again", true)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/machine"
 )
 
 // findPage answers which of several databases have a customer, a tenant or an item.
@@ -82,7 +82,7 @@ func (m *match) find(ctx context.Context, d *web.Site) (err error) {
 	if m.Item, err = d.FindItem(ctx, m.Items.Who); m.Item != 0 || err != nil {
 		return err
 	}
-	if err := m.Items.search(ctx, d.Read, machine.Filter{Abandoned: true}); err != nil || len(m.Items.Rows) > 0 {
+	if err := m.Items.search(ctx, d.Read, inspect.Filter{Abandoned: true}); err != nil || len(m.Items.Rows) > 0 {
 		return err
 	}
 	now := time.Now()

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -107,7 +108,7 @@ func (c *site) items(r *http.Request) (*web.View, error) {
 }
 
 // offer adds the buttons for all items that match, if the filter alone says which those are.
-func (p *itemsPage) offer(f machine.Filter) {
+func (p *itemsPage) offer(f inspect.Filter) {
 	if p.Words == "" || p.Who != "" || !p.Hour.IsZero() || f.Preview != "" {
 		return
 	}
@@ -124,27 +125,27 @@ func (p *itemsPage) offer(f machine.Filter) {
 }
 
 // search finds the items of a query that no window answers.
-func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter) error {
+func (p *itemsPage) search(ctx context.Context, db machine.DB, f inspect.Filter) error {
 	f, err := monitor.BoundByTime(ctx, db, f)
 	if err != nil {
 		return err
 	}
 	open := len(f.States) > 0 && !slices.ContainsFunc(f.States, func(s machine.State) bool { return !s.Open() })
 	if indexed := open && p.Who == "" || f.Act != 0 || f.Preview != "" || p.Who+p.Words == ""; !indexed && f.Since.IsZero() {
-		newest, err := machine.Records(ctx, db, machine.Filter{Abandoned: true, Before: f.Before, Limit: 1, Brief: true})
+		newest, err := inspect.Records(ctx, db, inspect.Filter{Abandoned: true, Before: f.Before, Limit: 1, Brief: true})
 		if len(newest) == 0 {
 			return err
 		}
 		if f.After = max(0, newest[0].ID-searchRange); f.After > 0 {
 			p.Next, p.Partial = f.After+1, true
-			oldest, err := machine.Records(ctx, db, machine.Filter{Abandoned: true, After: f.After, OldestFirst: true, Limit: 1, Brief: true})
+			oldest, err := inspect.Records(ctx, db, inspect.Filter{Abandoned: true, After: f.After, OldestFirst: true, Limit: 1, Brief: true})
 			if len(oldest) == 0 {
 				return err
 			}
 			p.SearchedFrom = oldest[0].InsertedAt
 		}
 	}
-	filters := []machine.Filter{f}
+	filters := []inspect.Filter{f}
 	if p.Who != "" {
 		filters = append(filters, f)
 		filters[0].Tenants, filters[1].Customers = []string{p.Who}, []string{p.Who}
@@ -171,7 +172,7 @@ func (p *itemsPage) search(ctx context.Context, db machine.DB, f machine.Filter)
 }
 
 // bySubjectOrKey returns the filters for a text that is neither a tenant nor a customer.
-func bySubjectOrKey(f machine.Filter, text string) (filters []machine.Filter) {
+func bySubjectOrKey(f inspect.Filter, text string) (filters []inspect.Filter) {
 	if len(f.SubjectParts) == 0 {
 		bySubject := f
 		bySubject.SubjectParts = []string{text}
@@ -186,8 +187,8 @@ func bySubjectOrKey(f machine.Filter, text string) (filters []machine.Filter) {
 
 // older adds a customer's items from before the range that f has searched, by index. If the name is only a tenant's, the
 // search stays partial.
-func (p *itemsPage) older(ctx context.Context, db machine.DB, most int, f machine.Filter) error {
-	known, err := machine.CountItems(ctx, db, machine.Filter{Customers: f.Customers, Abandoned: true, Limit: 1})
+func (p *itemsPage) older(ctx context.Context, db machine.DB, most int, f inspect.Filter) error {
+	known, err := inspect.CountItems(ctx, db, inspect.Filter{Customers: f.Customers, Abandoned: true, Limit: 1})
 	if known == 0 {
 		return err
 	}
@@ -196,10 +197,10 @@ func (p *itemsPage) older(ctx context.Context, db machine.DB, most int, f machin
 }
 
 // list reads the newest items that fit any of the filters.
-func (p *itemsPage) list(ctx context.Context, db machine.DB, most int, filters ...machine.Filter) error {
+func (p *itemsPage) list(ctx context.Context, db machine.DB, most int, filters ...inspect.Filter) error {
 	for _, f := range filters {
 		f.Limit = most + 1
-		found, err := machine.Records(ctx, db, f)
+		found, err := inspect.Records(ctx, db, f)
 		if err != nil {
 			return err
 		}

@@ -11,14 +11,15 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // errMasked is returned for what would show, or let somebody guess, a value that their role may not see.
 var errMasked = web.Forbidden("Searching and exporting payloads or errors needs the role operate.", "http.console.redact hides a part of them from the role read.")
 
 // filter reads a filter that the request's user may use.
-func (c *site) filter(r *http.Request, query url.Values) (machine.Filter, error) {
+func (c *site) filter(r *http.Request, query url.Values) (inspect.Filter, error) {
 	f, err := admin.ParseFilter(query)
 	if err == nil && c.Masks(r) && (len(f.Payload)+len(f.Errors) > 0 || f.Contains != "") {
 		err = errMasked
@@ -78,7 +79,7 @@ func (c *site) selectionFor(r *http.Request, words string) string {
 	return payloadFilter.ReplaceAllString(words, "${1}"+web.MaskedValue)
 }
 
-func (c *site) maskActs(r *http.Request, acts ...*machine.Act) {
+func (c *site) maskActs(r *http.Request, acts ...*action.Act) {
 	for _, a := range acts {
 		a.Selection = c.selectionFor(r, a.Selection)
 	}

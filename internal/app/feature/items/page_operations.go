@@ -14,18 +14,19 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
 // operationsPage is the record of what people have done.
 type operationsPage struct {
-	Acts              []*machine.Act
+	Acts              []*action.Act
 	Query             url.Values
 	Next              int64
 	Asked, Done, Left int
 }
 
-func actFilter(query url.Values) (f machine.ActFilter, err error) {
+func actFilter(query url.Values) (f action.ActFilter, err error) {
 	f.Actor = query.Get("actor")
 	if f.Item, err = web.IDIn(query, "item"); err == nil {
 		f.Before, err = web.IDIn(query, "before")
@@ -41,7 +42,7 @@ func (c *site) operations(r *http.Request) (*web.View, error) {
 	}
 	p.Query.Del("before")
 	f.Limit = web.ListLength + 1
-	if p.Acts, err = machine.Acts(r.Context(), c.Read, f); err != nil {
+	if p.Acts, err = action.Acts(r.Context(), c.Read, f); err != nil {
 		return nil, err
 	}
 	if len(p.Acts) > web.ListLength {
@@ -54,12 +55,12 @@ func (c *site) operations(r *http.Request) (*web.View, error) {
 	return &web.View{Data: p}, nil
 }
 
-func (p *operationsPage) Oldest() *machine.Act { return p.Acts[len(p.Acts)-1] }
+func (p *operationsPage) Oldest() *action.Act { return p.Acts[len(p.Acts)-1] }
 
 func (c *site) operationsFile(r *http.Request) (*web.View, error) {
 	f, err := actFilter(r.URL.Query())
 	return &web.View{Write: func(ctx context.Context, w io.Writer) error {
-		acts, err := machine.Acts(ctx, c.Act, f)
+		acts, err := action.Acts(ctx, c.Act, f)
 		if err != nil {
 			return err
 		}
@@ -70,7 +71,7 @@ func (c *site) operationsFile(r *http.Request) (*web.View, error) {
 
 // operationPage is what has come of one act.
 type operationPage struct {
-	*machine.Act
+	*action.Act
 	Again   bool  // it was confirmed once more
 	Running bool  // in this console
 	Err     error // why it has ended there, unless a person stopped it
@@ -80,9 +81,9 @@ type operationPage struct {
 
 func (c *site) operation(r *http.Request) (*web.View, error) {
 	id, err := strconv.ParseInt(r.PathValue("n"), 10, 64)
-	var found []*machine.Act
+	var found []*action.Act
 	if err == nil && id > 0 {
-		if found, err = machine.Acts(r.Context(), c.Read, machine.ActFilter{ID: id}); err != nil {
+		if found, err = action.Acts(r.Context(), c.Read, action.ActFilter{ID: id}); err != nil {
 			return nil, err
 		}
 	}
@@ -98,7 +99,7 @@ func (c *site) operation(r *http.Request) (*web.View, error) {
 			}
 		}
 		switch preview, err := admin.Previewed(r.Context(), c.Read, p.Token); {
-		case errors.Is(err, machine.ErrNoPreview), errors.Is(err, machine.ErrAltered):
+		case errors.Is(err, action.ErrNoPreview), errors.Is(err, action.ErrAltered):
 			p.Lapsed = true
 		case err != nil:
 			return nil, err

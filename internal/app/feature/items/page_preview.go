@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -31,7 +32,7 @@ type previewPage struct {
 
 func (c *site) previewed(r *http.Request) (*admin.Preview, error) {
 	p, err := admin.Previewed(r.Context(), c.Read, r.PathValue("token"))
-	if errors.Is(err, machine.ErrNoPreview) {
+	if errors.Is(err, action.ErrNoPreview) {
 		return nil, web.NotFound("There is no preview with this token: it is mistyped, or more than a day old. Nothing was done.")
 	}
 	if err == nil {

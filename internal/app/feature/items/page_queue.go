@@ -15,8 +15,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // queuePage shows the items that need a person.
@@ -25,7 +26,7 @@ type queuePage struct {
 	Title   string
 	Fate    admin.Fate
 	Now     time.Time
-	LastAct *machine.Act // if nothing waits
+	LastAct *action.Act // if nothing waits
 
 	Needs    []health.Problem // those that the title and the badge count, less those that a desk describes
 	NeedsErr error
@@ -64,7 +65,7 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	p := &queuePage{Fate: admin.Billed, Now: web.Now(r), Filter: admin.FilterValues(all), Words: admin.FilterWords(all), Size: query.Get("n"), MayExport: !c.Masks(r)}
 	v := &web.View{Data: p, Partly: true}
 	if n := web.GlanceOf(r).Attention; len(p.Filter) == 0 {
-		p.Matched, p.Exact = min(n, machine.GlanceLimit), n <= machine.GlanceLimit
+		p.Matched, p.Exact = min(n, inspect.GlanceLimit), n <= inspect.GlanceLimit
 	} else {
 		p.Matched, p.Exact, p.ListErr = admin.Count(ctx, c.Read, f)
 	}
@@ -84,7 +85,7 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	p.ReadOnly = web.GlanceOf(r).ReadOnly
 	p.FormToken = web.UserOf(r).FormToken
 	if p.Items == 0 {
-		last, err := machine.Acts(ctx, c.Read, machine.ActFilter{Limit: 1})
+		last, err := action.Acts(ctx, c.Read, action.ActFilter{Limit: 1})
 		if len(last) > 0 {
 			p.LastAct = last[0]
 		}
@@ -179,7 +180,7 @@ func (c *site) export(r *http.Request, attention bool) (*web.View, error) {
 }
 
 // unpaged returns the filter of all pages of a list.
-func unpaged(f machine.Filter) machine.Filter {
+func unpaged(f inspect.Filter) inspect.Filter {
 	f.Before, f.Limit = 0, 0
 	return f
 }

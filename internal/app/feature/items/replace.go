@@ -111,7 +111,7 @@ func (r *replacement) read(a *kit.App) error {
 func (r *replacement) replace(ctx context.Context, a *kit.App) error {
 	if r.act == admin.Resend {
 		err := r.run(ctx, a)
-		if errors.Is(err, machine.ErrNoPreview) { // a preview with a change isn't stored
+		if errors.Is(err, action.ErrNoPreview) { // a preview with a change isn't stored
 			return action.Inputf("replace: no change is given, and no stored preview has this token, so nothing was done: " +
 				"repeat the preview's ids and its --payload, --mode, --account or --from, or run the preview again")
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/bulk"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/lab/sample"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
@@ -52,12 +53,12 @@ func enqueued(ctx context.Context, a *kit.App, dryRun bool, item outbox.Item) ([
 	if pool == nil {
 		return nil, err
 	}
-	id, err := machine.FindID(ctx, pool, outbox.Identifier(item))
+	id, err := inspect.FindID(ctx, pool, outbox.Identifier(item))
 	if errors.Is(err, machine.ErrNotFound) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("look for the example in the outbox: %w", err)
 	}
-	return machine.Records(ctx, pool, machine.Filter{IDs: []int64{id}, Limit: 1})
+	return inspect.Records(ctx, pool, inspect.Filter{IDs: []int64{id}, Limit: 1})
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file keeps the relay's row in weir.relays.
@@ -36,7 +36,7 @@ func (p *Presence) Run(ctx context.Context, next time.Time) {
 			next = now.Add(home.PresentEvery)
 			if err := p.Report(ctx); err == nil {
 				p.host.Reported(nil)
-			} else if machine.IsLocked(err) && !p.joined && time.Since(p.Self().StartedAt) < joiningTakes {
+			} else if locks.IsLocked(err) && !p.joined && time.Since(p.Self().StartedAt) < joiningTakes {
 				next = now
 				return glanceEvery
 			} else if ctx.Err() == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
 )
@@ -131,7 +132,7 @@ func (d Divider) round(ctx context.Context) (tenants []string, failed error) {
 			err := store.Interrupting(ctx, d.DB, d.Label, func(tx pgx.Tx) error { return w.divide(ctx, tx, attached) })
 			if err == nil {
 				tenants = append(tenants, w.Tenant)
-			} else if !errors.Is(err, pgx.ErrNoRows) && !machine.IsLocked(err) {
+			} else if !errors.Is(err, pgx.ErrNoRows) && !locks.IsLocked(err) {
 				failed = cmp.Or(failed, fmt.Errorf("divide a window of %s for %q: %w", w.Meter, w.Tenant, err))
 			}
 		}

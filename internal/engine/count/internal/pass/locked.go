@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
 	"github.com/weir-relay/weir/machine"
@@ -19,7 +20,7 @@ const locksLast = time.Minute
 
 // noteLocks has the next cuts expect locks, if a fold has failed for one.
 func (c *Cutter) noteLocks(err error) {
-	if machine.IsLocked(err) {
+	if locks.IsLocked(err) {
 		c.locks = time.Now().Add(locksLast)
 		c.placed = false
 	}
@@ -81,7 +82,7 @@ func (c *Cutter) emitFree(ctx context.Context, tx *store.Pipeline, a store.Aside
 		if err := blameTable(ctx, tx, err); err != nil {
 			return err
 		}
-		locked := machine.IsLocked(err)
+		locked := locks.IsLocked(err)
 		cause := store.DataError(err)
 		if errors.Is(err, store.ErrSkipped) {
 			cause = store.ErrSkipped.Error()

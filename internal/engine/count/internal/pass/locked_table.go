@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/count/internal/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // lockedTablesSQL lists the tables whose lock keeps every item from being written. A lock that somebody only waits for
@@ -26,7 +26,7 @@ SELECT DISTINCT l.relation::regclass::text
 // blameTable returns ErrBusy if items have failed for a lock while a whole table is locked, as by CREATE INDEX. No window,
 // gauge or tenant is at fault then. The error isn't the server's, so the cutter looks for no tenant to set aside.
 func blameTable(ctx context.Context, tx *store.Pipeline, failure error) error {
-	if !machine.IsLocked(failure) {
+	if !locks.IsLocked(failure) {
 		return nil
 	}
 	tables, err := fetch.Values[string](ctx, tx, "find locked tables", lockedTablesSQL)

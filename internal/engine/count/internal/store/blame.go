@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/catalog"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/locks"
 )
 
 // This file tells a person whose lock keeps usage waiting.
@@ -47,7 +47,7 @@ func Holder(ctx context.Context, db pgx.Tx, tables []string, relations ...uint32
 	if err := db.QueryRow(ctx, holdersSQL, tables, relations).Scan(&whole, &rows); err != nil {
 		return "", fmt.Errorf("find locks: %w", err)
 	}
-	open, err := machine.Transactions(ctx, db)
+	open, err := locks.Transactions(ctx, db)
 	var holders []string
 	var oldest string
 	for _, t := range open {
@@ -62,7 +62,7 @@ func Holder(ctx context.Context, db pgx.Tx, tables []string, relations ...uint32
 
 // Blame adds the lock's holder to the error of somebody who has waited in vain to read usage, or to write to the tables.
 func Blame(ctx context.Context, db DB, cause error, tables ...string) error {
-	if !machine.IsLocked(cause) {
+	if !locks.IsLocked(cause) {
 		return cause
 	}
 	var who string

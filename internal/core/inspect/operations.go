@@ -1,0 +1,30 @@
+package inspect
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Operation is a row of weir.operations: a change that a person made to an item.
+type Operation struct {
+	At        time.Time `json:"at"`
+	Actor     string    `json:"actor"`
+	Action    string    `json:"action"`
+	FromState string    `json:"from_state"`
+	ToState   string    `json:"to_state"`
+	Reason    string    `json:"reason"`
+	Act       int64     `json:"operation,omitempty"` // of which it is a part; 0 if none
+}
+
+// Operations returns what people did to an item, in the order of time.
+func Operations(ctx context.Context, db machine.DB, id int64) ([]Operation, error) {
+	return fetch.Structs[Operation](ctx, db, "read operations", `
+SELECT at, actor, action, from_state,
+       CASE WHEN action = 'replace' AND to_state = 'quarantined' THEN from_state ELSE to_state END, reason, coalesce(act_id, 0)
+  FROM weir.operations
+ WHERE item_id = $1
+ ORDER BY id`, id)
+}
