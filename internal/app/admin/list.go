@@ -185,7 +185,7 @@ type Group struct {
 	Oldest time.Time     `json:"oldest"`
 	Fate   Fate          `json:"-"` // only an Overview sets it
 
-	// Overtaken is set by Todo, if later messages have passed some of the items in a lane with an order.
+	// Overtaken is set by an Overview, if later messages may have passed some of the items in a lane with an order.
 	Overtaken *Overtaken `json:"overtaken,omitempty"`
 
 	settled bool             // its usage is written off; likewise

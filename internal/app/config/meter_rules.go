@@ -37,7 +37,18 @@ func (c *Config) CheckMeters(ctx context.Context, db count.Queryer) error {
 				changed = c.endsLevels(name, standing)
 			}
 		}
-		errs = append(errs, c.undecided(name, stored), changed, c.sharedLevel(name, stored))
+		m := c.Usage.Meters[name]
+		was := stored[name]
+		if _, kept := c.Lanes[was.Lane]; was.Aggregate == "last" && c.Bills(m.Lane) && (!kept || c.Bills(was.Lane)) {
+			moves, err := count.MovesLevels(ctx, db, name, m.Lane, c.Account(m.Lane).ID)
+			if err != nil {
+				return err
+			}
+			if moves {
+				errs = append(errs, movedLevels(name, was.Lane))
+			}
+		}
+		errs = append(errs, c.undecided(name, stored), changed, c.sharedLevel(name))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", ErrMeters, err)
@@ -102,23 +113,26 @@ func (c *Config) endsLevels(name string, standing count.Meter) error {
 		name, standing.Aggregate, strings.Join(standing.Dimensions, ", "), standing.Counting())
 }
 
+// movedLevels refuses another provider or account for last values, since each would bill the level of the current period.
+func movedLevels(name, lane string) error {
+	return fmt.Errorf(`the meter %[1]s would go to another provider or account, and customers would pay both for this `+
+		`billing period. Keep "lane: %[2]s", and that lane's account. To move the meter, add the new way as a lane of its own, `+
+		`and see weir usage cutover --help`, name, lane)
+}
+
 // sharedLevel refuses a last value that goes to the same meter of a provider as other usage, since that meter keeps one
-// value for a customer. Two meters that go there already may serve different customers; weir doctor reports them.
-func (c *Config) sharedLevel(name string, stored map[string]count.Meter) error {
+// value for a customer.
+func (c *Config) sharedLevel(name string) error {
 	m := c.Usage.Meters[name]
 	if m.Aggregate != "last" || !c.Bills(m.Lane) {
 		return nil
 	}
-	unchanged := func(name string) bool {
-		was, is := stored[name], c.Usage.Meters[name]
-		return was.Aggregate == is.Aggregate && was.Lane == is.Lane && was.Event == is.Event && was.Feature == is.Feature
-	}
 	for other, o := range sorted.Map(c.Usage.Meters) {
 		shares := other != name && o.Lane == m.Lane && c.Event(other) == c.Event(name)
 		told := o.Aggregate == "last" && other < name
-		if shares && !told && !(unchanged(name) && unchanged(other)) {
+		if shares && !told {
 			return fmt.Errorf("the meters %s and %s both go to %s, which bills only the last value that it gets: "+
-				"give each its own event", name, other, c.Event(name))
+				"give each its own event, or record both under one meter, with a dimension if they add up", name, other, c.Event(name))
 		}
 	}
 	return nil
