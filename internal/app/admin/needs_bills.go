@@ -64,7 +64,7 @@ func (g Group) Counted() string {
 
 // problem describes the group's items.
 func (g Group) problem(code string) health.Problem {
-	p := health.Problem{Code: code, Since: &g.Oldest, Fix: g.Mend + "."}
+	p := health.Problem{Code: code, Since: &g.Oldest, Fix: g.Advice() + "."}
 	p.Text = fmt.Sprintf("%s: %s (`%s`).", g.Counted(), g.Words, g.Code)
 	return g.exemplify(p, g.Items)
 }

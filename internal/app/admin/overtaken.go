@@ -27,17 +27,33 @@ const (
 	mostNamed = 200
 )
 
+const overtakenHarm = "If you send those again, a receiver that keeps what arrives last goes back to older data."
+
 // Warning says why the group's items can't simply be sent again.
 func (o *Overtaken) Warning() string {
-	const harm = "If you send those again, a receiver that keeps what arrives last goes back to older data."
 	if o.Items == 0 {
-		return "Later messages may have overtaken these: too many have come since to check them all. " + harm
+		return "Later messages may have overtaken these: too many have come since to check them all. " + overtakenHarm
 	}
+	return o.finding() + " " + overtakenHarm + " Run weir queue again after each step."
+}
+
+func (o *Overtaken) finding() string {
 	items := units.Plural(o.Items, "item")
 	if o.AtLeast {
 		items = "at least " + items
 	}
-	return "Later messages of the same key have overtaken " + items + ". " + harm + " Run weir queue again after each step."
+	return "Later messages of the same key have overtaken " + items + "."
+}
+
+// Advice is the group's Mend. If its items may be overtaken, it says that first, and leaves the steps to weir queue.
+func (g Group) Advice() string {
+	switch {
+	case g.Overtaken == nil:
+		return g.Mend
+	case g.Overtaken.Items == 0:
+		return "Later messages may have overtaken these. " + overtakenHarm + " `weir queue` checks that, and has the steps"
+	}
+	return g.Overtaken.finding() + " " + overtakenHarm + " `weir queue` has the steps"
 }
 
 // overtakenCommands is Commands for a group with overtaken items. Only the user knows what the receiver needs.
@@ -72,17 +88,15 @@ func sendingAction(state machine.State) *Action {
 	return Requeue
 }
 
-// noteOvertaken sets Overtaken in the groups whose advice is to send messages of a lane with an order.
-func (db *Database) noteOvertaken(ctx context.Context, queue *Waiting, types laneTypes) error {
-	if len(queue.Groups) == 0 {
-		return nil
-	}
-	relays, err := home.Relays(ctx, db)
-	if err != nil {
-		return err
+// noteOvertaken sets Overtaken in the groups whose advice is to send messages of a lane with an order. Where it doesn't
+// search, or that fails, all such groups may be overtaken.
+func (db *Database) noteOvertaken(ctx context.Context, queue *Waiting, f *Flow, search bool) (err error) {
+	var relays []home.Relay
+	for _, r := range f.Relays {
+		relays = append(relays, r.Relay)
 	}
 	ordered := func(lane string) bool {
-		return types.fate(lane) == Delivered && db.orderOf(lane, relays) != machine.BestEffort
+		return f.types.fate(lane) == Delivered && db.orderOf(lane, relays) != machine.BestEffort
 	}
 	for i := range queue.Groups {
 		g := &queue.Groups[i]
@@ -90,11 +104,14 @@ func (db *Database) noteOvertaken(ctx context.Context, queue *Waiting, types lan
 		if !sends || !slices.ContainsFunc(g.Lanes, ordered) {
 			continue
 		}
-		if g.Overtaken, err = db.overtakenOf(ctx, g, ordered); err != nil {
-			return err
+		if search && err == nil {
+			g.Overtaken, err = db.overtakenOf(ctx, g, ordered)
+		}
+		if !search || err != nil {
+			g.Overtaken = &Overtaken{AtLeast: true}
 		}
 	}
-	return nil
+	return err
 }
 
 // overtakenOf returns the overtaken items of a group, or nil if it has none. Its other lanes get their advice afterwards.
@@ -133,6 +150,9 @@ func (db *Database) overtakenOf(ctx context.Context, g *Group, ordered func(lane
 	return o, nil
 }
 
+// OutOfOrderIfSent begins the line of an item's advice which says that later messages have overtaken it.
+const OutOfOrderIfSent = "OUT OF ORDER, if you send it again: "
+
 // warnOvertaken returns the line that precedes the advice for a waiting message which later ones have passed, or nil.
 func (db *Database) warnOvertaken(ctx context.Context, r *machine.Record, fate Fate) ([]string, error) {
 	waits := r.State == machine.Rejected || r.State == machine.Quarantined || r.State == machine.Uncertain
@@ -145,5 +165,5 @@ func (db *Database) warnOvertaken(ctx context.Context, r *machine.Record, fate F
 	if late == nil {
 		return nil, err
 	}
-	return []string{"OUT OF ORDER, if you send it again: " + late.Warning()}, nil
+	return []string{OutOfOrderIfSent + late.Warning()}, nil
 }

@@ -111,9 +111,13 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		queue.Groups[i].Reason = g.ForFate(queue.Groups[i].Fate)
 	}
 	db.noteWrittenOff(ctx, queue, f.types)
+	orderErr := db.noteOvertaken(ctx, queue, f, when != inspectNever)
 	questions, differing := db.invoiceQuestions(ctx, o.Invoices)
 	invoices, lines := db.invoiceProblems(ctx, differing)
 	o.Needs = needsOf(f, s, queue, append(invoices, questions...))
+	if orderErr != nil {
+		o.Needs = append(o.Needs, health.Unchecked("Whether later messages have overtaken these", orderErr))
+	}
 	db.addUnbilled(ctx, o, lines, differing)
 	// Usage has each customer's and meter's amount by now.
 	o.Needs = joinMeters(payers.JoinQuestions(o.Needs, db.Settings.Usage.Unbilled.Free))

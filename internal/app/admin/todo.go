@@ -42,10 +42,5 @@ func (db *Database) Todo(ctx context.Context) (*Todo, error) {
 			todo.Problems = append(todo.Problems, health.Unchecked("The customers of rejected items", err))
 		}
 	}
-	if o.QueueErr == nil {
-		if err := db.noteOvertaken(ctx, o.Queue, o.types); err != nil {
-			todo.Problems = append(todo.Problems, health.Unchecked("Whether later messages have overtaken these", err))
-		}
-	}
 	return todo, o.QueueErr
 }

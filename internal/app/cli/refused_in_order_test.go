@@ -65,6 +65,12 @@ func TestRefusedItemReleasesItsKeyInTheEnd(t *testing.T) {
 	s.deliver("a/shipped")
 	s.hasTaken("a/shipped")
 
+	for _, command := range [][]string{{"status"}, {"doctor", "--offline"}} {
+		said := s.run(command...).stdout
+		if !strings.Contains(strings.Join(strings.Fields(said), " "), "have overtaken 1 item") || strings.Contains(said, "--as pending") {
+			t.Errorf("weir %s advises sending the overtaken item, or doesn't name it:\n%s", command[0], said)
+		}
+	}
 	s.run("show", "1").wants(exitOK, "OUT OF ORDER")
 	s.run("recover", "1", "--as", "pending", "--yes", "--reason", "fixed").wants(exitUsage, "OUT OF ORDER", "needs --token")
 

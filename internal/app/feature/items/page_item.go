@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -68,6 +69,16 @@ func (p *itemPage) Waits() *admin.Reason {
 		return new(why.ForFate(p.Fate))
 	}
 	return nil
+}
+
+// Overtaken returns the warning that later messages have overtaken the item, or "".
+func (p *itemPage) Overtaken() string {
+	for _, line := range p.Advice {
+		if strings.HasPrefix(line, admin.OutOfOrderIfSent) {
+			return line
+		}
+	}
+	return ""
 }
 
 // Title says whether the item is billed.
