@@ -40,6 +40,11 @@ func (w *world) install(ctx context.Context, url string) error {
 	if err := w.configure(ctx, url); err != nil {
 		return err
 	}
+	if w.hasPlainLane() {
+		if err := w.addPlainLane(ctx); err != nil {
+			return err
+		}
+	}
 	if w.Mistake != Unsubscribed {
 		freeTier := func(s section) { s.at("usage", "unbilled")["free"] = []string{"no_subscription"} }
 		if err := w.editSettings(freeTier); err != nil {
@@ -81,9 +86,9 @@ func (w *world) webhooks(ctx context.Context, a *account, s *subscription) (step
 		} else if a.habit == clears && !pays {
 			customer = nil
 		}
-		update := `UPDATE ` + w.payers() + ` SET customer = $2, paying = $3, meters = $4 WHERE tenant_key = ANY ($1)`
+		update := `UPDATE ` + w.payers() + ` SET customer = $2, paying = $3, meters = $4 WHERE tenant_key = ANY ($1) AND exporter <> $5`
 		steps = append(steps, step{at: at, what: fmt.Sprintf("pays: %t (%s)", pays, a.habit), do: func() error {
-			return w.exec(ctx, update, a.tenants, customer, paying, meters)
+			return w.exec(ctx, update, a.tenants, customer, paying, meters, plainLane)
 		}})
 	}
 	if s.payment != paid { // the checkout has made the customer

@@ -21,6 +21,10 @@ CREATE TABLE public.backup AS SELECT * FROM public.requests WHERE tenant = '` + 
 DELETE FROM public.requests WHERE tenant = '` + restorer + `'`
 	restoreRowsSQL = `INSERT INTO public.requests SELECT * FROM public.backup`
 
+	// otherWorkSQL stands for an application's other transactions. Without them, all raw usage lies in one partition,
+	// which is never removed, so the comparison could still see what the restored rows were billed.
+	otherWorkSQL = `DO $$ BEGIN FOR i IN 1..20000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`
+
 	eventSQL = `jsonb_build_object('customer', 'cus_` + repeater + `', 'meter', 'bytes', 'value', '1734', 'timestamp', $2::timestamptz)`
 
 	enqueueSQL = `
@@ -81,6 +85,7 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 			add(day-time.Minute, "a run without the meter", once)
 			add(day, "its levels are ended", func() error { return w.endLevels(ctx, "machines") })
 		case RestoredRows:
+			add(w.moment(0).Add(2*time.Hour).Sub(at), "the application is busy", func() error { return w.exec(ctx, otherWorkSQL) })
 			add(0, "rows are deleted", func() error { return w.exec(ctx, deleteRowsSQL) })
 			add(30*time.Minute, "a run without the rows", once)
 			add(time.Hour, "the rows are restored", func() error { return w.exec(ctx, restoreRowsSQL) })
@@ -120,6 +125,18 @@ func (w *world) restoresForgottenRows(now time.Time) bool {
 // dismissRestored is a person's answer to the question whether old rows are new usage.
 func (w *world) dismissRestored(ctx context.Context) error {
 	return w.answer(ctx, "rows restored after 36 days", "usage", "settle", "--table", "requests", "--why", "loaded", "--dismiss")
+}
+
+// addPlainLane adds a second lane to the same account, in which the giver pays for the tenant that is handed over.
+func (w *world) addPlainLane(ctx context.Context) error {
+	const insert = `INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ($1, $2, $3)`
+	if err := w.exec(ctx, insert, handed, plainLane, "cus_"+giver); err != nil {
+		return err
+	}
+	return w.editSettings(func(s section) {
+		lanes := s.at("lanes")
+		lanes[plainLane] = section{"type": w.lane(), w.lane(): lanes.at(w.lane(), w.lane())}
+	})
 }
 
 func (w *world) renameLane(s section) {

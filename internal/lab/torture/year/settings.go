@@ -102,6 +102,10 @@ func (w *world) adapt(u usageSettings) (err error) {
 	}
 	scalar := func(text string) yaml.Node { return yaml.Node{Kind: yaml.ScalarNode, Value: text} }
 	u.Others["merge_after"] = scalar(w.mergeAfter.String())
+	if w.hasPlainLane() {
+		u.Meters[plainMeter] = maps.Clone(u.Meters["bytes"])
+		u.Meters[plainMeter]["lane"] = scalar(plainLane)
+	}
 	for _, m := range w.meters {
 		own := u.Meters[m.name]
 		if w.limits[m], err = strconv.ParseInt(own["write_off_up_to"].Value, 10, 64); err != nil {

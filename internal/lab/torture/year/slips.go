@@ -47,6 +47,16 @@ const (
 	repeater = "repeater"
 )
 
+// A company that writes weir.customers itself bills one more meter in a lane of its own. That lane's rows name nothing
+// but a customer, as in the guide, so they don't say from when on it pays.
+const (
+	plainLane  = "partners"
+	plainMeter = "minutes"
+)
+
+// hasPlainLane reports whether the story has plainLane.
+func (p *plan) hasPlainLane() bool { return !p.view && !p.slips[Handover].IsZero() }
+
 // drawSlips adds half of the slips that fit the story, or all that it names.
 func (p *plan) drawSlips(d dice) {
 	p.slips = map[Slip]time.Time{}
@@ -93,9 +103,12 @@ func (p *plan) addVictims(slip Slip, k int, at time.Time) {
 			a.use(m, row{tenant: a.name, key: "user", at: at.Add(time.Hour), value: 8})
 		}
 	case Handover:
-		from := p.addSteady(giver, 0, attached, "bytes")
+		if p.hasPlainLane() {
+			p.meters = append(p.meters, meter{name: plainMeter, aggregate: sum})
+		}
+		from := p.addSteady(giver, 0, attached, "bytes", plainMeter)
 		from.tenants = append(from.tenants, handed)
-		to := p.addSteady(taker, 1, attached, "bytes")
+		to := p.addSteady(taker, 1, attached, "bytes", plainMeter)
 		for _, m := range from.meters {
 			from.use(m, row{tenant: handed, at: at.Add(-20 * time.Minute), value: 9000})
 			to.use(m, row{tenant: handed, at: at.Add(10 * time.Minute), value: 100})
