@@ -37,8 +37,8 @@ type Meter struct {
 	// Dimensions that prices depend on. Each combination of their values is a series with windows of its own; weir
 	// ignores other dimensions.
 	Dimensions []string `yaml:"dimensions"`
-	// Confirms that a new aggregate or new dimensions end the levels of a time_weighted or last meter. It names the old
-	// ones, as in time_weighted/region, so it allows no later change. Without it, relays refuse to end levels.
+	// Confirms that a new aggregate or new dimensions end the levels of a time_weighted, last or repeating max meter. It
+	// names the old ones, as in time_weighted/region, so it allows no later change. Without it, relays refuse to end levels.
 	EndLevelsOf string `yaml:"end_levels_of"`
 	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
 	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
