@@ -63,7 +63,7 @@ func (d *Doctor) timeFilter(ctx context.Context, check, name string) {
 	}
 	if clock != "" {
 		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, let weir empty the table, as docs/relay/own-outbox.md shows",
-			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment is skipped for good", name, clock)
+			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment stops the others, or is skipped for good", name, clock)
 	}
 }
 

@@ -17,7 +17,7 @@
 //     Its work follows the changes and the running rows, but for one reading of weir.usage after new settings.
 //   - What may have been billed before is never billed without a person. Upkeep notes each row's bill in
 //     weir.billed_rows, and an inserted row that is found there waits. Only an event of the last hour isn't looked up:
-//     the comparison takes its second bill back.
+//     Upkeep sees its usage come again, and that makes the comparison due, which takes the second bill back.
 //
 // SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
 package follow

@@ -39,7 +39,7 @@ BEGIN
         PERFORM weir.note_tables(name);
         RETURN NULL;
     END IF;
-    problem := weir.hidden_rows(name, OLD.snapshot);
+    problem := coalesce(weir.hidden_rows(name, OLD.snapshot), weir.dropped_rows(name, OLD.snapshot, NEW.snapshot));
     IF problem IS NOT NULL THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;

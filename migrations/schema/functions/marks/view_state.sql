@@ -38,6 +38,7 @@ BEGIN
     END;
     problem := coalesce(
         weir.hidden_rows(view, counted),
+        weir.dropped_rows(view, counted, pg_current_snapshot()),
         (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
                 || '): see weir.escaped_rows, and bill or dismiss them as docs/relay/tables.md shows'
            FROM (SELECT what, sum(CASE what WHEN 'lost' THEN (data ->> 'rows')::bigint ELSE 1 END) AS n

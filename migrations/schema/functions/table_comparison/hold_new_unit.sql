@@ -2,7 +2,7 @@
 --
 -- Say ALTER TABLE has turned dollars into cents. All older rows then say 100 times their bill, and a newer row of 300 was
 -- billed 300. This takes 297 of that back, and offers them like the older rows' differences. Settings that divide by 100
--- withdraw all these offers.
+-- withdraw all these offers. Until then each new row is overbilled too, so weir.audits asks for the next pass.
 CREATE OR REPLACE FUNCTION weir.hold_new_unit(m weir.followed_meters, c weir.comparisons)
  RETURNS void
  LANGUAGE plpgsql
@@ -29,6 +29,9 @@ BEGIN
                             WHERE pass = c.pass AND value > 0 AND at BETWEEN greatest(c.rows_from, m.remapped_at) AND older.last_at) THEN
         RETURN;
     END IF;
+
+    INSERT INTO weir.audits (kind, next_at, at) VALUES (concat_ws('/', 'surplus', m.source, m.meter), now(), clock_timestamp())
+        ON CONFLICT (kind) DO UPDATE SET at = excluded.at, result = NULL;
 
     WITH bills AS (
         SELECT key, at, min(tenant_key) AS tenant_key, sum(value) AS value

@@ -19,4 +19,5 @@ SELECT weir.end_comparison(pass, 'interrupted')
 DELETE FROM weir.comparisons c
  WHERE pass IS NULL AND (source, meter) NOT IN (SELECT source, meter FROM weir.followed_meters)
    AND NOT EXISTS (SELECT FROM weir.repeated_usage t WHERE (t.source, t.meter) = (c.source, c.meter));
+SELECT weir.forget_deleted_counters();
 $function$;

@@ -1,5 +1,8 @@
 -- Adds a portion of the new usage of followed tables to weir.billed_rows, and forgets old events. It reports whether
 -- more is left. The caller must have locked weir.followed_meters, so that no usage is added twice.
+--
+-- An event may have been billed twice if its new usage equals all that it had before, as in 60, 40, 100. Only the
+-- comparison can tell that from a row that has doubled, so weir.audits gets the first such time since its last pass.
 CREATE OR REPLACE FUNCTION weir.remember_billed_rows(portion integer)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -39,28 +42,46 @@ BEGIN
     goal := format('%s:%s:%s', coalesce(running[1], next_xact), next_xact, array_to_string(running, ','));
 
     WITH fresh AS MATERIALIZED (
-        SELECT meter, key, at, tenant_key, value, xact
-          FROM (SELECT * FROM weir.usage WHERE xact >= pg_snapshot_xmax(reached.snapshot) AND xact < next_xact
+        SELECT meter, key, at, tenant_key, value, xact, inserted_at, place
+          FROM (SELECT *, ctid AS place FROM weir.usage WHERE xact >= pg_snapshot_xmax(reached.snapshot) AND xact < next_xact
                  UNION ALL
-                SELECT * FROM weir.usage WHERE xact = ANY (ARRAY(SELECT pg_snapshot_xip(reached.snapshot)))) u
+                SELECT *, ctid FROM weir.usage WHERE xact = ANY (ARRAY(SELECT pg_snapshot_xip(reached.snapshot)))) u
          WHERE pg_visible_in_snapshot(xact, goal)
     ), meters AS MATERIALIZED (
         SELECT source, meter, mapping ->> 'kind' LIKE '%counters' AS counters, weir.has_primary_key(m) AS has_key
           FROM weir.followed_meters m
          WHERE mapping ->> 'kind' IN ('sum', 'count', 'counters', 'lifetime_counters')
-    ), remembered AS (
+    ), entries AS MATERIALIZED (
         -- Rows without a primary key share their key with all others of their time, so no trigger must find them by it.
-        INSERT INTO weir.billed_rows AS b (at, row_hash, tenant_hash, value)
-        SELECT CASE WHEN counters THEN 'infinity' ELSE at END,
-               weir.row_hash(f.meter, CASE WHEN has_key THEN key ELSE concat_ws(' ', key, tenant_key, value, xact) END),
-               (array_agg(hashtext(f.meter || ' ' || tenant_key) ORDER BY value > 0 DESC, xact DESC))[1], sum(value)
+        SELECT CASE WHEN counters THEN 'infinity' ELSE at END AS at,
+               weir.row_hash(f.meter, CASE WHEN has_key THEN key ELSE concat_ws(' ', key, tenant_key, value, xact) END) AS row_hash,
+               source, f.meter, tenant_key, value, xact, inserted_at, place, has_key AND NOT counters AS is_compared
           FROM fresh f
           JOIN meters m ON m.meter = f.meter AND starts_with(key, source || ':')
          WHERE CASE WHEN counters THEN has_key ELSE at >= horizon END
+    ), remembered AS (
+        INSERT INTO weir.billed_rows AS b (at, row_hash, tenant_hash, value)
+        SELECT at, row_hash, (array_agg(hashtext(meter || ' ' || tenant_key) ORDER BY value > 0 DESC, xact DESC))[1], sum(value)
+          FROM entries
          GROUP BY 1, 2
             ON CONFLICT (at, row_hash) DO UPDATE
            SET value = b.value + excluded.value,
-               tenant_hash = CASE WHEN excluded.value >= 0 THEN excluded.tenant_hash ELSE b.tenant_hash END
+               tenant_hash = CASE WHEN excluded.value >= 0 THEN excluded.tenant_hash ELSE b.tenant_hash END,
+               missed_at = NULL
+        RETURNING at, row_hash, value
+    ), unwound AS ( -- from each row's sum, back through its new entries
+        SELECT source, meter, -change AS value,
+               sum(change) OVER (PARTITION BY at, row_hash ORDER BY inserted_at DESC, place DESC) AS before
+          FROM (SELECT at, row_hash, source, meter, -value AS change, inserted_at, place FROM entries WHERE is_compared
+                 UNION ALL
+                SELECT at, row_hash, NULL, NULL, value, 'infinity', NULL FROM remembered) steps
+    ), suspected AS (
+        INSERT INTO weir.audits AS a (kind, next_at, at)
+        SELECT concat_ws('/', 'surplus', source, meter), now(), clock_timestamp()
+          FROM (SELECT DISTINCT source, meter FROM unwound WHERE value > 0 AND value = before) repeats
+            ON CONFLICT (kind) DO UPDATE
+           SET at = excluded.at, result = json_build_object('before', a.at)
+         WHERE a.at <= (SELECT max(began_at) FROM weir.comparisons c WHERE concat_ws('/', 'surplus', c.source, c.meter) = a.kind)
     ), removed AS (
         SELECT max(newest) AS newest FROM weir.usage_partitions WHERE emptied_at IS NOT NULL AND newest > reached.caught_up_at
     )
