@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
@@ -215,7 +215,7 @@ func TestDocumentedRoles(t *testing.T) {
 	t.Run("the relay's role counts usage", func(t *testing.T) {
 		db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace, every) VALUES ('m', 'sum', 'test', '0', '1 day'), ('u', 'unique', 'test', '0', '1 minute')`)
 		db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at, key) SELECT 't', m, '2026-03-01', 'k' FROM unnest('{m,u,stray}'::text[]) m`)
-		c := count.Cutter{DB: acting{db.Pool(), roles["weir_relay"]}}
+		c := pass.Cutter{DB: acting{db.Pool(), roles["weir_relay"]}}
 		if done, err := c.Cut(t.Context()); err != nil || done.Rows != 3 || done.Items != 2 {
 			t.Errorf("got %+v, %v", done, err)
 		}

@@ -60,7 +60,7 @@ jobs:
           - name: tables
             command: WEIR_TEST_FULL=1 go test -timeout 90m ./internal/app/follow -seed "$START"
           - name: counting
-            command: go test ./internal/engine/count/internal/pass -run EveryRowOnce -seed "$START"
+            command: go test ./internal/engine/count/pass -run EveryRowOnce -seed "$START"
     name: nightly ${{ matrix.name }}
     env:
       START: ${{ github.run_number }}000000 # new seeds each night, and the same ones if the run is repeated

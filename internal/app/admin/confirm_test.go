@@ -275,7 +275,7 @@ func TestLateResendNeedsItsOwnYes(t *testing.T) {
 	d.is(d.look(RecoverAs(machine.Accepted)).Risky, "0")
 	for _, act := range []*Action{resend, Requeue} {
 		c := yesTo(d.look(act))
-		if _, err := d.Confirm(t.Context(), c); !errors.As(err, &InputError{}) {
+		if _, err := d.Confirm(t.Context(), c); !errors.As(err, &action.InputError{}) {
 			t.Errorf("%s: got %v", act.Name, err)
 		}
 		c.MayBillTwice = true

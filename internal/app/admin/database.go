@@ -10,7 +10,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -35,9 +34,6 @@ type Database struct {
 func Of(all shards.Set, d *shards.Database, log *slog.Logger) *Database {
 	return &Database{Pool: d.Pool, Settings: d.Settings, Logger: log, All: all}
 }
-
-// InputError is returned if the operator's input is invalid. Nothing was done.
-type InputError = action.InputError
 
 // Looker returns a home.Looker that judges the database as its relays do.
 func Looker(c *config.Config, log *slog.Logger, db machine.DB) home.Looker {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 )
@@ -58,7 +59,7 @@ func TestFiltersAgree(t *testing.T) {
 		}
 	}
 	for name, value := range map[string]string{"colour": "red", "state": "open", "age": "soon", "payload": "=1", "before": "0", "n": "1001", "tenant": "\x00"} {
-		if _, err := ParseFilter(url.Values{name: {value}}); !errors.As(err, &InputError{}) || !strings.Contains(err.Error(), name) {
+		if _, err := ParseFilter(url.Values{name: {value}}); !errors.As(err, &action.InputError{}) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s=%q: got %v", name, value, err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
@@ -58,7 +58,7 @@ func sendsElsewhere(l home.Lane) bool { return l.Aside != "" && !keyaccount.IsUn
 // cause is only known if weir has made the item's identity.
 func sentElsewhereFix(item int64, kind string) string {
 	const ending = " This notice stays until the relay that reports it is restarted."
-	if kind == count.Kind {
+	if kind == store.Kind {
 		return fmt.Sprintf("weir has made item %d from raw usage, so the other database counts the same tenant, as a copy does. "+
 			"Let only one of them bill it, and give each configuration its own `home`.", item) + ending
 	}

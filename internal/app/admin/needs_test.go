@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -89,7 +90,7 @@ func TestDriftIsOneProblem(t *testing.T) {
 func TestAdviceLeavesOutOtherCauses(t *testing.T) {
 	slot := func(s Slot) string { return slotAtRisk(&Flow{Slot: &s})[0].Fix }
 	for _, c := range []struct{ fix, has, lacks string }{
-		{fix: sentElsewhereFix(7, count.Kind), has: "item 7", lacks: "subject_ref"},
+		{fix: sentElsewhereFix(7, store.Kind), has: "item 7", lacks: "subject_ref"},
 		{fix: sentElsewhereFix(7, "order"), has: "weir show 7", lacks: "raw usage"},
 		{fix: sentElsewhereFix(0, ""), has: "subject_ref", lacks: "weir show"},
 		{fix: slot(Slot{WALStatus: "unreserved"}), has: "weir doctor", lacks: "max_slot_wal_keep_size"},

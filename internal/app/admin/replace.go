@@ -20,6 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -224,7 +225,7 @@ func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Oper
 	for i, s := range all {
 		saw[i] = s.saw
 		items[i] = s.New
-		if s.New.SubjectKind == count.Kind {
+		if s.New.SubjectKind == store.Kind {
 			counted = append(counted, s.Old)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -134,7 +134,7 @@ func (d *replayDraft) problem(r *machine.Record) string {
 // IsUsage reports whether an item has a quantity to bill. A producer may send those through any lane.
 func IsUsage(r *machine.Record) bool {
 	u := UsageOf(r)
-	return r.SubjectKind == count.Kind || r.SubjectKind != "threshold" && u.Valued && u.Meter != "" && u.Customer != ""
+	return r.SubjectKind == store.Kind || r.SubjectKind != "threshold" && u.Valued && u.Meter != "" && u.Customer != ""
 }
 
 // replayOf returns the copy that an operation makes of a message. originalOf can read its subject.

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -95,7 +95,7 @@ func (d *draft) otherTenants(ctx context.Context, names []string) {
 		}
 	}
 	for lane := range d.db.Settings.Lanes {
-		fellows, _ := count.Fellows(ctx, d.db, lane, names)
+		fellows, _ := cutover.Fellows(ctx, d.db, lane, names)
 		others = append(others, fellows...)
 	}
 	if slices.Sort(others); len(others) > 0 {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -106,7 +106,7 @@ func TestOperatorReplacesAWindowsItem(t *testing.T) {
 	operator.yes("replace", "1", "--payload", `{"meter": "tokens"}`, "--reason", "its name at Stripe").wants(exitOK, "replaced 1 item")
 	m.settled("1 accepted")
 	bills(t, m.stripe, "tokens 100")
-	var audits []count.Audit
+	var audits []report.Audit
 	operator.run("usage", "audit", "--json").wants(exitOK).json(&audits)
 	if len(audits) != 1 || audits[0].Items != 1 || audits[0].ItemsValue != "100" || audits[0].AcceptedValue != "100" {
 		t.Errorf("got %+v", audits)
@@ -122,7 +122,7 @@ func TestReasonMakesNoReplacement(t *testing.T) {
 	m.settled("1 quarantined meter_unknown")
 	m.confirm("replaced: the plan is flat now", "abandon", "1").wants(exitOK)
 	m.run("show", "1").wants(exitOK, "To send it after all")
-	var audits []count.Audit
+	var audits []report.Audit
 	m.run("usage", "audit", "--json").json(&audits)
 	if len(audits) != 1 || audits[0].Items != 1 || audits[0].ItemsValue != "100" {
 		t.Errorf("got %+v", audits)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/explain"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 )
 
 func TestExplain(t *testing.T) {
@@ -14,7 +14,7 @@ func TestExplain(t *testing.T) {
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-2 * time.Hour)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('tokens', 'sum', 'test', '0')`)
 	happens(t, db, hour, "tokens", "1200", "34.5")
-	if _, err := (&count.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
+	if _, err := (&pass.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	at := hour.Format("2006-01-02T15")

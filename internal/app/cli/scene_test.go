@@ -3,7 +3,7 @@ package cli
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -42,7 +42,7 @@ func unverified(s *scene) map[string]string {
 // stray is usage of a meter that isn't configured.
 func stray(s *scene) map[string]string {
 	happens(s.t, s.db, time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC), "seets", "3")
-	if _, err := (&count.Cutter{DB: s.db.Pool()}).Cut(s.t.Context()); err != nil {
+	if _, err := (&pass.Cutter{DB: s.db.Pool()}).Cut(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
 	return map[string]string{"METER": "seets"}

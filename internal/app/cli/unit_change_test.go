@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -54,7 +54,7 @@ func TestRecordHasTheSettledUsage(t *testing.T) {
 		SET LOCAL session_replication_role = replica;
 		INSERT INTO requests (account, tokens_in) VALUES ('cus_1', 60), ('cus_1', 46), ('cus_2', 5)`)
 	confirm("usage", "settle", "--table=requests", "--why=loaded", "--tenant=cus_2", "--dismiss")
-	if _, err := (&count.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
+	if _, err := (&pass.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	confirm("usage", "settle", "--table=requests", "--why=loaded")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -70,7 +70,7 @@ func TestUsageWarnings(t *testing.T) {
 	configure(t, c, "{lanes: {free: {type: null}}, usage: {meters: {api: {lane: free}}}}")
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, exporter) VALUES ('api', 'sum', 'test', 'free')`)
 	happens(t, db, time.Now().AddDate(1, 0, 0), "api", "1")
-	if _, err := (&count.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
+	if _, err := (&pass.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	const warning = `tenant "cus_1" has usage of api that is dated in the future`

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	lab "github.com/weir-relay/weir/internal/lab/process"
 )
@@ -81,7 +81,7 @@ http: {listen: %q}
 	relay := start()
 	defer relay.Kill() //nolint:errcheck // the test is over
 	pgtest.Eventually(t, 2*time.Minute, func() error {
-		audits, err := count.ReadAudit(context.Background(), db.Pool())
+		audits, err := report.ReadAudit(context.Background(), db.Pool())
 		if err != nil {
 			return err
 		}

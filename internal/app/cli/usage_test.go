@@ -11,6 +11,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -68,7 +70,7 @@ func TestUsageCommands(t *testing.T) {
 		happens(t, db, hour, meter, "1", "2.5")
 	}
 	c.run("usage", "status").wants(exitOK, "There are rows that aren't counted yet")
-	cutter := count.Cutter{DB: db.Pool()}
+	cutter := pass.Cutter{DB: db.Pool()}
 	for range 2 { // counts, and then emits what is due
 		if _, err := cutter.Cut(t.Context()); err != nil {
 			t.Fatal(err)
@@ -87,7 +89,7 @@ func TestUsageCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.run("usage", "explain", fmt.Sprint(item)).wants(exitOK, "3.5 (sum of 2 rows)", "2026-03-10T12:01:00Z  2.5")
-	var explained count.Explanation
+	var explained report.Explanation
 	c.run("usage", "explain", fmt.Sprint(item), "--limit", "1", "--json").json(&explained)
 	if explained.Kept != 2 || len(explained.Rows) != 1 || explained.Total != "3.5" {
 		t.Errorf("got %+v", explained)
@@ -96,7 +98,7 @@ func TestUsageCommands(t *testing.T) {
 
 	db.Exec(t, `UPDATE weir.windows SET rows = rows + 1 WHERE meter = 'api'`)
 	c.run("usage", "audit").wants(exitFindings, "DRIFT: 2 rows of 3.5 are there, 3 of 3.5 are counted")
-	var audits []count.Audit
+	var audits []report.Audit
 	c.run("usage", "audit", "--json").json(&audits)
 	if len(audits) != 3 || audits[0].Counted != 3 {
 		t.Errorf("got %+v", audits)
@@ -126,7 +128,7 @@ func TestUsageAdopt(t *testing.T) {
 	if r := c.run("usage", "adopt", "--copied-at", "2026-03-01T14:00:00Z", "--yes", "--token", token).wants(exitOK, "2 were written here"); strings.Contains(r.stdout, "Nothing was changed") {
 		t.Error("it has done nothing")
 	}
-	cutter := count.Cutter{DB: db.Pool()}
+	cutter := pass.Cutter{DB: db.Pool()}
 	if done, err := cutter.Cut(t.Context()); err != nil || done.Rows != 2 {
 		t.Errorf("got %+v, %v", done, err)
 	}
@@ -144,7 +146,7 @@ func TestDoctorKnowsUsage(t *testing.T) {
 	configure(t, c, "usage: {meters: {tokens: {}}}")
 	db.Exec(t, `UPDATE weir.cursors SET cut_at = now() - interval '1 hour'`)
 	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "isn't counted")
-	cutter := count.Cutter{DB: db.Pool()}
+	cutter := pass.Cutter{DB: db.Pool()}
 	if _, err := cutter.Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +182,7 @@ func TestUsageAdoptWarns(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	happens(t, db, time.Now(), "api", "1")
-	if _, err := (&count.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
+	if _, err := (&pass.Cutter{DB: db.Pool()}).Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	db.Exec(t, dumpedCursor)
@@ -216,7 +218,7 @@ func TestUsageFlush(t *testing.T) {
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
 	c.run("usage", "flush", "--tenant", "cus_1", "--wait", "50ms").wants(exitFailed, "no relay has counted the rows of", "weir usage status")
 	happens(t, db, time.Now().UTC().Truncate(time.Hour).Add(-time.Hour), "api", "3")
-	counter := &count.Counter{Cutter: count.Cutter{DB: db.Pool()}, Interval: 10 * time.Millisecond}
+	counter := &count.Counter{Cutter: pass.Cutter{DB: db.Pool()}, Interval: 10 * time.Millisecond}
 	ctx, stop := context.WithCancel(t.Context())
 	var counting sync.WaitGroup
 	counting.Go(func() { counter.Run(ctx) })

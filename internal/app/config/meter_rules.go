@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // This file refuses settings of meters that would make a wrong bill, and that only the stored meters tell from good ones.
@@ -17,7 +18,7 @@ import (
 var ErrMeters = errors.New("usage.meters could bill wrongly")
 
 // CheckMeters returns an error if relays must not store usage.meters in the database, or if that can't be read.
-func (c *Config) CheckMeters(ctx context.Context, db count.Queryer) error {
+func (c *Config) CheckMeters(ctx context.Context, db store.Queryer) error {
 	if len(c.Usage.Meters) == 0 {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/explain"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -27,7 +27,7 @@ func (s *stripeSite) billed() (begins time.Time) {
 	s.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, dimensions, mode, grace) VALUES ('tokens', 'sum', '{model}', 'test', '0'), ('seats', 'max', '{}', 'test', '0')`)
 	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('acme', 'cus_Qa81'), ('acme-labs', 'cus_Qa81')`)
 	s.db.Exec(t, `INSERT INTO weir.edges (tenant_key, at) SELECT tenant_key, at FROM weir.customers, unnest($1::timestamptz[]) at`, []time.Time{begins, ends})
-	cutter := &count.Cutter{DB: pgtest.Open(t, s.db.URL(), machine.SessionParameters())}
+	cutter := &pass.Cutter{DB: pgtest.Open(t, s.db.URL(), machine.SessionParameters())}
 	record := func(sql string, accepted time.Time) {
 		s.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at, value, dimensions) `+sql, begins)
 		s.must(cutter.Cut(t.Context()))

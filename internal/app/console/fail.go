@@ -7,16 +7,16 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
 // fail shows an error as a page.
 func (c *Console) fail(w http.ResponseWriter, r *http.Request, f *frame, err error) {
-	if input, ok := errors.AsType[admin.InputError](err); ok {
+	if input, ok := errors.AsType[action.InputError](err); ok {
 		err = web.BadRequest("%v", input)
 	}
 	if p, ok := errors.AsType[*web.Problem](err); ok {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/follow"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -29,7 +29,7 @@ func newJobsSite(t *testing.T) *site {
 	if err := comparer.All(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (&count.Cutter{DB: s.admin.Pool}).Cut(t.Context()); err != nil {
+	if _, err := (&pass.Cutter{DB: s.admin.Pool}).Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	db.Exec(t, `SET LOCAL session_replication_role = replica; INSERT INTO jobs VALUES (2, 'b', 36), (3, 'hobby', 5000)`)

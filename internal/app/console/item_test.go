@@ -10,6 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -88,7 +90,7 @@ func TestHourAddsUpFromRowsToStripe(t *testing.T) {
 		s.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT 't_a', 'seat_minutes', unnest($1::numeric[]), $2`, values, s.hour)
 		pgtest.Eventually(t, time.Minute, func() bool {
 			s.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
-			if _, err := (&count.Cutter{DB: s.admin}).Cut(ctx); !errors.Is(err, count.ErrBusy) {
+			if _, err := (&pass.Cutter{DB: s.admin}).Cut(ctx); !errors.Is(err, store.ErrBusy) {
 				s.must(nil, err)
 			}
 			return s.count(`weir.outbox`) > items

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -22,7 +22,7 @@ import (
 func (p *plant) use(at time.Time, rows string, emit bool) {
 	p.t.Helper()
 	p.db.Exec(p.t, `INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions) SELECT *, $1, '{"model": "large"}' FROM (VALUES `+rows+`) r`, at)
-	cutter := &count.Cutter{DB: p.pool}
+	cutter := &pass.Cutter{DB: p.pool}
 	pgtest.Eventually(p.t, time.Minute, func() error {
 		p.db.Exec(p.t, `UPDATE weir.windows SET next_at = '2000-01-01' WHERE $1 AND next_at IS NOT NULL`, emit)
 		done, err := cutter.Cut(p.t.Context())

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -82,7 +83,7 @@ func metersBeside(c *config.Config, meter string) (names []string) {
 
 // refuseSecondPeak returns an error if a new meter would send its peak to an event that already gets one. weir can't
 // tell whether it is a new name for the same usage, and the provider would add them up.
-func refuseSecondPeak(ctx context.Context, db count.Queryer, c *config.Config) error {
+func refuseSecondPeak(ctx context.Context, db store.Queryer, c *config.Config) error {
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		others := slices.DeleteFunc(metersBeside(c, name), func(other string) bool {
 			o := c.Usage.Meters[other]

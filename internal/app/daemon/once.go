@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -42,7 +43,7 @@ type step = func(context.Context) error
 
 // flushing returns steps that also enqueue the usage of open windows.
 func flushing(db *connect.Pool, steps []step) []step {
-	request := func(ctx context.Context) error { return count.RequestFlushes(ctx, db) }
+	request := func(ctx context.Context) error { return pass.RequestFlushes(ctx, db) }
 	return slices.Concat(steps, []step{request}, steps)
 }
 
@@ -51,7 +52,7 @@ func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.
 	steps := []step{newSubscriptions(c.Subscriptions, db, log).once}
 	if len(c.Usage.Meters) > 0 {
 		plans := []count.Plan{{Relay: "weir test", Meters: describeMeters(c, nil)}}
-		counter := &count.Counter{Cutter: count.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
+		counter := &count.Counter{Cutter: pass.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
 		counter.Admit = func(ctx context.Context) error { return c.CheckMeters(ctx, db) }
 		payers := func(ctx context.Context) error {
 			return readPayers(ctx, db, newMirror(c, db), slices.Collect(maps.Keys(c.Lanes)))

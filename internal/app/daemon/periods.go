@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
@@ -146,7 +147,7 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 				k.given = s.Given
 			}
 		}
-		failed = errors.Join(failed, count.Recount(ctx, k.Pool, k.Settings.Usage.Keep))
+		failed = errors.Join(failed, divide.Recount(ctx, k.Pool, k.Settings.Usage.Keep))
 	}
 	return max(next, min(k.interval, time.Second)), failed
 }

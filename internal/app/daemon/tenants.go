@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 )
 
 // A tenant's first item waits for a comparison. Without tenants to compare, only a database that is new to the list does.
@@ -20,9 +21,9 @@ const (
 // compareTenants adds the comparison of the names and tenants of several databases, if this is the first. It returns
 // what weir run --once calls to count.
 func (w *work) compareTenants(counter *count.Counter) func(context.Context) error {
-	spread := &count.Spread{Patience: checkWithin}
+	spread := &databases.Spread{Patience: checkWithin}
 	for _, d := range w.with.All {
-		spread.All = append(spread.All, count.Listed{Label: d.Label, DB: d.Pool})
+		spread.All = append(spread.All, databases.Listed{Label: d.Label, DB: d.Pool})
 	}
 	if w.Settings.First() {
 		w.jobs = append(w.jobs, w.comparison(spread))
@@ -35,15 +36,15 @@ func (w *work) compareTenants(counter *count.Counter) func(context.Context) erro
 				err = errors.Join(failed, counter.Once(ctx))
 			}
 		}
-		if waits, failed := count.Unchecked(ctx, w.Pool); failed != nil || !waits {
+		if waits, failed := databases.Unchecked(ctx, w.Pool); failed != nil || !waits {
 			return errors.Join(err, failed)
 		}
-		return errors.Join(count.Check(ctx, spread.All, checkWithin), counter.Once(ctx))
+		return errors.Join(databases.Check(ctx, spread.All, checkWithin), counter.Once(ctx))
 	}
 }
 
 // comparison returns the job that compares the databases.
-func (w *work) comparison(spread *count.Spread) job.Job {
+func (w *work) comparison(spread *databases.Spread) job.Job {
 	every := namesEvery
 	for _, m := range w.Settings.Usage.Meters {
 		switch m.Aggregate {

@@ -20,6 +20,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -35,7 +37,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 		return
 	}
 	counter := &count.Counter{
-		Cutter: count.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans,
+		Cutter: pass.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
 	counter.Admit = func(ctx context.Context) error { return c.CheckMeters(ctx, w.Pool) } // if the start couldn't
@@ -89,7 +91,7 @@ func (w *work) compareTables() {
 
 // uncounted watches for usage that no relay counts: a deploy may have lost the section usage.meters.
 type uncounted struct {
-	db    count.Queryer
+	db    store.Queryer
 	plans func() []count.Plan
 	log   *slog.Logger
 	found atomic.Bool
@@ -100,7 +102,7 @@ type uncounted struct {
 // levelHolder returns what holds the levels of meters that no relay has, for a relay without a counter. That bills no
 // levels anyway, but a person has to be asked. It writes if the relays have changed. Once it has held any levels, it also
 // does so each hour, since weir run --once may have resumed them.
-func levelHolder(db count.DB) func(context.Context, []count.Plan) {
+func levelHolder(db store.DB) func(context.Context, []count.Plan) {
 	var noted []count.Plan
 	var at time.Time
 	var hasHeld bool

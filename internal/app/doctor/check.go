@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -36,8 +36,8 @@ type Doctor struct {
 	place    place
 	roles    roles
 	node     *citus.Node // nil without Citus
-	name     count.Name
-	levels   []count.Level
+	name     databases.Name
+	levels   []databases.Level
 	migrated bool             // the database has this program's schema
 	ahead    *time.Duration   // how far the database's clock is ahead of this machine's; nil if unknown
 	problems []health.Problem // from Health

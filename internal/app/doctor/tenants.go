@@ -6,24 +6,24 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 )
 
 // tenants names the first tenants whose windows are held until somebody moves them, and reads the name for sameNames.
 func (d *Doctor) tenants(ctx context.Context) {
 	const check = "tenants"
 	var err error
-	if d.name, err = count.ReadName(ctx, d.db); d.failed(check, err) {
+	if d.name, err = databases.ReadName(ctx, d.db); d.failed(check, err) {
 		return
 	}
 	if d.name.Twin != "" && !d.Among {
 		d.findings = append(d.findings, sameName(d.Config.Label(), d.name.Twin, d.name))
 	}
 	if d.Among {
-		d.levels, err = count.ReadLevels(ctx, d.db)
+		d.levels, err = databases.ReadLevels(ctx, d.db)
 		d.failed(check, err)
 	}
-	split, err := count.ReadSplit(ctx, d.db, 10)
+	split, err := databases.ReadSplit(ctx, d.db, 10)
 	d.failed(check, err)
 	for _, t := range split {
 		move := fmt.Sprintf("weir usage move %s --database %s --to %s", sanitize.Argument(t.TenantKey), d.Config.Label(), t.Other)
@@ -56,7 +56,7 @@ func sameNames(all []*Doctor) (found []Finding) {
 	return found
 }
 
-func sameName(label, other string, n count.Name) Finding {
+func sameName(label, other string, n databases.Name) Finding {
 	fix := "if one is a clone of the other, run weir usage shard --database CLONE --copied-at TIME, or take a mere copy off the list"
 	if *n.Name == "" {
 		fix += "; if neither is, run weir usage shard --database " + label + " --separate"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/machine"
 )
@@ -120,7 +120,7 @@ func TestLateEdgesAreExplained(t *testing.T) {
 		w.send()
 		w.exec(`INSERT INTO weir.edges (tenant_key, at, kind) SELECT tenant_key, $1, $2 FROM weir.customers`,
 			begins.Add(edge), kind)
-		w.must(count.Recount(t.Context(), w.pool, 0))
+		w.must(divide.Recount(t.Context(), w.pool, 0))
 		w.sendInTime()
 		var lines []invoice.Line
 		want := []string{levels[0], levels[1], "stored 10 = 10", levels[2], "tokens 10 = 10", "tokens 10 = 10"}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -83,7 +84,7 @@ func TestMergingChangesNoFigure(t *testing.T) {
 		slices.Sort(all)
 		c := invoice.Config{DB: w.pool, Lane: "stripe", Records: provider{}, Provider: provider{lines: lines}}
 		add(invoice.Compare(t.Context(), c, invoice.Query{MaxRequests: 100}))
-		add(count.ReadAudit(t.Context(), w.pool))
+		add(report.ReadAudit(t.Context(), w.pool))
 		for _, b := range w.read(Query{Name: "cus_1", Hour: begins.Add(day + 5*time.Hour)}).Bills {
 			for i := range b.Detail.Items {
 				b.Detail.Items[i].ID = 0

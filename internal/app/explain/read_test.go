@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -314,10 +314,10 @@ func TestUsageBeforeACutoverIsNamed(t *testing.T) {
 
 // move moves the tenant acme.
 func move(eu, us *world) {
-	ctx, all := eu.t.Context(), []count.Listed{{Label: "eu", DB: eu.pool}, {Label: "us", DB: us.pool}}
+	ctx, all := eu.t.Context(), []databases.Listed{{Label: "eu", DB: eu.pool}, {Label: "us", DB: us.pool}}
 	us.use("beta", "calls", -40*day, 1, "") // names the database
 	us.count()
-	h, err := count.Move{Tenant: "acme", From: all[0], To: all[1], All: all}.Plan(ctx)
+	h, err := databases.Move{Tenant: "acme", From: all[0], To: all[1], All: all}.Plan(ctx)
 	eu.must(err)
 	eu.must(pgx.BeginFunc(ctx, eu.pool, func(tx pgx.Tx) error { return h.Leave(ctx, tx) }))
 	eu.must(h.Carry(ctx))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // Raw usage has one index, on the transaction that wrote it. So a search bisects the transactions for the place where the
@@ -74,7 +74,7 @@ func (b *book) trails(hour *book) (all []*trail) {
 
 // relation returns the table or view that has the rows.
 func (t *trail) relation() string {
-	if t.source == count.Own {
+	if t.source == store.Own {
 		return "weir.usage"
 	}
 	return pgx.Identifier{"weir", "source_" + t.source}.Sanitize()

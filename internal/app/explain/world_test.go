@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -82,7 +82,7 @@ func (w *world) enqueue(kind, ref string, after time.Duration, value int, fields
 // count counts all rows, and has their windows enqueue what they have.
 func (w *world) count() {
 	w.t.Helper()
-	cutter := &count.Cutter{DB: w.pool}
+	cutter := &pass.Cutter{DB: w.pool}
 	for pass, more := 0, true; more || pass < 2; pass++ {
 		done, err := cutter.Cut(w.t.Context())
 		w.must(err)

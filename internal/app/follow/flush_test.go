@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -30,7 +30,7 @@ func (a *app) ask(tenant string) {
 
 func (a *app) count() {
 	a.Helper()
-	cutter := count.Cutter{DB: a.relay}
+	cutter := pass.Cutter{DB: a.relay}
 	for more := true; more; {
 		done, err := cutter.Cut(a.Context())
 		a.must(err)

@@ -16,7 +16,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/engine/collect/attach"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -130,7 +131,7 @@ func (m *model) write(r *rand.Rand, base int) string {
 
 func (a *app) cut(source string) {
 	a.Helper()
-	_, err := (&count.Cutter{DB: a.relay, Source: source}).Cut(a.Context())
+	_, err := (&pass.Cutter{DB: a.relay, Source: source}).Cut(a.Context())
 	a.must(err)
 }
 
@@ -290,7 +291,7 @@ func TestConversionUnderLoad(t *testing.T) {
 	a.underLoad(cut, cut, func() { a.follow(events) }, func() { a.exec(`UPDATE jobs SET n = 7 WHERE id IN (0, 10)`) })
 	a.is(`SELECT attname::text FROM pg_attribute WHERE attname = 'weir_xact'`, "")
 	a.cut("")
-	audits, err := count.ReadAudit(t.Context(), a.owner)
+	audits, err := report.ReadAudit(t.Context(), a.owner)
 	a.must(err)
 	for _, audit := range audits {
 		if audit.Drift() {

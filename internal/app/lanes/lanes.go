@@ -10,7 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/sums"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -59,7 +60,7 @@ func Databases(all shards.Set) []reconcile.Database {
 
 func periodEnds(db machine.DB) func(context.Context, []string, []time.Time) ([]time.Time, error) {
 	return func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error) {
-		return count.PeriodEnds(ctx, db, tenants, times)
+		return report.PeriodEnds(ctx, db, tenants, times)
 	}
 }
 
@@ -70,7 +71,7 @@ func OldItems(c *config.Config, sender exporter.Exporter, db machine.DB, all sha
 		return nil
 	}
 	r := c.Reconcile.Config
-	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), count.Kind, periodEnds(db)
+	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), store.Kind, periodEnds(db)
 	r.Records = source.Sums()
 	return r
 }

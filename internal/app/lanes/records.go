@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
@@ -85,7 +86,7 @@ func Webhooks(all shards.Set, lanes []Billing, log *slog.Logger) (http.Handler, 
 func Reconciling(c *config.Config, db reconcile.DB, lane string, records reconcile.Records, log *slog.Logger) reconcile.Config {
 	r := c.Reconcile.Config
 	r.DB, r.Exporter, r.Records, r.Owner, r.Logger = db, lane, records, c.Relay.Owner, log
-	r.Label, r.Local, r.PeriodEnds, r.Correct = c.Label(), count.Kind, periodEnds(db), count.Correct
+	r.Label, r.Local, r.PeriodEnds, r.Correct = c.Label(), store.Kind, periodEnds(db), count.Correct
 	r.Daily = c.ConfirmsDaily(lane)
 	return r
 }

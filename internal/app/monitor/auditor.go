@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,7 +19,7 @@ import (
 type Auditor struct {
 	DB interface {
 		machine.DB
-		count.Queryer
+		store.Queryer
 		BeginTx(context.Context, pgx.TxOptions) (pgx.Tx, error)
 	}
 	// Changes is Recorder.Changes. While it stands still, audits are rare.

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -27,7 +27,7 @@ import (
 type Inspection struct {
 	DB interface {
 		machine.DB
-		count.Queryer
+		store.Queryer
 		subscription.DB
 	}
 	Settings *config.Config

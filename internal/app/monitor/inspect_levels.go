@@ -6,11 +6,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 // addHeldLevels asks about each meter that has levels, and that no relay has in its settings. While a deployment or a
 // scheduled run may still bring it back, that is only a note.
-func (in *Inspection) addHeldLevels(ctx context.Context, p count.Progress) error {
+func (in *Inspection) addHeldLevels(ctx context.Context, p report.Progress) error {
 	if !p.HoldsLevels {
 		return nil
 	}

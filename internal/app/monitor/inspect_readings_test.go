@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -22,7 +23,7 @@ func TestStoppedReadingsFailDoctor(t *testing.T) {
 	fails := func(sql, code string) {
 		t.Helper()
 		db.Exec(t, sql)
-		if _, err := (&count.Cutter{DB: pool}).Cut(t.Context()); err != nil {
+		if _, err := (&pass.Cutter{DB: pool}).Cut(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		found := Inspection{DB: pool, Settings: c}.MeterProblems(t.Context())

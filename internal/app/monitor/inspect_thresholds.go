@@ -9,13 +9,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
 
 // checkThresholds looks for rows of weir.thresholds whose items nobody will get.
 func checkThresholds(ctx context.Context, in *Inspection) error {
-	all, err := count.ReadThresholds(ctx, in.DB)
+	all, err := report.ReadThresholds(ctx, in.DB)
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func checkThresholds(ctx context.Context, in *Inspection) error {
 				"thresholds of %q name the lane %s, which no relay has, so their items wait", t.Meter, t.Lane)
 		}
 	}
-	unjudged, err := count.ReadUnjudged(ctx, in.DB)
+	unjudged, err := report.ReadUnjudged(ctx, in.DB)
 	for _, u := range unjudged {
 		var found *health.Problem
 		if u.Problem != "" {

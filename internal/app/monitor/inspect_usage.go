@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 // Plans returns what relays say about meters of raw usage, or nil for nil.
@@ -78,8 +79,8 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return err
 	}
 	if !metered {
-		p, err := count.ReadProgress(ctx, in.DB)
-		if slices.ContainsFunc(p.Sources, func(s count.SourceProgress) bool { return s.Uncounted }) {
+		p, err := report.ReadProgress(ctx, in.DB)
+		if slices.ContainsFunc(p.Sources, func(s report.SourceProgress) bool { return s.Uncounted }) {
 			found := in.Add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
 			found.Unbilled = true
 		}
@@ -102,7 +103,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		}
 		in.Add("meters.differ", level, d.Mend(), "%v", d)
 	}
-	p, err := count.ReadProgress(ctx, in.DB)
+	p, err := report.ReadProgress(ctx, in.DB)
 	if err != nil {
 		return err
 	}
@@ -128,7 +129,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 }
 
 // addDrift adds the rows that differ from what was counted, with a tenant and an amount if weir has notes of them.
-func (in *Inspection) addDrift(ctx context.Context, p count.Progress) {
+func (in *Inspection) addDrift(ctx context.Context, p report.Progress) {
 	sources := map[string]string{} // by their drift
 	readable := true
 	for _, s := range p.Sources {
@@ -140,7 +141,7 @@ func (in *Inspection) addDrift(ctx context.Context, p count.Progress) {
 		escapes, _ = unbilled.ReadEscapes(ctx, in.DB) // the problem stands without them, and the queue shows the error
 	}
 	for _, drift := range p.Drift {
-		found := in.Add("usage.drift", health.Bad, count.MendDrift, "%s", drift)
+		found := in.Add("usage.drift", health.Bad, report.MendDrift, "%s", drift)
 		found.Unbilled = true
 		i := slices.IndexFunc(escapes, func(e unbilled.Escapes) bool {
 			return e.Source == sources[drift] && len(e.Shares) > 0 && e.Shares[0].Tenant != ""
@@ -170,7 +171,7 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 	for _, m := range in.Settings.Usage.Meters {
 		billing = append(billing, m.Lane)
 	}
-	strays, err := count.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Settings.Lanes)))
+	strays, err := report.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Settings.Lanes)))
 	for _, s := range strays {
 		found := in.Add("usage.unknown_lane", health.Bad,
 			fmt.Sprintf("set exporter in weir.customers to '%s', or delete the rows for '%s' if they are obsolete", s.Lane, s.Unknown),
@@ -186,7 +187,7 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 
 // checkOddUsage looks for usage that is counted and looks wrong.
 func checkOddUsage(ctx context.Context, in *Inspection) error {
-	warnings, err := count.ReadWarnings(ctx, in.DB)
+	warnings, err := report.ReadWarnings(ctx, in.DB)
 	for _, w := range slices.DeleteFunc(warnings, in.Settings.Means) {
 		// A level that is repeated need only be recorded when it changes.
 		if m, configured := in.Settings.Usage.Meters[w.Meter]; w.Kind == "silent" && (!configured || m.Repeat) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -85,7 +85,7 @@ SELECT ` + windowSQL + `
  LIMIT $6`
 
 // ReadWindows returns the latest windows of a tenant in a period, which f must have.
-func ReadWindows(ctx context.Context, db machine.DB, f count.Filter, limit int) ([]Window, error) {
+func ReadWindows(ctx context.Context, db machine.DB, f report.Filter, limit int) ([]Window, error) {
 	dimensions, err := json.Marshal(f.Dimensions)
 	if err != nil {
 		return nil, machine.Wrap("read windows", err)

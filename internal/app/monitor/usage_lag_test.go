@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -23,9 +24,9 @@ func TestLockedUsageLags(t *testing.T) {
 			at := time.Now()
 			useAndCount := func() {
 				db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at) VALUES ('cus_1', 'api', $1)`, at)
-				cutter := count.Cutter{DB: pool, Items: 1}
+				cutter := pass.Cutter{DB: pool, Items: 1}
 				_, err := cutter.Cut(t.Context())
-				if errors.Is(err, count.ErrBusy) { // now it expects locks
+				if errors.Is(err, store.ErrBusy) { // now it expects locks
 					_, err = cutter.Cut(t.Context())
 				}
 				if err != nil {

@@ -14,6 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -148,7 +150,7 @@ func TestNewsReadsNoFreeUsageOfOthers(t *testing.T) {
 	w, scans := crowd(t)
 	w.use("a", "tokens", -2*time.Hour, 1)
 	cut := func() {
-		_, err := (&count.Cutter{DB: w.mirror.DB.(*connect.Pool)}).Cut(t.Context())
+		_, err := (&pass.Cutter{DB: w.mirror.DB.(*connect.Pool)}).Cut(t.Context())
 		w.must(err)
 	}
 	cut()
@@ -174,7 +176,7 @@ func TestUnwrittenTablesRest(t *testing.T) {
 		w.exec(`UPDATE weir.audits SET result = result::jsonb - 'whole' WHERE kind = 'customers/digests'`)
 		w.must(w.mirror.Copy(t.Context()))
 		w.learn()
-		_, err := count.ReadStrayCustomers(t.Context(), w.mirror.DB.(*connect.Pool), w.mirror.Lanes, w.mirror.Lanes)
+		_, err := report.ReadStrayCustomers(t.Context(), w.mirror.DB.(*connect.Pool), w.mirror.Lanes, w.mirror.Lanes)
 		w.must(err)
 	}
 	w.mirror.Wake = make(chan struct{}, 1)
@@ -215,7 +217,7 @@ func TestCountingWaitsForNoFirstCopy(t *testing.T) {
 	w.exec(`INSERT INTO accounts VALUES ('a', 'a', true)`)
 	w.use("a", "tokens", -2*time.Hour, 1)
 	w.mirror.Wake = make(chan struct{}, 1)
-	counter := &count.Counter{Cutter: count.Cutter{DB: w.pool}, Prepare: w.mirror.Prepare, Prepared: w.mirror.Prepared}
+	counter := &count.Counter{Cutter: pass.Cutter{DB: w.pool}, Prepare: w.mirror.Prepare, Prepared: w.mirror.Prepared}
 	w.must(counter.Once(t.Context()))
 	waits, err := fetch.Value[bool](t.Context(), w.pool, "read the window",
 		`SELECT total = 1 AND held IS NULL AND next_at <= now() FROM weir.windows`)
@@ -260,7 +262,7 @@ func TestPayerOfUnknownLaneIsFound(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.exec(`INSERT INTO weir.customers VALUES ('a', 'stripe', 'a'), ('a', 'strype', 'a'), ('b', 'strype', 'b')`)
-	got, err := count.ReadStrayCustomers(t.Context(), w.pool, w.mirror.Lanes, w.mirror.Lanes)
+	got, err := report.ReadStrayCustomers(t.Context(), w.pool, w.mirror.Lanes, w.mirror.Lanes)
 	if fmt.Sprint(got) != "[{stripe b strype}]" {
 		t.Errorf("got %v, %v", got, err)
 	}

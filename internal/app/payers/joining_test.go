@@ -6,6 +6,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -40,7 +42,7 @@ func TestWhoOwesItsPast(t *testing.T) {
 			w.use("a", "tokens", -7*time.Hour, 3000)
 			w.use("b", "tokens", -7*time.Hour, 21000)
 			w.learn()
-			w.must((&count.Counter{Cutter: count.Cutter{DB: w.pool}}).Once(t.Context()))
+			w.must((&count.Counter{Cutter: pass.Cutter{DB: w.pool}}).Once(t.Context()))
 			w.say(-5*time.Hour, c.change)
 			w.use("b", "tokens", -4*time.Hour, 5)
 			w.learn()
@@ -93,7 +95,7 @@ func TestSignUpAfterACutover(t *testing.T) {
 			w.say(-9*day, `INSERT INTO accounts VALUES ('old', 'old'), ('back', 'back'), ('free', NULL)`)
 			w.learn()
 			w.exec(`INSERT INTO weir.cutovers VALUES ('seats', '', '-infinity', NULL), ('seats', '', $1, $2)`,
-				w.zero.Add(-6*time.Hour), count.Route{Lane: "stripe", MappingVersion: "1", Payload: map[string]string{}})
+				w.zero.Add(-6*time.Hour), cutover.Route{Lane: "stripe", MappingVersion: "1", Payload: map[string]string{}})
 			use(-7*time.Hour, 30, "old", "back", "free")
 			use(-5*time.Hour, 20, "free")
 			w.bills("")
@@ -106,11 +108,11 @@ func TestSignUpAfterACutover(t *testing.T) {
 			}
 			w.say(-4*time.Hour+time.Minute, `INSERT INTO accounts VALUES ('new'); UPDATE accounts SET customer = tenant_key`)
 			use(-3*time.Hour, 12, "old", "back", "free", "new")
-			_, err := (&count.Cutter{DB: w.pool}).Cut(t.Context())
+			_, err := (&pass.Cutter{DB: w.pool}).Cut(t.Context())
 			w.must(err)
 			w.learn()
 			w.bills(want)
-			if parted, err := count.ReadParted(t.Context(), w.pool, 3*day, 10); err != nil || len(parted) > 0 {
+			if parted, err := cutover.ReadParted(t.Context(), w.pool, 3*day, 10); err != nil || len(parted) > 0 {
 				t.Errorf("got the parted periods %+v, %v", parted, err)
 			}
 		})

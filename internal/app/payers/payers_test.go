@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -271,8 +272,8 @@ func TestATenantsHistoryMovesWithIt(t *testing.T) {
 	other.use("t", "tokens", -3*day, 1)
 	other.use("t", "tokens", -day, 10)
 	other.bills("")
-	all := []count.Listed{{Label: "a", DB: w.pool}, {Label: "b", DB: other.pool}}
-	move, err := count.Move{Tenant: "t", From: all[0], To: all[1], All: all}.Plan(t.Context())
+	all := []databases.Listed{{Label: "a", DB: w.pool}, {Label: "b", DB: other.pool}}
+	move, err := databases.Move{Tenant: "t", From: all[0], To: all[1], All: all}.Plan(t.Context())
 	w.must(err)
 	w.must(pgx.BeginFunc(t.Context(), w.pool, func(tx pgx.Tx) error { return move.Leave(t.Context(), tx) }))
 	w.must(move.Carry(t.Context()))

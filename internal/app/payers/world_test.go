@@ -13,8 +13,10 @@ import (
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -106,11 +108,11 @@ func (w *world) learn() periods.State {
 // bills counts all usage, and checks what was sent and what is held.
 func (w *world) bills(want string) {
 	w.t.Helper()
-	cutter := &count.Cutter{DB: w.pool}
+	cutter := &pass.Cutter{DB: w.pool}
 	for range 3 {
 		_, err := cutter.Cut(w.t.Context())
 		w.must(err)
-		w.must(count.Recount(w.t.Context(), w.pool, 0))
+		w.must(divide.Recount(w.t.Context(), w.pool, 0))
 		w.exec(`UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL AND held IS NULL`)
 	}
 	got, err := fetch.Values[string](w.t.Context(), w.pool, "bills", `
@@ -124,7 +126,7 @@ func (w *world) bills(want string) {
 	if strings.Join(got, ", ") != want {
 		w.t.Errorf("got %q, want %q", got, want)
 	}
-	audits, err := count.ReadAudit(w.t.Context(), w.pool)
+	audits, err := report.ReadAudit(w.t.Context(), w.pool)
 	w.must(err)
 	for _, a := range audits {
 		if a.Drift() {

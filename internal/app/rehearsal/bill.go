@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -57,7 +57,7 @@ func Billed(ctx context.Context, db *admin.Database) (*Bill, error) {
 			b.lacks("%s %s", p.Text, p.Fix)
 		}
 	}
-	progress, err := count.ReadProgress(ctx, db)
+	progress, err := report.ReadProgress(ctx, db)
 	for _, s := range progress.Sources {
 		if s.Problem != "" {
 			b.lacks("rows of %s: %s", s.Relation(), s.Problem)

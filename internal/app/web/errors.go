@@ -53,7 +53,7 @@ func Remedy(err error) string {
 
 // NotDone returns the error of a preview or an act as an answer.
 func NotDone(title string, err error) error {
-	if _, wrong := errors.AsType[admin.InputError](err); wrong || errors.Is(err, ErrBusy) {
+	if _, wrong := errors.AsType[action.InputError](err); wrong || errors.Is(err, ErrBusy) {
 		return err
 	}
 	return &Problem{http.StatusConflict, title, strings.TrimSpace(Capital(pgerr.Text(err)) + ". " + Capital(pgerr.Fix(err)))}

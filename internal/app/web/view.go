@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
 )
 
@@ -40,7 +41,7 @@ type View struct {
 // Refuse answers wrong input with the page's template "filters" alone, so that a person can correct the value. It
 // returns any other error.
 func (v *View) Refuse(err error) (*View, error) {
-	if _, wrong := errors.AsType[admin.InputError](err); !wrong {
+	if _, wrong := errors.AsType[action.InputError](err); !wrong {
 		return nil, err
 	}
 	field, _ := errors.AsType[admin.FieldError](err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -21,7 +22,7 @@ type Adoption struct {
 
 // Adopt lets a database go on counting that was filled by a dump or a subscription at copiedAt, if agree says yes to
 // what that means. While it asks, producers wait.
-func Adopt(ctx context.Context, db DB, copiedAt time.Time, agree func(Adoption) bool) (a Adoption, err error) {
+func Adopt(ctx context.Context, db store.DB, copiedAt time.Time, agree func(Adoption) bool) (a Adoption, err error) {
 	defer func() { err = machine.Wrap("adopt usage", err) }()
 	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {

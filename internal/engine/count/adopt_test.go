@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -35,7 +37,7 @@ func TestAdopt(t *testing.T) {
 		              FROM (SELECT xact::text::bigint AS x FROM weir.usage WHERE value IN (8, 4)) u)::pg_snapshot`) // 8 was running, 16 came later
 	copied := time.Now().Add(-time.Hour)
 	insert(t, db, "t api 32 2026-03-10T12:10:00Z") // written here
-	var other *CopiedError
+	var other *store.CopiedError
 	if _, err := c.Cut(t.Context()); !errors.As(err, &other) {
 		t.Fatalf("want a CopiedError, got %v", err)
 	}
@@ -58,7 +60,7 @@ func TestAdopt(t *testing.T) {
 	if got := text(t, db.Pool(), `SELECT total::text FROM weir.windows`); got != "127" {
 		t.Errorf("want each row counted once, 127 in all, got %s", got)
 	}
-	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 1 || audits[0].Drift() || audits[0].Rows != 7 {
 		t.Errorf("got %+v, %v", audits, err)
 	}

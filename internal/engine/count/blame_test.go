@@ -11,7 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -33,7 +34,7 @@ func TestUpkeepReportsOnlyALastingLock(t *testing.T) {
 	db := pgtest.Migrated(t)
 	var said strings.Builder
 	pool := pgtest.Open(t, db.URL(), map[string]string{"lock_timeout": "100ms"})
-	c := &Counter{Cutter: Cutter{DB: pool}, Keep: time.Hour, Logger: slog.New(slog.NewTextHandler(&said, nil))}
+	c := &Counter{Cutter: pass.Cutter{DB: pool}, Keep: time.Hour, Logger: slog.New(slog.NewTextHandler(&said, nil))}
 	trim := c.retention(time.Millisecond).Run
 	hold(t, db, `LOCK TABLE weir.usage_default`)
 	c.extend(t.Context())

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -18,7 +19,7 @@ func TestCloneIsCheckedAgainstItsOriginal(t *testing.T) {
 		t.Helper()
 		copied, err := time.Parse(time.RFC3339, "2026-03-01T"+at+":00Z")
 		f.must(err)
-		_, err = (&Rename{Database: f.get(label), All: f.all, CopiedAt: copied}).Plan(t.Context())
+		_, err = (&databases.Rename{Database: f.get(label), All: f.all, CopiedAt: copied}).Plan(t.Context())
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s at %s: want %q, got %v", label, at, want, err)
 		}

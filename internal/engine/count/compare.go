@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/locks"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // compareEvery is how often a relay compares its meters with those in force, if no relay comes or goes.
@@ -24,7 +24,7 @@ func (c *Counter) compare(ctx context.Context) error {
 	}
 	plans := c.Plans()
 	if plans == nil {
-		return fmt.Errorf("%w: which relays there are isn't known: weir.relays can't be read and written", ErrBusy)
+		return fmt.Errorf("%w: which relays there are isn't known: weir.relays can't be read and written", store.ErrBusy)
 	}
 	text, err := json.Marshal(plans)
 	if err != nil {
@@ -89,7 +89,7 @@ SELECT '', '', '', false, false, false
 
 // differences compares plans, in JSON, with weir.meters. outdated reports that levels are to be held or resumed.
 func (c *Counter) differences(ctx context.Context, plans []byte) (found []Difference, outdated bool, err error) {
-	err = store.Querying(ctx, c.DB, func(db Queryer) error {
+	err = store.Querying(ctx, c.DB, func(db store.Queryer) error {
 		found, err = readDifferences(ctx, db, compareSQL, string(plans), c.once)
 		return err
 	})

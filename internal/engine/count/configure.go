@@ -12,8 +12,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/emit"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,12 +30,12 @@ type Plan struct {
 }
 
 // Uncounted reports whether the database has usage that waits for a relay with meters, while none of plans has any.
-func Uncounted(ctx context.Context, db Queryer, plans []Plan) (bool, error) {
+func Uncounted(ctx context.Context, db store.Queryer, plans []Plan) (bool, error) {
 	if slices.ContainsFunc(plans, func(p Plan) bool { return len(p.Meters) > len("[]") }) {
 		return false, nil
 	}
-	p, err := ReadProgress(ctx, db)
-	return slices.ContainsFunc(p.Sources, func(s SourceProgress) bool { return s.Uncounted }), err
+	p, err := report.ReadProgress(ctx, db)
+	return slices.ContainsFunc(p.Sources, func(s report.SourceProgress) bool { return s.Uncounted }), err
 }
 
 // Describe returns the settings of meters, by name, as a list of rows of weir.meters.
@@ -155,7 +156,7 @@ const lockMetersSQL = `SET LOCAL lock_timeout = '2s'; LOCK TABLE weir.meters IN 
 // aggregate, window, unit, expiry or list of dimensions holds from the next full hour on, all else at once. Meters that
 // aren't named stay as they are. So do those that one of the others, which are the plans of all other living relays,
 // wants as they are, and those whose mode would change: Differences names them.
-func Configure(ctx context.Context, db DB, meters json.RawMessage, others []Plan) (changed int64, err error) {
+func Configure(ctx context.Context, db store.DB, meters json.RawMessage, others []Plan) (changed int64, err error) {
 	text, err := json.Marshal(append([]Plan{}, others...))
 	if err != nil {
 		return 0, fmt.Errorf("configure meters: %w", err)

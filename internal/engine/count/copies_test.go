@@ -8,6 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -35,11 +38,11 @@ func TestCopiedCursor(t *testing.T) {
 			db := pgtest.Migrated(t)
 			own := text(t, db.Pool(), `SELECT history FROM weir.cursors`)
 			db.Exec(t, tt.change)
-			p, err := ReadProgress(t.Context(), relaytest.Pool(t, db))
+			p, err := report.ReadProgress(t.Context(), relaytest.Pool(t, db))
 			if err != nil || (p.Sources[0].Problem != "") != tt.copied {
 				t.Errorf("got %+v, %v", p, err)
 			}
-			var copied *CopiedError
+			var copied *store.CopiedError
 			if _, err := cutter(t, db.URL()).Cut(t.Context()); errors.As(err, &copied) != tt.copied || err != nil && copied == nil {
 				t.Errorf("got %v", err)
 			}
@@ -53,7 +56,7 @@ func TestCopiedCursor(t *testing.T) {
 // place is a database in which usage is counted.
 type place struct {
 	*pgxpool.Pool
-	*Cutter
+	*pass.Cutter
 }
 
 func at(t *testing.T, server *postgres.Cluster, database string) place {
@@ -88,7 +91,7 @@ func (p place) counts(t *testing.T, want string) {
 	if got := text(t, p.Pool, `SELECT total::text FROM weir.windows`); got != want {
 		t.Errorf("want a total of %s, got %s", want, got)
 	}
-	if audits, err := ReadAudit(t.Context(), p.Pool); err != nil || len(audits) != 1 || audits[0].Drift() {
+	if audits, err := report.ReadAudit(t.Context(), p.Pool); err != nil || len(audits) != 1 || audits[0].Drift() {
 		t.Errorf("audit: %+v, %v", audits, err)
 	}
 }
@@ -130,7 +133,7 @@ func TestBackByDump(t *testing.T) {
 	back := at(t, left, "back")
 	for i, others := range []int{0, 5000} {
 		back.use(t, others, 8<<i)
-		var copied *CopiedError
+		var copied *store.CopiedError
 		if _, err := back.Cut(t.Context()); !errors.As(err, &copied) {
 			t.Errorf("after %d other transactions: want a CopiedError, got %v", others, err)
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -36,7 +36,7 @@ WITH items AS MATERIALIZED (
            regexp_match(subject_ref, '^([a-z0-9_]+?)/(.+?)/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/') AS named
       FROM weir.outbox
      WHERE id = ANY ($1::bigint[])
-       AND subject_kind = '` + Kind + `'
+       AND subject_kind = '` + store.Kind + `'
 ), found AS MATERIALIZED (
     SELECT w.source, w.tenant_key, w.meter, w.from_at, w.dimensions
       FROM items o

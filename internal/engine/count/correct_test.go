@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -57,7 +58,7 @@ func TestCorrect(t *testing.T) {
 			if got := emitted(t, db, c, ""); got != tt.want {
 				t.Errorf("want\n%s\ngot\n%s", tt.want, got)
 			}
-			audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+			audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 			if err != nil || len(audits) != 1 || audits[0].Drift() || audits[0].Total != audits[0].Emitted {
 				t.Errorf("got %+v, %v", audits, err)
 			}

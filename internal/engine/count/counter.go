@@ -12,15 +12,16 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
-	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
-	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
 type Counter struct {
-	Cutter // of weir.usage
+	pass.Cutter // of weir.usage
 	// Plans returns the plan of this relay, and then those of the others that are alive, or nil if they aren't known
 	// now. The relay's settings are written into weir.meters before the first cut, as far as no other relay needs those
 	// that are there. Nil: no meters are configured.
@@ -234,7 +235,7 @@ func (c *Counter) waited(ctx context.Context, err error, took time.Duration) {
 }
 
 // note records what a cut has done, and logs an error that is new, or gone.
-func (c *Counter) note(done Cut, err error, took time.Duration) {
+func (c *Counter) note(done pass.Cut, err error, took time.Duration) {
 	c.add(done, took)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -263,7 +264,7 @@ func (c *Counter) note(done Cut, err error, took time.Duration) {
 }
 
 // add adds what a cut has done to the status.
-func (c *Counter) add(done Cut, took time.Duration) {
+func (c *Counter) add(done pass.Cut, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if done.Rows > 0 || done.Items > 0 || done.Held > 0 {
@@ -284,9 +285,9 @@ func (c *Counter) surveyIfDue(ctx context.Context) {
 
 // survey reads the progress into the status, and logs drift that is new, whichever relay has found it.
 func (c *Counter) survey(ctx context.Context) {
-	var p Progress
-	err := store.Querying(ctx, c.DB, func(db Queryer) (err error) {
-		p, err = ReadProgress(ctx, db)
+	var p report.Progress
+	err := store.Querying(ctx, c.DB, func(db store.Queryer) (err error) {
+		p, err = report.ReadProgress(ctx, db)
 		return err
 	})
 	defer c.change(func(s *Status) { s.Known = err == nil })
@@ -305,7 +306,7 @@ func (c *Counter) survey(ctx context.Context) {
 	defer c.mu.Unlock()
 	for _, drift := range p.Drift {
 		if !slices.Contains(c.drift, drift) {
-			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", MendDrift,
+			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", report.MendDrift,
 				"problem", "usage.drift lost.usage")
 		}
 	}

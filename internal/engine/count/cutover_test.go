@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -14,19 +16,19 @@ import (
 const allInShadow = everyAggregate + `; INSERT INTO weir.cutovers (meter, tenant_key, at) SELECT meter, '', '-infinity' FROM weir.meters`
 
 var (
-	toStripe    = &Route{Lane: "stripe", MappingVersion: "1", Payload: map[string]string{}}
-	toMetronome = &Route{Lane: "metronome", MappingVersion: "1", Payload: map[string]string{"meter": "moved"}}
+	toStripe    = &cutover.Route{Lane: "stripe", MappingVersion: "1", Payload: map[string]string{}}
+	toMetronome = &cutover.Route{Lane: "metronome", MappingVersion: "1", Payload: map[string]string{"meter": "moved"}}
 )
 
 // cutOver adds a cutover to a meter's schedule.
-func cutOver(t *testing.T, db *pgtest.DB, meter, at string, c Cutover, tenants ...string) (e Effect) {
+func cutOver(t *testing.T, db *pgtest.DB, meter, at string, c cutover.Cutover, tenants ...string) (e cutover.Effect) {
 	t.Helper()
 	commit(t, db, func(tx pgx.Tx) (err error) {
 		if c.At, err = time.Parse(time.RFC3339, at); err != nil {
 			return err
 		}
 		c.DecidedAt = c.At
-		all, err := ReadSchedules(t.Context(), tx)
+		all, err := cutover.ReadSchedules(t.Context(), tx)
 		for _, s := range all {
 			if s.Meter == meter {
 				e, err = s.With(c, tenants).Set(t.Context(), tx, s)
@@ -44,41 +46,41 @@ func TestCutovers(t *testing.T) {
 	scenes := map[string]func(t *testing.T, db *pgtest.DB){
 		"counted windows, late rows and the way back": func(t *testing.T, db *pgtest.DB) {
 			play(t, db, "t sum 1 2026-03-10T11:59:59.9Z", "t sum 2 2026-03-10T12:00:00Z", "=")
-			if e := cutOver(t, db, "sum", at, Cutover{Route: toStripe}); !e.Past || e.Windows != 1 || e.Amount != "2" || e.SentUntil != nil {
+			if e := cutOver(t, db, "sum", at, cutover.Cutover{Route: toStripe}); !e.Past || e.Windows != 1 || e.Amount != "2" || e.SentUntil != nil {
 				t.Errorf("got %+v", e)
 			}
-			if e := cutOver(t, db, "sum", at, Cutover{Route: toStripe}); e.Changed {
+			if e := cutOver(t, db, "sum", at, cutover.Cutover{Route: toStripe}); e.Changed {
 				t.Errorf("a repeat has the effect %+v", e)
 			}
-			cutOver(t, db, "sum", "2026-03-10T14:00:00Z", Cutover{})
+			cutOver(t, db, "sum", "2026-03-10T14:00:00Z", cutover.Cutover{})
 			play(t, db, "= t sum 03 2", "t sum 4 2026-03-10T11:00:00Z", "t sum 8 2026-03-10T13:59:59Z", "t sum 16 2026-03-10T14:00:00Z",
 				"t sum -1 2026-03-10T12:00:00Z", "= t sum 03 9")
-			if late, err := ReadOverdue(t.Context(), db.Pool(), time.Hour, 10); err != nil || len(late) != 1 || late[0].Amount != "4" {
+			if late, err := cutover.ReadOverdue(t.Context(), db.Pool(), time.Hour, 10); err != nil || len(late) != 1 || late[0].Amount != "4" {
 				t.Errorf("got the late usage %+v, %v", late, err)
 			}
-			if e := cutOver(t, db, "sum", "2026-03-10T13:00:00Z", Cutover{}); e.SentUntil == nil || e.SentUntil.UTC().Hour() != 14 {
+			if e := cutOver(t, db, "sum", "2026-03-10T13:00:00Z", cutover.Cutover{}); e.SentUntil == nil || e.SentUntil.UTC().Hour() != 14 {
 				t.Errorf("taking back a sent hour has the effect %+v", e)
 			}
 		},
 		"a tenant of its own": func(t *testing.T, db *pgtest.DB) {
-			cutOver(t, db, "count", at, Cutover{Route: toStripe}, "other")
-			cutOver(t, db, "sum", at, Cutover{Route: toStripe}, "t")
+			cutOver(t, db, "count", at, cutover.Cutover{Route: toStripe}, "other")
+			cutOver(t, db, "sum", at, cutover.Cutover{Route: toStripe}, "t")
 			play(t, db, "t count 1 2026-03-11T00:00:00Z", "t sum 2 2026-03-11T00:00:00Z", "= t sum 03 2")
 		},
 		"periods": func(t *testing.T, db *pgtest.DB) {
 			db.Exec(t, `INSERT INTO weir.edges VALUES ('t', '2026-02-15T09:30:07Z'), ('t', '2026-03-15T09:30:07Z')`)
-			cutOver(t, db, "max", at, Cutover{Route: toStripe})
-			cutOver(t, db, "max", "2026-04-20T00:00:00Z", Cutover{})
+			cutOver(t, db, "max", at, cutover.Cutover{Route: toStripe})
+			cutOver(t, db, "max", "2026-04-20T00:00:00Z", cutover.Cutover{})
 			play(t, db, "t max 5 2026-03-01T00:00:00Z", "t max 9 2026-03-15T09:30:06Z", "=", "t max 3 2026-03-15T09:30:08Z", "= t max 03 3",
 				"t max 7 2026-05-01T00:00:00Z", "t max 8 2026-05-20T00:00:00Z", "= t max 03 3, t max 05 7",
 				`DO $$ BEGIN ASSERT NOT weir.bills('t', 'max', '2026-03-14Z') AND weir.bills('t', 'max', '2026-05-14Z') AND NOT weir.bills('t', 'unknown', now()); END $$`)
 		},
 		"a period that is learnt late": func(t *testing.T, db *pgtest.DB) {
-			cutOver(t, db, "max", at, Cutover{Route: toStripe})
+			cutOver(t, db, "max", at, cutover.Cutover{Route: toStripe})
 			play(t, db, "t max 50 2026-03-20T00:00:00Z", "=", `INSERT INTO weir.edges VALUES ('t', '2026-03-19T00:00:00Z')`, "t max 60 2026-03-21T00:00:00Z", "=")
 		},
 		"a level includes the series from before": func(t *testing.T, db *pgtest.DB) {
-			cutOver(t, db, "last", at, Cutover{Route: toStripe})
+			cutOver(t, db, "last", at, cutover.Cutover{Route: toStripe})
 			play(t, db, `t last 500 2026-03-09T00:00:00Z {"r":"eu"}`, "=", `t last 3 2026-03-11T00:00:00Z {"r":"us"}`, "= t last 03 503")
 		},
 		"shadow usage needs no customer": func(t *testing.T, db *pgtest.DB) {
@@ -86,8 +88,8 @@ func TestCutovers(t *testing.T) {
 		},
 		"a copy, then another lane": func(t *testing.T, db *pgtest.DB) {
 			db.Exec(t, `DELETE FROM weir.cutovers; INSERT INTO weir.customers VALUES ('t', 'metronome', 'M')`)
-			cutOver(t, db, "sum", at, Cutover{Route: toStripe, Copy: toMetronome})
-			cutOver(t, db, "sum", "2026-04-01T00:00:00Z", Cutover{Route: toMetronome})
+			cutOver(t, db, "sum", at, cutover.Cutover{Route: toStripe, Copy: toMetronome})
+			cutOver(t, db, "sum", "2026-04-01T00:00:00Z", cutover.Cutover{Route: toMetronome})
 			play(t, db, "t sum 1 2026-03-09T00:00:00Z", "t sum 2 2026-03-11T00:00:00Z", "t sum 4 2026-04-01T00:00:00Z",
 				"= M moved 03 2, M moved 04 4, t sum 03 3",
 				`UPDATE weir.meters SET exporter = 'metronome', payload = '{"meter": "moved"}'`,
@@ -100,7 +102,7 @@ func TestCutovers(t *testing.T) {
 			db.Exec(t, allInShadow)
 			scene(t, db)
 			db.Exec(t, `DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM weir.windows WHERE held IS NOT NULL); END $$`)
-			audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+			audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 			for _, a := range audits {
 				if a.Drift() || a.Meter != "last" && a.ItemsValue != a.Emitted {
 					t.Errorf("audit: %+v", a)
@@ -142,7 +144,7 @@ func TestShadowSetting(t *testing.T) {
 	configure(map[string]bool{"a": false, "b": true}, "bills nothing", "all the same")
 	play(t, db, "t a 1 2026-03-09T00:00:00Z", "t b 2 2026-03-09T00:00:00Z", "= t b 03 2")
 
-	cutOver(t, db, "a", "2026-03-10T00:00:00Z", Cutover{Route: toStripe})
+	cutOver(t, db, "a", "2026-03-10T00:00:00Z", cutover.Cutover{Route: toStripe})
 	configure(map[string]bool{"a": false})
 	configure(map[string]bool{"a": true})
 }
@@ -177,7 +179,7 @@ func TestEdgesLeaveThePastItsBiller(t *testing.T) {
 	const edge = `INSERT INTO weir.edges (tenant_key, at) VALUES ('t', $1)`
 	peak := DefaultMeter()
 	peak.Aggregate = "max"
-	for name, routes := range map[string][2]*Route{"to weir": {nil, toStripe}, "back": {toStripe, nil}} {
+	for name, routes := range map[string][2]*cutover.Route{"to weir": {nil, toStripe}, "back": {toStripe, nil}} {
 		t.Run(name, func(t *testing.T) {
 			s := newScales(t, "eu", "us")
 			for _, db := range s.dbs {
@@ -218,7 +220,7 @@ ALTER FUNCTION weir.handovers_now SET search_path = wall, pg_catalog`)
 			}
 			parted := func(want int) {
 				t.Helper()
-				if found, err := ReadParted(t.Context(), s.db, time.Hour, 10); err != nil || len(found) != want {
+				if found, err := cutover.ReadParted(t.Context(), s.db, time.Hour, 10); err != nil || len(found) != want {
 					t.Fatalf("got the parted periods %+v, %v", found, err)
 				}
 			}

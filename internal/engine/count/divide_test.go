@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -33,14 +35,14 @@ SELECT string_agg(coalesce(trim_scale(value), 0)::text, '|' ORDER BY at)
 // diary is a database with usage in weir.usage and in an attached table.
 type diary struct {
 	*pgtest.DB
-	own, facts *Cutter
+	own, facts *pass.Cutter
 }
 
 func newDiary(t *testing.T) diary {
 	db := pgtest.Migrated(t)
 	db.Exec(t, diarySQL)
 	own := cutter(t, db.URL())
-	return diary{DB: db, own: own, facts: &Cutter{DB: own.DB, Source: "facts"}}
+	return diary{DB: db, own: own, facts: &pass.Cutter{DB: own.DB, Source: "facts"}}
 }
 
 func (d diary) send(t *testing.T) {
@@ -155,7 +157,7 @@ func TestLevelAfterTheEndHidesNoTenant(t *testing.T) {
 func TestOnceSendsOldGains(t *testing.T) {
 	d := newDiary(t)
 	d.play(t, "t", "unique", "9:00 1 a, 48:00 1 a")
-	if err := (&Counter{Cutter: Cutter{DB: d.own.DB}}).Once(t.Context()); err != nil {
+	if err := (&Counter{Cutter: pass.Cutter{DB: d.own.DB}}).Once(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := text(t, d.Pool(), diaryLinesSQL, "t"); got != "1" {
@@ -172,7 +174,7 @@ func TestRunDividesWindows(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		(&Counter{Cutter: Cutter{DB: d.own.DB}, Interval: 20 * time.Millisecond}).Run(ctx)
+		(&Counter{Cutter: pass.Cutter{DB: d.own.DB}, Interval: 20 * time.Millisecond}).Run(ctx)
 	}()
 	err := wait.Until(ctx, 20*time.Millisecond, func() (bool, error) {
 		return text(t, d.Pool(), diaryLinesSQL, "t") == "900|40", nil
@@ -243,7 +245,7 @@ func TestLateEdgesAtRandom(t *testing.T) {
 			t.Fatalf("step %d:\n%s", step, wrong)
 		}
 	}
-	audits, err := ReadAudit(t.Context(), d.Pool())
+	audits, err := report.ReadAudit(t.Context(), d.Pool())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,9 @@ package count
 import (
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 // flush asks for all usage of the tenant a, and checks that one pass makes the items and answers.
@@ -33,7 +36,7 @@ func (h *hurried) dated(want string) {
 func (h *hurried) edge(at string) {
 	h.Helper()
 	h.exec(`INSERT INTO weir.edges (tenant_key, at) VALUES ('a', ('2026-03-10 ' || $1 || 'Z')::timestamptz)`, at)
-	if err := Recount(h.Context(), h.db, 0); err != nil {
+	if err := divide.Recount(h.Context(), h.db, 0); err != nil {
 		h.Fatal(err)
 	}
 	cutAll(h.T, h.cutter)
@@ -136,7 +139,7 @@ func TestUsageBilledAheadStaysBeforeALateEdge(t *testing.T) {
 			cutAll(t, h.cutter)
 			h.edge("00:15:00")
 			h.dated(c.want)
-			if audits, err := ReadAudit(t.Context(), h.db); err != nil || audits[0].Drift() {
+			if audits, err := report.ReadAudit(t.Context(), h.db); err != nil || audits[0].Drift() {
 				t.Errorf("audit: %+v, %v", audits, err)
 			}
 		})

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -60,7 +60,7 @@ SELECT DISTINCT meter FROM noted WHERE missing_since = now() AND ended_at IS NUL
 // NotePlans holds the levels of the meters that none of plans has, resumes those of the others, and stores which meters
 // repeat theirs. plans are those of all living relays, the caller's first. once reports that the caller ends when its
 // work is done. NotePlans returns the meters whose levels it has begun to hold.
-func NotePlans(ctx context.Context, db DB, plans []Plan, once bool) (held []string, err error) {
+func NotePlans(ctx context.Context, db store.DB, plans []Plan, once bool) (held []string, err error) {
 	text, err := json.Marshal(plans)
 	if err != nil {
 		return nil, fmt.Errorf("note which meters relays have: %w", err)
@@ -102,7 +102,7 @@ SELECT m.meter, m.aggregate, t.tenant_key, m.missing_since,
  ORDER BY m.meter`
 
 // ReadHeldLevels returns the meters whose levels wait for a person.
-func ReadHeldLevels(ctx context.Context, db Queryer) ([]HeldLevels, error) {
+func ReadHeldLevels(ctx context.Context, db store.Queryer) ([]HeldLevels, error) {
 	return fetch.Structs[HeldLevels](ctx, db, "read held levels", heldLevelsSQL)
 }
 
@@ -135,6 +135,6 @@ WITH held AS (
 SELECT * FROM held WHERE meter IN (TABLE ended)`
 
 // EndLevels ends all held levels of a meter, for good. It returns nothing if they aren't held.
-func EndLevels(ctx context.Context, db Queryer, meter string) ([]EndedLevels, error) {
+func EndLevels(ctx context.Context, db store.Queryer, meter string) ([]EndedLevels, error) {
 	return fetch.Structs[EndedLevels](ctx, db, "end the levels of "+meter, endLevelsSQL, meter)
 }

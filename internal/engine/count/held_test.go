@@ -3,6 +3,7 @@ package count
 import (
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -21,7 +22,7 @@ func TestStrays(t *testing.T) {
 	if got := emitted(t, db, c, usage); got != "" {
 		t.Errorf("an unknown meter has emitted %s", got)
 	}
-	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 1 || audits[0].Drift() || audits[0].Counted != 6 || audits[0].Held == 0 {
 		t.Errorf("want 6 rows held, got %+v, %v", audits, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -14,7 +15,7 @@ func BenchmarkAccrue(b *testing.B) {
 	for _, series := range []int{pgtest.Size(10_000), pgtest.Size(100_000)} {
 		b.Run(fmt.Sprint(series), func(b *testing.B) {
 			db := clocked(b)
-			c := &Cutter{DB: db}
+			c := &pass.Cutter{DB: db}
 			var longest time.Duration
 			count := func(sql string) {
 				if _, err := db.Exec(b.Context(), sql); err != nil {

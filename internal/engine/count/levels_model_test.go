@@ -12,6 +12,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -126,7 +127,7 @@ func weighSeed(t *testing.T, seed uint64, expireAfter time.Duration) {
 			s.exec(`INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
 		case 2, 3: // the connection breaks in the middle of a pass
 			ctx, cancel := context.WithTimeout(t.Context(), within(40*time.Millisecond))
-			_, _ = (&Cutter{DB: s.db, Label: labels[home]}).Cut(ctx)
+			_, _ = (&pass.Cutter{DB: s.db, Label: labels[home]}).Cut(ctx)
 			cancel()
 		case 4:
 			if len(labels) > 1 && len(rows) > 0 {

@@ -10,9 +10,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
-	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -52,7 +54,7 @@ func clocked(t testing.TB) *pgxpool.Pool {
 type scales struct {
 	*testing.T
 	dbs map[string]*pgxpool.Pool
-	all []Listed
+	all []databases.Listed
 	db  *pgxpool.Pool
 }
 
@@ -63,7 +65,7 @@ func newScales(t *testing.T, labels ...string) *scales {
 	}
 	for _, label := range labels {
 		s.dbs[label] = clocked(t)
-		s.all = append(s.all, Listed{Label: label, DB: s.dbs[label]})
+		s.all = append(s.all, databases.Listed{Label: label, DB: s.dbs[label]})
 	}
 	s.db = s.dbs[labels[0]]
 	return s
@@ -102,18 +104,18 @@ func (s *scales) count() {
 	s.Helper()
 	for round := range min(len(s.all), 2) {
 		if round > 0 {
-			s.must(Check(s.Context(), s.all, time.Minute))
+			s.must(databases.Check(s.Context(), s.all, time.Minute))
 		}
 		for _, d := range s.all {
-			sources, err := ReadSources(s.Context(), d.DB)
+			sources, err := store.ReadSources(s.Context(), d.DB)
 			s.must(err)
 			for _, source := range sources {
-				cutAll(s.T, &Cutter{DB: d.DB, Label: d.Label, Source: source})
+				cutAll(s.T, &pass.Cutter{DB: d.DB, Label: d.Label, Source: source})
 			}
 			divided, err := divide.Divider{DB: d.DB, Label: d.Label}.Run(s.Context())
 			s.must(err)
 			if divided {
-				cutAll(s.T, &Cutter{DB: d.DB, Label: d.Label})
+				cutAll(s.T, &pass.Cutter{DB: d.DB, Label: d.Label})
 			}
 		}
 	}
@@ -121,7 +123,7 @@ func (s *scales) count() {
 
 func (s *scales) move(from, to string) {
 	s.Helper()
-	h, err := Move{Tenant: "t", From: Listed{Label: from, DB: s.dbs[from]}, To: Listed{Label: to, DB: s.dbs[to]}, All: s.all}.Plan(s.Context())
+	h, err := databases.Move{Tenant: "t", From: databases.Listed{Label: from, DB: s.dbs[from]}, To: databases.Listed{Label: to, DB: s.dbs[to]}, All: s.all}.Plan(s.Context())
 	s.must(err)
 	s.must(pgx.BeginFunc(s.Context(), s.dbs[from], func(tx pgx.Tx) error { return h.Leave(s.Context(), tx) }))
 	s.must(h.Carry(s.Context()))
@@ -140,7 +142,7 @@ SELECT concat_ws(' ', string_agg(concat(nullif(payload ->> 'customer', 't') || '
 func (s *scales) misweighed() (series int64) {
 	s.Helper()
 	for _, d := range s.all {
-		audits, err := ReadAudit(s.Context(), d.DB)
+		audits, err := report.ReadAudit(s.Context(), d.DB)
 		s.must(err)
 		for _, a := range audits {
 			if series += a.Misweighed; a.Drift() != (a.Misweighed > 0) {
@@ -194,7 +196,7 @@ func (s *scales) play(steps ...string) {
 			}
 			expect(w[1:2], text(s.T, s.db, `SELECT trim_scale(sum(n::numeric))::text FROM unnest($1::text[]) n`, sums))
 		case w[0] == "warns":
-			warnings, err := ReadWarnings(s.Context(), s.db)
+			warnings, err := report.ReadWarnings(s.Context(), s.db)
 			s.must(err)
 			var kinds []string
 			for _, warning := range warnings {
@@ -341,7 +343,7 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 	s := newScales(t)
 	s.play("08:00", `INSERT INTO weir.usage (tenant_key, meter, key, value, at)
 		SELECT 't', 'gb', n / 4, 4 * n, now() + n % 4 * interval '15 minutes' FROM generate_series(0, 4) n`)
-	c := &Cutter{DB: s.db}
+	c := &pass.Cutter{DB: s.db}
 	cuts := pass.Rounds{Own: c}
 	cuts.Delegate(3)
 	if done, err := c.Cut(t.Context()); err != nil || !done.Large {
@@ -351,7 +353,7 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 	s.must(addUp(t.Context(), c.DB))
 	cutAll(t, c)
 	s.play("09:02 = 22@08:59:59")
-	if e, err := Explain(t.Context(), s.db, 1, 10); err != nil || e.Kept != 5 || e.Counted != 5 {
+	if e, err := report.Explain(t.Context(), s.db, 1, 10); err != nil || e.Kept != 5 || e.Counted != 5 {
 		t.Errorf("got %+v, %v", e, err)
 	}
 }
@@ -360,7 +362,7 @@ func TestLevelsOfALargeTransaction(t *testing.T) {
 func TestLevelsWakeTheRelay(t *testing.T) {
 	s := newScales(t)
 	s.play("level 08:00 1", "08:00", "09:02 = 1@08:59:59")
-	if next := cutAll(t, &Cutter{DB: s.db}).Next.UTC().Format(time.TimeOnly); next != "10:00:00" || !glance(t.Context(), s.db, time.Now()).Quiet {
+	if next := cutAll(t, &pass.Cutter{DB: s.db}).Next.UTC().Format(time.TimeOnly); next != "10:00:00" || !glance(t.Context(), s.db, time.Now()).Quiet {
 		t.Errorf("want quiet until 10:00, got %s", next)
 	}
 	if s.set(moment("10:00")); glance(t.Context(), s.db, time.Now()).Quiet {

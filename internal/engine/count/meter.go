@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/emit"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // Meter says how usage is counted and billed.

@@ -4,11 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // emitted inserts rows, has every window emit that has changed, and returns the new items.
-func emitted(t *testing.T, db *pgtest.DB, c *Cutter, lines string) string {
+func emitted(t *testing.T, db *pgtest.DB, c *pass.Cutter, lines string) string {
 	t.Helper()
 	before := text(t, db.Pool(), `SELECT coalesce(max(id), 0)::text FROM weir.outbox`)
 	insert(t, db, lines)

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -42,8 +42,8 @@ SELECT meter, sum(rows)::bigint
  GROUP BY meter`
 
 // ReadUncounted returns how many rows of all sources are in no window yet, by meter.
-func ReadUncounted(ctx context.Context, db Queryer) (map[string]int64, error) {
-	sources, err := ReadSources(ctx, db)
+func ReadUncounted(ctx context.Context, db store.Queryer) (map[string]int64, error) {
+	sources, err := store.ReadSources(ctx, db)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func ReadUncounted(ctx context.Context, db Queryer) (map[string]int64, error) {
 
 // SetMode has meters billed in mode, live or test, if agree says yes to what that changes. It changes all meters if
 // none is named. Nothing else changes a meter's mode: a relay with a key of the other mode must not.
-func SetMode(ctx context.Context, db DB, mode string, meters []string, agree func([]Moved) bool) ([]Moved, error) {
+func SetMode(ctx context.Context, db store.DB, mode string, meters []string, agree func([]Moved) bool) ([]Moved, error) {
 	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("set the mode of meters: %w", err)

@@ -12,6 +12,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -20,7 +25,7 @@ import (
 type fleet struct {
 	t      *testing.T
 	dbs    map[string]*pgtest.DB
-	all    []Listed
+	all    []databases.Listed
 	copied time.Time
 }
 
@@ -30,13 +35,13 @@ func newFleet(t *testing.T, labels ...string) *fleet {
 		db := pgtest.Migrated(t)
 		db.Exec(t, everyAggregate)
 		f.dbs[label] = db
-		f.all = append(f.all, Listed{Label: label, DB: pgtest.Open(t, db.URL(), machine.SessionParameters())})
+		f.all = append(f.all, databases.Listed{Label: label, DB: pgtest.Open(t, db.URL(), machine.SessionParameters())})
 	}
 	return f
 }
 
-func (f *fleet) get(label string) Listed {
-	return f.all[slices.IndexFunc(f.all, func(d Listed) bool { return d.Label == label })]
+func (f *fleet) get(label string) databases.Listed {
+	return f.all[slices.IndexFunc(f.all, func(d databases.Listed) bool { return d.Label == label })]
 }
 
 func (f *fleet) must(err error) {
@@ -48,12 +53,12 @@ func (f *fleet) must(err error) {
 
 // emit counts, and has each window emit that isn't held. A held one must be woken by whatever releases it.
 func (f *fleet) emit(label, as string) {
-	sources, err := ReadSources(f.t.Context(), f.get(label).DB)
+	sources, err := store.ReadSources(f.t.Context(), f.get(label).DB)
 	f.must(err)
 	for _, source := range sources[:len(sources)-1] {
-		cutAll(f.t, &Cutter{DB: f.get(label).DB, Label: as, Source: source})
+		cutAll(f.t, &pass.Cutter{DB: f.get(label).DB, Label: as, Source: source})
 	}
-	c := &Cutter{DB: f.get(label).DB, Label: as}
+	c := &pass.Cutter{DB: f.get(label).DB, Label: as}
 	cutAll(f.t, c)
 	f.dbs[label].Exec(f.t, `UPDATE weir.windows SET next_at = now() WHERE next_at > now() AND held IS NULL`)
 	cutAll(f.t, c)
@@ -68,8 +73,8 @@ func (f *fleet) bill() string {
 		if why := text(f.t, db, `SELECT coalesce(string_agg(DISTINCT held, ' '), '') FROM weir.windows`); why != "" {
 			held = append(held, " | "+d.Label+" "+why)
 		}
-		audits, err := ReadAudit(f.t.Context(), db)
-		if f.must(err); slices.ContainsFunc(audits, Audit.Drift) {
+		audits, err := report.ReadAudit(f.t.Context(), db)
+		if f.must(err); slices.ContainsFunc(audits, report.Audit.Drift) {
 			f.t.Errorf("audit of %s: %+v", d.Label, audits)
 		}
 	}
@@ -77,8 +82,8 @@ func (f *fleet) bill() string {
 	return text(f.t, f.dbs["a"].Pool(), strings.Replace(billSQL, "weir.items", sent, 1), items) + strings.Join(held, "")
 }
 
-func (f *fleet) plan(from, to string) (*Handover, error) {
-	return Move{Tenant: "t", From: f.get(from), To: f.get(to), All: f.all}.Plan(f.t.Context())
+func (f *fleet) plan(from, to string) (*databases.Handover, error) {
+	return databases.Move{Tenant: "t", From: f.get(from), To: f.get(to), All: f.all}.Plan(f.t.Context())
 }
 
 // copy gives a database the rows that another has, or had: like a clone, or a standby that is behind.
@@ -110,7 +115,7 @@ func (f *fleet) play(steps ...string) {
 				for _, d := range f.all {
 					f.emit(d.Label, d.Label)
 				}
-				f.must(Check(ctx, f.all, time.Minute))
+				f.must(databases.Check(ctx, f.all, time.Minute))
 			}
 			for _, d := range f.all {
 				f.emit(d.Label, d.Label)
@@ -119,9 +124,9 @@ func (f *fleet) play(steps ...string) {
 				f.t.Fatalf("step %d:\nwant %s\ngot  %s", i, step, strings.Join(got, " "))
 			}
 		case "count":
-			cutAll(f.t, &Cutter{DB: f.get(w[1]).DB, Label: w[1]})
+			cutAll(f.t, &pass.Cutter{DB: f.get(w[1]).DB, Label: w[1]})
 		case "recount":
-			f.must(Recount(ctx, f.get(w[1]).DB, 0))
+			f.must(divide.Recount(ctx, f.get(w[1]).DB, 0))
 		case "periods": // the bill by periods that begin on the 15th
 			var items []string
 			for _, db := range f.dbs {
@@ -153,7 +158,7 @@ SELECT 'periods ' || string_agg(concat_ws(' ', meter, begins, value), ', ' ORDER
 		case "copy":
 			f.copy(w[1], w[2])
 		case "shard", "separate":
-			r := &Rename{Database: f.get(w[1]), All: f.all}
+			r := &databases.Rename{Database: f.get(w[1]), All: f.all}
 			if w[0] == "shard" {
 				r.CopiedAt = f.copied
 			}
@@ -290,7 +295,7 @@ func TestCheckWithADatabaseDown(t *testing.T) {
 	f := newFleet(t, "a", "b")
 	f.play(uses("a", 10, 80, "x"), "count a")
 	f.dbs["b"].Exec(t, `ALTER TABLE weir.tenants RENAME TO gone`)
-	if err := Check(t.Context(), f.all, time.Minute); err == nil || !strings.Contains(err.Error(), "database b: ") {
+	if err := databases.Check(t.Context(), f.all, time.Minute); err == nil || !strings.Contains(err.Error(), "database b: ") {
 		t.Errorf("want b's error, got %v", err)
 	}
 	f.dbs["b"].Exec(t, `ALTER TABLE weir.gone RENAME TO tenants`)
@@ -341,7 +346,7 @@ func TestRolesMayMove(t *testing.T) {
 	for _, db := range f.dbs {
 		db.Exec(t, `UPDATE weir.cursors SET database_name = 'same'`)
 	}
-	if _, err := (&Rename{Database: f.get("b"), All: f.all, CopiedAt: time.Now()}).Plan(t.Context()); err == nil || !strings.Contains(err.Error(), "owns weir's schema") {
+	if _, err := (&databases.Rename{Database: f.get("b"), All: f.all, CopiedAt: time.Now()}).Plan(t.Context()); err == nil || !strings.Contains(err.Error(), "owns weir's schema") {
 		t.Errorf("want a clone to need the owner, got %v", err)
 	}
 }

@@ -10,7 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // Once counts all usage that is there, enqueues the items of the windows that are due, removes old usage, and returns.
@@ -32,7 +33,7 @@ func (c *Counter) Once(ctx context.Context) error {
 	runner := job.Runner{Logger: c.log()}
 	runner.Once(ctx, c.retention(time.Millisecond))
 	if len(c.drift) > 0 {
-		err = errors.Join(err, fmt.Errorf("rows of usage differ from what was counted (%s): %s", strings.Join(c.drift, "; "), MendDrift))
+		err = errors.Join(err, fmt.Errorf("rows of usage differ from what was counted (%s): %s", strings.Join(c.drift, "; "), report.MendDrift))
 	}
 	return err
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
-	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // This file reads what the planner has to know about an old snapshot.
@@ -68,9 +68,9 @@ SET LOCAL jit = off;
 SET LOCAL max_parallel_workers_per_gather = 0`
 
 // probe looks for a snapshot that is older than the transaction mark.
-func (p *prober) probe(ctx context.Context, db DB, mark uint64) (found cadence.Probing, err error) {
+func (p *prober) probe(ctx context.Context, db store.DB, mark uint64) (found cadence.Probing, err error) {
 	var now probe
-	err = store.Querying(ctx, db, func(db Queryer) error {
+	err = store.Querying(ctx, db, func(db store.Queryer) error {
 		return db.QueryRow(ctx, probeSQL, fmt.Sprint(mark)).
 			Scan(&now.snapshot, &now.at, &found.Cuts, &found.CutAt, &now.sources, &found.Holder)
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -45,7 +46,7 @@ func newPaced(t *testing.T, relays int) *paced {
 		}
 		t.Cleanup(pool.Close)
 		p.pools = append(p.pools, pool)
-		p.counters = append(p.counters, &Counter{Cutter: Cutter{DB: pool}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+		p.counters = append(p.counters, &Counter{Cutter: pass.Cutter{DB: pool}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	}
 	return p
 }

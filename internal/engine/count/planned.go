@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -15,7 +15,7 @@ SELECT meter, aggregate, dimensions, unit FROM jsonb_to_recordset($1::text::json
 
 // Announce lets weir.usage_so_far total the meters that no relay has stored yet. It decides nothing about billing, and
 // does nothing without meters or without the privilege.
-func Announce(ctx context.Context, db DB, meters map[string]Meter) error {
+func Announce(ctx context.Context, db store.DB, meters map[string]Meter) error {
 	if len(meters) == 0 {
 		return nil
 	}

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
-	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
-	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/emit"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -61,7 +61,7 @@ var sightFromSQL = `
 
 // glance looks for work that has come since a cut began that left none. After an error, the database isn't quiet, so a
 // cut follows and reports it.
-func glance(ctx context.Context, db Queryer, cutBegan time.Time) cadence.Sight {
+func glance(ctx context.Context, db store.Queryer, cutBegan time.Time) cadence.Sight {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var s cadence.Sight
@@ -94,12 +94,12 @@ var lookSQL = sightSQL + `,
 const longestLook = 500 * time.Millisecond
 
 // lookForUsage is a glance between two ticks.
-func lookForUsage(ctx context.Context, db DB, cutBegan time.Time) (cadence.Look, error) {
+func lookForUsage(ctx context.Context, db store.DB, cutBegan time.Time) (cadence.Look, error) {
 	ctx, cancel := context.WithTimeout(ctx, longestLook)
 	defer cancel()
 	var l cadence.Look
 	var streams [2]int
-	err := store.Querying(ctx, db, func(db Queryer) error {
+	err := store.Querying(ctx, db, func(db store.Queryer) error {
 		return db.QueryRow(ctx, lookSQL, time.Since(cutBegan)).
 			Scan(&l.Quiet, &l.DueIn, &l.Running, &l.Commits, &l.NewRows, &l.TurnHasCome, &l.TurnIn, &l.Synchronous, &streams,
 				&l.RestLeft, &l.Sources, &l.ServerTook)

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -14,7 +15,7 @@ func TestQuietSeesWork(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, api)
 	c := &Counter{Cutter: *cutter(t, db.URL()), Sparing: time.Hour}
-	quiet := func() bool { return glance(t.Context(), c.DB.(Queryer), c.plan().QuietSince()).Quiet }
+	quiet := func() bool { return glance(t.Context(), c.DB.(store.Queryer), c.plan().QuietSince()).Quiet }
 	settle := func() {
 		t.Helper()
 		for settled := false; !settled; settled = !c.plan().QuietSince().IsZero() {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -54,7 +55,7 @@ func TestStoppedReadingsAreNamed(t *testing.T) {
 	s := newScales(t)
 	s.play(readEvery("2 hours", "00:00", "20:00", "kept", "10"), readEvery("2 hours", "00:00", "08:00", "deleted", "100"),
 		"level 01:00 7 read-once", "20:30", "warns stopped_readings")
-	warnings, err := ReadWarnings(t.Context(), s.db)
+	warnings, err := report.ReadWarnings(t.Context(), s.db)
 	s.must(err)
 	if w := warnings[0]; w.TenantKey != "t" || !strings.HasSuffix(w.Problem,
 		`: "read-once" of tenant "t" at 7 since 2026-03-10T01:00:00Z, "deleted" of tenant "t" at 100 since 2026-03-10T08:00:00Z`) {

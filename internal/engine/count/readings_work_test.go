@@ -6,7 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -18,7 +19,7 @@ func TestReadingsLeaveHistoryAlone(t *testing.T) {
 	db := pgtest.Migrated(t)
 	meter := DefaultMeter()
 	meter.Aggregate = store.Weighted
-	configure := func(db DB) {
+	configure := func(db store.DB) {
 		meters := Describe(map[string]Meter{"gb": meter}, map[string]Address{"stripe": {Mode: "test", MappingVersion: "1"}})
 		if changed, err := Configure(t.Context(), db, meters, nil); err != nil || changed != 1 {
 			t.Errorf("%d meters have changed: %v", changed, err)
@@ -30,7 +31,7 @@ func TestReadingsLeaveHistoryAlone(t *testing.T) {
 		  FROM generate_series(0, 4) v, generate_series(20 * v, $1::int / 5) n`, history)
 
 	work := relaytest.Measure(t, db.URL(), func(conn *pgx.Conn) {
-		if warnings, err := ReadWarnings(t.Context(), conn); err != nil || len(warnings) != 1 {
+		if warnings, err := report.ReadWarnings(t.Context(), conn); err != nil || len(warnings) != 1 {
 			t.Errorf("got %+v, %v", warnings, err)
 		}
 		meter.ExpireAfter = 3 * time.Hour
@@ -39,7 +40,7 @@ func TestReadingsLeaveHistoryAlone(t *testing.T) {
 			VALUES ('t', 'gb', '{}', 'volume-0', now(), 10, '{}')`); err != nil {
 			t.Error(err)
 		}
-		if warnings, err := ReadWarnings(t.Context(), conn); err != nil || len(warnings) != 0 {
+		if warnings, err := report.ReadWarnings(t.Context(), conn); err != nil || len(warnings) != 0 {
 			t.Errorf("with expire_after: got %+v, %v", warnings, err)
 		}
 	})

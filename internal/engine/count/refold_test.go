@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -51,7 +52,7 @@ func TestMoveDividesAnHour(t *testing.T) {
 	f.emit("b", "b")
 	f.play("move a b")
 	f.bill() // audits
-	f.must(Check(t.Context(), f.all, time.Minute))
+	f.must(databases.Check(t.Context(), f.all, time.Minute))
 	f.emit("b", "b")
 	const want = "last 4|6, sum 4|6"
 	if got := text(t, f.dbs["b"].Pool(), `

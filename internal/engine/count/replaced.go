@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -13,7 +13,7 @@ const replacedSQL = `
 UPDATE weir.windows w
    SET next_at = now()
   FROM weir.outbox o
- WHERE o.id = ANY ($1::bigint[]) AND o.subject_kind = '` + Kind + `'
+ WHERE o.id = ANY ($1::bigint[]) AND o.subject_kind = '` + store.Kind + `'
    AND w.tenant_key = o.tenant_key AND w.aggregate IN ('max', 'unique')
    AND ` + store.ItemOfWindowSQL
 

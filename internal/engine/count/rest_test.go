@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -70,7 +71,7 @@ func TestWriteOff(t *testing.T) {
 	if got := text(t, db.Pool(), `SELECT string_agg(tenant_key, ' ') FROM weir.windows WHERE held IS NOT NULL`); got != "u" {
 		t.Errorf("want only the other tenant held, got %s", got)
 	}
-	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 4 {
 		t.Fatalf("got %+v, %v", audits, err)
 	}

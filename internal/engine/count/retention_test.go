@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
@@ -75,7 +76,7 @@ func TestRetention(t *testing.T) {
 	}
 	rows()
 	cutAll(t, c)
-	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 2 || audits[0].Drift() || audits[1].Drift() || audits[0].Rows != 6 || audits[0].Value != "10.5" {
 		t.Errorf("got %+v, %v", audits, err)
 	}
@@ -185,7 +186,7 @@ func TestWindowsRetention(t *testing.T) {
 	if got := text(t, db.Pool(), `SELECT count(*)::text FROM weir.seen`); got != "0" {
 		t.Errorf("%s keys are left", got)
 	}
-	audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 2 || audits[0].Drift() || audits[1].Drift() || audits[0].Total != "7.5" || audits[0].Emitted != "7.5" {
 		t.Errorf("got %+v, %v", audits, err)
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -23,14 +25,14 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	restart := func() (Cut, error) {
+	restart := func() (pass.Cut, error) {
 		t.Helper()
 		if err := server.Restart(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		exec(`INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
 		exec(`DO $$ BEGIN FOR i IN 1..200 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`)
-		return (&Cutter{DB: relaytest.Open(t, url)}).Cut(t.Context())
+		return (&pass.Cutter{DB: relaytest.Open(t, url)}).Cut(t.Context())
 	}
 	for range 2 {
 		if done, err := restart(); err != nil || done.Rows != 1 {
@@ -39,11 +41,11 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 	}
 	exec(`UPDATE weir.cursors SET written_at = now(), snapshot = format('%1$s:%1$s:', pg_current_xact_id()::text::bigint + 100)::pg_snapshot`)
 	_, err := restart()
-	if _, is := errors.AsType[*CopiedError](err); !is {
+	if _, is := errors.AsType[*store.CopiedError](err); !is {
 		t.Fatalf("got %v", err)
 	}
 	exec(`SELECT weir.adopt_usage(pg_postmaster_start_time())`)
-	if done, err := (&Cutter{DB: relaytest.Open(t, url)}).Cut(t.Context()); err != nil || done.Rows != 1 {
+	if done, err := (&pass.Cutter{DB: relaytest.Open(t, url)}).Cut(t.Context()); err != nil || done.Rows != 1 {
 		t.Errorf("after the adoption: got %+v, %v", done, err)
 	}
 }
@@ -52,7 +54,7 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 func TestClockThatIsSetBackStopsNothing(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `UPDATE weir.cursors SET written_at = now(); ALTER TABLE weir.cursors ALTER copied DROP EXPRESSION`)
-	cutter := &Cutter{DB: relaytest.Pool(t, db)}
+	cutter := &pass.Cutter{DB: relaytest.Pool(t, db)}
 	for range 3 {
 		db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
 		if done, err := cutter.Cut(t.Context()); err != nil || done.Rows != 1 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -39,7 +39,7 @@ func newWoken(t *testing.T, db *pgtest.DB, url string) *woken {
 }
 
 func (w *woken) newCounter() *Counter {
-	c := &Counter{Cutter: Cutter{DB: w.wire}, Interval: time.Hour, Logger: slog.New(slog.NewTextHandler(w.Output(), nil))}
+	c := &Counter{Cutter: pass.Cutter{DB: w.wire}, Interval: time.Hour, Logger: slog.New(slog.NewTextHandler(w.Output(), nil))}
 	c.rounds().Delegate(pass.LargeRows)
 	c.tick(w.Context())
 	return c

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -19,7 +21,7 @@ func TestPublishedUsageIsRounded(t *testing.T) {
 		if got := text(t, db.Pool(), sql); got != want {
 			t.Errorf("want %s, got %s: %s", want, got, sql)
 		}
-		audits, err := ReadAudit(t.Context(), relaytest.Pool(t, db))
+		audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 		for _, a := range audits {
 			if a.Drift() {
 				t.Errorf("audit: %+v", a)
@@ -44,7 +46,7 @@ func TestPublishedUsageIsRounded(t *testing.T) {
 
 	db.Exec(t, `INSERT INTO weir.edges VALUES ('t', $1, 'period', '{sum,max,count}', '{"sum": "t", "max": "t", "count": "t"}')`,
 		hour.Add(30*time.Minute))
-	if err := Recount(t.Context(), db.Pool(), 0); err != nil {
+	if err := divide.Recount(t.Context(), db.Pool(), 0); err != nil {
 		t.Fatal(err)
 	}
 	is(totals, "count 2, count 2, max 1, max 1, sum 2, sum 2")

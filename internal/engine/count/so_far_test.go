@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -70,7 +71,7 @@ func TestUsageSoFarHasEachTransactionOnce(t *testing.T) {
 	db.Exec(t, `SELECT weir.attach_usage('calls')`)
 	own, attached := cutter(t, db.URL()), cutter(t, db.URL())
 	attached.Source = "calls"
-	check := func(db Queryer, want string) {
+	check := func(db store.Queryer, want string) {
 		t.Helper()
 		for range 2 {
 			var got string

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/databases"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -14,7 +15,7 @@ import (
 // compared.
 func (f *fleet) cross(steps ...string) {
 	f.t.Helper()
-	spread := &Spread{All: f.all, Patience: time.Minute}
+	spread := &databases.Spread{All: f.all, Patience: time.Minute}
 	for i, step := range steps {
 		if label, sql, is := strings.Cut(step, ": "); is {
 			f.dbs[label].Exec(f.t, sql)
@@ -30,7 +31,7 @@ func (f *fleet) cross(steps ...string) {
 		}
 		for range 2 {
 			for _, d := range f.all {
-				cutAll(f.t, &Cutter{DB: d.DB, Label: d.Label})
+				cutAll(f.t, &pass.Cutter{DB: d.DB, Label: d.Label})
 			}
 			_, err := spread.Check(f.t.Context())
 			f.must(err)
@@ -96,20 +97,20 @@ func TestThresholdsLeaveOutWindowsAcrossTheEnd(t *testing.T) {
 func TestSpreadGoesThroughAllGauges(t *testing.T) {
 	pgtest.Long(t)
 	f := newFleet(t, "a", "b")
-	if compared, err := (&Spread{All: f.all, Patience: time.Minute}).Check(t.Context()); compared || err != nil {
+	if compared, err := (&databases.Spread{All: f.all, Patience: time.Minute}).Check(t.Context()); compared || err != nil {
 		t.Errorf("without thresholds: got %v, %v", compared, err)
 	}
 	at := time.Now().Format(time.RFC3339)
 	for _, d := range f.all {
 		f.dbs[d.Label].Exec(t, limited("", "sum", 100)+fmt.Sprintf(`;
 			INSERT INTO weir.usage (tenant_key, meter, value, at) SELECT n, 'sum', 45, '%s' FROM generate_series(1, %d) n`, at, databases.SpreadPage/2+1))
-		cutAll(t, &Cutter{DB: d.DB, Label: d.Label})
+		cutAll(t, &pass.Cutter{DB: d.DB, Label: d.Label})
 	}
-	if compared, err := (&Spread{All: f.all, Patience: time.Minute}).Once(t.Context()); !compared || err != nil {
+	if compared, err := (&databases.Spread{All: f.all, Patience: time.Minute}).Once(t.Context()); !compared || err != nil {
 		t.Fatalf("got %v, %v", compared, err)
 	}
 	for label, want := range map[string]int{"a": databases.SpreadPage/2 + 1, "b": 0} {
-		cutAll(t, &Cutter{DB: f.get(label).DB, Label: label})
+		cutAll(t, &pass.Cutter{DB: f.get(label).DB, Label: label})
 		if got := text(t, f.dbs[label].Pool(), `SELECT count(*)::text FROM weir.outbox WHERE subject_kind = 'threshold'`); got != fmt.Sprint(want) {
 			t.Errorf("%s: want %d items, got %s", label, want, got)
 		}

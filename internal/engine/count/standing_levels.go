@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // Counting names the meter's aggregate and dimensions, as in time_weighted/region. Levels end when it changes.
@@ -26,7 +26,7 @@ SELECT aggregate, dimensions
 
 // ReadStanding returns the Aggregate and the Dimensions with which a meter counts now, and whether it has levels that
 // another Counting would end.
-func ReadStanding(ctx context.Context, db Queryer, meter string) (m Meter, hasLevels bool, err error) {
+func ReadStanding(ctx context.Context, db store.Queryer, meter string) (m Meter, hasLevels bool, err error) {
 	err = fetch.Rows(ctx, db, "look for levels of "+meter, standingSQL, meter).Each([]any{&m.Aggregate, &m.Dimensions}, func() error {
 		hasLevels = true
 		return nil
@@ -47,6 +47,6 @@ SELECT EXISTS (
 
 // MovesLevels reports whether a lane and its account lead to another provider or account than the one that has got a
 // meter's last values. It knows where a lane leads once a relay has started with it.
-func MovesLevels(ctx context.Context, db Queryer, meter, lane, account string) (bool, error) {
+func MovesLevels(ctx context.Context, db store.Queryer, meter, lane, account string) (bool, error) {
 	return fetch.Value[bool](ctx, db, "look for levels of "+meter, movesLevelsSQL, meter, lane, account)
 }

@@ -3,7 +3,7 @@ package count
 import (
 	"embed"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 //go:embed sql

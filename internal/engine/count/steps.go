@@ -10,9 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
-	"github.com/weir-relay/weir/internal/engine/count/internal/pass"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // This file takes the steps that the planner asks for, and tells it their results. Package cadence has the rules.
@@ -117,7 +117,7 @@ func (c *Counter) tick(ctx context.Context) {
 func (c *Counter) glance(ctx context.Context, position uint64) cadence.Step {
 	began := time.Now()
 	seen, known := c.plan().KnownSight(began, position)
-	if db, ok := c.DB.(Queryer); ok && !known {
+	if db, ok := c.DB.(store.Queryer); ok && !known {
 		seen = glance(ctx, db, c.plan().QuietSince())
 	}
 	if seen.Quiet {
@@ -213,7 +213,7 @@ func (c *Counter) runPass(ctx context.Context, position uint64, sources []string
 		EarlyMeters: c.rounds().EarlyMeters(),
 		More:        done.More,
 		Unfinished:  err != nil || done.Large,
-		Busy:        errors.Is(err, ErrBusy),
+		Busy:        errors.Is(err, store.ErrBusy),
 	}
 	result.GaveWay = result.Busy && c.rivalled(began)
 	if result.GaveWay {
@@ -227,7 +227,7 @@ func (c *Counter) runPass(ctx context.Context, position uint64, sources []string
 }
 
 // cut cuts each source, and configures the meters before it does so for the first time.
-func (c *Counter) cut(ctx context.Context, sources []string, wire *store.Wire) (Cut, error) {
+func (c *Counter) cut(ctx context.Context, sources []string, wire *store.Wire) (pass.Cut, error) {
 	this := pass.Round{
 		Began:     time.Now(),
 		CountedAt: c.Status().CountedAt,
@@ -237,14 +237,14 @@ func (c *Counter) cut(ctx context.Context, sources []string, wire *store.Wire) (
 	}
 	if c.compared.IsZero() {
 		if err := c.compare(ctx); err != nil {
-			return Cut{}, err
+			return pass.Cut{}, err
 		}
 	}
 	return c.rounds().Cut(ctx, this)
 }
 
 // afterPass records how a pass went, and does the chores that follow it.
-func (c *Counter) afterPass(ctx context.Context, done Cut, err error, began time.Time) {
+func (c *Counter) afterPass(ctx context.Context, done pass.Cut, err error, began time.Time) {
 	c.rival = time.Time{}
 	c.timeouts = 0
 	c.note(done, store.Blame(ctx, c.DB, err, store.CutTables...), time.Since(began))
@@ -267,7 +267,7 @@ const restAndSourcesSQL = `(SELECT coalesce(max(rests_until) - clock_timestamp()
 // returns the sources.
 func (c *Counter) awaitRest(ctx context.Context) (sources []string) {
 	var left time.Duration
-	err := store.Querying(ctx, c.DB, func(db Queryer) error {
+	err := store.Querying(ctx, c.DB, func(db store.Queryer) error {
 		return fetch.Rows(ctx, db, "read the cursors", `SELECT `+restAndSourcesSQL).One(&left, &sources)
 	})
 	if err != nil { // the cut fails too, and reports it

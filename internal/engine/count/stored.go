@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 const storedSQL = `
@@ -16,7 +16,7 @@ SELECT meter, aggregate, extract(epoch FROM coalesce(unit, '1 hour'))::bigint,
 
 // ReadStored returns the meters that relays have stored, by name. Of each it has Aggregate, Unit, ExpireAfter, Repeat,
 // Lane, Event, Feature and Dimensions.
-func ReadStored(ctx context.Context, db Queryer) (map[string]Meter, error) {
+func ReadStored(ctx context.Context, db store.Queryer) (map[string]Meter, error) {
 	stored := map[string]Meter{}
 	var name string
 	var m Meter

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -14,7 +15,7 @@ func BenchmarkThresholdPass(b *testing.B) {
 	for _, name := range []string{"none", "all"} {
 		b.Run(name, func(b *testing.B) {
 			db := pgtest.Migrated(b)
-			c := &Cutter{DB: pgtest.Open(b, db.URL(), machine.SessionParameters())}
+			c := &pass.Cutter{DB: pgtest.Open(b, db.URL(), machine.SessionParameters())}
 			count := func() {
 				for more := true; more; {
 					done, err := c.Cut(b.Context())

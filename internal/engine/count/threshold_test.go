@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -128,14 +129,14 @@ func TestBadThresholdsStopNothing(t *testing.T) {
 	} {
 		db := pgtest.Migrated(t)
 		fire(t, db, everyAggregate, around, trigger, limited("", "sum", 100), used("sum", 80, 0), others, "= u1:80%/100 u2:80%/100 u3:80%/100")
-		if got, err := ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) != 1 || got[0] != (Unjudged{Meter: "sum", Tenants: 1, Tenant: "t", Problem: problem}) {
+		if got, err := report.ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) != 1 || got[0] != (report.Unjudged{Meter: "sum", Tenants: 1, Tenant: "t", Problem: problem}) {
 			t.Errorf("want the problem %q, got %+v, %v", problem, got, err)
 		}
 		if done, err := cutter(t, db.URL()).Cut(t.Context()); err != nil || done.More || done.Next.IsZero() || time.Until(done.Next) > time.Minute {
 			t.Errorf("want a try within a minute, got %+v, %v", done, err)
 		}
 		fire(t, db, `DROP TRIGGER refuse ON weir.outbox`, `UPDATE weir.gauges SET due_at = now() WHERE problem IS NOT NULL`, "= 80%/100")
-		if got, err := ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) > 0 {
+		if got, err := report.ReadUnjudged(t.Context(), relaytest.Pool(t, db)); err != nil || len(got) > 0 {
 			t.Errorf("want no problem, got %+v, %v", got, err)
 		}
 	}

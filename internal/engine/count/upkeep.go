@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -102,13 +102,13 @@ func (c *Counter) trim(ctx context.Context, pause time.Duration) error {
 var thinSQL = statement("thin", store.Variables{"keep": "$1"})
 
 // thin removes the changes of level that are older than keep, in steps with a pause between them.
-func thin(ctx context.Context, db DB, keep, pause time.Duration) error {
+func thin(ctx context.Context, db store.DB, keep, pause time.Duration) error {
 	return wait.Until(ctx, pause, func() (bool, error) {
 		var series int
 		err := pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}, func(tx pgx.Tx) error {
 			return tx.QueryRow(ctx, thinSQL, store.Seconds(keep)).Scan(&series)
 		})
-		if errors.Is(store.Busy(err), ErrBusy) { // a cut has changed one of the series: the next round takes it
+		if errors.Is(store.Busy(err), store.ErrBusy) { // a cut has changed one of the series: the next round takes it
 			return true, nil
 		}
 		return series == 0, machine.Wrap("remove old levels", err)
@@ -117,7 +117,7 @@ func thin(ctx context.Context, db DB, keep, pause time.Duration) error {
 
 // WaitsForStandby returns since when retention or new partitions wait for a reader on a standby, or
 // zero if they haven't for a minute.
-func WaitsForStandby(ctx context.Context, db Queryer) (since time.Time, err error) {
+func WaitsForStandby(ctx context.Context, db store.Queryer) (since time.Time, err error) {
 	err = db.QueryRow(ctx, `SELECT since FROM weir.standby_wait WHERE since < now() - interval '1 minute'`).Scan(&since)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return time.Time{}, nil

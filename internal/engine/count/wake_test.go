@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/cadence"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -14,7 +16,7 @@ import (
 const everySecond = `UPDATE weir.meters SET every = '1 minute', early_every = '1 second'`
 
 // looked returns what a look finds. On a busy machine, one may run out of time.
-func looked(t *testing.T, db DB) (found cadence.Look) {
+func looked(t *testing.T, db store.DB) (found cadence.Look) {
 	t.Helper()
 	pgtest.Eventually(t, time.Minute, func() (err error) {
 		found, err = lookForUsage(t.Context(), db, time.Now())
@@ -63,7 +65,7 @@ func TestLookFindsTheRowsOfAnAttachedTable(t *testing.T) {
 	if !looked(t, pool).NewRows {
 		t.Error("the row isn't found")
 	}
-	cutAll(t, &Cutter{DB: pool, Source: "facts"})
+	cutAll(t, &pass.Cutter{DB: pool, Source: "facts"})
 	if looked(t, pool).NewRows {
 		t.Error("the row is found after it is counted")
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -30,7 +31,7 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 't', 'nightly', now() - n 
 	check := func(want string) {
 		t.Helper()
 		cutAll(t, c)
-		warnings, err := ReadWarnings(t.Context(), relaytest.Pool(t, db))
+		warnings, err := report.ReadWarnings(t.Context(), relaytest.Pool(t, db))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,7 +5,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/counttest"
+	"github.com/weir-relay/weir/internal/engine/count/counttest"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -32,17 +34,17 @@ var (
 )
 
 // cutter returns a Cutter with the connections of a relay.
-func cutter(t *testing.T, url string) *Cutter {
+func cutter(t *testing.T, url string) *pass.Cutter {
 	t.Helper()
-	return &Cutter{DB: pgtest.Open(t, url, machine.SessionParameters())}
+	return &pass.Cutter{DB: pgtest.Open(t, url, machine.SessionParameters())}
 }
 
 // cutAll cuts until there is nothing to do, and returns the sum of all cuts.
-func cutAll(t *testing.T, c *Cutter) (sum Cut) {
+func cutAll(t *testing.T, c *pass.Cutter) (sum pass.Cut) {
 	t.Helper()
 	for more := true; more; {
 		done, err := c.Cut(t.Context())
-		if err != nil && !errors.Is(err, ErrBusy) {
+		if err != nil && !errors.Is(err, store.ErrBusy) {
 			t.Fatal(err)
 		}
 		sum.Rows, sum.Items, sum.Held, sum.Next = sum.Rows+done.Rows, sum.Items+done.Items, done.Held, done.Next

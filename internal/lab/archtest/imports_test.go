@@ -88,13 +88,14 @@ var bans = []ban{
 		why:      "package due alone finds due items and holds their queue; schedule shares a constant with it",
 	},
 	{
-		packages: "./internal/engine/count/internal/... !./internal/engine/count/internal/pass !./internal/engine/count/internal/databases",
-		imports:  "./internal/engine/count/... !./internal/engine/count/internal/store",
-		why:      "each of these jobs can be read without the others",
+		packages: "./internal/engine/count/... !./internal/engine/count !./internal/engine/count/periods " +
+			"!./internal/engine/count/pass !./internal/engine/count/databases",
+		imports: "./internal/engine/count/... !./internal/engine/count/store",
+		why:     "each of these jobs can be read without the others",
 	},
 	{
-		packages: "./internal/engine/count/internal/pass",
-		imports:  "./internal/engine/count/internal/cutover ./internal/engine/count/internal/report",
+		packages: "./internal/engine/count/pass",
+		imports:  "./internal/engine/count/cutover ./internal/engine/count/report",
 		why:      "whoever follows a sum needn't read about cutovers or reports",
 	},
 	{
@@ -113,7 +114,7 @@ var bans = []ban{
 		why:      "the rules of an hour see only plain values, so that tests can show them any invented hour",
 	},
 	{
-		packages: "./internal/core/settle ./internal/engine/deliver/schedule ./internal/engine/deliver/due/queue ./internal/engine/count/internal/cadence " +
+		packages: "./internal/core/settle ./internal/engine/deliver/schedule ./internal/engine/deliver/due/queue ./internal/engine/count/cadence " +
 			"./internal/engine/verify/reconcile/internal/proof",
 		imports: "github.com/jackc/... database/sql net/http",
 		why:     "this package decides over plain values, so that its tests need no server",

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/collect/attach"
 	"github.com/weir-relay/weir/internal/engine/collect/ingest"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -27,7 +28,7 @@ type host struct {
 	ctx     context.Context
 	app     *pgxpool.Pool
 	relay   *connect.Pool
-	cutters []*count.Cutter
+	cutters []*pass.Cutter
 	written int
 	done    struct{ items, ids, made, emptied int64 } // by upkeep
 }
@@ -92,7 +93,7 @@ func newHost(t *testing.T) *host {
 		},
 	}.Apply(ctx, h.relay, false, migrations.DefaultLockTimeout)
 	must(t, err)
-	h.cutters = []*count.Cutter{{DB: h.relay, Source: "requests"}, {DB: h.relay}}
+	h.cutters = []*pass.Cutter{{DB: h.relay, Source: "requests"}, {DB: h.relay}}
 	return h
 }
 

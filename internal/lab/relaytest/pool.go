@@ -3,7 +3,7 @@
 // A relay's connections plan differently from all others: each statement once, and without hash joins, merge joins or
 // sequential scans. A statement that is fast in psql can be quadratic there. So code that a relay runs is tested with:
 //
-//	cutter := count.Cutter{DB: relaytest.Pool(t, db)}
+//	cutter := pass.Cutter{DB: relaytest.Pool(t, db)}
 //
 // This isn't part of pgtest, which the tests of package machine import.
 package relaytest

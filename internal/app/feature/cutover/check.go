@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -24,11 +24,11 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 	if !in.Counts() {
 		return nil
 	}
-	schedules, err := count.ReadSchedules(ctx, in.DB)
+	schedules, err := cutover.ReadSchedules(ctx, in.DB)
 	if pgerr.Missing(err) { // the check of raw usage says so
 		return nil
 	}
-	if schedules = slices.DeleteFunc(schedules, func(s count.Schedule) bool { return len(s.Cutovers) == 0 }); err != nil {
+	if schedules = slices.DeleteFunc(schedules, func(s cutover.Schedule) bool { return len(s.Cutovers) == 0 }); err != nil {
 		return err
 	}
 	watches, err := reconcile.ReadWatches(ctx, in.DB)
@@ -38,14 +38,14 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 	if err != nil || len(schedules) == 0 {
 		return err
 	}
-	now, err := count.Now(ctx, in.DB)
+	now, err := cutover.Now(ctx, in.DB)
 	if err != nil {
 		return err
 	}
 	for _, s := range schedules {
 		checkSchedule(in, s, now, watches)
 	}
-	parted, err := count.ReadParted(ctx, in.DB, overdueFor, 1)
+	parted, err := cutover.ReadParted(ctx, in.DB, overdueFor, 1)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 			units.Plural(int(p.Of), "billing period"), p.Meter, p.TenantKey, kit.Time(p.At))
 		found.Subject = health.Subject{Meter: p.Meter, Tenant: p.TenantKey}
 	}
-	late, err := count.ReadOverdue(ctx, in.DB, overdueFor, 1)
+	late, err := cutover.ReadOverdue(ctx, in.DB, overdueFor, 1)
 	for _, o := range late {
 		found := in.Add("cutover.late_usage", health.Warn, "weir usage compare lists it, and shows whether the provider has it; if not, either report it with the old job or enqueue it, unless somebody has done so: this notice stays afterwards",
 			"usage from before a cutover has arrived after it, in %s, such as %s of %s for %s at %s: weir doesn't bill it, and the old job may have missed it",
@@ -66,7 +66,7 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 	return err
 }
 
-func checkSchedule(in *monitor.Inspection, s count.Schedule, now time.Time, watches []reconcile.Watch) {
+func checkSchedule(in *monitor.Inspection, s cutover.Schedule, now time.Time, watches []reconcile.Watch) {
 	if shadow, is := s.Shadow(now); is {
 		in.Add("cutover.shadow", health.Info, "weir usage cutover shows who bills what", "%v", shadow)
 	}

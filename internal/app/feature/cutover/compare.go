@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -113,8 +113,8 @@ func PrintReporters(w kit.Text, found *Reporters) (findings int) {
 type Reporters struct {
 	Lanes []LaneReporters `json:"lanes"`
 	// Late is the latest usage that arrived after a cutover, for a time before it. LateWindows counts all of it.
-	Late        []count.Overdue `json:"late"`
-	LateWindows int64           `json:"late_windows"`
+	Late        []cutover.Overdue `json:"late"`
+	LateWindows int64             `json:"late_windows"`
 }
 
 // LaneReporters is the result for one lane.
@@ -128,7 +128,7 @@ func compare(ctx context.Context, db *admin.Database, lane string, q reconcile.Q
 	if lane != "" && !db.Settings.Bills(lane) {
 		return nil, action.Inputf("there is no lane %s whose provider has sums: weir config show lists the lanes", lane)
 	}
-	found := &Reporters{Lanes: []LaneReporters{}, Late: []count.Overdue{}}
+	found := &Reporters{Lanes: []LaneReporters{}, Late: []cutover.Overdue{}}
 	for _, name := range db.BillingLanes(lane) {
 		reconciler, err := db.Reconciler(db.Pool, name)
 		if err != nil {
@@ -143,7 +143,7 @@ func compare(ctx context.Context, db *admin.Database, lane string, q reconcile.Q
 		}
 	}
 	for _, d := range db.All {
-		late, err := count.ReadOverdue(ctx, d.Pool, 35*24*time.Hour, 100)
+		late, err := cutover.ReadOverdue(ctx, d.Pool, 35*24*time.Hour, 100)
 		if err != nil {
 			return nil, d.Wrap(err)
 		}

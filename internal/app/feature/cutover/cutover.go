@@ -12,18 +12,18 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 )
 
 // cutover holds the flags of weir usage cutover.
-type cutover struct {
+type options struct {
 	request
 	at                string
 	spread, noInvoice bool
 }
 
 func cutoverCommand() *kit.Command {
-	var o cutover
+	var o options
 	c := &kit.Command{
 		Use:   "cutover [METER...]",
 		Short: "Say who bills a meter from an hour on: weir, the old job, or another lane",
@@ -71,7 +71,7 @@ The preview shows the result and prints a token. --yes --token --reason makes th
 	return c
 }
 
-func (o *cutover) check(a *kit.App) (err error) {
+func (o *options) check(a *kit.App) (err error) {
 	o.Meters = a.Args
 	routed := cmp.Or(o.Lane, o.Event, o.Customers, o.CopyLane, o.CopyEvent) != ""
 	switch {
@@ -113,18 +113,18 @@ func showCutovers(ctx context.Context, a *kit.App) error {
 	return kit.Findings(len(all.Changes))
 }
 
-func printSchedules(w kit.Text, schedules []count.Schedule) {
+func printSchedules(w kit.Text, schedules []cutover.Schedule) {
 	t := w.Table("METER", "TENANT", "FROM", "BILLED BY")
 	var periodic []string
 	for _, s := range schedules {
-		lane := func(r *count.Route) string {
+		lane := func(r *cutover.Route) string {
 			if r.Lane == s.Own.Lane {
 				r = &s.Own
 			}
 			return fmt.Sprintf("lane %s, as %s", r.Lane, cmp.Or(r.Payload["feature"], r.Payload["meter"], s.Meter))
 		}
 		if len(s.Cutovers) == 0 {
-			s.Cutovers = []count.Cutover{{Route: &s.Own}}
+			s.Cutovers = []cutover.Cutover{{Route: &s.Own}}
 		} else if s.Aggregate == "max" || s.Aggregate == "unique" {
 			periodic = append(periodic, s.Meter)
 		}
@@ -148,7 +148,7 @@ func printSchedules(w kit.Text, schedules []count.Schedule) {
 	}
 }
 
-func (o *cutover) run(ctx context.Context, a *kit.App) error {
+func (o *options) run(ctx context.Context, a *kit.App) error {
 	if o.at == "" && !o.spread {
 		return showCutovers(ctx, a)
 	}

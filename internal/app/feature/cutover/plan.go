@@ -20,7 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 )
 
 // request says who bills usage from a time on. Without At it changes no schedule, but gives all databases the newest.
@@ -39,8 +39,8 @@ type request struct {
 // Cutovers are the schedules of meters after a cutover, and what that has changed, or would.
 type Cutovers struct {
 	action.Outcome
-	Schedules []count.Schedule `json:"meters"`
-	Changes   []Change         `json:"changes"`
+	Schedules []cutover.Schedule `json:"meters"`
+	Changes   []Change           `json:"changes"`
 	// Risks say why usage may be billed twice. They need MayBillTwice.
 	Risks []string `json:"risks"`
 	// Warnings say what looks like a mistake. Only a preview has them.
@@ -51,9 +51,9 @@ type Cutovers struct {
 type Change struct {
 	Database string `json:"database,omitempty"`
 	Meter    string `json:"meter"`
-	count.Effect
+	cutover.Effect
 	// Divided are the billing periods for which two providers would bill a last value.
-	Divided []count.Divided `json:"divided,omitempty"`
+	Divided []cutover.Divided `json:"divided,omitempty"`
 }
 
 // oldestCutover stays clear of the 35 days after which providers refuse usage.
@@ -62,13 +62,13 @@ const oldestCutover = 30 * 24 * time.Hour
 // read returns the newest schedule of each meter that has cutovers, and as Changes the databases that have another.
 func read(ctx context.Context, db *admin.Database, meters []string) (*Cutovers, error) {
 	stored, names, err := schedules(ctx, db, meters)
-	c := &Cutovers{Schedules: []count.Schedule{}, Changes: []Change{}, Risks: []string{}}
+	c := &Cutovers{Schedules: []cutover.Schedule{}, Changes: []Change{}, Risks: []string{}}
 	for _, name := range names {
-		newest := count.Newest(stored[name])
+		newest := cutover.Newest(stored[name])
 		c.Schedules = append(c.Schedules, newest)
 		for i, s := range stored[name] {
 			if !s.Same(newest) {
-				c.Changes = append(c.Changes, Change{Database: db.All[i].Label, Meter: name, Effect: count.Effect{Changed: true, Amount: "0"}})
+				c.Changes = append(c.Changes, Change{Database: db.All[i].Label, Meter: name, Effect: cutover.Effect{Changed: true, Amount: "0"}})
 			}
 		}
 	}
@@ -82,11 +82,11 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 	if err != nil {
 		return nil, err
 	}
-	c := &Cutovers{Schedules: []count.Schedule{}, Changes: []Change{}, Risks: []string{}}
+	c := &Cutovers{Schedules: []cutover.Schedule{}, Changes: []Change{}, Risks: []string{}}
 	var shown []string
 	fresh := map[string]bool{} // no database has the meter's new schedule yet
 	for _, name := range names {
-		was := count.Newest(stored[name])
+		was := cutover.Newest(stored[name])
 		next := was
 		if !r.At.IsZero() {
 			if next, err = reschedule(ctx, db, was, r); err != nil {
@@ -113,7 +113,7 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 	act.Show(shown)
 	set := func(tx pgx.Tx, i int) (changes []Change, err error) {
 		for _, s := range c.Schedules {
-			var divided []count.Divided
+			var divided []cutover.Divided
 			if !r.At.IsZero() { // before Set, for which counting waits
 				if divided, err = s.Divides(ctx, tx, r.At); err != nil {
 					return nil, err
@@ -205,10 +205,10 @@ func risksOf(changes []Change) []string {
 }
 
 // schedules returns each meter's schedule in each database, and the names of the chosen meters.
-func schedules(ctx context.Context, db *admin.Database, meters []string) (stored map[string][]count.Schedule, names []string, err error) {
-	stored, names = map[string][]count.Schedule{}, slices.Clone(meters)
+func schedules(ctx context.Context, db *admin.Database, meters []string) (stored map[string][]cutover.Schedule, names []string, err error) {
+	stored, names = map[string][]cutover.Schedule{}, slices.Clone(meters)
 	for _, d := range db.All {
-		all, err := count.ReadSchedules(ctx, d.Pool)
+		all, err := cutover.ReadSchedules(ctx, d.Pool)
 		if err != nil {
 			return nil, nil, d.Wrap(err)
 		}
@@ -228,12 +228,12 @@ func schedules(ctx context.Context, db *admin.Database, meters []string) (stored
 }
 
 // reschedule checks a request, and returns the schedule that it makes of s.
-func reschedule(ctx context.Context, db *admin.Database, s count.Schedule, r request) (count.Schedule, error) {
-	now, err := count.Now(ctx, db)
+func reschedule(ctx context.Context, db *admin.Database, s cutover.Schedule, r request) (cutover.Schedule, error) {
+	now, err := cutover.Now(ctx, db)
 	if err != nil {
 		return s, err
 	}
-	c := count.Cutover{At: r.At.UTC(), DecidedAt: now}
+	c := cutover.Cutover{At: r.At.UTC(), DecidedAt: now}
 	if hour := c.At.Truncate(time.Hour); !hour.Equal(c.At) {
 		return s, action.Inputf("a cutover is at a full hour of UTC, since the provider's sums can't divide one: choose %s", hour.Add(time.Hour).Format(time.RFC3339))
 	}
@@ -258,7 +258,7 @@ func reschedule(ctx context.Context, db *admin.Database, s count.Schedule, r req
 }
 
 // wholeSums refuses a cutover that would leave one of the provider's sums with two reporters: no comparison could tell them apart.
-func wholeSums(ctx context.Context, db *admin.Database, s count.Schedule, r request) error {
+func wholeSums(ctx context.Context, db *admin.Database, s cutover.Schedule, r request) error {
 	meters := db.Settings.Usage.Meters
 	target := func(name string) [3]string {
 		m := meters[name]
@@ -273,7 +273,7 @@ func wholeSums(ctx context.Context, db *admin.Database, s count.Schedule, r requ
 		if len(r.Tenants) == 0 {
 			break
 		}
-		others, err := count.Fellows(ctx, d.Pool, s.Own.Lane, r.Tenants)
+		others, err := cutover.Fellows(ctx, d.Pool, s.Own.Lane, r.Tenants)
 		if err != nil {
 			return d.Wrap(err)
 		}
@@ -285,7 +285,7 @@ func wholeSums(ctx context.Context, db *admin.Database, s count.Schedule, r requ
 }
 
 // routeTo returns how a meter's items reach a lane. What the request doesn't say stays as it last was for that lane.
-func routeTo(db *admin.Database, s count.Schedule, lane, event, customers string) (*count.Route, error) {
+func routeTo(db *admin.Database, s cutover.Schedule, lane, event, customers string) (*cutover.Route, error) {
 	settings := db.Settings.Lanes[lane]
 	if settings == nil {
 		return nil, action.Inputf("there is no lane %s: add it to the configuration of this command and of the relays", lane)
@@ -296,9 +296,9 @@ func routeTo(db *admin.Database, s count.Schedule, lane, event, customers string
 		}
 		return &s.Own, nil
 	}
-	route := count.Route{Lane: lane, MappingVersion: "1", Payload: map[string]string{}, NeedsCustomer: s.Own.NeedsCustomer}
+	route := cutover.Route{Lane: lane, MappingVersion: "1", Payload: map[string]string{}, NeedsCustomer: s.Own.NeedsCustomer}
 	for _, c := range s.Cutovers {
-		for _, earlier := range []*count.Route{c.Copy, c.Route} {
+		for _, earlier := range []*cutover.Route{c.Copy, c.Route} {
 			if earlier != nil && earlier.Lane == lane {
 				route = *earlier
 			}
@@ -353,7 +353,7 @@ func strangers(ctx context.Context, db *admin.Database, tenants []string) (warni
 		if len(tenants) == 0 {
 			break
 		}
-		if tenants, err = count.Strangers(ctx, d.Pool, tenants); err != nil {
+		if tenants, err = cutover.Strangers(ctx, d.Pool, tenants); err != nil {
 			return nil, d.Wrap(err)
 		}
 	}

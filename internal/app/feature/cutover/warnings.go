@@ -9,20 +9,21 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 )
 
 // targetPatience is how long a preview waits for a provider's meters.
 const targetPatience = 15 * time.Second
 
 // doubts returns what looks like a mistake in the request that makes the schedule next of was.
-func doubts(ctx context.Context, db *admin.Database, was, next count.Schedule, r request) (warnings []string) {
-	i := slices.IndexFunc(next.Cutovers, func(c count.Cutover) bool {
+func doubts(ctx context.Context, db *admin.Database, was, next cutover.Schedule, r request) (warnings []string) {
+	i := slices.IndexFunc(next.Cutovers, func(c cutover.Cutover) bool {
 		return c.At.Equal(r.At) && (len(r.Tenants) == 0 || c.TenantKey == r.Tenants[0])
 	})
 	if next.Cutovers[i].Route == nil {
 		return wayBack(was)
 	}
-	for _, route := range []*count.Route{next.Cutovers[i].Route, next.Cutovers[i].Copy} {
+	for _, route := range []*cutover.Route{next.Cutovers[i].Route, next.Cutovers[i].Copy} {
 		if route == nil || route.Lane == was.Own.Lane { // weir doctor checks that one
 			continue
 		}
@@ -38,7 +39,7 @@ func doubts(ctx context.Context, db *admin.Database, was, next count.Schedule, r
 }
 
 // wayBack warns if --back may be meant to undo a move, or if no other job is known.
-func wayBack(s count.Schedule) []string {
+func wayBack(s cutover.Schedule) []string {
 	var former, latest string
 	for _, c := range s.Cutovers {
 		if c.Route != nil && c.Route.Lane != latest {
@@ -49,14 +50,14 @@ func wayBack(s count.Schedule) []string {
 	switch {
 	case former != "":
 		return []string{fmt.Sprintf("%s. To undo the move to lane %s, use --to %s instead", stops, latest, former)}
-	case !slices.ContainsFunc(s.Cutovers, func(c count.Cutover) bool { return c.Route == nil }):
+	case !slices.ContainsFunc(s.Cutovers, func(c cutover.Cutover) bool { return c.Route == nil }):
 		return []string{stops + ", and the meter has never had such a job"}
 	}
 	return nil
 }
 
 // misfits runs a lane's check of meters as if the configuration sent the meter along the route.
-func misfits(ctx context.Context, db *admin.Database, s count.Schedule, route *count.Route) (found []string, err error) {
+func misfits(ctx context.Context, db *admin.Database, s cutover.Schedule, route *cutover.Route) (found []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, targetPatience)
 	defer cancel()
 	c, m := *db.Settings, db.Settings.Usage.Meters[s.Meter]

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 // findPage answers which of several databases have a customer, a tenant or an item.
@@ -87,7 +87,7 @@ func (m *match) find(ctx context.Context, d *web.Site) (err error) {
 	}
 	now := time.Now()
 	windows, err := monitor.ReadWindows(ctx, d.Read,
-		count.Filter{TenantKey: m.Items.Who, Dimensions: map[string]string{}, From: now.Add(-recentUsage), To: now.Add(recentUsage)}, 1)
+		report.Filter{TenantKey: m.Items.Who, Dimensions: map[string]string{}, From: now.Add(-recentUsage), To: now.Add(recentUsage)}, 1)
 	m.Usage = len(windows) > 0
 	return err
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -114,9 +114,9 @@ func (p *itemPage) Hour() time.Time { return p.Usage.At.Truncate(time.Hour) }
 
 // itemRowsPage is the raw usage behind an item.
 type itemRowsPage struct {
-	ID                 int64
-	*count.Explanation // nil while they are read
-	Err                error
+	ID                  int64
+	*report.Explanation // nil while they are read
+	Err                 error
 }
 
 // usageOfItem shows the rows behind an item. No index leads to them, so a job looks through all that are kept.
@@ -131,7 +131,7 @@ func (c *site) usageOfItem(r *http.Request) (*web.View, error) {
 		j, err = c.Start(name, func(ctx context.Context, _ *web.Job) (any, error) {
 			ctx, cancel := context.WithTimeout(ctx, 24*c.Patience())
 			defer cancel()
-			return count.Explain(ctx, c.Act, id, 500)
+			return report.Explain(ctx, c.Act, id, 500)
 		})
 		if err != nil {
 			return nil, err
@@ -148,7 +148,7 @@ func (c *site) usageOfItem(r *http.Request) (*web.View, error) {
 	case j.Err != nil:
 		p.Err = j.Err
 	default:
-		found := j.Result.(count.Explanation)
+		found := j.Result.(report.Explanation)
 		p.Explanation = new(found)
 		p.Rows = nil
 		for _, row := range found.Rows {

@@ -10,7 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 func auditCommand() *kit.Command {
@@ -40,7 +41,7 @@ were counted twice. To compare with the provider's own sums, run weir reconcile.
 
 // doubtedAudit is an audit, with those of its accepted items that a failover has left in doubt.
 type doubtedAudit struct {
-	count.Audit
+	report.Audit
 	InDoubt int64 `json:"in_doubt,omitempty"`
 	// Tables has the followed tables that feed the meter.
 	Tables []follow.Comparison `json:"tables,omitempty"`
@@ -48,11 +49,11 @@ type doubtedAudit struct {
 }
 
 func audit(ctx context.Context, a *kit.App) error {
-	audits, err := count.ReadAudit(ctx, a.DB)
+	audits, err := report.ReadAudit(ctx, a.DB)
 	if err != nil {
 		return err
 	}
-	doubts, err := count.ReadDoubts(ctx, a.DB)
+	doubts, err := report.ReadDoubts(ctx, a.DB)
 	if err != nil {
 		return err
 	}
@@ -123,11 +124,11 @@ func (a doubtedAudit) verdict() string {
 
 // withTable adds a table to the audit of its meter, which it begins if the meter has no usage yet.
 func withTable(all []doubtedAudit, table follow.Comparison) []doubtedAudit {
-	i := slices.IndexFunc(all, func(a doubtedAudit) bool { return a.Source == count.Own && a.Meter == table.Meter })
+	i := slices.IndexFunc(all, func(a doubtedAudit) bool { return a.Source == store.Own && a.Meter == table.Meter })
 	if i < 0 {
 		i = len(all)
-		all = append(all, doubtedAudit{Audit: count.Audit{
-			Source: count.Own, Meter: table.Meter,
+		all = append(all, doubtedAudit{Audit: report.Audit{
+			Source: store.Own, Meter: table.Meter,
 			Value: "0", CountedValue: "0", Total: "0", Emitted: "0", Corrected: "0", ItemsValue: "0", AcceptedValue: "0",
 		}})
 	}

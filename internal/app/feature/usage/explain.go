@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 func explainCommand() *kit.Command {
@@ -32,7 +32,7 @@ retention has removed them. This reads all raw usage, so it may take a while.`,
 			return nil
 		},
 		Run: func(ctx context.Context, a *kit.App) error {
-			e, err := count.Explain(ctx, a.DB, item, limit)
+			e, err := report.Explain(ctx, a.DB, item, limit)
 			if err != nil {
 				return err
 			}
@@ -44,7 +44,7 @@ retention has removed them. This reads all raw usage, so it may take a while.`,
 	return c
 }
 
-func printExplanation(w kit.Text, e count.Explanation) {
+func printExplanation(w kit.Text, e report.Explanation) {
 	until := "now"
 	if e.To != nil {
 		until = kit.Time(*e.To)

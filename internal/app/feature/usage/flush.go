@@ -13,6 +13,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 func flushCommand() *kit.Command {
@@ -41,11 +43,11 @@ fails if weir doesn't know the tenant. Without meters, there is nothing to flush
 			case !metered:
 				return flushNothing(ctx, a, tenant)
 			}
-			held, err := count.Flush(ctx, a.DB, tenant, patience)
+			held, err := pass.Flush(ctx, a.DB, tenant, patience)
 			if err != nil {
 				return err
 			}
-			switch known, err := count.KnowsTenant(ctx, a.DB, tenant); {
+			switch known, err := report.KnowsTenant(ctx, a.DB, tenant); {
 			case pgerr.Missing(err):
 				fmt.Fprintln(a.Screen, "This role may not read counted usage, so weir can't check that the tenant exists.")
 			case err != nil:
@@ -53,7 +55,7 @@ fails if weir doesn't know the tenant. Without meters, there is nothing to flush
 			case !known && held == 0:
 				return fmt.Errorf("nothing was flushed: tenant %q has no usage, no customer and no edge: check its tenant_key with weir usage series", tenant)
 			}
-			progress, _ := count.ReadProgress(ctx, a.DB) // the role need not read usage
+			progress, _ := report.ReadProgress(ctx, a.DB) // the role need not read usage
 			for _, s := range progress.Sources {
 				if s.Problem != "" {
 					fmt.Fprintf(a.Screen, "This flush may lack rows of %s: %s.\n", s.Relation(), sanitize.Line(s.Problem))

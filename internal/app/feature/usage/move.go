@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 )
 
 func moveCommand() *kit.Command {
@@ -46,14 +46,14 @@ The preview shows what is carried and prints a token. --yes --token --reason mov
 }
 
 // listed returns all databases, and this one among them.
-func listed(db *admin.Database) (all []count.Listed, own count.Listed, err error) {
+func listed(db *admin.Database) (all []databases.Listed, own databases.Listed, err error) {
 	if !db.Settings.Several() {
 		return nil, own, action.Inputf("this command needs several databases: list them in the section databases of the configuration")
 	}
 	for _, d := range db.All {
-		all = append(all, count.Listed{Label: d.Label, DB: d.Pool})
+		all = append(all, databases.Listed{Label: d.Label, DB: d.Pool})
 	}
-	return all, count.Listed{Label: db.Settings.Label(), DB: db.Pool}, nil
+	return all, databases.Listed{Label: db.Settings.Label(), DB: db.Pool}, nil
 }
 
 // TenantMove is what the move of a tenant has carried, or would.
@@ -62,7 +62,7 @@ type TenantMove struct {
 	Tenant string `json:"tenant_key"`
 	From   string `json:"from"`
 	To     string `json:"to"`
-	count.Cargo
+	databases.Cargo
 }
 
 // moveTenant moves a tenant from this database to another. The token stays valid while usage arrives, so a move that
@@ -81,8 +81,8 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 	if to == from.Label {
 		return action.Inputf("--database and --to are both %s: --database is where the tenant was, and --to where it is now", to)
 	}
-	target := count.Listed{Label: to, DB: a.DB.All.Get(to).Pool}
-	h, err := count.Move{Tenant: tenant, From: from, To: target, All: all}.Plan(ctx)
+	target := databases.Listed{Label: to, DB: a.DB.All.Get(to).Pool}
+	h, err := databases.Move{Tenant: tenant, From: from, To: target, All: all}.Plan(ctx)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 		if err := h.Carry(ctx); err != nil {
 			return fmt.Errorf("%w; the tenant's windows are held: repeat this command", err)
 		}
-		_ = count.Check(ctx, all, 5*time.Second) // only saves the wait for the comparing relay
+		_ = databases.Check(ctx, all, 5*time.Second) // only saves the wait for the comparing relay
 		return nil
 	})
 	if err != nil {

@@ -17,12 +17,13 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 // usagePage answers whether all raw usage is counted and billed, and where the rest is.
 type usagePage struct {
 	monitor.Counting
-	count.Filter
+	report.Filter
 	Now        time.Time
 	Span, Path string
 	Provider   string
@@ -94,7 +95,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 func newUsagePage(r *http.Request) (*usagePage, error) {
 	q := r.URL.Query()
 	p := &usagePage{Now: web.Now(r), Query: q, Span: cmp.Or(q.Get("span"), "month")}
-	p.Filter = count.Filter{Meter: r.PathValue("meter"), TenantKey: q.Get("tenant"), Dimensions: map[string]string{}}
+	p.Filter = report.Filter{Meter: r.PathValue("meter"), TenantKey: q.Get("tenant"), Dimensions: map[string]string{}}
 	p.Path = web.Below("/usage", p.Meter)
 	for key := range q {
 		if name, ok := strings.CutPrefix(key, "dim."); ok {

@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 func seriesCommand() *kit.Command {
-	var f count.Filter
+	var f report.Filter
 	var limit int
 	c := &kit.Command{
 		Use:   "series",
@@ -20,7 +20,7 @@ func seriesCommand() *kit.Command {
 		Example: `  weir usage series --tenant acme
   weir usage series --meter tokens --dimension model=large --from 2026-03-01T00:00:00Z`,
 		Run: func(ctx context.Context, a *kit.App) error {
-			series, err := count.ReadSeries(ctx, a.DB, f, limit)
+			series, err := report.ReadSeries(ctx, a.DB, f, limit)
 			if err != nil {
 				return err
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 )
 
 func shardCommand() *kit.Command {
@@ -49,7 +49,7 @@ The preview prints a token. --yes --token --reason renames the database.`,
 // Sharded is what making a database a shard of its own has changed, or would.
 type Sharded struct {
 	action.Outcome
-	count.Renamed
+	databases.Renamed
 }
 
 // makeShard gives the database a name of its own. copiedAt is when it was cloned, or zero if it never was a copy.
@@ -58,7 +58,7 @@ func makeShard(ctx context.Context, a *kit.App, copiedAt time.Time) error {
 	if err != nil {
 		return err
 	}
-	r := &count.Rename{Database: own, All: all, CopiedAt: copiedAt}
+	r := &databases.Rename{Database: own, All: all, CopiedAt: copiedAt}
 	plan, err := r.Plan(ctx)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func makeShard(ctx context.Context, a *kit.App, copiedAt time.Time) error {
 		return err
 	}
 	if a.Action.Done {
-		_ = count.Check(ctx, all, 5*time.Second) // only saves the wait for the comparing relay
+		_ = databases.Check(ctx, all, 5*time.Second) // only saves the wait for the comparing relay
 	}
 	w := a.Result(Sharded{Outcome: a.Action.Outcome, Renamed: plan})
 	printSharded(w, plan, copiedAt.IsZero())
@@ -88,7 +88,7 @@ func makeShard(ctx context.Context, a *kit.App, copiedAt time.Time) error {
 	return nil
 }
 
-func printSharded(w kit.Text, s count.Renamed, separate bool) {
+func printSharded(w kit.Text, s databases.Renamed, separate bool) {
 	switch {
 	case !separate:
 		w.Say("The clone deletes %s and %s: %s bills what they had before the copy. It bills its own %s.",

@@ -13,6 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 func statusCommand() *kit.Command {
@@ -25,23 +28,23 @@ func statusCommand() *kit.Command {
 
 // UsageStatus is how far usage is counted, and which relays would bill it otherwise.
 type UsageStatus struct {
-	count.Progress
+	report.Progress
 	Differences []count.Difference `json:"differences"`
-	Warnings    []count.Warning    `json:"warnings"`
-	Shadows     []count.Shadow     `json:"shadow,omitempty"`
+	Warnings    []report.Warning   `json:"warnings"`
+	Shadows     []cutover.Shadow   `json:"shadow,omitempty"`
 }
 
 // showUsage reads none of the rows of usage.
 func showUsage(ctx context.Context, a *kit.App) (err error) {
 	var s UsageStatus
-	if s.Progress, err = count.ReadProgress(ctx, a.DB); err != nil {
+	if s.Progress, err = report.ReadProgress(ctx, a.DB); err != nil {
 		return err
 	}
-	if s.Warnings, err = count.ReadWarnings(ctx, a.DB); err != nil {
+	if s.Warnings, err = report.ReadWarnings(ctx, a.DB); err != nil {
 		return err
 	}
 	s.Warnings = slices.DeleteFunc(s.Warnings, a.Settings.Means)
-	if s.Shadows, err = count.ReadShadows(ctx, a.DB); err != nil {
+	if s.Shadows, err = cutover.ReadShadows(ctx, a.DB); err != nil {
 		return err
 	}
 	relays, err := home.Relays(ctx, a.DB)
@@ -65,10 +68,10 @@ func showUsage(ctx context.Context, a *kit.App) (err error) {
 	return nil
 }
 
-func printProgress(w kit.Text, p count.Progress) {
+func printProgress(w kit.Text, p report.Progress) {
 	for _, s := range p.Sources {
 		of := "rows"
-		if s.Source != count.Own {
+		if s.Source != store.Own {
 			of = "rows of " + s.Source
 		}
 		w.Say("%d %s are counted; the last of them %s ago.", s.Rows, of, units.Age(time.Since(s.CutAt)))
@@ -80,7 +83,7 @@ func printProgress(w kit.Text, p count.Progress) {
 		}
 	}
 	for _, drift := range p.Drift {
-		w.Say("DRIFT in %s.\n  → %s", drift, count.MendDrift)
+		w.Say("DRIFT in %s.\n  → %s", drift, report.MendDrift)
 	}
 	if p.InDoubt > 0 {
 		w.Say("The destination may have %s from before a failover, with another value: weir list --in-doubt.\n"+

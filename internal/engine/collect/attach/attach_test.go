@@ -11,6 +11,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -37,11 +40,11 @@ func fresh(t *testing.T, db *pgtest.DB) *connect.Pool { return pgtest.Open(t, db
 // cutAll counts a source until nothing is left, and then has the windows emit.
 func cutAll(t *testing.T, db *pgtest.DB, source string) (rows int64) {
 	t.Helper()
-	for _, name := range []string{source, count.Own} {
-		c := count.Cutter{DB: relaytest.Pool(t, db), Source: name}
+	for _, name := range []string{source, store.Own} {
+		c := pass.Cutter{DB: relaytest.Pool(t, db), Source: name}
 		for more := true; more; {
 			done, err := c.Cut(t.Context())
-			if err != nil && !errors.Is(err, count.ErrBusy) {
+			if err != nil && !errors.Is(err, store.ErrBusy) {
 				t.Fatal(err)
 			}
 			rows += done.Rows
@@ -104,7 +107,7 @@ func TestAttach(t *testing.T) {
 			t.Errorf("want %s in the items, got\n%s", want, got)
 		}
 	}
-	audits, err := count.ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 1 || audits[0].Drift() || audits[0].Rows != 2 || audits[0].ItemsValue != "22" {
 		t.Errorf("audit: got %+v, %v", audits, err)
 	}
@@ -153,20 +156,20 @@ func TestInvalidRowsAreHeld(t *testing.T) {
 	if got := text(t, db, itemsSQL); got != "t facts/m/2026-03-10T12:00:00Z/2026-03-10T13:00:00Z/1 1.5" {
 		t.Errorf("got %s", got)
 	}
-	p, err := count.ReadProgress(t.Context(), relaytest.Pool(t, db))
+	p, err := report.ReadProgress(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(p.Waiting) != 1 || p.Waiting[0].Held != "invalid" || p.Waiting[0].Source != "facts" {
 		t.Errorf("want them held as invalid, got %+v, %v", p, err)
 	}
-	audits, err := count.ReadAudit(t.Context(), relaytest.Pool(t, db))
+	audits, err := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(audits) != 2 || audits[0].Rows != 9 || audits[0].Drift() || audits[1].Drift() {
 		t.Errorf("audit: got %+v, %v", audits, err)
 	}
 	db.Exec(t, `DELETE FROM facts WHERE value = 1.5`)
-	if audits, err = count.ReadAudit(t.Context(), relaytest.Pool(t, db)); err != nil || audits[1].Removed() != 1 || audits[1].Drift() {
+	if audits, err = report.ReadAudit(t.Context(), relaytest.Pool(t, db)); err != nil || audits[1].Removed() != 1 || audits[1].Drift() {
 		t.Errorf("audit: got %+v, %v", audits, err)
 	}
 	db.Exec(t, `UPDATE facts SET meter = 'm' WHERE tenant_key = 't'`)
-	if audits, err = count.ReadAudit(t.Context(), relaytest.Pool(t, db)); err != nil || audits[0].Drift() == audits[1].Drift() && !audits[1].Drift() {
+	if audits, err = report.ReadAudit(t.Context(), relaytest.Pool(t, db)); err != nil || audits[0].Drift() == audits[1].Drift() && !audits[1].Drift() {
 		t.Errorf("a changed row isn't noticed: got %+v, %v", audits, err)
 	}
 }
@@ -179,7 +182,7 @@ func TestBrokenSourceStopsNoOther(t *testing.T) {
 	apply(t, db, plan, err)
 	db.Exec(t, `DROP VIEW weir.source_facts`)
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
-	c := &count.Counter{Cutter: count.Cutter{DB: relaytest.Pool(t, db)}, Interval: 10 * time.Millisecond}
+	c := &count.Counter{Cutter: pass.Cutter{DB: relaytest.Pool(t, db)}, Interval: 10 * time.Millisecond}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); c.Run(ctx) }()
@@ -188,7 +191,7 @@ func TestBrokenSourceStopsNoOther(t *testing.T) {
 		s := c.Status()
 		return s.Rows == 1 && strings.Contains(s.Error, "source_facts")
 	})
-	p, err := count.ReadProgress(t.Context(), relaytest.Pool(t, db))
+	p, err := report.ReadProgress(t.Context(), relaytest.Pool(t, db))
 	if err != nil || len(p.Sources) != 2 || !strings.Contains(p.Sources[0].Problem, "the view is gone") {
 		t.Errorf("got %+v, %v", p, err)
 	}
@@ -255,11 +258,11 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 	db.Exec(t, `CREATE TABLE public.facts (bytes text, tenant_key text DEFAULT 't', at timestamptz DEFAULT '2026-03-10Z')`)
 	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", map[string]string{"value": "numnode(bytes::tsquery) * bytes::bigint / 1e9"})
 	apply(t, db, plan, err)
-	counts := func(c *count.Cutter, total, failure string) {
+	counts := func(c *pass.Cutter, total, failure string) {
 		t.Helper()
 		done, err := c.Cut(t.Context())
-		p, unread := count.ReadProgress(t.Context(), relaytest.Pool(t, db))
-		audits, unaudited := count.ReadAudit(t.Context(), relaytest.Pool(t, db))
+		p, unread := report.ReadProgress(t.Context(), relaytest.Pool(t, db))
+		audits, unaudited := report.ReadAudit(t.Context(), relaytest.Pool(t, db))
 		if err := errors.Join(err, unread, unaudited); err != nil {
 			t.Fatal(err)
 		}
@@ -270,7 +273,7 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 	for _, rows := range []string{"('1')", "('n/a'), ('2')", "('4')", "('a b')", "('8')"} {
 		db.Exec(t, `INSERT INTO facts VALUES `+rows)
 	}
-	one, other := &count.Cutter{DB: fresh(t, db), Source: "facts"}, &count.Cutter{DB: fresh(t, db), Source: "facts"}
+	one, other := &pass.Cutter{DB: fresh(t, db), Source: "facts"}, &pass.Cutter{DB: fresh(t, db), Source: "facts"}
 	counts(one, "0.000000013", `"n/a"), and the rows of such transactions wait, 2 in all`)
 	db.Exec(t, `INSERT INTO facts VALUES ('16')`)
 	counts(one, "0.000000029", "2 in all")

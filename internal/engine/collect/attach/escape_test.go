@@ -7,7 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -55,16 +57,16 @@ func (a app) shows(billed, drift string) {
 
 // showsOn is shows with the given connections.
 func (a app) showsOn(pool interface {
-	count.DB
-	count.Queryer
+	store.DB
+	store.Queryer
 }, billed, drift string) {
 	a.Helper()
-	for _, source := range []string{"calls", count.Own} {
-		if _, err := (&count.Cutter{DB: pool, Source: source}).Cut(a.Context()); err != nil && (drift == "" || !strings.Contains(err.Error(), drift)) {
+	for _, source := range []string{"calls", store.Own} {
+		if _, err := (&pass.Cutter{DB: pool, Source: source}).Cut(a.Context()); err != nil && (drift == "" || !strings.Contains(err.Error(), drift)) {
 			a.Fatal(err)
 		}
 	}
-	p, err := count.ReadProgress(a.Context(), pool)
+	p, err := report.ReadProgress(a.Context(), pool)
 	if said := strings.Join(p.Drift, "\n"); err != nil || !strings.Contains(said, drift) || (said == "") != (drift == "") {
 		a.Errorf("want %q said, got %q, %v", drift, said, err)
 	}
@@ -223,8 +225,8 @@ func TestIDsGoBackwards(t *testing.T) {
 	a := attached(t, plain, Options{})
 	a.exec(`UPDATE weir.cursors SET written_at = now(), snapshot = format('%1$s:%1$s:', pg_current_xact_id()::text::bigint + 5000)::pg_snapshot`)
 	a.exec(`INSERT INTO calls (value) VALUES (5), (6)`)
-	own, other := &count.Cutter{DB: relaytest.Pool(a.T, a.db)}, &count.Cutter{DB: relaytest.Pool(a.T, a.db), Source: "calls"}
-	for _, c := range []*count.Cutter{own, other} {
+	own, other := &pass.Cutter{DB: relaytest.Pool(a.T, a.db)}, &pass.Cutter{DB: relaytest.Pool(a.T, a.db), Source: "calls"}
+	for _, c := range []*pass.Cutter{own, other} {
 		if _, err := c.Cut(t.Context()); err == nil || !strings.Contains(err.Error(), "went backwards") {
 			t.Errorf("got %v", err)
 		}

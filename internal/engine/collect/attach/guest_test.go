@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -260,8 +260,8 @@ func TestTwoSources(t *testing.T) {
 				a.bills(tt.both)
 				a.is(`SELECT count(*)::text FROM weir.escaped_rows`, "0")
 				a.is(`SELECT (sum(rows) = (SELECT sum(rows) FROM weir.windows))::text FROM weir.cursors`, "true")
-				audits, err := count.ReadAudit(t.Context(), a.db.Pool())
-				if err != nil || slices.ContainsFunc(audits, count.Audit.Drift) {
+				audits, err := report.ReadAudit(t.Context(), a.db.Pool())
+				if err != nil || slices.ContainsFunc(audits, report.Audit.Drift) {
 					t.Errorf("audit: %+v, %v", audits, err)
 				}
 			}

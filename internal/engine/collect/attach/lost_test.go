@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -202,8 +203,8 @@ func TestNothingIsLostUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	for c := (count.Cutter{DB: relaytest.Pool(a.T, a.db), Source: "calls"}); left.Load() > 0 && !t.Failed(); {
-		if _, err := c.Cut(t.Context()); err != nil && !errors.Is(err, count.ErrBusy) {
+	for c := (pass.Cutter{DB: relaytest.Pool(a.T, a.db), Source: "calls"}); left.Load() > 0 && !t.Failed(); {
+		if _, err := c.Cut(t.Context()); err != nil && !errors.Is(err, store.ErrBusy) {
 			t.Error(err)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -23,8 +23,8 @@ func (a app) quietly(want string) {
 	a.is(`SELECT string_agg(meter || ' ' || trim_scale(sum), ', ' ORDER BY meter)
 	        FROM (SELECT meter, sum(emitted) FROM weir.windows GROUP BY 1) w`, want)
 	a.is(problems, "")
-	audits, err := count.ReadAudit(a.Context(), a.db.Pool())
-	if err != nil || slices.ContainsFunc(audits, count.Audit.Drift) {
+	audits, err := report.ReadAudit(a.Context(), a.db.Pool())
+	if err != nil || slices.ContainsFunc(audits, report.Audit.Drift) {
 		a.Errorf("audit: %+v, %v", audits, err)
 	}
 }
@@ -143,7 +143,7 @@ func TestFailingMeter(t *testing.T) {
 	a.shows("1", "")
 	a.exec(`INSERT INTO calls (note) VALUES ('2')`)
 	a.shows("3", "")
-	p, err := count.ReadProgress(t.Context(), a.db.Pool())
+	p, err := report.ReadProgress(t.Context(), a.db.Pool())
 	if err != nil || !strings.Contains(p.Sources[0].Problem, "n/a") {
 		t.Errorf("got %+v, %v", p, err)
 	}

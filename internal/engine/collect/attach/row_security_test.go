@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -32,15 +33,15 @@ func TestRowSecurityInARelay(t *testing.T) {
 	a.exec(`CREATE ROLE ` + owner)
 	for _, change := range []string{hideOneRow, allowEveryRow} {
 		a.exec(strings.ReplaceAll(change, "pg_signal_backend", owner))
-		cutter := count.Cutter{DB: pool, Source: "calls"}
+		cutter := pass.Cutter{DB: pool, Source: "calls"}
 		if _, err := cutter.Cut(t.Context()); !strings.Contains(pgerr.Fix(err), "BYPASSRLS for the owner of the view") {
 			t.Errorf("the cut returned %v, with the advice %q", err, pgerr.Fix(err))
 		}
-		progress, err := count.ReadProgress(t.Context(), pool)
+		progress, err := report.ReadProgress(t.Context(), pool)
 		if err != nil {
 			t.Fatal(err)
 		}
-		advises := func(s count.SourceProgress) bool {
+		advises := func(s report.SourceProgress) bool {
 			return s.Source == "calls" && s.Rows == 0 && strings.Contains(s.Problem, "give the view's owner BYPASSRLS")
 		}
 		if !slices.ContainsFunc(progress.Sources, advises) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -96,8 +96,8 @@ func TestRowsThatAreHoursOff(t *testing.T) {
 			a.attach(Options{TimeZone: tt.zone})
 			a.exec(tt.writes)
 			for range 2 { // uncounted, and counted
-				warnings, err := count.ReadWarnings(t.Context(), fresh(t, a.db))
-				warnings = slices.DeleteFunc(warnings, func(w count.Warning) bool { return w.Kind != "time_zone" })
+				warnings, err := report.ReadWarnings(t.Context(), fresh(t, a.db))
+				warnings = slices.DeleteFunc(warnings, func(w report.Warning) bool { return w.Kind != "time_zone" })
 				if err != nil || (len(warnings) == 0) != (tt.says == "") || !strings.Contains(fmt.Sprint(warnings), tt.says) {
 					t.Errorf("want %q said, got %v, %v", tt.says, warnings, err)
 				}

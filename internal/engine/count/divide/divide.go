@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 

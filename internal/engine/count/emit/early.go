@@ -3,7 +3,7 @@ package emit
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // This file is for sums and counts whose setting every is under a minute. Their windows make early items, by three rules:

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 var weightedSQL = statement("weighted", store.Variables{"places": placesParameter})

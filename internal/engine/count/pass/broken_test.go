@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // errKilled is what a cut sees whose relay or connection is gone.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
-	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/emit"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // A cut is the transaction that counts new usage into windows. This file has what lasts from one cut to the next, and

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // This file adds the rows that became visible since the last cut to their windows.

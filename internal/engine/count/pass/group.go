@@ -3,7 +3,7 @@ package pass
 import (
 	"strconv"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // grouping says what a cut computes for each row, which is all that matters for its speed. The meters' settings are

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/locks"
-	"github.com/weir-relay/weir/internal/engine/count/internal/emit"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/emit"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/report"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 )
 
 // row is a row of weir.usage as its producer knows it.

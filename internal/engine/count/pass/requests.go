@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/divide"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // This file acts on the requests that changed edges, customers and meters leave in weir.flushes.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/cursor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // unmapped are the transactions for whose rows the view of an attached table fails, as by a cast or a division by zero.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/count/internal/counttest"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/counttest"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -81,7 +81,7 @@ func TestRoundsReadOnlyRecentPeriods(t *testing.T) {
 	for range 8 { // prepared statements get their general plans
 		ok(first.Exec(t.Context(), `UPDATE weir.audits SET next_at = now()`))
 		ok(l.RunIfDue(t.Context()))
-		if err := count.Recount(t.Context(), other, 7*24*time.Hour); err != nil {
+		if err := divide.Recount(t.Context(), other, 7*24*time.Hour); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // MendDrift says what to do about Progress.Drift.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count/internal/store"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // newest describes the newest rows of an attached table. No column says when a row was written, but

@@ -14,7 +14,7 @@ import (
 // argument, so that a test can try any moment. The same holds for the cadence of aggregation passes.
 func TestNoClockAndNoGoroutine(t *testing.T) {
 	var files []string
-	for _, folder := range []string{".", "../due/queue", "../../count/internal/cadence"} {
+	for _, folder := range []string{".", "../due/queue", "../../count/cadence"} {
 		found, err := filepath.Glob(folder + "/*.go")
 		if err != nil || len(found) == 0 {
 			t.Fatalf("no Go files in %s: %v", folder, err)

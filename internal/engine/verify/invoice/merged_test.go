@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -17,7 +17,7 @@ func (r *rig) countAndSend(value int, used, at time.Duration) {
 	r.Helper()
 	r.db.Exec(r, `INSERT INTO weir.usage (tenant_key, meter, value, key, at) VALUES ('t', $1, $2::int, $2::int, $3)`,
 		r.meter, value, r.zero.Add(used))
-	cutter := &count.Cutter{DB: r.relay}
+	cutter := &pass.Cutter{DB: r.relay}
 	ok(cutter.Cut(r.Context()))
 	r.db.Exec(r, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
 	ok(cutter.Cut(r.Context()))

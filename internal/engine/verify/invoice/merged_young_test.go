@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
@@ -257,8 +257,8 @@ func TestMergingYoungItemsChangesNothing(t *testing.T) {
 			r.merge()
 			r.enlist(r.beside())
 			r.all[0].sendCounted(3 * hour)
-			both := []count.Listed{{Label: "0", DB: r.all[0].relay}, {Label: "1", DB: r.relay}}
-			move := ok(count.Move{Tenant: "t", From: both[1], To: both[0], All: both}.Plan(r.Context()))
+			both := []databases.Listed{{Label: "0", DB: r.all[0].relay}, {Label: "1", DB: r.relay}}
+			move := ok(databases.Move{Tenant: "t", From: both[1], To: both[0], All: both}.Plan(r.Context()))
 			ok(0, pgx.BeginFunc(r.Context(), r.relay, func(tx pgx.Tx) error { return move.Leave(r.Context(), tx) }))
 			ok(0, move.Carry(r.Context()))
 		}},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -14,7 +15,7 @@ import (
 func (r *rig) sendCounted(at time.Duration) {
 	for range 2 {
 		r.db.Exec(r, `UPDATE weir.windows SET next_at = now()`)
-		ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(r.Context()))
+		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(r.Context()))
 	}
 	r.sendPending(at)
 }

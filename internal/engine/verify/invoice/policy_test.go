@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	contracts "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
@@ -319,7 +320,7 @@ func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
 		UPDATE weir.payers SET subscribed = '{"tokens": "{}"}';
 		INSERT INTO weir.usage (tenant_key, meter, value, at)
 		SELECT tenant_key, 'tokens', 90000, now() - interval '1 day' FROM weir.customers`)
-	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
+	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
 	r.round(r.answering(gratis, "no_subscription"))
 	got := ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unpriced(t.Context()))
 	if len(got) != 1 || got[0].Customer != r.customer || got[0].Amount.String() != "90000" {

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 
+	"github.com/weir-relay/weir/internal/engine/count/pass"
 	contracts "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
@@ -253,7 +254,7 @@ func TestUnsentUsageIsNamedByItsKind(t *testing.T) {
 		INSERT INTO weir.usage (tenant_key, meter, value, at)
 		SELECT tenant_key, 'tokens', 900, now() - CASE tenant_key WHEN 'recent' THEN interval '5 minutes' ELSE '1 day' END
 		  FROM weir.customers`)
-	ok(0, (&count.Counter{Cutter: count.Cutter{DB: r.relay}}).Once(t.Context()))
+	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
 	r.round(r.answering())
 	r.asks(product+" cus_flat 900", "no_subscription cus_none 900")
 	r.round(r.answering(free.NoSubscription))
