@@ -47,11 +47,11 @@ tests whether commits complete. The exit code is 3 if a check fails.`,
 				providers = doctor.AskProviders(ctx, settings, a.Logger(settings))
 			}
 			if a.CoversAll() {
-				return report(a, append(examineAll(ctx, a, all, providers), providers.Close()...))
+				return printFindings(a, append(examineAll(ctx, a, all, providers), providers.Close()...))
 			}
 			one := all.Get(settings.Label())
 			found := doctorOf(a, all, one, providers).Examine(ctx, kit.Reach(ctx, settings.Database.URL, one.Pool))
-			return report(a, append(found, providers.Close()...))
+			return printFindings(a, append(found, providers.Close()...))
 		},
 	}
 	c.BoolVar(&offline, "offline", false, "skip the checks that contact the lanes' destinations")
@@ -85,8 +85,8 @@ func examineAll(ctx context.Context, a *kit.App, all shards.Set, providers *doct
 	return slices.Concat(doctor.Common(a.Settings, providers), slices.Concat(found...), doctor.Compare(doctors))
 }
 
-// report prints the findings. It returns an error if a check failed.
-func report(a *kit.App, found []doctor.Finding) error {
+// printFindings prints the findings. It returns an error if a check failed.
+func printFindings(a *kit.App, found []doctor.Finding) error {
 	failed := 0
 	var all kit.Alike[doctor.Finding]
 	for i, f := range found {

@@ -51,7 +51,7 @@ func FindID(ctx context.Context, db machine.DB, name string) (int64, error) {
 	}
 	identity, ok := machine.ParseIdentifier(strings.ToLower(name))
 	if !ok {
-		return 0, &machine.NameError{name}
+		return 0, &machine.NameError{Name: name}
 	}
 	id, err := fetch.Value[int64](ctx, db, "find "+name,
 		`SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])

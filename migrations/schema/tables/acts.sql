@@ -2,7 +2,7 @@
 CREATE TABLE weir.acts (
     id              bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
     at              timestamptz NOT NULL DEFAULT clock_timestamp(),
-    token           text COLLATE "C",                                        -- NULL if its preview wasn't stored
+    token           text COLLATE "C",                                        -- of its preview, which counts once; NULL if it isn't kept
     action          text NOT NULL,
     selection       text NOT NULL,                                           -- on what, in words
     looked_by       text NOT NULL,                                           -- who made the preview
