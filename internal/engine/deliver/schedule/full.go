@@ -10,8 +10,8 @@ import (
 // NEXT CALL TELLS THEM APART: a full receiver refuses it too, unless an earlier call has ended and made room.
 
 // passingShare is the share of such next calls above which a receiver that takes them isn't full. A full one takes a few,
-// since other relays' calls end too. Behind a proxy with two backends only half of them pass, so the limit falls at times.
-const passingShare = 0.4
+// since other relays' calls end too. Behind a proxy with two backends only half of them pass, so the limit falls.
+const passingShare = 0.5
 
 // refusal is a 503, and the time after it in which no call has made room.
 type refusal struct {

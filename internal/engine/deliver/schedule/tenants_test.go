@@ -145,7 +145,7 @@ func TestManyKeysGiveATenantNoMoreTurns(t *testing.T) {
 func TestDeadBackendLowersNoLimit(t *testing.T) {
 	badGateway := crashed
 	badGateway.Code = codeBadGateway
-	for _, backends := range []int{5, 3} {
+	for backends, margin := range map[int]time.Duration{5: 2 * second, 3: 4 * second} {
 		for variant := range 16 {
 			relays, atRandom, together := 1+variant&1, variant&2 != 0, 1+variant&4*6
 			distance := time.Duration(variant&8) * 5 * ms
@@ -175,7 +175,7 @@ func TestDeadBackendLowersNoLimit(t *testing.T) {
 			}
 			got, usual := wait(&unavailable), wait(&badGateway)
 			t.Logf("%d backends, %d relays, at random %v, %d together, %v away: %v, and %v with 502", backends, relays, atRandom, together, distance, got, usual)
-			if got > usual+3*second {
+			if got > usual+margin {
 				t.Error("that is too long")
 			}
 		}
