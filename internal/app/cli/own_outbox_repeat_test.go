@@ -41,7 +41,7 @@ subscriptions:
 	replace := []string{"replace", ids[1], "--payload", `{"value": 20}`, "--reason", "a new event"}
 	b.run("requeue", ids[0]).wants(exitOK, "no destination recognises it", "Add --may-bill-twice")
 	b.confirm("a new event", "requeue", "--reason-code", "maybe_sent_before").wants(exitUsage, refused)
-	b.run("requeue", ids[0], "--yes", "--reason", "a new event").wants(exitUsage, refused)
+	b.confirm("a new event", "requeue", ids[0]).wants(exitUsage, refused)
 	b.yes(replace...).wants(exitUsage, refused)
 	for _, verb := range []string{"hold", "release", "retry", "replay", "replace", "recover"} {
 		b.run(verb, ids[0]).wants(exitFindings, "quarantine")

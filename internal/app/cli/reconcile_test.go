@@ -37,8 +37,8 @@ func TestReconcile(t *testing.T) {
 	}
 	b.run("reconcile", "--customer", "cus_1", "--meter", "tokens", "--from", from, "--all").wants(exitOK, "agrees")
 	b.run("reconcile", "--acknowledge").wants(exitFailed, "use --missing")
-	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--reason", "r").wants(exitUsage, "reason of 3 to 500")
 	token := b.token("reconcile", "--missing", fmt.Sprint(bad))
+	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--token", token, "--reason", "r").wants(exitUsage, "reason of 3 to 500")
 	b.state(bad, machine.Accepted)
 	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--token", token).wants(exitUsage, "--reason")
 	b.run("reconcile", "--missing", fmt.Sprint(bad), "--yes", "--token", token, "--reason", "dropped").wants(exitOK, "rejected as missing")

@@ -72,7 +72,8 @@ func TestRefusedItemReleasesItsKeyInTheEnd(t *testing.T) {
 		}
 	}
 	s.run("show", "1").wants(exitOK, "OUT OF ORDER")
-	s.run("recover", "1", "--as", "pending", "--yes", "--reason", "fixed").wants(exitUsage, "OUT OF ORDER", "needs --token")
+	s.run("recover", "1", "--as", "pending", "--yes", "--reason", "fixed").wants(exitUsage, "needs --token")
+	s.run("recover", "1", "--as", "pending").wants(exitOK, "OUT OF ORDER")
 
 	// Obey weir queue, for a receiver that keeps each key's latest message.
 	s.run("queue").wants(exitOK, "have overtaken 1 item")

@@ -17,7 +17,7 @@ func TestStatementsRunInPsql(t *testing.T) {
 	config := db.Pool().Config().ConnConfig
 	psql := exec.CommandContext(t.Context(), "psql", "--no-psqlrc", "--set", "ON_ERROR_STOP=1", "--single-transaction", "--no-align",
 		"-f", "sql/repeat.sql", "-f", "sql/thin.sql",
-		"-c", `\cd internal/divide`, "-f", "sql/tear.sql", "-f", "sql/torn.sql", "-f", "sql/sent.sql", "-f", "sql/divide.sql",
+		"-c", `\cd divide`, "-f", "sql/tear.sql", "-f", "sql/torn.sql", "-f", "sql/sent.sql", "-f", "sql/divide.sql",
 		"-c", `\cd ../pass`, "-f", "sql/leave.sql", "-f", "sql/move.sql", "-f", "sql/fold.sql", "-f", "sql/reopen.sql",
 		"-f", "sql/rescue.sql", "-f", "sql/wake.sql", "-f", "sql/steps.sql", "-f", "sql/accrue.sql",
 		"-c", `\cd ../emit`, "-f", "sql/due.sql", "-f", "sql/weighted.sql", "-f", "sql/peaks.sql", "-f", "sql/levels.sql",
