@@ -4,91 +4,68 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/debts"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/events"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // PlanCarry reads a line's invoice and the customer's subscriptions again, stores the result, and returns the decision
 // to carry the usage that missed it into the current period. c.Provider must be a Feed.
-func PlanCarry(ctx context.Context, c Config, s *Stored, b *Budget) (*Settlement, error) {
-	feed, ok := c.Provider.(Feed)
+func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, b *feeds.Budget) (*store.Settlement, error) {
+	feed, ok := c.Provider.(feeds.Feed)
 	if !ok {
 		return nil, errors.New("invoice: the provider is no Feed")
 	}
-	if s.mode != c.Records.Mode() {
-		return refused(s, "the line is from mode "+s.mode+", and the lane's key isn't"), nil
+	if s.Mode != c.Records.Mode() {
+		return store.Refuse(s, "the line is from mode "+s.Mode+", and the lane's key isn't"), nil
 	}
 
 	// Read, as a round does.
-	p, err := c.plannerForPerson(ctx, feed, b)
+	p, err := plannerForPerson(ctx, &c, feed, b)
 	if err != nil {
 		return nil, err
 	}
-	compared, err := p.refresh(ctx, []*Stored{s})
+	compared, err := p.Refresh(ctx, []*store.Stored{s})
 	if err != nil {
 		return nil, err
 	}
-	line, err := reload(ctx, c.DB, s.ID)
+	line, err := store.Reload(ctx, c.DB, s.ID)
 	switch {
 	case err != nil:
 		return nil, err
 	case line.ID == 0:
-		return refused(s, "the usage has got its line"), nil
+		return store.Refuse(s, "the usage has got its line"), nil
 	case !line.Unsettled:
-		return refused(&line, cmp.Or(line.Why, "the line is settled")), nil
+		return store.Refuse(&line, cmp.Or(line.Why, "the line is settled")), nil
 	}
-	read := &books{Account: settle.Account{Debts: []settle.Debt{line.debt()}}, lines: []Stored{line}}
-	if err := p.examineBooks(ctx, read, []*Stored{&line}, compared); err != nil {
+	read := &debts.Books{Account: settle.Account{Debts: []settle.Debt{line.Debt()}}, Lines: []store.Stored{line}}
+	if err := p.ExamineBooks(ctx, read, []*store.Stored{&line}, compared); err != nil {
 		return nil, err
 	}
 
 	// Decide. Settlement.Apply writes, once the person has confirmed.
 	preview := settle.PreviewCarry(read.Debts[0], *read.Open)
-	if preview.Refused != "" {
-		return refused(&line, preview.Refused), nil
-	}
-	plan := newSettlement(&line)
-	plan.Amount = preview.Amount
-	plan.OwnCost = Cost(preview.OwnCost)
-	plan.NewCost = Cost(preview.NewCost)
-	plan.Warning = strings.Join(preview.Warnings, "; ")
-	plan.onto = &read.Open.Quote.Line
-	plan.until = read.Open.Closes
-	unsendable, err := p.makeItems(ctx, plan, p.now)
-	plan.Refused = unsendable.Obstacle().Why
-	return plan, err
+	return store.PlanPreviewed(ctx, &c, &line, preview, read.Open, p.Now)
 }
 
 // plannerForPerson returns a planner that begins with the relays' progress, and has read the events since.
-func (c *Config) plannerForPerson(ctx context.Context, feed Feed, b *Budget) (*planner, error) {
-	p := &planner{surveyor: surveyor{Config: c, progress: &progress{}, whoPays: c.payersOnce(ctx)}, feed: feed, budget: b}
-	p.subscriptions = map[string][]Subscription{}
-	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&p.now, p.progress); err != nil {
-		return nil, machine.Wrap("read how far invoices are compared", err)
+func plannerForPerson(ctx context.Context, c *scope.Config, feed feeds.Feed, b *feeds.Budget) (*debts.Planner, error) {
+	saved, now, err := progress.Read(ctx, c)
+	if err != nil {
+		return nil, err
 	}
+	p := &debts.Planner{Surveyor: gaps.NewSurveyor(c, saved, feed, b, now, gaps.PayersOnce(ctx, c))}
 	if err := c.Check(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := c.followEvents(ctx, &p.Events, p.now, b); err != nil {
+	if _, err := events.Follow(ctx, c, &p.Events, p.Now, b); err != nil {
 		return nil, err
 	}
 	return p, nil
-}
-
-func refused(s *Stored, why string) *Settlement {
-	plan := PlanWriteOff(s)
-	plan.Refused = why
-	return plan
-}
-
-// PlanWriteOff returns the decision to leave a line's open difference as it is.
-func PlanWriteOff(s *Stored) *Settlement {
-	plan := newSettlement(s)
-	if s.Unsettled {
-		debt := s.debt()
-		plan.Amount = debt.WriteOff("").WrittenOff
-	}
-	return plan
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	contracts "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
@@ -54,7 +55,7 @@ func (r *rig) unsentCarries() []int64 {
 }
 
 // settle runs the policy with a limit of 10,000 until it has nothing more to do, and sends what it carries.
-func (r *rig) settle(key stripe.Key, others ...invoice.Database) {
+func (r *rig) settle(key stripe.Key, others ...scope.Database) {
 	r.Helper()
 	k := r.keeper(key, 0, r.meter)
 	k.WriteOffUpTo = map[string]decimal.Decimal{r.meter: decimal.NewFromInt(10_000)}
@@ -81,7 +82,7 @@ func (r *rig) hasBooks(want books) {
 	r.Helper()
 	got := ok(fetch.Structs[books](r.Context(), r.db.Pool(), "read settlements", `
 		SELECT coalesce(sum(free), 0), coalesce(sum(written_off - coalesce(free, 0)), 0), 0, 0 FROM weir.settlements`))[0]
-	lines := ok(invoice.List(r.Context(), r.relay, invoice.Filter{Unsettled: true}))
+	lines := ok(store.List(r.Context(), r.relay, store.Filter{Unsettled: true}))
 	for _, l := range lines {
 		if l.Settling {
 			got.Waiting += l.Open().IntPart()

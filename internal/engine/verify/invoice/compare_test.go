@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -188,17 +189,17 @@ func TestIncomplete(t *testing.T) {
 	r := newRig(t, sandbox.Readings{})
 	r.subscribe("tokens", plain, "")
 	r.accept(r.claim(r.enqueue("7", hour), hour), hour)
-	r.reports(r.compare("rk_test_meters", invoice.Query{}))
-	r.reports(r.compare("rk_test_invoices", invoice.Query{}), "not_compared 0/0.its price couldn't be read: the key needs the permission plan_read")
-	r.reports(r.compare("rk_test_prices", invoice.Query{}), "the key needs the permission subscription_read")
-	if got := r.compare("rk_test_meters", invoice.Query{}).Incomplete; !strings.Contains(got, "invoice_read") {
+	r.reports(r.compare("rk_test_meters", feeds.Query{}))
+	r.reports(r.compare("rk_test_invoices", feeds.Query{}), "not_compared 0/0.its price couldn't be read: the key needs the permission plan_read")
+	r.reports(r.compare("rk_test_prices", feeds.Query{}), "the key needs the permission subscription_read")
+	if got := r.compare("rk_test_meters", feeds.Query{}).Incomplete; !strings.Contains(got, "invoice_read") {
 		t.Errorf("incomplete: %q", got)
 	}
 	for requests := 1; requests <= 5; requests++ {
 		before := r.sandbox.Reads()
-		report := r.compare("sk_test_weir", invoice.Query{MaxRequests: requests})
+		report := r.compare("sk_test_weir", feeds.Query{MaxRequests: requests})
 		whole := requests == 5
-		if made := r.sandbox.Reads() - before; made != requests || report.Requests != made || whole != (report.Incomplete == "") || whole != (report.Count(invoice.Differs) == 1) {
+		if made := r.sandbox.Reads() - before; made != requests || report.Requests != made || whole != (report.Incomplete == "") || whole != (report.Count(verdict.Differs) == 1) {
 			t.Errorf("with %d requests it made %d: %+v", requests, made, report)
 		}
 	}
@@ -208,9 +209,9 @@ func TestAllPagesAreRead(t *testing.T) {
 	r := newRig(t, sandbox.Readings{})
 	r.subscribe("tokens", plain, "")
 	r.sandbox.Advance(130*day + 10*time.Minute) // the last one is a draft
-	if report := r.compare("sk_test_weir", invoice.Query{}); report.Count(invoice.Equal) != 129 || report.Requests != 4 {
-		t.Errorf("%d are equal, with %d requests", report.Count(invoice.Equal), report.Requests)
+	if report := r.compare("sk_test_weir", feeds.Query{}); report.Count(verdict.Equal) != 129 || report.Requests != 4 {
+		t.Errorf("%d are equal, with %d requests", report.Count(verdict.Equal), report.Requests)
 	}
-	r.reports(r.compare("sk_test_weir", invoice.Query{Since: r.zero.Add(129 * day)}), "equal 0/0.")
-	r.reports(r.compare("sk_test_weir", invoice.Query{Meter: "seats"}))
+	r.reports(r.compare("sk_test_weir", feeds.Query{Since: r.zero.Add(129 * day)}), "equal 0/0.")
+	r.reports(r.compare("sk_test_weir", feeds.Query{Meter: "seats"}))
 }

@@ -1,27 +1,32 @@
 package invoice
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // Keeper keeps a lane's stored results up to date. The keepers of a database take turns. All fields but Databases,
 // Reconciler and those from CarryForward on are required.
 type Keeper struct {
-	DB DB
-	// Databases are as in Config.
-	Databases []Database
+	DB scope.DB
+	// Databases are as in scope.Config.
+	Databases []scope.Database
 	Lane      string
 	Records   reconcile.Records
 	// Feed returns a new reader of the account's invoices.
-	Feed func() Feed
+	Feed func() feeds.Feed
 	// Reads is the lane's allowance of requests.
 	Reads reconcile.Lender
 	// Reconciler confirms the items that the lines prove. It has the same databases. Nil: none are confirmed.
@@ -32,7 +37,7 @@ type Keeper struct {
 	FreeTier
 	// CarryForward has the meters, by event name, whose late usage is carried forward without a person.
 	CarryForward []string
-	// WriteOffUpTo is as in Config.
+	// WriteOffUpTo is as in scope.Config.
 	WriteOffUpTo map[string]decimal.Decimal
 	// Unprorated and Uninvoiced say what the standing policy does with usage that a change without proration, or a
 	// cancellation without an invoice, has left unbilled: "waive", "carry" or "ask". "": it asks, except about a
@@ -43,7 +48,7 @@ type Keeper struct {
 	Dropped, Late, Void, Draft string
 
 	worksFor  time.Duration // before it pauses; 0 for half the lease
-	mostItems int           // stands for itemsAtOnce and itemsInPortion, unless it is 0
+	mostItems int           // stands for confirm.ItemsAtOnce and itemsInPortion, unless it is 0
 }
 
 const (
@@ -58,14 +63,14 @@ const (
 // Outcome is what a round has done.
 type Outcome struct {
 	Ran     bool
-	Carried []Decision
+	Carried []store.Decision
 	Problem string // why it couldn't read all that it needed from the provider, or ""
 	// Failure is why the provider hasn't listed the new invoices. It is nil if only permissions or requests are lacking.
 	Failure error
 	// WrittenOff is what the standing policy has written off.
-	WrittenOff []Decision
+	WrittenOff []store.Decision
 	// Free is what it has recorded as free.
-	Free []Decision
+	Free []store.Decision
 }
 
 // words returns an error as Outcome.Problem has it.
@@ -73,9 +78,9 @@ func words(err error) string {
 	switch {
 	case err == nil:
 		return ""
-	case errors.Is(err, ErrBudget):
+	case errors.Is(err, feeds.ErrBudget):
 		return "reconcile.read_allowance leaves too few requests"
-	case isAbsent(err):
+	case scope.IsAbsent(err):
 		return "not compared: " + err.Error()
 	}
 	return err.Error()
@@ -103,3 +108,28 @@ func (k *Keeper) policy(meter string) settle.Policy {
 	p.Limit.Decimal, p.Limit.Valid = k.WriteOffUpTo[meter]
 	return p
 }
+
+// FreeTier is what the seller has said about usage without a subscription or a price.
+type FreeTier struct {
+	Answers free.Answers
+
+	announced bool // see announceAnswers
+}
+
+const announceSQL = `
+UPDATE weir.reconcilers
+   SET invoices_next_at = now()
+ WHERE exporter = $1 AND invoices_next_at > now() + $2::interval
+   AND invoices_progress -> 'answered' IS DISTINCT FROM to_jsonb($3::text[])`
+
+// announceAnswers makes a round due if the last one had other answers, unless one is under way. A keeper does that once,
+// so whoever restarts the relays with an answer sees the problem end.
+func (k *Keeper) announceAnswers(ctx context.Context) {
+	if !k.announced {
+		_, err := k.DB.Exec(ctx, announceSQL, k.Lane, lease, k.answers())
+		k.announced = err == nil // taking the turn says if the database fails
+	}
+}
+
+// answers never returns nil, which stands for a lane that hasn't been searched for questions.
+func (k *Keeper) answers() []string { return append([]string{}, k.Answers...) }

@@ -14,7 +14,12 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -49,10 +54,10 @@ func (r *rig) round(k *invoice.Keeper) (invoice.Outcome, int) {
 func (r *rig) due() { r.db.Exec(r, `UPDATE weir.reconcilers SET invoices_next_at = now()`) }
 
 // unsettled checks the lines that wait for a person, oldest first, and returns them.
-func (r *rig) unsettled(want ...string) []invoice.Stored {
+func (r *rig) unsettled(want ...string) []store.Stored {
 	r.Helper()
-	lines := ok(invoice.List(r.Context(), r.relay, invoice.Filter{Unsettled: true}))
-	slices.SortFunc(lines, func(a, b invoice.Stored) int { return a.Start.Compare(b.Start) })
+	lines := ok(store.List(r.Context(), r.relay, store.Filter{Unsettled: true}))
+	slices.SortFunc(lines, func(a, b store.Stored) int { return a.Start.Compare(b.Start) })
 	var got []string
 	for _, l := range lines {
 		text := l.Open().String()
@@ -67,12 +72,12 @@ func (r *rig) unsettled(want ...string) []invoice.Stored {
 	return lines
 }
 
-func (r *rig) planCarry(s *invoice.Stored) *invoice.Settlement {
+func (r *rig) planCarry(s *store.Stored) *store.Settlement {
 	records := r.exporter.Records()
-	return ok(invoice.PlanCarry(r.Context(), invoice.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, s, &invoice.Budget{Max: 20}))
+	return ok(invoice.PlanCarry(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, s, &feeds.Budget{Max: 20}))
 }
 
-func (r *rig) apply(s *invoice.Settlement) error {
+func (r *rig) apply(s *store.Settlement) error {
 	return pgx.BeginFunc(r.Context(), r.db.Pool(), func(tx pgx.Tx) error {
 		return s.Apply(r.Context(), tx, machine.Operator{Actor: "ann", Reason: "a test"})
 	})
@@ -100,7 +105,7 @@ func TestKeeperFollowsInvoices(t *testing.T) {
 	k := r.keeper("sk_test_weir", 0)
 	k.Interval = hour
 	_, first := r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.ComparedAt == nil || s.Problem != "" {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.ComparedAt == nil || s.Problem != "" {
 		t.Fatalf("%+v", s)
 	}
 	if out, reads := r.round(k); out.Ran || reads != 0 {
@@ -133,7 +138,7 @@ func TestKeeperFollowsDrafts(t *testing.T) {
 	r.post(present, "/v1/invoices/"+id+"/finalize", "")
 	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = jsonb_set(invoices_progress, ARRAY['position', 'drafts', $1, 'due'], to_jsonb(now()))`, id)
 	r.round(k)
-	if got := ok(invoice.List(t.Context(), r.relay, invoice.Filter{})); len(got) != 1 || got[0].Invoice != id || got[0].Status != invoice.Equal {
+	if got := ok(store.List(t.Context(), r.relay, store.Filter{})); len(got) != 1 || got[0].Invoice != id || got[0].Status != verdict.Equal {
 		t.Errorf("%+v", got)
 	}
 }
@@ -148,12 +153,12 @@ func TestKeeperSaysWhyItCannot(t *testing.T) {
 		want      string
 	}{{"rk_test_meters", 0, "invoice_read"}, {"sk_test_weir", 2, "read_allowance"}, {"rk_test_invoices", 0, "plan_read"}, {"rk_test_prices", 0, "subscription_read"}} {
 		r.round(r.keeper(tt.key, tt.allowance))
-		if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; !strings.Contains(s.Problem, tt.want) || s.ComparedAt != nil {
+		if s := ok(store.Summarize(t.Context(), r.relay))[0]; !strings.Contains(s.Problem, tt.want) || s.ComparedAt != nil {
 			t.Errorf("want %s: %+v", tt.want, s)
 		}
 	}
 	r.round(r.keeper("sk_test_weir", 0))
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.Problem != "" {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.Problem != "" {
 		t.Errorf("%+v", s)
 	}
 }
@@ -232,7 +237,7 @@ func TestReportNamesExcusedUsage(t *testing.T) {
 	k := r.answering("no_subscription")
 	r.round(k)
 	var report invoice.Report
-	if err := invoice.Recall(t.Context(), invoice.Config{DB: k.DB, Lane: k.Lane}, invoice.Query{}, &report); err != nil {
+	if err := invoice.Recall(t.Context(), scope.Config{DB: k.DB, Lane: k.Lane}, feeds.Query{}, &report); err != nil {
 		t.Fatal(err)
 	}
 	if len(report.Unlined) != 0 || len(report.Excused) != 1 || !strings.Contains(report.Excused[0].Why, "5 of usage is on no line") {
@@ -250,14 +255,14 @@ func TestCarryOnce(t *testing.T) {
 	k := r.keeper("sk_test_weir", 0)
 	r.round(k)
 	line := &r.unsettled("9.5 late unsent")[0]
-	plans := []*invoice.Settlement{r.planCarry(line), r.planCarry(line), r.planCarry(line)}
+	plans := []*store.Settlement{r.planCarry(line), r.planCarry(line), r.planCarry(line)}
 	errs := make([]error, len(plans))
 	var all sync.WaitGroup
 	for i := range plans {
 		all.Go(func() { errs[i] = r.apply(plans[i]) })
 	}
 	all.Wait()
-	if left := slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, invoice.ErrChanged) }); len(left) != 1 || left[0] != nil {
+	if left := slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, store.ErrChanged) }); len(left) != 1 || left[0] != nil {
 		t.Fatalf("%v", left)
 	}
 	id := r.carried("7.5")[0]
@@ -266,7 +271,7 @@ func TestCarryOnce(t *testing.T) {
 	if plan := r.planCarry(line); plan.Refused == "" {
 		t.Errorf("unsent usage would be carried: %+v", plan.Decision)
 	}
-	if err := r.apply(invoice.PlanWriteOff(line)); err != nil {
+	if err := r.apply(store.PlanWriteOff(line)); err != nil {
 		t.Fatal(err)
 	}
 	r.round(k)
@@ -349,7 +354,7 @@ func TestALineArrivesForItsUsage(t *testing.T) {
 	r.rewrite.Store(nil)
 	r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_progress = NULL`)
 	r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.Unsettled != 0 {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.Unsettled != 0 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -373,7 +378,7 @@ func TestSwallowedCorrection(t *testing.T) {
 	r.subscribe("tokens", plain, "")
 	r.send("2", hour, hour)
 	payload := fmt.Sprintf(`{"customer": %q, "meter": "tokens", "value": "-7", "timestamp": %d}`, r.customer, r.zero.Add(2*hour).Unix())
-	item := r.claim(r.insert(invoice.CarryKind, payload), 2*hour)
+	item := r.claim(r.insert(ledger.Carry, payload), 2*hour)
 	r.deliver(item, 2*hour)
 	r.accept(item, 2*hour)
 	r.round(r.keeper("sk_test_weir", 0))
@@ -421,7 +426,7 @@ func TestKeeperFollowsAnyFeed(t *testing.T) {
 	r.late("7")
 	k := r.keeper(fullKey, 0)
 	feed := k.Feed
-	k.Feed = func() invoice.Feed { return struct{ invoice.Feed }{feed()} }
+	k.Feed = func() feeds.Feed { return struct{ feeds.Feed }{feed()} }
 	r.round(k)
 	r.unsettled("7 late")
 }

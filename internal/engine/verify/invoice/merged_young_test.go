@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
@@ -109,11 +109,11 @@ func (r *mergeRun) learnEdge(kind string, at time.Duration) {
 
 // catchUp does all that is due in the present.
 func (r *mergeRun) catchUp() {
-	var listed []invoice.Database
+	var listed []scope.Database
 	for i, d := range r.all {
 		d.sendCounted(time.Since(r.zero))
 		if len(r.all) > 1 {
-			listed = append(listed, invoice.Database{Label: fmt.Sprint(i), DB: d.relay})
+			listed = append(listed, scope.Database{Label: fmt.Sprint(i), DB: d.relay})
 		}
 	}
 	r.all[0].settle(fullKey, listed...)

@@ -15,6 +15,10 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -88,9 +92,9 @@ func (r *contracted) sendItem(id int64, at time.Duration) {
 	r.accept(item, at)
 }
 
-func (r *contracted) config() invoice.Config {
+func (r *contracted) config() scope.Config {
 	r.clock.Store(time.Now().Unix())
-	return invoice.Config{DB: r.relay, Lane: "stripe", Records: r.exporter.Records(), Provider: r.exporter.Records().InvoiceFeed()}
+	return scope.Config{DB: r.relay, Lane: "stripe", Records: r.exporter.Records(), Provider: r.exporter.Records().InvoiceFeed()}
 }
 
 func (r *contracted) keeper(allowance int, carry ...string) *invoice.Keeper {
@@ -167,14 +171,14 @@ func TestMetronomeLines(t *testing.T) {
 	}
 	for i, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			(&rig{T: t}).reports(ok(invoice.Compare(t.Context(), r.config(), invoice.Query{Customer: names[i], Since: r.zero, MaxRequests: 100})), c.want...)
+			(&rig{T: t}).reports(ok(invoice.Compare(t.Context(), r.config(), feeds.Query{Customer: names[i], Since: r.zero, MaxRequests: 100})), c.want...)
 		})
 	}
-	all := ok(invoice.Compare(t.Context(), r.config(), invoice.Query{Since: r.zero, MaxRequests: 100}))
-	if len(all.Lines) != len(cases)+1 || all.Incomplete != "" || slices.ContainsFunc(all.Lines, func(l invoice.Result) bool { return l.Customer == payer }) {
+	all := ok(invoice.Compare(t.Context(), r.config(), feeds.Query{Since: r.zero, MaxRequests: 100}))
+	if len(all.Lines) != len(cases)+1 || all.Incomplete != "" || slices.ContainsFunc(all.Lines, func(l verdict.Result) bool { return l.Customer == payer }) {
 		t.Errorf("want each line once, and no consolidated copy: %+v", all)
 	}
-	r.reports(ok(invoice.Compare(t.Context(), r.config(), invoice.Query{Invoice: all.Lines[0].Invoice, MaxRequests: 100})), cases[0].want...)
+	r.reports(ok(invoice.Compare(t.Context(), r.config(), feeds.Query{Invoice: all.Lines[0].Invoice, MaxRequests: 100})), cases[0].want...)
 }
 
 // Regenerating takes late usage in. What was carried before is taken back, so the invoices add up to the usage.
@@ -192,7 +196,7 @@ func TestRegeneratedInvoiceBillsOnce(t *testing.T) {
 			settle := func(open, carried string) {
 				t.Helper()
 				if r.round(k); !byRelay {
-					if err := r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled(open)[0], &invoice.Budget{Max: 20}))); err != nil {
+					if err := r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled(open)[0], &feeds.Budget{Max: 20}))); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -222,8 +226,8 @@ func TestRegeneratedInvoiceBillsOnce(t *testing.T) {
 					total += *in.Items[0].Quantity
 				}
 			}
-			s := ok(invoice.Summarize(t.Context(), r.relay))[0]
-			if lines := ok(invoice.List(t.Context(), r.relay, invoice.Filter{Customer: r.customer})); total != 105 || s.Equal != 1 || s.NotCompared != 0 || len(lines) != 2 {
+			s := ok(store.Summarize(t.Context(), r.relay))[0]
+			if lines := ok(store.List(t.Context(), r.relay, store.Filter{Customer: r.customer})); total != 105 || s.Equal != 1 || s.NotCompared != 0 || len(lines) != 2 {
 				t.Errorf("%v is billed: %+v, %+v", total, s, lines)
 			}
 		})
@@ -251,7 +255,7 @@ func TestMetronomeCarryIsRefused(t *testing.T) {
 	}
 	ok(r.m.Regenerate(first))
 	for i, l := range lines {
-		if plan := ok(invoice.PlanCarry(t.Context(), r.config(), &lines[i], &invoice.Budget{Max: 20})); !strings.Contains(plan.Refused, want[l.Customer]) {
+		if plan := ok(invoice.PlanCarry(t.Context(), r.config(), &lines[i], &feeds.Budget{Max: 20})); !strings.Contains(plan.Refused, want[l.Customer]) {
 			t.Errorf("refused for %q, want %q", plan.Refused, want[l.Customer])
 		}
 	}
@@ -281,7 +285,7 @@ func TestKeeperVisitsCustomers(t *testing.T) {
 	}
 	k := r.keeper(0)
 	r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.NotCompared+s.Unsettled != 0 || s.Problem != "" {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.Equal != 3 || s.NotCompared+s.Unsettled != 0 || s.Problem != "" {
 		t.Errorf("%+v", s)
 	}
 	k.Interval = hour
@@ -302,13 +306,13 @@ func TestMetronomeUsageWithoutALine(t *testing.T) {
 	k := r.keeper(0)
 	k.Answers = []string{"no_subscription"}
 	r.round(k)
-	if err := r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled("5 no_line")[0], &invoice.Budget{Max: 20}))); err != nil {
+	if err := r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled("5 no_line")[0], &feeds.Budget{Max: 20}))); err != nil {
 		t.Fatal(err)
 	}
 	r.carried("5")
 	r.round(k)
 	r.unsettled()
-	if lines := ok(invoice.List(t.Context(), r.relay, invoice.Filter{Customer: "nobody"})); len(lines) != 1 || !strings.Contains(lines[0].Why, "no subscription") {
+	if lines := ok(store.List(t.Context(), r.relay, store.Filter{Customer: "nobody"})); len(lines) != 1 || !strings.Contains(lines[0].Why, "no subscription") {
 		t.Errorf("%+v", lines)
 	}
 }
@@ -319,14 +323,14 @@ func TestMetronomeWithSeveralDatabases(t *testing.T) {
 	id, first, second := r.contract(sandbox.Contract{}, nil, sandbox.Product{}), r.db, pgtest.Migrated(t)
 	r.send(r.customer, "100", "a", hour, hour)
 	k := r.keeper(0)
-	k.Databases = []invoice.Database{{Label: "eu", DB: relaytest.Pool(t, first)}, {Label: "us", DB: relaytest.Pool(t, second)}}
+	k.Databases = []scope.Database{{Label: "eu", DB: relaytest.Pool(t, first)}, {Label: "us", DB: relaytest.Pool(t, second)}}
 	r.useDatabase(second)
 	r.send(id, "20", "a", hour, hour)
 	r.contract(sandbox.Contract{}, nil, sandbox.Product{})
 	r.send(r.customer, "3", "a", hour, week+hour)
 	r.useDatabase(first)
 	r.round(k)
-	if s := ok(invoice.Summarize(t.Context(), first.Pool()))[0]; r.unsettled("3 less_at_provider") == nil || s.Equal != 1 {
+	if s := ok(store.Summarize(t.Context(), first.Pool()))[0]; r.unsettled("3 less_at_provider") == nil || s.Equal != 1 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -342,7 +346,7 @@ func TestMetronomeWindowAtABound(t *testing.T) {
 		INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, emitted, revision, first_at, last_at, billed_at)
 		VALUES ('usage', $1, 'tokens', $2, '{}', $3, 'sum', 1, 2, 2, 2, 1, $2, $2, $2)`, r.customer, r.zero.Add(week), r.zero.Add(week+hour))
 	r.round(r.keeper(0))
-	if r.unsettled(); ok(invoice.Summarize(t.Context(), r.relay))[0].Equal != 1 {
+	if r.unsettled(); ok(store.Summarize(t.Context(), r.relay))[0].Equal != 1 {
 		t.Error("the line isn't equal")
 	}
 }
@@ -355,7 +359,7 @@ func TestMetronomeUsageWithoutARateIsNotCarried(t *testing.T) {
 	r.send(r.customer, "5", "a", 2*day, week+2*day)
 	r.round(r.keeper(0))
 	line := &r.unsettled("205 no_line")[0]
-	if plan := ok(invoice.PlanCarry(t.Context(), r.config(), line, &invoice.Budget{Max: 20})); plan.Refused == "" || !line.Missed().IsZero() {
+	if plan := ok(invoice.PlanCarry(t.Context(), r.config(), line, &feeds.Budget{Max: 20})); plan.Refused == "" || !line.Missed().IsZero() {
 		t.Errorf("%s is advised: %+v", line.Missed(), plan.Decision)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -54,10 +54,10 @@ func (all *transcript) add(name, text string) {
 }
 
 // differences returns the customer's lines that differ or were decided on, oldest first.
-func (r *rig) differences() []invoice.Stored {
-	lines := ok(invoice.List(r.Context(), r.relay, invoice.Filter{Customer: r.customer}))
-	slices.SortFunc(lines, func(a, b invoice.Stored) int { return a.Start.Compare(b.Start) })
-	return slices.DeleteFunc(lines, func(l invoice.Stored) bool { return !l.Unsettled && !l.Settled })
+func (r *rig) differences() []store.Stored {
+	lines := ok(store.List(r.Context(), r.relay, store.Filter{Customer: r.customer}))
+	slices.SortFunc(lines, func(a, b store.Stored) int { return a.Start.Compare(b.Start) })
+	return slices.DeleteFunc(lines, func(l store.Stored) bool { return !l.Unsettled && !l.Settled })
 }
 
 // previews says what a person sees who wants to carry the customer's differences.

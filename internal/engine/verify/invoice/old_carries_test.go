@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
@@ -21,9 +22,9 @@ func TestOldRegeneratedInvoiceBillsOnce(t *testing.T) {
 	r.send(r.customer, "20", "a", 14*week+hour, 14*week+hour)
 	k := r.keeper(0, "tokens")
 	r.round(k)
-	report := ok(invoice.Compare(t.Context(), r.config(), invoice.Query{Customer: id, Since: r.zero, MaxRequests: 100}))
+	report := ok(invoice.Compare(t.Context(), r.config(), feeds.Query{Customer: id, Since: r.zero, MaxRequests: 100}))
 	ok(0, invoice.Store(t.Context(), r.config(), report))
-	ok(0, r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled("5 late")[0], &invoice.Budget{Max: 100}))))
+	ok(0, r.apply(ok(invoice.PlanCarry(t.Context(), r.config(), &r.unsettled("5 late")[0], &feeds.Budget{Max: 100}))))
 	r.sendItem(slices.Max(r.carried("5")), time.Since(r.zero))
 	r.dayPasses()
 	r.round(k)

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	contracts "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
@@ -34,14 +35,14 @@ func (r *rig) policyDoes(k *invoice.Keeper, want string) {
 			r.Error(out.Problem)
 		}
 		var carried, writtenOff decimal.Decimal
-		for _, m := range ok(invoice.Months(r.Context(), r.relay, invoice.Filter{})) {
+		for _, m := range ok(store.Months(r.Context(), r.relay, store.Filter{})) {
 			carried = carried.Add(m.Carried)
 			writtenOff = writtenOff.Add(m.WrittenOff)
 			if m.ByPolicy != m.Decisions {
 				r.Errorf("a decision isn't recorded as the policy's: %+v", m)
 			}
 		}
-		s := ok(invoice.Summarize(r.Context(), r.relay))[0]
+		s := ok(store.Summarize(r.Context(), r.relay))[0]
 		got := fmt.Sprintf("carried %s, off %s, policy %d, person %d", carried, writtenOff, s.Settling, s.Unsettled)
 		if got != want {
 			r.Fatalf("got %q, want %q", got, want)

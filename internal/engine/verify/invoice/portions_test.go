@@ -16,6 +16,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -26,7 +28,7 @@ var renewing = flag.Int("renewing", 300, "customers of TestRenewalHoldsAPortion"
 // watchedDB calls a function before each statement outside a transaction. One that stores several lines counts
 // once for each.
 type watchedDB struct {
-	invoice.DB
+	scope.DB
 	before func(sql string)
 }
 
@@ -100,10 +102,10 @@ func TestInterruptedRoundsGoOn(t *testing.T) {
 			r.sandbox.SetTime(time.Now())
 			k := r.keeper("sk_test_weir", 0, "tokens")
 			k.Interval = hour
-			finish := func() invoice.Summary {
+			finish := func() store.Summary {
 				for rounds := 1; rounds < 30; rounds++ {
 					run(r, k)
-					if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.ComparedAt != nil {
+					if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.ComparedAt != nil {
 						if rounds == 1 {
 							t.Fatal("the round wasn't interrupted")
 						}
@@ -111,7 +113,7 @@ func TestInterruptedRoundsGoOn(t *testing.T) {
 					}
 				}
 				t.Fatal("no round has finished: ", r.text(`SELECT (invoices_progress - 'position')::text FROM weir.reconcilers`))
-				return invoice.Summary{}
+				return store.Summary{}
 			}
 			first := finish()
 			if first.Equal != customers-1 || first.Settled != 1 || first.Problem != "" {
@@ -182,7 +184,7 @@ func TestRoundsFetchWhatIsNew(t *testing.T) {
 	k.Interval = hour
 	r.round(k)
 	r.unsettled("100 no_line")
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 1 {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.Equal != 1 {
 		t.Fatalf("%+v", s)
 	}
 	first := fetched.Swap(0)
@@ -228,7 +230,7 @@ func TestRenewalHoldsAPortion(t *testing.T) {
 		r.round(k)
 	}
 	t.Logf("the heap has grown by %d KiB", (max(high, low)-low)>>10)
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.Equal != 3**renewing || most > 600 {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.Equal != 3**renewing || most > 600 {
 		t.Errorf("%d lines were stored without a request in between: %+v", most, s)
 	}
 }

@@ -3,7 +3,7 @@ package invoice_test
 import (
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // A classic upgrade drops $151 of overage. The larger plan has 11,300 included units to spare, and bills it as $38.
@@ -25,12 +25,12 @@ func TestCarryIntoIncludedUnitsShowsWhatIsForgone(t *testing.T) {
 			r.use("38700", today+2*hour)
 			carry(r)
 			r.sendCarries()
-			if early := ok(invoice.CarryProceeds(t.Context(), r.relay, invoice.Filter{})); len(early) > 0 {
+			if early := ok(store.CarryProceeds(t.Context(), r.relay, store.Filter{})); len(early) > 0 {
 				t.Errorf("before the invoice: %+v", early)
 			}
 			r.pays(3800)
 			r.round(r.withPolicy())
-			got := ok(invoice.CarryProceeds(t.Context(), r.relay, invoice.Filter{Customer: r.customer}))
+			got := ok(store.CarryProceeds(t.Context(), r.relay, store.Filter{Customer: r.customer}))
 			if len(got) != 1 || got[0].Billed.String() != "3800" || got[0].Forgone.String() != "11300" {
 				t.Errorf("got %+v, want 3800 billed and 11300 forgone", got)
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -99,7 +100,7 @@ func TestLinesConfirmItems(t *testing.T) {
 			r.deliver(it, hour)
 			ok(r.store.Doubt(r.Context(), []machine.Failure{{Ref: it.Ref(), Cause: machine.Cause{Code: "timeout"}}}))
 			r.round(r.keeper("sk_test_weir", 0))
-			if err := r.apply(invoice.PlanWriteOff(&r.unsettled("7 uncertain")[0])); err != nil {
+			if err := r.apply(store.PlanWriteOff(&r.unsettled("7 uncertain")[0])); err != nil {
 				r.Fatal(err)
 			}
 		}},
@@ -171,8 +172,8 @@ func TestClosedLinesConfirmOldItems(t *testing.T) {
 		'from', $1::timestamptz, 'position', jsonb_build_object('since', $1::timestamptz))`, r.zero.Add(-hour))
 	r.round(k)
 	r.confirmed("3")
-	line := ok(invoice.List(t.Context(), k.DB, invoice.Filter{Customer: "cus_1", Unsettled: true}))[0]
-	if err := r.apply(invoice.PlanWriteOff(&line)); err != nil {
+	line := ok(store.List(t.Context(), k.DB, store.Filter{Customer: "cus_1", Unsettled: true}))[0]
+	if err := r.apply(store.PlanWriteOff(&line)); err != nil {
 		t.Fatal(err)
 	}
 	r.round(k)

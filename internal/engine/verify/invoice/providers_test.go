@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
@@ -108,7 +108,7 @@ func TestPlainInvoiceItemsCostNoReads(t *testing.T) {
 	for range 150 {
 		r.post(hour, "/v1/invoiceitems", "amount=5&currency=usd&customer="+r.customer)
 	}
-	report := r.compare("sk_test_weir", invoice.Query{MaxRequests: 5})
+	report := r.compare("sk_test_weir", feeds.Query{MaxRequests: 5})
 	if r.reports(report, "equal 100/100"); report.Incomplete != "" {
 		t.Error(report.Incomplete)
 	}
@@ -131,7 +131,7 @@ func TestInvoicesOfADeletedCustomerAreRead(t *testing.T) {
 	r.send("100", hour, hour)
 	r.request("DELETE", day+3*hour, "/v1/customers/"+r.customer, "")
 	r.wants("equal 100/100")
-	found := ok(r.exporter.Records().InvoiceFeed().Subscriptions(t.Context(), r.customer, &invoice.Budget{Max: 2}))
+	found := ok(r.exporter.Records().InvoiceFeed().Subscriptions(t.Context(), r.customer, &feeds.Budget{Max: 2}))
 	if len(found) != 1 || found[0].Ended.IsZero() {
 		t.Errorf("got %+v", found)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -33,7 +34,7 @@ func (r *rig) answering(answers ...string) *invoice.Keeper {
 func (r *rig) asks(want ...string) {
 	r.Helper()
 	var got []string
-	for _, q := range ok(invoice.Questions(r.Context(), r.relay, ledger.NamedCustomers)) {
+	for _, q := range ok(store.Questions(r.Context(), r.relay, ledger.NamedCustomers)) {
 		got = append(got, fmt.Sprint(q.Answer, " ", q.Customer, " ", q.Amount))
 	}
 	for _, u := range ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unpriced(r.Context())) {

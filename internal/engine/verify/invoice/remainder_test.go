@@ -9,6 +9,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
@@ -134,9 +136,9 @@ func TestLimitCoversOnlyTheRemainderOfABill(t *testing.T) {
 }
 
 // compareAt returns the customer's lines with usage at a time.
-func (r *rig) compareAt(at time.Duration) (lines []invoice.Result) {
+func (r *rig) compareAt(at time.Duration) (lines []verdict.Result) {
 	r.sandbox.SetTime(r.zero.Add(at))
-	for _, l := range r.compare(fullKey, invoice.Query{Customer: r.customer}).Lines {
+	for _, l := range r.compare(fullKey, feeds.Query{Customer: r.customer}).Lines {
 		if !l.Quantity.IsZero() {
 			lines = append(lines, l)
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -124,7 +124,7 @@ func TestLineOfAMeterThatWasUnknown(t *testing.T) {
 	r.round(k)
 	r.cleanRound()
 	r.unsettled("7 less_at_provider")
-	if s := ok(invoice.Summarize(t.Context(), r.relay))[0]; s.NotCompared != 0 {
+	if s := ok(store.Summarize(t.Context(), r.relay))[0]; s.NotCompared != 0 {
 		t.Errorf("got %+v", s)
 	}
 }

@@ -18,6 +18,9 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
@@ -194,24 +197,24 @@ func (r *rig) send(value string, stamped, at time.Duration) machine.Item {
 }
 
 // compare compares the invoices when the first period is well over.
-func (r *rig) compare(key stripe.Key, q invoice.Query) *invoice.Report {
+func (r *rig) compare(key stripe.Key, q feeds.Query) *invoice.Report {
 	r.sandbox.SetTime(r.zero.Add(max(r.sandbox.Now().Sub(r.zero), day+6*hour)))
 	records := ok(stripe.New(stripe.Config{Key: key, URL: r.url})).Records()
 	if q.MaxRequests == 0 {
 		q.MaxRequests = 100
 	}
-	return ok(invoice.Compare(r.Context(), invoice.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, q))
+	return ok(invoice.Compare(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, q))
 }
 
 // wants compares the customer's lines, oldest first, with texts that they must contain.
 func (r *rig) wants(want ...string) {
 	r.Helper()
-	r.reports(r.compare("sk_test_weir", invoice.Query{Customer: r.customer}), want...)
+	r.reports(r.compare("sk_test_weir", feeds.Query{Customer: r.customer}), want...)
 }
 
 func (r *rig) reports(report *invoice.Report, want ...string) {
 	r.Helper()
-	slices.SortStableFunc(report.Lines, func(a, b invoice.Result) int { return a.End.Compare(b.End) })
+	slices.SortStableFunc(report.Lines, func(a, b verdict.Result) int { return a.End.Compare(b.End) })
 	var got []string
 	for _, l := range report.Lines {
 		text := fmt.Sprintf("%s %s/%s", l.Status, l.Quantity, l.Expected.Decimal)

@@ -9,8 +9,15 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/turn"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/confirm"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -18,9 +25,9 @@ import (
 // run does a round's work. It first reads, until weir.invoice_lines has every debt. Only then does it decide and
 // write, one account at a time: see settleAccount.
 func (r *round) run(ctx context.Context) error {
-	return inOrder(ctx,
+	return scope.InOrder(ctx,
 		r.check,
-		r.config.takeOver,
+		r.takeOver,
 
 		// Find the customers whose lines may have another result now.
 		r.takeAnswers,
@@ -49,18 +56,20 @@ func (r *round) check(ctx context.Context) error {
 	return err
 }
 
+func (r *round) takeOver(ctx context.Context) error { return store.TakeOver(ctx, &r.config) }
+
 func (r *round) finish(ctx context.Context) error {
-	r.Stage = starting
-	return noteCounts(ctx, r.DB, r.recount)
+	r.Stage = progress.Starting
+	return store.NoteCounts(ctx, r.DB, r.recount)
 }
 
 // start lists what each round and each sweep looks at, unless an interrupted round has.
 func (r *round) start(ctx context.Context) error {
 	r.noteDatabases()
-	if r.Stage != starting {
+	if r.Stage != progress.Starting {
 		return nil
 	}
-	r.Stage = comparing
+	r.Stage = progress.Comparing
 	if err := r.touchWaiting(ctx); err != nil {
 		return err
 	}
@@ -68,7 +77,7 @@ func (r *round) start(ctx context.Context) error {
 		return nil // no sweep is due
 	}
 	r.SweepBegan = r.now
-	if _, visits := r.feed.(*visitor); !visits { // it reads invoices again by itself
+	if _, visits := r.feed.(*feeds.Visitor); !visits { // it reads invoices again by itself
 		invoices, err := fetch.Values[string](ctx, r.DB, "read invoice lines", carriedSQL, r.Lane, r.Mode, r.budget.Max/rereadShare)
 		if err != nil {
 			return err
@@ -83,7 +92,7 @@ func (r *round) findDebts(ctx context.Context) error {
 	if !r.hasAllInvoices() {
 		return nil
 	}
-	return inOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchNew, r.searchWatched, r.dropGaps)
+	return scope.InOrder(ctx, r.takeExpired, r.compareDue, r.reread, r.searchAll, r.searchNew, r.searchWatched, r.dropGaps)
 }
 
 // outcomeSQL is written at the end of a turn.
@@ -94,13 +103,13 @@ const outcomeSQL = `,
 // RunIfDue runs a round, unless it isn't due or another keeper has the turn. What the provider refuses is no error, but
 // the outcome's Problem.
 func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
-	r := &round{Keeper: k, budget: &Budget{}}
+	r := &round{Keeper: k, budget: &feeds.Budget{}}
 	task := turn.Task{DB: k.DB, Column: turn.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
 	if len(k.WriteOffUpTo) > 0 {
 		_, _ = k.DB.Exec(ctx, hurrySQL, k.Lane, lease, k.Records.Mode()) // taking the turn says if the database fails
 	}
 	k.announceAnswers(ctx)
-	taken, err := task.Take(ctx, &r.progress)
+	taken, err := task.Take(ctx, &r.Progress)
 	if err != nil || !taken.Mine {
 		return Outcome{}, machine.Wrap("compare invoices", err)
 	}
@@ -152,7 +161,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 		pause, err = r.saveRefusal(ctx, pause)
 	}
 	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
-	r.config.tell(ctx, out.Problem)
+	r.tell(ctx, out.Problem)
 	if err != nil {
 		return out, err
 	}
@@ -169,17 +178,17 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 func (r *round) prepare(ctx context.Context, taken turn.Turn) {
 	r.now = taken.Now
 	r.feed = r.Feed()
-	r.config = Config{
+	r.config = scope.Config{
 		DB: r.DB, Databases: r.Databases, Lane: r.Lane, Records: r.Records, Provider: r.feed, WriteOffUpTo: r.WriteOffUpTo,
 	}
 	if mode := r.Records.Mode(); r.Mode != mode {
-		from := r.now.Add(-lookBack)
-		r.progress = progress{Mode: mode, From: from, Position: Position{Since: from}}
+		from := r.now.Add(-feeds.LookBack)
+		r.Progress = progress.Progress{Mode: mode, From: from, Position: feeds.Position{Since: from}}
 	}
-	if r.SettledAt.IsZero() && r.Stage == starting {
+	if r.SettledAt.IsZero() && r.Stage == progress.Starting {
 		r.Upgraded = r.ReadAt
 	}
-	r.whoPays = r.config.payersOnce(ctx)
+	r.whoPays = gaps.PayersOnce(ctx, &r.config)
 	r.saving = saving{turn: taken, deadline: time.Now().Add(cmp.Or(r.worksFor, lease/2)), saved: time.Now()}
 }
 
@@ -188,7 +197,7 @@ func (r *round) confirmItems(ctx context.Context) (err error) {
 	if r.Reconciler == nil {
 		return nil
 	}
-	r.moreToConfirm, err = r.config.confirm(ctx, r.Reconciler, r.saving.deadline, cmp.Or(r.mostItems, itemsAtOnce))
+	r.moreToConfirm, err = confirm.Due(ctx, &r.config, r.Reconciler, r.saving.deadline, cmp.Or(r.mostItems, confirm.ItemsAtOnce))
 	if pgerr.Missing(err) { // the role need not allow reconciling, and the reconciler says so
 		return nil
 	}
@@ -197,12 +206,12 @@ func (r *round) confirmItems(ctx context.Context) (err error) {
 
 // denied reports whether the round has failed to list the new invoices for lack of a permission.
 func (r *round) denied() bool {
-	return !r.hasAllInvoices() && (errors.Is(r.problem, ErrPermission) || errors.Is(r.problem, reconcile.ErrDenied))
+	return !r.hasAllInvoices() && (errors.Is(r.problem, feeds.ErrPermission) || errors.Is(r.problem, reconcile.ErrDenied))
 }
 
 // failure returns Outcome.Failure.
 func (r *round) failure() error {
-	if r.hasAllInvoices() || r.denied() || errors.Is(r.problem, ErrBudget) || errors.Is(r.problem, errMore) {
+	if r.hasAllInvoices() || r.denied() || errors.Is(r.problem, feeds.ErrBudget) || errors.Is(r.problem, feeds.ErrMore) {
 		return nil
 	}
 	return r.problem
@@ -223,13 +232,29 @@ func (r *round) untilNext(err error) time.Duration {
 		overdue := r.now.Sub(r.ReadAt) - r.Interval
 		pause = min(r.Interval, max(3*time.Minute, overdue/10))
 	}
-	if r.moreToConfirm || r.databaseMissing || errors.Is(r.problem, errMore) {
+	if r.moreToConfirm || r.databaseMissing || errors.Is(r.problem, feeds.ErrMore) {
 		pause = min(r.Interval, time.Minute)
 	}
-	for _, at := range r.appointments {
+	for _, at := range r.Appointments {
 		if !at.Before(r.now) {
 			pause = min(pause, at.Sub(r.now))
 		}
 	}
 	return pause
+}
+
+// tellSQL leaves the turn due, in case the database becomes the first.
+const tellSQL = `
+INSERT INTO weir.reconcilers AS r (exporter, owner, passes, next_pass_at, reads, invoices_next_at, invoices_problem, invoices_at)
+VALUES ($1, '', 0, clock_timestamp(), 0, now(), nullif($2, ''), CASE WHEN $2 = '' THEN now() END)
+    ON CONFLICT (exporter) DO UPDATE
+   SET (invoices_next_at, invoices_problem, invoices_at) = (now(), excluded.invoices_problem, coalesce(excluded.invoices_at, r.invoices_at))`
+
+// tell notes in the other databases how a round has ended. One that misses it shows in time that nobody has compared its usage.
+func (r *round) tell(ctx context.Context, problem string) {
+	fanout.Each(ctx, r.config.Ledger()[1:], fanout.Limits{Within: scope.CheckWithin},
+		func(ctx context.Context, _ int, d ledger.Part) error {
+			_, err := d.DB.Exec(ctx, tellSQL, r.Lane, problem)
+			return err
+		})
 }

@@ -12,6 +12,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/events"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // newItemsAtOnce is how many new items the database adds up in one statement.
@@ -24,13 +28,13 @@ func (r *round) noteDatabases() {
 		before = map[string][2]int64{"": r.Seen}
 	}
 	seen := map[string][2]int64{}
-	for _, d := range r.config.ledger() {
+	for _, d := range r.config.Ledger() {
 		seen[d.Label] = before[d.Label]
 	}
 	if !maps.EqualFunc(before, seen, func(_, _ [2]int64) bool { return true }) {
 		r.SweptAt = time.Time{}
 		r.SweepBegan = time.Time{}
-		r.Stage = starting
+		r.Stage = progress.Starting
 	}
 	r.SeenIn = seen
 }
@@ -55,7 +59,7 @@ SELECT DISTINCT l.customer
 func (r *round) touch(ctx context.Context, read func(context.Context, ledger.Part, firstUse) error) error {
 	used := firstUse{}
 	var mu sync.Mutex
-	err := r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+	err := r.config.Ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		mu.Lock()
 		defer mu.Unlock()
 		return read(ctx, d, used)
@@ -70,8 +74,8 @@ func (r *round) touch(ctx context.Context, read func(context.Context, ledger.Par
 		times = append(times, at)
 	}
 	r.active = append(r.active, names...)
-	if _, visits := r.feed.(*visitor); visits {
-		names = r.Position.follow(names, r.now)
+	if _, visits := r.feed.(*feeds.Visitor); visits {
+		names = r.Position.Follow(names, r.now)
 	}
 	customers, err := fetch.Values[string](ctx, r.DB, "read the lines of new items", touchedSQL, r.Lane, r.Mode, names, times)
 	r.Due = ledger.Names(r.Due, customers)
@@ -97,20 +101,14 @@ func (r *round) touchWaiting(ctx context.Context) error {
 // sweepsPerTurn is in how many sweeps a customer has one turn, if nothing calls for more.
 const sweepsPerTurn = 7
 
-// restingSQL returns the customers whose recent lines are all equal, unless turn $5 of $4 is theirs.
-const restingSQL = `SELECT customer` + allRecentSQL + `
- GROUP BY 1
-HAVING every(status = 'equal' AND invoice <> '') AND abs(hashtext(customer) % $4) <> $5`
-
 // resting counts a turn, and returns the customers whom it may leave out. New items and invoices make them due anyway.
 // It returns none if they are few.
 func (r *round) resting(ctx context.Context, turn *int) (map[string]bool, error) {
 	*turn = (*turn + 1) % sweepsPerTurn
-	names, err := fetch.Values[string](ctx, r.DB, "read invoice lines", restingSQL,
-		r.Lane, r.Mode, r.now.Add(-recent), sweepsPerTurn, *turn)
+	names, err := store.RestingCustomers(ctx, r.DB, r.Lane, r.Mode, r.now.Add(-store.Recent), sweepsPerTurn, *turn)
 	rests := map[string]bool{}
 	for _, name := range names {
-		rests[name] = len(names) > customersAtOnce && !r.SweptAt.IsZero()
+		rests[name] = len(names) > progress.CustomersAtOnce && !r.SweptAt.IsZero()
 	}
 	return rests, err
 }
@@ -126,7 +124,7 @@ func (r *round) touchAll(ctx context.Context) error {
 
 // touchAllBut makes the other customers with a recent line due.
 func (r *round) touchAllBut(ctx context.Context, rests map[string]bool) error {
-	customers, err := r.config.customers(ctx, r.now.Add(-recent))
+	customers, err := store.Customers(ctx, &r.config, r.now.Add(-store.Recent))
 	r.Due = ledger.Names(r.Due, slices.DeleteFunc(customers, func(name string) bool { return rests[name] }))
 	return err
 }
@@ -153,7 +151,7 @@ func (r *round) touchNew(ctx context.Context) error {
 		r.SeenIn[d.Label] = [2]int64{min(was[1], top), top}
 		switch {
 		case was[0] == 0 && top > 0, top < was[1]: // years of items may be new, or a failover has taken ids back
-			names, err := ledger.Ledger{d}.Customers(ctx, r.now.Add(-lookBack))
+			names, err := ledger.Ledger{d}.Customers(ctx, r.now.Add(-feeds.LookBack))
 			if err != nil {
 				return err
 			}
@@ -179,13 +177,13 @@ func (r *round) touchNew(ctx context.Context) error {
 
 // touchOlder is touchNew for the recent items of the customers whom no round has seen.
 func (r *round) touchOlder(ctx context.Context) error {
-	_, visits := r.feed.(*visitor)
+	_, visits := r.feed.(*feeds.Visitor)
 	return r.drain(ctx, &r.ToScan, func(some []string) error {
 		if !visits && r.ActiveAt.Equal(r.now) { // it only has to know that there are items
 			return nil
 		}
 		return r.touch(ctx, func(ctx context.Context, d ledger.Part, used firstUse) error {
-			return r.noteItems(ctx, d, ledger.OfCustomers(some).Since(r.now.Add(-lookBack)), used)
+			return r.noteItems(ctx, d, ledger.OfCustomers(some).Since(r.now.Add(-feeds.LookBack)), used)
 		})
 	})
 }
@@ -207,5 +205,40 @@ func (r *round) noteItems(ctx context.Context, d ledger.Part, items ledger.Selec
 	if err != nil {
 		return err
 	}
-	return r.config.ledger().Changes(ctx, d, ledger.ByID(cancellations), used.note)
+	return r.config.Ledger().Changes(ctx, d, ledger.ByID(cancellations), used.note)
+}
+
+// takeAnswers applies new answers. It ends their questions itself, since a search can't once retention has removed
+// items. What is no longer free is left to a search of all customers, which it makes due.
+func (r *round) takeAnswers(ctx context.Context) error {
+	if r.Answered != nil && slices.Equal(r.Answered, r.Answers) {
+		return nil
+	}
+	if err := store.EndQuestions(ctx, r.DB, r.Lane, r.Answers); err != nil {
+		return err
+	}
+	r.Answered = r.answers()
+	r.SweepsUntilListing = -1
+	return nil
+}
+
+// followEvents reads the provider's events, once a round, and notes what they make due.
+func (r *round) followEvents(ctx context.Context) {
+	if r.eventsAsked {
+		return
+	}
+	r.eventsAsked = true
+	share := r.share()
+	news, err := events.Follow(ctx, &r.config, &r.Events, r.now, share)
+	r.eventsErr = err
+	r.noteProblem(err)
+	r.budget.Used += share.Used
+	for _, u := range news {
+		r.Updated = append(r.Updated, u.Customer)
+		if u.Invoice != "" {
+			r.Revised = append(r.Revised, u.Invoice)
+		} else if u.Ended != nil && len(r.WriteOffUpTo) > 0 {
+			r.Watched = append(r.Watched, u.Customer)
+		}
+	}
 }

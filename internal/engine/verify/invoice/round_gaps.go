@@ -8,7 +8,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // listingsLeft is for how many listings of all subscriptions the requests must suffice, if each sweep is to make one.
@@ -21,12 +24,12 @@ var errInterrupted = errors.New("the relay keeps stopping while it lists the sub
 
 // searchAll looks for usage without a line among all customers, or those whom an interrupted sweep has left.
 func (r *round) searchAll(ctx context.Context) error {
-	if r.sweeping() {
+	if r.Sweeping() {
 		r.SweptAt = r.now
 		r.SweepBegan = time.Time{}
 		r.SweepsUntilListing--
 	}
-	if !r.surveying() {
+	if !r.Surveying() {
 		return nil
 	}
 	if said, err := r.whoPays(); err != nil || r.ActiveAt.IsZero() && len(said) == 0 {
@@ -42,14 +45,14 @@ func (r *round) searchAll(ctx context.Context) error {
 		r.SweepProblem = "usage without a line isn't looked for: " + words(unread)
 		r.ToSweep = nil
 		r.listingErr = unread
-		if errors.Is(unread, ErrPermission) {
+		if errors.Is(unread, feeds.ErrPermission) {
 			r.SweepsUntilListing = -1 // the next round tries again
 		}
 		return nil
 	}
 	r.SweepProblem = ""
-	search := r.planner()
-	search.know(subscriptions)
+	search := r.surveyor()
+	search.Know(subscriptions)
 	r.listed = true
 	r.followEvents(ctx) // the terms must be as recent as the subscriptions
 	if err := r.beginSurvey(ctx, search); err != nil {
@@ -58,36 +61,25 @@ func (r *round) searchAll(ctx context.Context) error {
 	return r.sweepSome(ctx, search, &r.ToSweep)
 }
 
-// know takes the subscriptions of all customers.
-func (c *surveyor) know(subscriptions []Subscription) {
-	for i, s := range subscriptions {
-		if others := c.subscriptions[s.Customer]; others != nil {
-			c.subscriptions[s.Customer] = append(others, s)
-		} else { // most customers have one, which needs no copy
-			c.subscriptions[s.Customer] = subscriptions[i : i+1 : i+1]
-		}
-	}
-}
-
 // sweepSome searches some customers, once the subscriptions of all are known.
-func (r *round) sweepSome(ctx context.Context, search *planner, customers *[]string) error {
-	if _, visits := r.feed.(*visitor); !visits && r.Mode == "test" {
-		search.probes = r.share()
+func (r *round) sweepSome(ctx context.Context, search *gaps.Surveyor, customers *[]string) error {
+	if _, visits := r.feed.(*feeds.Visitor); !visits && r.Mode == "test" {
+		search.Probes = r.share()
 	}
 	return r.drain(ctx, customers, func(some []string) error {
-		if search.probes == nil {
-			return search.sweep(ctx, some)
+		if search.Probes == nil {
+			return search.Sweep(ctx, some)
 		}
-		before := search.probes.Used
-		err := search.sweep(ctx, some)
-		r.budget.Used += search.probes.Used - before
+		before := search.Probes.Used
+		err := search.Sweep(ctx, some)
+		r.budget.Used += search.Probes.Used - before
 		return err
 	})
 }
 
 // listSubscriptions lists those of all customers, and notes how many sweeps must then do without.
-func (r *round) listSubscriptions(ctx context.Context) (all []Subscription, unread error) {
-	share := &Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
+func (r *round) listSubscriptions(ctx context.Context) (all []feeds.Subscription, unread error) {
+	share := &feeds.Budget{Max: (r.budget.Max - r.budget.Used + 1) / 2}
 	unread = errInterrupted
 	if r.Listings <= listingsTried {
 		all, unread = r.feed.Subscriptions(ctx, "", share)
@@ -101,26 +93,26 @@ func (r *round) listSubscriptions(ctx context.Context) (all []Subscription, unre
 
 // beginSurvey lists the customers of a sweep, who include the watched ones, unless some are left. It also has
 // the usage noted that was never sent.
-func (r *round) beginSurvey(ctx context.Context, search *planner) (err error) {
+func (r *round) beginSurvey(ctx context.Context, search *gaps.Surveyor) (err error) {
 	if len(r.ToSweep) > 0 {
 		return nil
 	}
 	r.ToSweep, err = r.customersToSweep(ctx, search)
-	r.Stage = searching
+	r.Stage = progress.Searching
 	r.Watched = nil
 	r.ToAsk = nil
 	r.Unsure = nil
-	search.budget = r.share()
-	r.noteProblem(search.noteUnsent(ctx))
-	r.budget.Used += search.budget.Used
+	search.Budget = r.share()
+	r.noteProblem(search.NoteUnsent(ctx))
+	r.budget.Used += search.Budget.Used
 	return err
 }
 
 // searchWatched looks for usage without a line among the watched customers, unless a sweep has.
 func (r *round) searchWatched(ctx context.Context) error {
-	search := r.planner()
-	if r.Stage < searching {
-		r.Stage = searching
+	search := r.surveyor()
+	if r.Stage < progress.Searching {
+		r.Stage = progress.Searching
 		r.ToAsk = ledger.Names(r.ToAsk, r.Watched)
 		r.Watched = nil
 	}
@@ -129,14 +121,14 @@ func (r *round) searchWatched(ctx context.Context) error {
 		drafted[d.Customer] = drafted[d.Customer] || !d.Stalled || r.now.Sub(d.Created) > 2*settle.DraftLag
 	}
 	return r.drain(ctx, &r.ToAsk, func(some []string) error {
-		clear(search.subscriptions)
+		clear(search.Subscriptions)
 		var asked []string
 		for _, customer := range some {
 			if drafted[customer] || r.problem != nil {
 				r.Watched = append(r.Watched, customer)
 				continue
 			}
-			if err := search.ask(ctx, customer); err != nil {
+			if err := search.Ask(ctx, customer); err != nil {
 				r.noteProblem(err)
 				r.Watched = append(r.Watched, customer)
 				continue
@@ -147,27 +139,20 @@ func (r *round) searchWatched(ctx context.Context) error {
 			return nil
 		}
 		r.followEvents(ctx)
-		return search.findGaps(ctx, asked)
+		return search.FindGaps(ctx, asked)
 	})
 }
 
-func (r *round) dropGaps(ctx context.Context) error {
-	dropped, err := r.DB.Exec(ctx, dropGapsSQL, r.Lane)
-	r.recount = dropped.RowsAffected() > 0
-	return machine.Wrap("remove usage that has got its line", err)
+func (r *round) dropGaps(ctx context.Context) (err error) {
+	r.recount, err = store.DropGaps(ctx, r.DB, r.Lane)
+	return err
 }
-
-// dropGapsSQL removes the empty gaps about which nothing was decided. One that its period covers outlasts the proof.
-const dropGapsSQL = `
-DELETE FROM weir.invoice_lines
- WHERE exporter = $1 AND invoice = '' AND status = 'equal' AND carries = 0 AND written_off = 0
-   AND facts #> '{Gap,covered}' IS NULL`
 
 // customersToSweep returns the customers whom a sweep searches for usage without a line. It leaves out a resting one whose
 // subscription bills each meter of the standing policy, as long as the provider's events would tell of a change.
-func (r *round) customersToSweep(ctx context.Context, search *planner) ([]string, error) {
-	all, err := search.everybody(ctx)
-	if err != nil || len(r.WriteOffUpTo) == 0 || !r.Events.known().Has(r.now.Add(-time.Hour)) {
+func (r *round) customersToSweep(ctx context.Context, search *gaps.Surveyor) ([]string, error) {
+	all, err := search.Everybody(ctx)
+	if err != nil || len(r.WriteOffUpTo) == 0 || !r.Events.Covered().Has(r.now.Add(-time.Hour)) {
 		return all, err
 	}
 	meters, err := r.Records.MetersByEvent(ctx)
@@ -184,15 +169,15 @@ func (r *round) customersToSweep(ctx context.Context, search *planner) ([]string
 	for _, d := range r.Position.Drafts {
 		delete(rests, d.Customer)
 	}
-	billsAll := func(s Subscription) bool {
+	billsAll := func(s feeds.Subscription) bool {
 		for name := range r.WriteOffUpTo {
-			if s.of(meters[name].ID, nil).Periods == nil {
+			if s.Of(meters[name].ID, nil).Periods == nil {
 				return false
 			}
 		}
-		return s.charges(r.now)
+		return s.Charges(r.now)
 	}
 	return slices.DeleteFunc(all, func(customer string) bool {
-		return rests[customer] && slices.ContainsFunc(search.subscriptions[customer], billsAll)
+		return rests[customer] && slices.ContainsFunc(search.Subscriptions[customer], billsAll)
 	}), nil
 }

@@ -9,14 +9,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/compare"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
-
-// follower is a Feed that passes its news on as it reads them.
-type follower interface {
-	// Follow is News, but calls take whenever p has moved on, with the lines that it has passed. An error of take ends it.
-	Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) error
-}
 
 // invoicesAtOnce is after how many invoices a portion ends, even if it has few customers or only drafts.
 const invoicesAtOnce = 500
@@ -24,13 +24,13 @@ const invoicesAtOnce = 500
 // compareNews compares the lines of the invoices that were finalized since the last round. Those of a lane without
 // recent items are read only by sweeps.
 func (r *round) compareNews(ctx context.Context) error {
-	active := r.now.Sub(r.ActiveAt) < lookBack
-	if !r.sweeping() && !active && !r.surveying() {
+	active := r.now.Sub(r.ActiveAt) < feeds.LookBack
+	if !r.Sweeping() && !active && !r.Surveying() {
 		return nil
 	}
-	withEvents := r.sweeping() && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0
+	withEvents := r.Sweeping() && !r.ActiveAt.IsZero() || active && len(r.WriteOffUpTo) > 0
 	if r.budget.Max == 0 {
-		r.problem = ErrBudget
+		r.problem = feeds.ErrBudget
 		return nil
 	}
 	meters, unread := r.Records.MetersByEvent(ctx) // the lane keeps them anyway
@@ -38,8 +38,8 @@ func (r *round) compareNews(ctx context.Context) error {
 	if unread != nil {
 		return nil
 	}
-	names := r.config.meterNames(ctx, meters)
-	var news []Result
+	names := r.config.MeterNames(ctx, meters)
+	var news []verdict.Result
 	var invoices, items int
 	customers := map[string]bool{} // of the lines that take has got
 	size := firstPortion
@@ -48,7 +48,7 @@ func (r *round) compareNews(ctx context.Context) error {
 			r.followEvents(ctx)
 		}
 		began := time.Now()
-		compared := customersOf(news)
+		compared := verdict.CustomersOf(news)
 		clear(customers)
 		err := r.compare(ctx, news, compared)
 		r.Due = slices.DeleteFunc(r.Due, func(customer string) bool {
@@ -62,8 +62,8 @@ func (r *round) compareNews(ctx context.Context) error {
 		return err
 	}
 	var failed error
-	take := func(lines []Line) error {
-		news = append(news, results(lines, names, nil, "")...)
+	take := func(lines []feeds.Line) error {
+		news = append(news, verdict.NewResults(lines, names, nil, "")...)
 		for i := range lines {
 			l := &lines[i]
 			if customers[l.Customer] {
@@ -71,7 +71,7 @@ func (r *round) compareNews(ctx context.Context) error {
 			}
 			customers[l.Customer] = true
 			var counts []int
-			if counts, failed = r.countItems(ctx, l.names(), l.Start); failed != nil {
+			if counts, failed = r.countItems(ctx, l.Names(), l.Start); failed != nil {
 				return failed
 			}
 			for _, n := range counts {
@@ -80,16 +80,16 @@ func (r *round) compareNews(ctx context.Context) error {
 		}
 		invoices++
 		if invoices >= invoicesAtOnce || len(customers) >= size || items >= r.itemsInPortion() {
-			failed = inOrder(ctx, flush, func(ctx context.Context) error { return r.checkpoint(ctx, true) })
+			failed = scope.InOrder(ctx, flush, func(ctx context.Context) error { return r.checkpoint(ctx, true) })
 		}
 		return failed
 	}
-	if feed, follows := r.feed.(follower); follows {
+	if feed, follows := r.feed.(feeds.Follower); follows {
 		unread = feed.Follow(ctx, &r.Position, r.now, r.budget, take)
 	} else {
-		var lines []Line
+		var lines []feeds.Line
 		lines, unread = r.feed.News(ctx, &r.Position, r.now, r.budget)
-		news = results(lines, names, nil, "")
+		news = verdict.NewResults(lines, names, nil, "")
 	}
 	if failed != nil {
 		return failed
@@ -113,19 +113,19 @@ SELECT customer, min(period_start)
 
 // prepareVisits tells a Feed of ByCustomer what only the round knows.
 func (r *round) prepareVisits(ctx context.Context) error {
-	v, visits := r.feed.(*visitor)
+	v, visits := r.feed.(*feeds.Visitor)
 	if !visits {
 		return nil
 	}
-	v.interval = r.Interval
-	v.onChange = func(customer string) { r.Updated = append(r.Updated, customer) }
-	v.carried = r.carriedInvoices
-	v.watched = map[string]time.Time{}
+	v.Interval = r.Interval
+	v.OnChange = func(customer string) { r.Updated = append(r.Updated, customer) }
+	v.Carried = r.carriedInvoices
+	v.Watched = map[string]time.Time{}
 	var customer string
 	var since time.Time
-	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-recent))
+	rows := fetch.Rows(ctx, r.DB, "read invoice lines", watchedSQL, r.Lane, r.Mode, r.now.Add(-store.Recent))
 	return rows.Each([]any{&customer, &since}, func() error {
-		v.watched[customer] = since
+		v.Watched[customer] = since
 		return nil
 	})
 }
@@ -135,44 +135,44 @@ func (r *round) compareDue(ctx context.Context) error {
 }
 
 // compare compares new lines, and again the recent ones of some customers.
-func (r *round) compare(ctx context.Context, news []Result, customers []string) error {
-	stored, err := r.config.load(ctx, customers, r.now.Add(-recent))
+func (r *round) compare(ctx context.Context, news []verdict.Result, customers []string) error {
+	stored, err := store.Load(ctx, &r.config, customers, r.now.Add(-store.Recent))
 	if err != nil {
 		return err
 	}
-	r.noteProblem(r.config.nameAgain(ctx, stored))
+	r.noteProblem(compare.NameAgain(ctx, &r.config, stored))
 	isNew := map[string]bool{}
 	isStored := map[string]bool{}
 	hasGap := map[string]bool{}
 	for i := range news {
-		isNew[news[i].key()] = true
+		isNew[news[i].Key()] = true
 	}
 	lines := slices.Clone(news)
 	renewed := r.onlyRenewed(news, stored)
 	for i := range stored {
 		s := &stored[i]
-		isStored[s.key()] = true
+		isStored[s.Key()] = true
 		if s.Invoice == "" {
-			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == Differs
-		} else if !isNew[s.key()] && !renewed[s.Customer] {
-			lines = append(lines, s.facts.fresh())
+			hasGap[s.Customer] = hasGap[s.Customer] || s.Status == verdict.Differs
+		} else if !isNew[s.Key()] && !renewed[s.Customer] {
+			lines = append(lines, s.Facts.Fresh())
 		}
 	}
 	for _, lines := range sorted.Map(byAge(lines, r.now)) {
-		all := r.config.comparison(lines, r.budget)
-		if err := all.run(ctx); err != nil {
+		unread, err := compare.Lines(ctx, &r.config, lines, r.budget)
+		if err != nil {
 			return err
 		}
-		r.noteProblem(all.unread)
+		r.noteProblem(unread)
 		for i := range lines {
 			l := &lines[i]
-			l.unstored = !isStored[l.key()]
-			if isNew[l.key()] && (l.before > 0 || l.billsNothing() || l.lacksTimely() || hasGap[l.Customer]) {
+			l.Unstored = !isStored[l.Key()]
+			if isNew[l.Key()] && (l.EarlierItems > 0 || l.BillsNothing() || l.LacksTimely() || hasGap[l.Customer]) {
 				r.followEvents(ctx)
 				r.Watched = append(r.Watched, l.Customer)
 			}
 		}
-		if err := r.config.keepResults(ctx, lines, &r.Events); err != nil {
+		if err := store.Keep(ctx, &r.config, lines, &r.Events); err != nil {
 			return err
 		}
 	}
@@ -181,12 +181,12 @@ func (r *round) compare(ctx context.Context, news []Result, customers []string) 
 
 // onlyRenewed returns the customers whose stored lines need no other comparison for their new ones. Those lines are
 // all equal, have got no new items, and have ended before the new lines' period. A level may outlast its period.
-func (r *round) onlyRenewed(news, stored []Result) map[string]bool {
+func (r *round) onlyRenewed(news, stored []verdict.Result) map[string]bool {
 	renewed := map[string]bool{}
 	begins := map[string]time.Time{}
 	for i := range news {
 		l := &news[i]
-		period := l.facts.Line.period()
+		period := l.Facts.Line.Period()
 		if !renewed[l.Customer] || period.Before(begins[l.Customer]) {
 			begins[l.Customer] = period
 		}
@@ -194,10 +194,10 @@ func (r *round) onlyRenewed(news, stored []Result) map[string]bool {
 	}
 	for i := range stored {
 		s := &stored[i]
-		if s.Invoice != "" && s.facts.Why != "" && !s.Void { // it is never compared
+		if s.Invoice != "" && s.Facts.Why != "" && !s.Void { // it is never compared
 			continue
 		}
-		plain := s.Invoice != "" && s.Status == Equal && !s.decided && s.facts.Formula != reconcile.Last
+		plain := s.Invoice != "" && s.Status == verdict.Equal && !s.Decided && s.Facts.Formula != ledger.Last
 		if !plain || s.End.After(begins[s.Customer]) {
 			delete(renewed, s.Customer)
 		}
@@ -209,18 +209,18 @@ func (r *round) onlyRenewed(news, stored []Result) map[string]bool {
 }
 
 // byAge groups customers by the age of their oldest line, so that one old line doesn't have everybody's old items read.
-// No group has more than customersAtOnce, even if a Feed returns all its news at once.
-func byAge(lines []Result, now time.Time) map[string][]Result {
+// No group has more than CustomersAtOnce, even if a Feed returns all its news at once.
+func byAge(lines []verdict.Result, now time.Time) map[string][]verdict.Result {
 	ages := map[string]int{}
 	for i := range lines {
 		l := &lines[i]
-		ages[l.Customer] = max(ages[l.Customer], bits.Len64(uint64(max(0, now.Sub(l.Start)/(3*lookBack)))))
+		ages[l.Customer] = max(ages[l.Customer], bits.Len64(uint64(max(0, now.Sub(l.Start)/(3*feeds.LookBack)))))
 	}
-	customers := customersOf(lines)
-	groups := map[string][]Result{}
+	customers := verdict.CustomersOf(lines)
+	groups := map[string][]verdict.Result{}
 	for _, l := range lines {
 		n, _ := slices.BinarySearch(customers, l.Customer)
-		group := fmt.Sprint(n/customersAtOnce, ages[l.Customer])
+		group := fmt.Sprint(n/progress.CustomersAtOnce, ages[l.Customer])
 		groups[group] = append(groups[group], l)
 	}
 	return groups
@@ -244,7 +244,7 @@ SELECT DISTINCT invoice, customer FROM weir.invoice_lines WHERE invoice = ANY ($
 // reread compares the invoices again that may have been voided or credited.
 func (r *round) reread(ctx context.Context) error {
 	rows := fetch.Rows(ctx, r.DB, "read invoice lines", revisedSQL, r.Lane, r.Mode, r.Revised)
-	due, err := fetch.Fields(rows, func(q *Query) []any { return []any{&q.Invoice, &q.Customer} })
+	due, err := fetch.Fields(rows, func(q *feeds.Query) []any { return []any{&q.Invoice, &q.Customer} })
 	if err != nil {
 		return err
 	}
@@ -253,14 +253,14 @@ func (r *round) reread(ctx context.Context) error {
 		r.Revised = append(r.Revised, q.Invoice)
 	}
 	for _, q := range due {
-		lines, unread := r.planner().compareAgain(ctx, q)
+		lines, unread := r.planner().CompareAgain(ctx, q)
 		r.noteProblem(unread)
 		r.Revised = r.Revised[1:]
 		if unread != nil {
 			r.Revised = append(r.Revised, q.Invoice)
 			continue
 		}
-		if slices.ContainsFunc(lines, func(l Result) bool { return l.billsNothing() }) {
+		if slices.ContainsFunc(lines, func(l verdict.Result) bool { return l.BillsNothing() }) {
 			r.Watched = append(r.Watched, q.Customer)
 		}
 		if err := r.checkpoint(ctx, false); err != nil {
@@ -268,4 +268,21 @@ func (r *round) reread(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+const carriedInvoicesSQL = `
+SELECT invoice, min(period_start)
+  FROM weir.invoice_lines
+ WHERE (exporter, mode, customer) = ($1, $2, $3) AND carried <> 0 AND invoice <> ''
+ GROUP BY 1`
+
+func (r *round) carriedInvoices(ctx context.Context, customer string) (feeds.CarriedInvoices, error) {
+	all := feeds.CarriedInvoices{}
+	var id string
+	var start time.Time
+	rows := fetch.Rows(ctx, r.DB, "read invoice lines", carriedInvoicesSQL, r.Lane, r.Mode, customer)
+	return all, rows.Each([]any{&id, &start}, func() error {
+		all[id] = start
+		return nil
+	})
 }

@@ -3,10 +3,11 @@ package invoice
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
 )
 
 // A subscription is usually forgotten at a sign-up, and a sweep may be a day away. So while listing the subscriptions is
@@ -18,7 +19,7 @@ import (
 const roundListingsLeft = 4000
 
 // signedUpWithin is for how long a tenant whose usage isn't sent counts as new.
-const signedUpWithin = 3 * signUpTakes
+const signedUpWithin = 3 * gaps.SignUpTakes
 
 // searchNew looks for usage without a line among those customers, unless a sweep has in this round.
 func (r *round) searchNew(ctx context.Context) error {
@@ -29,23 +30,23 @@ func (r *round) searchNew(ctx context.Context) error {
 	}
 	customers := r.Unsure
 	r.Unsure = nil
-	affordable := &Budget{Max: (r.budget.Max - r.budget.Used) / roundListingsLeft}
+	affordable := &feeds.Budget{Max: (r.budget.Max - r.budget.Used) / roundListingsLeft}
 	allFree := r.Answered.Cover(free.Kind{}, "") && r.Answered.Cover(free.Kind{Unsubscribed: true}, "")
 	if allFree || r.SweepProblem != "" || r.ListingCost > affordable.Max {
 		return nil
 	}
-	search := r.planner()
-	newcomers, err := r.config.ledger().FirstEnqueued(ctx, r.active, since)
+	search := r.surveyor()
+	newcomers, err := r.config.Ledger().FirstEnqueued(ctx, r.active, since)
 	if err != nil {
 		return err
 	}
 	var signedUp []string
 	if r.active != nil {
-		if signedUp, err = search.undeclared(ctx, r.now.Add(-signedUpWithin)); err != nil {
+		if signedUp, err = search.Undeclared(ctx, r.now.Add(-signedUpWithin)); err != nil {
 			return err
 		}
 	}
-	customers = ledger.Names(customers, r.Position.idsOf(newcomers))
+	customers = ledger.Names(customers, r.Position.IdsOf(newcomers))
 	if len(customers)+len(signedUp) == 0 {
 		return nil
 	}
@@ -55,35 +56,21 @@ func (r *round) searchNew(ctx context.Context) error {
 		r.leaveToSweep(unread, affordable)
 		return nil
 	}
-	search.know(subscriptions)
+	search.Know(subscriptions)
 	r.followEvents(ctx)
 	if signedUp != nil {
-		r.noteProblem(search.noteUnpriced(ctx, signedUp, false))
+		r.noteProblem(search.NoteUnpriced(ctx, signedUp, false))
 	}
 	return r.sweepSome(ctx, search, &customers)
 }
 
 // leaveToSweep takes the error of a listing. If no sweep has made one yet, or the key has lost its permission, the next
 // round makes a sweep's, which reports what goes wrong.
-func (r *round) leaveToSweep(unread error, spent *Budget) {
-	if r.ListingCost == 0 || errors.Is(unread, ErrPermission) {
+func (r *round) leaveToSweep(unread error, spent *feeds.Budget) {
+	if r.ListingCost == 0 || errors.Is(unread, feeds.ErrPermission) {
 		r.SweepsUntilListing = -1
 	}
-	if errors.Is(unread, ErrBudget) {
+	if errors.Is(unread, feeds.ErrBudget) {
 		r.ListingCost = spent.Used + 1
 	}
-}
-
-// undeclared returns the customers of the tenants that have no value of paying, and whose rows have changed since a
-// time. With the zero time, it returns all.
-func (p *planner) undeclared(ctx context.Context, since time.Time) (all []string, _ error) {
-	parts, err := p.sayingWhoPays()
-	for _, d := range parts {
-		found, err := d.Undeclared(ctx, since)
-		if err != nil {
-			return all, err
-		}
-		all = append(all, found...)
-	}
-	return all, err
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // This file ends a portion of customers after many items. A customer with an item in each second takes a minute or
@@ -34,7 +36,7 @@ SELECT n - 1, count(*)
 func (r *round) countItems(ctx context.Context, names []string, since time.Time) ([]int, error) {
 	counts := make([]int, len(names))
 	var mu sync.Mutex
-	err := r.config.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+	err := r.config.Ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		var i, items int
 		rows := fetch.Rows(ctx, d.DB, "count items", countItemsSQL, names, since, r.itemsInPortion())
 		return rows.Each([]any{&i, &items}, func() error {
@@ -63,7 +65,7 @@ func (r *round) fitting(ctx context.Context, customers []string) (int, error) {
 			owners = append(owners, i)
 		}
 	}
-	counts, err := r.countItems(ctx, names, r.now.Add(-recent))
+	counts, err := r.countItems(ctx, names, r.now.Add(-store.Recent))
 	if err != nil {
 		return 0, err
 	}
@@ -75,4 +77,19 @@ func (r *round) fitting(ctx context.Context, customers []string) (int, error) {
 		}
 	}
 	return len(customers), nil
+}
+
+const (
+	// firstPortion is how many customers each step of a round begins with, so that it gets somewhere even if it is soon killed.
+	firstPortion = 25
+	// portionTakes is about how long a portion should take.
+	portionTakes = 10 * time.Second
+	// savedPerSecond limits how many bytes of progress a round writes.
+	savedPerSecond = 100_000
+)
+
+// nextPortion returns how many customers follow a portion of some size that began at a time.
+func nextPortion(size int, began time.Time) int {
+	fit := size * int(portionTakes.Milliseconds()) / int(time.Since(began).Milliseconds()+1)
+	return max(1, min(fit, 2*size, progress.CustomersAtOnce))
 }

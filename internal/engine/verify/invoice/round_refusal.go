@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 // A missing permission must be noticed within minutes of its grant. Whole rounds at that pace would use up the lane's
@@ -13,20 +15,9 @@ import (
 // repeatRefusedEvery leaves each relay time to see the result within five minutes of the grant.
 const repeatRefusedEvery = 3 * time.Minute
 
-// refusedError is an ErrPermission that names its request for a repeater.
-type refusedError interface {
-	error
-	Request() string
-}
-
-// repeater is a Feed that can repeat a refused request.
-type repeater interface {
-	StillRefuses(ctx context.Context, request string) bool
-}
-
 // awaitsPermission reports whether the turn was only due to repeat a request, which the provider still refuses.
 func (r *round) awaitsPermission(ctx context.Context) bool {
-	feed, repeats := r.feed.(repeater)
+	feed, repeats := r.feed.(feeds.Repeater)
 	left := r.NextRound.Sub(r.now)
 	if !repeats || r.Refused == "" || left <= 0 || left > roundsIfDenied*r.Interval {
 		return false
@@ -36,8 +27,8 @@ func (r *round) awaitsPermission(ctx context.Context) bool {
 
 // refusedRequest returns a request of this round for which the key lacks a permission, or "" if none can be repeated.
 func (r *round) refusedRequest() string {
-	_, repeats := r.feed.(repeater)
-	refused, found := errors.AsType[refusedError](errors.Join(r.problem, r.listingErr))
+	_, repeats := r.feed.(feeds.Repeater)
+	refused, found := errors.AsType[feeds.RefusedError](errors.Join(r.problem, r.listingErr))
 	if !repeats || !found {
 		return ""
 	}

@@ -1,36 +1,32 @@
 package invoice
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/shopspring/decimal"
+
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/debts"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
-
-// dueAccountsSQL returns the accounts with an undecided debt, or with a decision whose grounds may have changed: one
-// of the customer's lines since $3, or a subscription of one of the customers $4.
-const dueAccountsSQL = `
-SELECT DISTINCT customer, meter
-  FROM (SELECT * FROM weir.invoice_lines WHERE ` + openSQL + ` OR review_until > now() OFFSET 0) l
- WHERE exporter = $1 AND mode = $2
-   AND (` + openSQL + ` OR review_until > now() AND (compared_at >= $3 OR customer = ANY ($4)
-        OR decisions @? '$[*].floor' AND (SELECT max(compared_at) >= $3 FROM weir.invoice_lines o
-                                           WHERE (o.exporter, o.mode, o.customer) = ($1, $2, l.customer))))
- ORDER BY 1, 2`
 
 // settleAccounts settles the accounts that are due, apart from those that an interrupted pass has had. What has changed
 // since that pass began is due again in the next round. AN ACCOUNT THAT FAILS STOPS NO OTHER.
 func (r *round) settleAccounts(ctx context.Context) error {
-	due, err := fetch.Structs[account](ctx, r.DB, "read invoice lines", dueAccountsSQL,
-		r.Lane, r.Mode, r.SettledAt, r.Updated)
+	due, err := store.DueAccounts(ctx, r.DB, r.Lane, r.Mode, r.SettledAt, r.Updated)
 	if err != nil {
 		return err
 	}
 	if r.Settling == nil {
-		r.Settling = &settling{Began: r.now, Updated: len(r.Updated), Waits: map[int64]wait{}}
+		r.Settling = &progress.Settling{Began: r.now, Updated: len(r.Updated), Waits: map[int64]progress.Wait{}}
 	}
 	pass := r.Settling
 	for _, a := range due {
@@ -40,7 +36,7 @@ func (r *round) settleAccounts(ctx context.Context) error {
 		}
 		if err := r.settleAccount(ctx, a, pass.Waits); err != nil {
 			pass.Failed = append(pass.Failed, a.Customer)
-			if !errors.Is(err, ErrChanged) {
+			if !errors.Is(err, store.ErrChanged) {
 				r.noteProblem(err)
 			}
 		}
@@ -49,7 +45,7 @@ func (r *round) settleAccounts(ctx context.Context) error {
 			return err
 		}
 	}
-	maps.DeleteFunc(pass.Waits, func(_ int64, w wait) bool { return w.State == "" })
+	maps.DeleteFunc(pass.Waits, func(_ int64, w progress.Wait) bool { return w.State == "" })
 	r.Waits = pass.Waits
 	r.Updated = append(pass.Failed, r.Updated[pass.Updated:]...)
 	r.SettledAt = pass.Began
@@ -59,46 +55,46 @@ func (r *round) settleAccounts(ctx context.Context) error {
 
 // settleAccount reads an account, has package settle decide, and writes that down. It notes in waits when each line
 // is to be read again.
-func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]wait) error {
+func (r *round) settleAccount(ctx context.Context, of verdict.Account, waits map[int64]progress.Wait) error {
 	policy := r.policy(of.Meter)
 	p := r.planner()
 
 	// Read.
-	b, err := r.readBooks(ctx, of)
+	b, err := debts.Read(ctx, &r.config, &r.Progress, of, r.now)
 	if err != nil {
 		return err
 	}
-	for i := range b.lines {
-		id := b.lines[i].ID
+	for i := range b.Lines {
+		id := b.Lines[i].ID
 		waits[id] = r.Waits[id]
 	}
 
 	// Decide. Requests are scarce, so the provider is only asked if what is stored doesn't suffice.
-	verdicts, made := settle.Decide(b.Account, policy, p.now)
+	verdicts, made := settle.Decide(b.Account, policy, p.Now)
 	if stale := r.staleLines(b, verdicts, policy); len(stale) > 0 {
 		b, err = r.readBooksAnew(ctx, p, of, stale)
 		if err != nil {
 			return err
 		}
-		verdicts, made = settle.Decide(b.Account, policy, p.now)
+		verdicts, made = settle.Decide(b.Account, policy, p.Now)
 	}
 
 	// Write.
-	for i, verdict := range verdicts {
-		line := &b.lines[i]
+	for i, v := range verdicts {
+		line := &b.Lines[i]
 		if !made[i].Empty() {
-			plan, unsendable, err := p.planDecision(ctx, line, made[i], verdict, b.Open)
+			plan, unsendable, err := store.PlanDecision(ctx, &r.config, line, made[i], v, b.Open, p.Now)
 			if err != nil {
 				return err
 			}
 			if obstacle := unsendable.Obstacle(); obstacle.Refuses {
-				verdict = verdict.StoppedBy(obstacle)
-			} else if err := r.writeDecision(ctx, plan, made[i], verdict); err != nil {
+				v = v.StoppedBy(obstacle)
+			} else if err := r.writeDecision(ctx, line, plan, made[i], v); err != nil {
 				return err
 			}
 		}
-		if line.Unsettled && (verdict.State == settle.Waiting || verdict.State == settle.Asking) {
-			waits[line.ID], err = r.writeVerdict(ctx, line, verdict)
+		if line.Unsettled && (v.State == settle.Waiting || v.State == settle.Asking) {
+			waits[line.ID], err = r.writeVerdict(ctx, line, v)
 			if err != nil {
 				return err
 			}
@@ -109,17 +105,71 @@ func (r *round) settleAccount(ctx context.Context, of account, waits map[int64]w
 
 // staleLines returns the lines about which the provider must be asked: those that can't be decided otherwise, unless
 // it was asked lately and nothing has changed, and those whose carry may have lost its grounds.
-func (r *round) staleLines(b *books, verdicts []settle.Verdict, policy settle.Policy) (stale []*Stored) {
-	for i := range b.lines {
-		s := &b.lines[i]
+func (r *round) staleLines(b *debts.Books, verdicts []settle.Verdict, policy settle.Policy) (stale []*store.Stored) {
+	for i := range b.Lines {
+		s := &b.Lines[i]
 		last := r.Waits[s.ID]
-		unchanged := last.State == s.state(policy) && last.Quiet == s.Settling
-		revised := s.facts.Line.Credited || slices.Contains(r.Updated, s.Customer)
+		unchanged := last.State == s.State(policy) && last.Quiet == s.Settling
+		revised := s.Facts.Line.Credited || slices.Contains(r.Updated, s.Customer)
 		due := !unchanged || revised || !r.now.Before(last.Next)
-		hasOpenCarry := policy.Carry && s.provisional && !s.Carried.IsZero()
+		hasOpenCarry := policy.Carry && s.Provisional && !s.Carried.IsZero()
 		if verdicts[i].State == settle.Unread && due || hasOpenCarry && revised {
 			stale = append(stale, s)
 		}
 	}
 	return stale
+}
+
+// readBooksAnew is Read after the provider was asked about some lines. Their debts get their prices, and the
+// account gets its open line.
+func (r *round) readBooksAnew(ctx context.Context, p *debts.Planner, of verdict.Account, some []*store.Stored) (*debts.Books, error) {
+	r.followEvents(ctx)
+	if r.eventsErr != nil {
+		return nil, r.eventsErr
+	}
+	compared, err := p.Refresh(ctx, some)
+	if err != nil {
+		return nil, err
+	}
+	b, err := debts.Read(ctx, &r.config, &r.Progress, of, r.now)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.ExamineBooks(ctx, b, some, compared); err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// writeDecision records a decision of the policy, adds it to the round's outcome, and reads its line again.
+func (r *round) writeDecision(ctx context.Context, line *store.Stored, plan *store.Settlement, made settle.Decision, v settle.Verdict) error {
+	err := plan.ApplyForPolicy(ctx, r.DB, made, v, r.policy(plan.Meter))
+	if err != nil {
+		return err
+	}
+	r.carried = appendPart(r.carried, plan.Decision, made.Carried)
+	r.free = appendPart(r.free, plan.Decision, made.Free)
+	r.writtenOff = appendPart(r.writtenOff, plan.Decision, made.WrittenOff.Sub(made.Free))
+	*line, err = store.Reload(ctx, r.DB, line.ID)
+	return err
+}
+
+// appendPart appends a decision with another amount, unless that is 0.
+func appendPart(all []store.Decision, d store.Decision, amount decimal.Decimal) []store.Decision {
+	if amount.IsZero() {
+		return all
+	}
+	d.Amount = amount
+	return append(all, d)
+}
+
+// writeVerdict leaves a line to the policy or to a person, and returns when to ask the provider about it again.
+func (r *round) writeVerdict(ctx context.Context, s *store.Stored, v settle.Verdict) (progress.Wait, error) {
+	w := progress.Wait{LastDay: v.LastDay, State: s.State(r.policy(s.Meter)), Quiet: v.State == settle.Waiting}
+	w.Next = cmp.Or(v.Until, r.now.Add((roundsPerSweep-1)*r.Interval))
+	if (feeds.Span{Start: r.now, End: w.Next}).Has(v.LastDay) {
+		w.Next = v.LastDay
+	}
+	deadline := w.Next.Add(roundsPerSweep * r.Interval).Truncate(time.Second)
+	return w, store.NoteWhoSettles(ctx, r.DB, s.ID, w.Quiet, deadline, v.Why())
 }

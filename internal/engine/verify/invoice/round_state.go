@@ -4,26 +4,34 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/turn"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/debts"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/machine"
 )
 
 // round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
 type round struct {
 	*Keeper
-	progress
+	progress.Progress
 	saving saving
 
-	config  Config
-	feed    Feed
-	budget  *Budget
-	whoPays func() (payers, error)
+	config  scope.Config
+	feed    feeds.Feed
+	budget  *feeds.Budget
+	whoPays func() (gaps.Payers, error)
 	now     time.Time // the database's
 	problem error     // the first thing that the provider didn't tell
 
-	carried, writtenOff, free []Decision
+	carried, writtenOff, free []store.Decision
 
 	active []string // the names of the customers with new items
 	listed bool     // a sweep has listed the subscriptions
@@ -88,10 +96,10 @@ func (r *round) save(ctx context.Context) error {
 	if err := errors.Join(ctx.Err(), r.spend(ctx)); err != nil {
 		return err
 	}
-	allotment := r.Position.allotment(r.feed, r.now)
-	text, err := json.Marshal(&r.progress)
+	reads := allotment(&r.Position, r.feed, r.now)
+	text, err := json.Marshal(&r.Progress)
 	if err == nil {
-		err = p.turn.Save(ctx, checkpointSQL, string(text), allotment)
+		err = p.turn.Save(ctx, checkpointSQL, string(text), reads)
 	}
 	p.saved = time.Now()
 	p.cost = time.Duration(len(text)/savedPerSecond) * time.Second
@@ -111,8 +119,8 @@ type saving struct {
 }
 
 // share returns the requests for one listing. What is left must last for a month of sweeps.
-func (r *round) share() *Budget {
-	return &Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
+func (r *round) share() *feeds.Budget {
+	return &feeds.Budget{Max: min(r.budget.Max-r.budget.Used, max(1, r.budget.Max/30))}
 }
 
 // spend deducts the requests that the round has made since it last did.
@@ -120,4 +128,32 @@ func (r *round) spend(ctx context.Context) error {
 	requests := r.budget.Used - r.saving.spent
 	r.saving.spent = r.budget.Used
 	return r.Reads.Spend(ctx, requests)
+}
+
+func (r *round) surveyor() *gaps.Surveyor {
+	return gaps.NewSurveyor(&r.config, &r.Progress, r.feed, r.budget, r.now, r.whoPays)
+}
+
+func (r *round) planner() *debts.Planner { return &debts.Planner{Surveyor: r.surveyor()} }
+
+const (
+	// paidFor is how long a paid invoice counts. It bridges a month of 31 days.
+	paidFor = 32 * 24 * time.Hour
+	// leastVisited is the least number of customers for whom a provider without an allotment is given one.
+	leastVisited = 500
+)
+
+// allotment returns how many reads the provider allows the account in 30 days, as far as its invoices show. It forgets
+// those that no longer count. A provider that is asked customer by customer has no such rule, so each customer counts.
+func allotment(p *feeds.Position, feed feeds.Feed, now time.Time) int {
+	if _, visits := feed.(*feeds.Visitor); visits {
+		return allowance.PerPayment * max(leastVisited, len(p.Visits))
+	}
+	payments := 0
+	oldest := now.Add(-paidFor).UTC().Format(time.DateOnly)
+	maps.DeleteFunc(p.Paid, func(day string, _ int) bool { return day <= oldest })
+	for _, n := range p.Paid {
+		payments += n
+	}
+	return allowance.PerPayment * payments
 }

@@ -8,6 +8,10 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -33,13 +37,13 @@ func newPair(t *testing.T) (a, b *rig) {
 func (r *rig) before(other *rig, carry ...string) *invoice.Keeper {
 	k := r.keeper("sk_test_weir", 0, carry...)
 	for _, d := range []*rig{r, other} {
-		k.Databases = append(k.Databases, invoice.Database{Label: d.db.Name(), DB: d.relay})
+		k.Databases = append(k.Databases, scope.Database{Label: d.db.Name(), DB: d.relay})
 	}
 	return k
 }
 
-func configOf(k *invoice.Keeper) invoice.Config {
-	return invoice.Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: k.Feed()}
+func configOf(k *invoice.Keeper) scope.Config {
+	return scope.Config{DB: k.DB, Databases: k.Databases, Lane: k.Lane, Records: k.Records, Provider: k.Feed()}
 }
 
 // twin has the other database enqueue an item with the identity of r's latest one, and the provider say that it has it.
@@ -162,8 +166,8 @@ func TestNothingIsDecidedWithoutADatabase(t *testing.T) {
 		if out, err := k.RunIfDue(t.Context()); err == nil || !strings.HasPrefix(out.Problem, "not compared: database "+b.db.Name()) {
 			t.Errorf("%s: %+v, %v", name, out, err)
 		}
-		report := ok(invoice.Compare(t.Context(), configOf(k), invoice.Query{MaxRequests: 20}))
-		if err := invoice.Store(t.Context(), configOf(k), report); err != nil || report.Count(invoice.NotCompared) != len(report.Lines) || !strings.Contains(report.Incomplete, b.db.Name()) {
+		report := ok(invoice.Compare(t.Context(), configOf(k), feeds.Query{MaxRequests: 20}))
+		if err := invoice.Store(t.Context(), configOf(k), report); err != nil || report.Count(verdict.NotCompared) != len(report.Lines) || !strings.Contains(report.Incomplete, b.db.Name()) {
 			t.Errorf("%s: %+v, %v", name, report, err)
 		}
 		a.unsettled()
@@ -199,7 +203,7 @@ func TestCarriedOnceInAnyOrder(t *testing.T) {
 	k := a.before(b, "tokens")
 	a.round(k)
 	a.carried("7")
-	if plan := ok(invoice.PlanCarry(t.Context(), configOf(k), &a.unsettled("3 late")[0], &invoice.Budget{Max: 20})); !strings.Contains(plan.Warning, "restore") {
+	if plan := ok(invoice.PlanCarry(t.Context(), configOf(k), &a.unsettled("3 late")[0], &feeds.Budget{Max: 20})); !strings.Contains(plan.Warning, "restore") {
 		t.Errorf("%+v", plan.Decision)
 	}
 }
@@ -211,7 +215,7 @@ func TestWrittenOffOnceInAnyOrder(t *testing.T) {
 	a.round(a.before(b))
 	b.round(b.before(a))
 	a.unsettled()
-	if err := b.apply(invoice.PlanWriteOff(&b.unsettled("7 late")[0])); err != nil {
+	if err := b.apply(store.PlanWriteOff(&b.unsettled("7 late")[0])); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -260,7 +264,7 @@ func TestDatabasesThatRanAloneAreJoined(t *testing.T) {
 		a, b := newPair(t)
 		for d, want := range map[*rig]string{a: "-40 more_at_provider", b: "-80 more_at_provider"} {
 			d.round(d.keeper("sk_test_weir", 0))
-			if err := d.apply(invoice.PlanWriteOff(&d.unsettled(want)[0])); err != nil {
+			if err := d.apply(store.PlanWriteOff(&d.unsettled(want)[0])); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -281,7 +285,7 @@ func TestUsageWithoutALineIsCarriedOnce(t *testing.T) {
 	a.post(2*hour, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+a.price("tokens", plain))
 	k := a.before(b)
 	a.round(k)
-	if err := a.apply(ok(invoice.PlanCarry(t.Context(), configOf(k), &a.unsettled("120 no_line")[0], &invoice.Budget{Max: 20}))); err != nil {
+	if err := a.apply(ok(invoice.PlanCarry(t.Context(), configOf(k), &a.unsettled("120 no_line")[0], &feeds.Budget{Max: 20}))); err != nil {
 		t.Fatal(err)
 	}
 	a.carried("120")

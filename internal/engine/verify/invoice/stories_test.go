@@ -8,7 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/machine"
@@ -31,7 +33,7 @@ func (r *rig) text(sql string) string {
 func (r *rig) writeOff(intent string, listed ...string) {
 	r.Helper()
 	r.round(r.keeper(fullKey, 0))
-	plan := invoice.PlanWriteOff(&r.unsettled(listed...)[len(listed)-1])
+	plan := store.PlanWriteOff(&r.unsettled(listed...)[len(listed)-1])
 	plan.Intent = intent
 	ok(0, r.apply(plan))
 }
@@ -138,7 +140,7 @@ func TestSettledInCents(t *testing.T) {
 			story: func(r *rig, sub object) {
 				const at = day + 2*hour
 				const credit = `{"customer": %q, "meter": "tokens", "value": "-500", "timestamp": %d}`
-				item := r.claim(r.insert(invoice.CarryKind, fmt.Sprintf(credit, r.customer, r.zero.Add(at).Unix())), at)
+				item := r.claim(r.insert(ledger.Carry, fmt.Sprintf(credit, r.customer, r.zero.Add(at).Unix())), at)
 				r.deliver(item, at)
 				r.accept(item, at)
 				r.use("500", at+hour)
@@ -355,7 +357,7 @@ func TestUnbalancedAccountWaitsForAPerson(t *testing.T) {
 	k := r.withPolicy()
 	k.Interval = hour
 	r.policyDoes(k, "carried 0, off 0, policy 0, person 2")
-	ok(0, r.apply(invoice.PlanWriteOff(&r.unsettled("700 late", "-700 more_at_provider")[1])))
+	ok(0, r.apply(store.PlanWriteOff(&r.unsettled("700 late", "-700 more_at_provider")[1])))
 	r.due()
 	r.round(k)
 	r.carried("700")
@@ -381,7 +383,7 @@ func TestPeakGoesOnAfterADeclinedUpgrade(t *testing.T) {
 	peak(475, 3*day)
 	r.round(r.withPolicy())
 	r.unsettled("450 void")
-	alone := invoice.Query{Invoice: r.text(`SELECT invoice FROM weir.invoice_lines WHERE result ->> 'invoiced' = '25'`)}
+	alone := feeds.Query{Invoice: r.text(`SELECT invoice FROM weir.invoice_lines WHERE result ->> 'invoiced' = '25'`)}
 	r.reports(r.compare(fullKey, alone), "equal 25/25")
 	r.pays(25)
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // reportDirectly sends usage to Stripe without weir.
@@ -76,7 +76,7 @@ func TestInvoicedSurplusOfDroppedUsage(t *testing.T) {
 	if plan := r.planCarry(&lines[0]); plan.Warning == "" {
 		t.Errorf("a person isn't warned: %+v", plan.Decision)
 	}
-	ok(0, r.apply(invoice.PlanWriteOff(&lines[1])))
+	ok(0, r.apply(store.PlanWriteOff(&lines[1])))
 	r.round(r.withPolicy())
 	r.carried("")
 	r.hasBooks(books{Waived: -9000, Asked: 9000})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -66,7 +66,7 @@ func TestSweepReadsOnlyRecentPeriods(t *testing.T) {
 	before := read()
 	for range 8 { // prepared statements get their general plans
 		r.round(k)
-		ok(invoice.Version(t.Context(), one))
+		ok(store.Version(t.Context(), one))
 	}
 	rows := read() - before
 	if t.Logf("8 sweeps have read %d rows", rows); rows > old/2 {
@@ -99,7 +99,7 @@ func TestSummaryReadsNoOldLines(t *testing.T) {
 		tx := ok(conn.Begin(t.Context()))
 		for range 2 { // the first also plans
 			n = -ok(fetch.Value[int](t.Context(), tx, "read", pagesSQL))
-			ok(invoice.Summarize(t.Context(), tx))
+			ok(store.Summarize(t.Context(), tx))
 			n += ok(fetch.Value[int](t.Context(), tx, "read", pagesSQL))
 		}
 		return n
@@ -112,8 +112,8 @@ func TestSummaryReadsNoOldLines(t *testing.T) {
 	}
 	wants := func(equal, unsettled, settled, uncompared int) {
 		t.Helper()
-		want := invoice.Summary{Lane: "other", Equal: equal, Unsettled: unsettled, Settled: settled, NotCompared: uncompared}
-		if got := ok(invoice.Summarize(t.Context(), r.relay))[0]; got != want {
+		want := store.Summary{Lane: "other", Equal: equal, Unsettled: unsettled, Settled: settled, NotCompared: uncompared}
+		if got := ok(store.Summarize(t.Context(), r.relay))[0]; got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
@@ -132,7 +132,7 @@ func TestSummaryReadsNoOldLines(t *testing.T) {
 	wants(10808, 1, 1, 1201)
 	r.round(k)
 	r.db.Exec(t, `DELETE FROM weir.invoice_lines`)
-	if got := ok(invoice.Summarize(t.Context(), r.relay)); len(got) != 1 || got[0].Lane != "stripe" {
+	if got := ok(store.Summarize(t.Context(), r.relay)); len(got) != 1 || got[0].Lane != "stripe" {
 		t.Errorf("without lines: %+v", got)
 	}
 }
@@ -153,7 +153,7 @@ func TestOldUsageWithoutALineStaysWhole(t *testing.T) {
 	r.send("5", 89*day, 89*day)
 	r.round(k)
 	r.unsettled("105 no_line")
-	if err := r.apply(invoice.PlanWriteOff(&r.unsettled("105 no_line")[0])); err != nil {
+	if err := r.apply(store.PlanWriteOff(&r.unsettled("105 no_line")[0])); err != nil {
 		t.Fatal(err)
 	}
 	r.send("3", 89*day, 89*day)

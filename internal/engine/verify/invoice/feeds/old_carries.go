@@ -1,40 +1,22 @@
-package invoice
+package feeds
 
 import (
 	"context"
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // An invoice of any age may be regenerated, and then bills again what was carried from it. So each visit of a customer
 // reads back to such invoices. That may take more pages, but no further visit.
 
-// carriedInvoices has when the periods of a customer's invoices begin, by id.
-type carriedInvoices map[string]time.Time
-
-const carriedInvoicesSQL = `
-SELECT invoice, min(period_start)
-  FROM weir.invoice_lines
- WHERE (exporter, mode, customer) = ($1, $2, $3) AND carried <> 0 AND invoice <> ''
- GROUP BY 1`
-
-func (r *round) carriedInvoices(ctx context.Context, customer string) (carriedInvoices, error) {
-	all := carriedInvoices{}
-	var id string
-	var start time.Time
-	rows := fetch.Rows(ctx, r.DB, "read invoice lines", carriedInvoicesSQL, r.Lane, r.Mode, customer)
-	return all, rows.Each([]any{&id, &start}, func() error {
-		all[id] = start
-		return nil
-	})
-}
+// CarriedInvoices has when the periods of a customer's invoices begin, by id.
+type CarriedInvoices map[string]time.Time
 
 // read is Accounts.Account. From before since, it adds the lines of those invoices that are void, and of their
 // replacements.
-func (all carriedInvoices) read(ctx context.Context, from Accounts, customer string, since time.Time, b *Budget,
+func (all CarriedInvoices) read(ctx context.Context, from Accounts, customer string, since time.Time, b *Budget,
 ) (Account, error) {
 	oldest := since
 	for _, start := range all {

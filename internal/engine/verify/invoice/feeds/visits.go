@@ -1,4 +1,4 @@
-package invoice
+package feeds
 
 import (
 	"bytes"
@@ -37,7 +37,7 @@ type Account struct {
 
 // ByCustomer returns a Feed that follows the customers of the lane's items. It asks about each at first sight, whenever an
 // invoice is due, and in turn with the others, since old invoices may be regenerated.
-func ByCustomer(a Accounts) Feed { return &visitor{Accounts: a, position: &Position{}} }
+func ByCustomer(a Accounts) Feed { return &Visitor{Accounts: a, position: &Position{}} }
 
 const (
 	visitsAtOnce   = 200                // in a round, so that it ends within its lease
@@ -49,61 +49,24 @@ const (
 	roundsPerTurn = 2
 )
 
-// errMore ends a round that has got somewhere, so that the next one follows soon.
-var errMore = errors.New("the invoices of more customers are still to be read")
+// ErrMore ends a round that has got somewhere, so that the next one follows soon.
+var ErrMore = errors.New("the invoices of more customers are still to be read")
 
-type visitor struct {
+// Visitor is the Feed of ByCustomer. A round sets the fields that only it knows.
+type Visitor struct {
 	Accounts
+	Interval time.Duration        // between rounds
+	Watched  map[string]time.Time // the customers who are visited daily, and from when on
+	// OnChange, if set, is called for a customer whose subscriptions differ from those of the last visit.
+	OnChange func(customer string)
+	// Carried, if set, returns a customer's invoices from which usage was carried.
+	Carried func(ctx context.Context, customer string) (CarriedInvoices, error)
+
 	position *Position
-	interval time.Duration        // between rounds
-	watched  map[string]time.Time // the customers who are visited daily, and from when on
-	// onChange, if set, is called for a customer whose subscriptions differ from those of the last visit.
-	onChange func(customer string)
-	// carried, if set, returns a customer's invoices from which usage was carried.
-	carried func(ctx context.Context, customer string) (carriedInvoices, error)
-}
-
-// ids returns the customer that each alias means.
-func (p *Position) ids() map[string]string {
-	known := map[string]string{}
-	for id, v := range p.Visits {
-		for _, alias := range v.Aliases {
-			known[alias] = id
-		}
-	}
-	return known
-}
-
-// idsOf returns the customers that some names mean.
-func (p *Position) idsOf(names []string) (ids []string) {
-	known := p.ids()
-	for _, name := range names {
-		ids = append(ids, cmp.Or(known[name], name))
-	}
-	return ids
-}
-
-// follow notes that items name customers so, and returns their ids as far as they are known.
-func (p *Position) follow(names []string, now time.Time) (ids []string) {
-	if p.Visits == nil {
-		p.Visits = map[string]*Visit{}
-	}
-	known := p.ids()
-	for _, name := range names {
-		id := cmp.Or(known[name], name)
-		v := cmp.Or(p.Visits[id], &Visit{Due: now})
-		v.Active = now
-		if v.Due.IsZero() {
-			v.Due = v.Read.Add(idleFor)
-		}
-		p.Visits[id] = v
-		ids = append(ids, id)
-	}
-	return ids
 }
 
 // News implements Feed. It also returns the other recent lines of a customer who has a new or changed one.
-func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budget) (lines []Line, err error) {
+func (v *Visitor) News(ctx context.Context, p *Position, now time.Time, b *Budget) (lines []Line, err error) {
 	err = v.Follow(ctx, p, now, b, func(more []Line) error {
 		lines = append(lines, more...)
 		return nil
@@ -111,8 +74,8 @@ func (v *visitor) News(ctx context.Context, p *Position, now time.Time, b *Budge
 	return lines, err
 }
 
-// Follow implements follower.
-func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) (err error) {
+// Follow implements Follower.
+func (v *Visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) (err error) {
 	v.position = p
 	due := v.due(now, b)
 	failures := 0
@@ -122,12 +85,12 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 		if was.Read.Equal(now) { // by another name
 			continue
 		}
-		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-lookBack))
-		since = ledger.Earlier(since, cmp.Or(v.watched[id], since))
-		var carried carriedInvoices
-		if v.carried != nil {
+		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-LookBack))
+		since = ledger.Earlier(since, cmp.Or(v.Watched[id], since))
+		var carried CarriedInvoices
+		if v.Carried != nil {
 			var err error
-			if carried, err = v.carried(ctx, id); err != nil {
+			if carried, err = v.Carried(ctx, id); err != nil {
 				return err
 			}
 		}
@@ -158,39 +121,39 @@ func (v *visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 	}
 	switch {
 	case read && failures == failuresAtOnce: // as under a rate limit
-		err = fmt.Errorf("%w: %w", errMore, err)
+		err = fmt.Errorf("%w: %w", ErrMore, err)
 	case len(due) > visitsAtOnce && err == nil:
-		err = errMore
+		err = ErrMore
 	}
 	return err
 }
 
-// reportChange calls onChange if a visit has found other subscriptions than the one before it. Such a provider has no
+// reportChange calls OnChange if a visit has found other subscriptions than the one before it. Such a provider has no
 // events that would tell of a cancellation or a new contract.
-func (v *visitor) reportChange(customer string, before *Visit) {
-	if v.onChange == nil || before == nil || before.Read.IsZero() {
+func (v *Visitor) reportChange(customer string, before *Visit) {
+	if v.OnChange == nil || before == nil || before.Read.IsZero() {
 		return
 	}
 	// The earlier visit was stored as JSON. Texts and times can't fail to be encoded.
 	was, _ := json.Marshal(before.Subscriptions)
 	is, _ := json.Marshal(v.position.Visits[customer].Subscriptions)
 	if !bytes.Equal(was, is) {
-		v.onChange(customer)
+		v.OnChange(customer)
 	}
 }
 
 // due returns the customers to visit, those first whose invoices have waited longest. It forgets those who have left.
-func (v *visitor) due(now time.Time, b *Budget) []string {
+func (v *Visitor) due(now time.Time, b *Budget) []string {
 	p := v.position
-	p.follow(slices.DeleteFunc(slices.Collect(maps.Keys(v.watched)), func(id string) bool { return p.Visits[id] != nil }), now)
-	turn := max(visitsApart, time.Duration(roundsPerTurn*len(p.Visits))*v.interval/time.Duration(max(1, b.Max/paceBudget)))
+	p.Follow(slices.DeleteFunc(slices.Collect(maps.Keys(v.Watched)), func(id string) bool { return p.Visits[id] != nil }), now)
+	turn := max(visitsApart, time.Duration(roundsPerTurn*len(p.Visits))*v.Interval/time.Duration(max(1, b.Max/paceBudget)))
 	at := map[string]time.Time{}
 	for id, c := range p.Visits {
-		_, watched := v.watched[id]
+		_, watched := v.Watched[id]
 		switch age := now.Sub(c.Read); {
 		case !c.Due.IsZero() && !c.Due.After(now):
 			at[id] = c.Due
-		case c.Due.IsZero() && !watched && !c.Carried && now.Sub(c.Active) > 2*lookBack+idleFor:
+		case c.Due.IsZero() && !watched && !c.Carried && now.Sub(c.Active) > 2*LookBack+idleFor:
 			delete(p.Visits, id)
 		case age >= turn || watched && age >= visitsApart:
 			at[id] = now
@@ -235,7 +198,7 @@ func (p *Position) note(name string, a Account, now time.Time) []Line {
 }
 
 // Subscriptions implements Feed. Those of all customers are as they were last read, and cost no request.
-func (v *visitor) Subscriptions(ctx context.Context, customer string, b *Budget) (all []Subscription, err error) {
+func (v *Visitor) Subscriptions(ctx context.Context, customer string, b *Budget) (all []Subscription, err error) {
 	if customer != "" {
 		a, err := v.Account(ctx, customer, time.Time{}, b)
 		return a.Subscriptions, err

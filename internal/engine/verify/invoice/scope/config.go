@@ -1,12 +1,16 @@
-package invoice
+package scope
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -20,7 +24,7 @@ type DB interface {
 // Config says whose invoices are compared with which items. All fields but Databases and WriteOffUpTo are
 // required.
 type Config struct {
-	// DB keeps the results. Compare only reads it.
+	// DB keeps the results.
 	DB DB
 	// Databases are all that bill to the account, if there are several. DB is the first.
 	Databases []Database
@@ -29,7 +33,7 @@ type Config struct {
 	// Records tell what an item counts for, and which meters there are.
 	Records reconcile.Records
 	// Provider reads the invoices of the same account.
-	Provider Provider
+	Provider feeds.Provider
 	// WriteOffUpTo has the meters with a standing policy, by event name, and the most that it writes off for a line.
 	WriteOffUpTo map[string]decimal.Decimal
 }
@@ -42,17 +46,14 @@ type Database struct {
 	Check func(context.Context) error
 }
 
-// hasPolicy reports whether a meter has a standing policy.
-func (c *Config) hasPolicy(meter string) bool {
+// HasPolicy reports whether a meter has a standing policy.
+func (c *Config) HasPolicy(meter string) bool {
 	_, has := c.WriteOffUpTo[meter]
 	return has
 }
 
-// policyActor makes the decisions that need no person.
-const policyActor = "weir"
-
-// inOrder runs steps until one fails.
-func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
+// InOrder runs steps until one fails.
+func InOrder(ctx context.Context, steps ...func(context.Context) error) error {
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
@@ -61,8 +62,60 @@ func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
 	return nil
 }
 
-// Ago returns the time that lies so far back by the database's clock, for Query.Since.
+// Ago returns the time that lies so far back by the database's clock, for feeds.Query.Since.
 func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time, err error) {
 	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
 	return now.Add(-age), machine.Wrap("read the database's clock", err)
+}
+
+// CheckWithin is how long a database may take to show that it is there.
+const CheckWithin = 10 * time.Second
+
+// databases returns all, the first one first. A single one has no label.
+func (c *Config) databases() []Database {
+	if c.Several() {
+		return c.Databases
+	}
+	return []Database{{DB: c.DB}}
+}
+
+// Ledger returns the lane's part of each database, the first one first.
+func (c *Config) Ledger() (all ledger.Ledger) {
+	for _, d := range c.databases() {
+		all = append(all, ledger.Part{DB: d.DB, Label: d.Label, Lane: c.Lane, Records: c.Records})
+	}
+	return all
+}
+
+// Several reports whether more than one database bills to the account.
+func (c *Config) Several() bool { return len(c.Databases) > 1 }
+
+// Check returns an error that names a database without which no line can be compared, or nil.
+func (c *Config) Check(ctx context.Context) error {
+	return c.Ledger().AtOnce(ctx, func(ctx context.Context, i int, _ ledger.Part) error {
+		check := c.databases()[i].Check
+		if check == nil {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, CheckWithin)
+		defer cancel()
+		return check(ctx)
+	})
+}
+
+// IsAbsent reports whether an error says that one of several databases can't be read.
+func IsAbsent(err error) bool { return errors.As(err, new(ledger.Absent)) }
+
+// MeterNames adds the deactivated namesakes to the result of MetersByEvent.
+func (c *Config) MeterNames(ctx context.Context, byEvent map[string]reconcile.Meter) feeds.MeterNames {
+	names := feeds.MeterNames{}
+	for event, meters := range provider.KnownNamesakes(ctx, c.Records) {
+		for _, m := range meters {
+			names[m.ID] = feeds.NamedMeter{Event: event, Formula: m.Formula}
+		}
+	}
+	for event, m := range byEvent {
+		names[m.ID] = feeds.NamedMeter{Event: event, Formula: m.Formula}
+	}
+	return names
 }

@@ -1,52 +1,39 @@
-package invoice
+package store
 
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
-
-var (
-	// faultless has the causes that arise because a line closes or is dropped while usage is under way.
-	faultless = []Code{
-		Late, JustBefore, DuringGrace, NoLine, MissedLevel, AtStart, AtEnd, Unsent, Regenerated,
-		customerGone, tooOld, onDraft, onVoid, lostCredit,
-	}
-	// stuck has the causes of items that wait for a person. They say nothing against the line's other usage.
-	stuck = []Code{Quarantined, Rejected, Uncertain, Abandoned, Held}
-)
-
-// hasFault reports whether a part of the difference needs a person, whatever the policy is.
-func (r *Result) hasFault() bool {
-	return slices.ContainsFunc(r.Causes, func(c Cause) bool { return !slices.Contains(faultless, c.Code) })
-}
 
 // Missed returns the part of Open that can be carried forward. It is negative if a correction has missed the invoice.
 func (s *Stored) Missed() decimal.Decimal {
-	if !s.Unsettled || s.facts.Pricing >= unproven {
+	if !s.Unsettled || s.Facts.Pricing >= verdict.Unproven {
 		return decimal.Zero
 	}
-	d := s.debt()
+	d := s.Debt()
 	return d.Carriable()
 }
 
-// debt returns what is stored, for package settle.
-func (s *Stored) debt() settle.Debt {
-	f := &s.facts
+// Debt returns what is stored, for package settle.
+func (s *Stored) Debt() settle.Debt {
+	f := &s.Facts
 	d := settle.Debt{
-		Gap: s.gap(), Lined: s.Invoice != "", Amount: s.Lacks, Rebillable: s.Lacks.Sub(f.Unowed), Late: f.Late,
-		Withdrawn: f.Withdrawn, Void: (*Line)(&f.Line).revoked(), Credited: f.Line.Credited, Decisions: s.made(),
+		Gap: s.Gap(), Lined: s.Invoice != "", Amount: s.Lacks, Rebillable: s.Lacks.Sub(f.Unowed), Late: f.Late,
+		Withdrawn: f.Withdrawn, Void: (*feeds.Line)(&f.Line).Revoked(), Credited: f.Line.Credited, Decisions: s.made(),
 		Findings: s.findings(),
 	}
 	if d.Lined {
 		term := settle.Term{Subscription: s.Subscription, Meter: f.Line.MeterID, Price: s.Price}
-		d.Place = settle.Place{Term: term, Cause: settle.Late, Period: f.Line.period(), Closes: s.End}
+		d.Place = settle.Place{Term: term, Cause: settle.Late, Period: f.Line.Period(), Closes: s.End}
 		d.Invoiced = s.Quantity
 	}
 	d.Start = cmp.Or(d.Start, f.Missed.Start, s.Start)
@@ -56,15 +43,15 @@ func (s *Stored) debt() settle.Debt {
 	}
 	for _, c := range s.Causes {
 		// A line lacks 700 late units and 5 unsent ones. The 5 may still be sent, so only 700 can be billed elsewhere.
-		if !slices.Contains(missed, c.Code) && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
+		if !c.Code.IsMissed() && (!c.Possible || c.Quantity.Sign() != s.Lacks.Sign()) {
 			d.Rebillable = d.Rebillable.Add(c.Quantity)
 		}
 		switch {
-		case c.Code == AtEnd:
+		case c.Code == verdict.AtEnd:
 			d.Shifted = c.Quantity.Neg()
-		case slices.Contains(stuck, c.Code) && !c.Possible:
+		case c.Code.IsStuck() && !c.Possible:
 			d.Stuck = d.Stuck.Sub(c.Quantity)
-		case !slices.Contains(faultless, c.Code):
+		case !c.Code.IsFaultless():
 			d.Findings.Unexplained = true
 		}
 	}
@@ -78,7 +65,7 @@ func (s *Stored) debt() settle.Debt {
 func (s *Stored) made() []settle.Decision {
 	all := []settle.Decision{{Carried: s.Carried, WrittenOff: s.WrittenOff}}
 	for _, made := range s.decisions {
-		made.Manual = made.Actor != policyActor
+		made.Manual = made.Actor != PolicyActor
 		if !made.Manual {
 			made.Intent = settle.Waived
 		}
@@ -98,7 +85,7 @@ func (s *Stored) refund() Cost {
 	if !s.Open().IsNegative() {
 		return Cost{}
 	}
-	d := s.debt()
+	d := s.Debt()
 	requested := d.RequestedRefund()
 	if requested == nil || !requested.Units.Equal(s.Open().Neg()) {
 		return Cost{}
@@ -108,28 +95,43 @@ func (s *Stored) refund() Cost {
 
 // findings returns what the comparison has found that may speak against a carry.
 func (s *Stored) findings() settle.Findings {
-	f := &s.facts
+	f := &s.Facts
 	return settle.Findings{
-		Level:           f.Formula == reconcile.Last,
+		Level:           f.Formula == ledger.Last,
 		ProviderForbids: f.Line.NoCarry,
 		InPriceUnits:    f.Divided,
-		PriceUnproven:   f.Pricing >= unproven,
+		PriceUnproven:   f.Pricing >= verdict.Unproven,
 		Unbillable:      f.Line.Unbillable,
 		RefundUnfounded: s.Lacks.Equal(s.Carried) && s.WrittenOff.IsNegative(),
 		BoundUnknown:    f.Crossed,
-		LacksTimely:     s.lacksTimely(),
+		LacksTimely:     s.LacksTimely(),
 		MeterGuessed:    f.Guessed,
 		CarryUnaccepted: f.CarryOpen,
 		WindowDividing:  f.Dividing,
-		TrialUnread:     s.Invoice != "" && s.Status == Differs && f.Terms == nil,
+		TrialUnread:     s.Invoice != "" && s.Status == verdict.Differs && f.Terms == nil,
 		MaybeTrial:      f.Terms != nil && f.Terms.MaybeTrial,
-		BelowZero:       s.hasCause(Swallowed),
+		BelowZero:       s.HasCause(verdict.Swallowed),
 		HiddenFraction:  f.Rounded,
 	}
 }
 
-// state changes whenever a line's verdict may, apart from prices and time.
-func (s *Stored) state(p settle.Policy) string {
-	g := &s.facts.Gap
-	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.hasFault(), s.unbalanced, p)
+// State changes whenever a line's verdict may, apart from prices and time.
+func (s *Stored) State(p settle.Policy) string {
+	g := &s.Facts.Gap
+	return fmt.Sprint(s.Lacks, s.Missed(), s.Open(), g.Cause, g.Due, g.Closes.Unix(), s.HasFault(), s.Unbalanced, p)
+}
+
+// LatestCarry returns when some of the line's usage was last carried, and when the line ends that has got it. See
+// PlanDecision for how that follows from review_until.
+func (s *Stored) LatestCarry() (at, closes time.Time) {
+	closes = s.reviewUntil
+	for _, made := range s.decisions {
+		if made.Carried.IsPositive() {
+			at = made.At
+		}
+		if made.Floor.IsPositive() {
+			closes = s.reviewUntil.Add(-Recent)
+		}
+	}
+	return at, closes
 }

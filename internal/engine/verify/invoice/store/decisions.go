@@ -1,7 +1,6 @@
-package invoice
+package store
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,20 +9,18 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/machine"
 )
 
+// PolicyActor makes the decisions that need no person.
+const PolicyActor = "weir"
+
 // ErrChanged is returned by Settlement.Apply if the line has another result, or somebody has settled it. Test with errors.Is.
 var ErrChanged = errors.New("the line has changed in the meantime, so nothing was done: run the preview again")
-
-// newSettlement returns a settlement of a line, without an amount.
-func newSettlement(s *Stored) *Settlement {
-	d := Decision{Lane: s.Lane, Invoice: s.Invoice, Customer: s.Customer, Meter: s.Meter, Start: s.Start, End: s.End}
-	return &Settlement{Decision: d, line: s}
-}
 
 // settleSQL gives each decided gap a number of carries. A relay of an earlier release may give the gap another name, and
 // then refuses to carry its usage.
@@ -47,7 +44,7 @@ UPDATE weir.invoice_lines
 const carrySQL = `
 WITH made AS (
     INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version, payload)
-    SELECT $1, '` + CarryKind + `', $2::text || '/' || n, $7, $8, $9, $10, $3::text::jsonb
+    SELECT $1, '` + ledger.Carry + `', $2::text || '/' || n, $7, $8, $9, $10, $3::text::jsonb
       FROM generate_series($11::bigint + 1, $11::bigint + $4::bigint) n
  RETURNING id
 )
@@ -68,12 +65,12 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		}
 		return s.record(ctx, tx, made, by)
 	}
-	d := s.line.debt()
+	d := s.line.Debt()
 	made := d.WriteOff(settle.Intent(s.Intent))
 	made.WrittenOff = s.Amount
 	s.byHand = made.Intent == settle.BilledByHand || made.Intent == "" && s.line.Missed().IsPositive()
 	if !made.Stuck.IsZero() {
-		s.until = s.End.Add(recent)
+		s.until = s.End.Add(Recent)
 	}
 	return s.record(ctx, tx, made, by)
 }
@@ -96,7 +93,7 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 	}
 	var made int64
 	for _, it := range *s.items {
-		err := change(it.copies, carrySQL, it.TenantKey, fmt.Sprint(l.carryRef(), l.carries+1), string(it.Payload),
+		err := change(it.copies, carrySQL, it.TenantKey, fmt.Sprint(l.CarryRef(), l.carries+1), string(it.Payload),
 			it.copies, by.Actor, by.Reason, it.Exporter, it.Account, it.Mode, it.MappingVersion, made)
 		if err != nil {
 			return err
@@ -106,47 +103,10 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 	return nil
 }
 
-// planDecision returns the settlement for a decision of the policy, or why its items can't be made. open may be nil
-// if nothing is carried.
-func (p *planner) planDecision(ctx context.Context, s *Stored, made settle.Decision, v settle.Verdict, open *settle.Opening,
-) (*Settlement, settle.Unsendable, error) {
-	plan := newSettlement(s)
-	plan.Amount = made.Carried
-	plan.byHand = made.Amends.IsPositive()
-	if made.Carried.IsZero() {
-		return plan, settle.Unsendable{}, nil
-	}
-	plan.until = open.Closes
-	if made.Floor.IsPositive() { // a correction of the open line may call for amends, even after its invoice
-		plan.until = open.Closes.Add(recent)
-	}
-	plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
-	plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
-	unsendable, err := p.makeItems(ctx, plan, cmp.Or(made.Dated, p.now))
-	return plan, unsendable, err
-}
-
-// writeDecision records a decision of the policy, adds it to the round's outcome, and reads the plan's line again.
-func (r *round) writeDecision(ctx context.Context, plan *Settlement, made settle.Decision, v settle.Verdict) error {
-	by := machine.Operator{Actor: policyActor, Reason: reason(plan, v, made, r.policy(plan.Meter))}
-	err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return plan.record(ctx, tx, made, by) })
-	if err != nil {
-		return err
-	}
-	r.carried = appendPart(r.carried, plan.Decision, made.Carried)
-	r.free = appendPart(r.free, plan.Decision, made.Free)
-	r.writtenOff = appendPart(r.writtenOff, plan.Decision, made.WrittenOff.Sub(made.Free))
-	*plan.line, err = reload(ctx, r.DB, plan.line.ID)
-	return err
-}
-
-// appendPart appends a decision with another amount, unless that is 0.
-func appendPart(all []Decision, d Decision, amount decimal.Decimal) []Decision {
-	if amount.IsZero() {
-		return all
-	}
-	d.Amount = amount
-	return append(all, d)
+// ApplyForPolicy records a result of PlanDecision, in a transaction of its own.
+func (s *Settlement) ApplyForPolicy(ctx context.Context, db scope.DB, made settle.Decision, v settle.Verdict, p settle.Policy) error {
+	by := machine.Operator{Actor: PolicyActor, Reason: reason(s, v, made, p)}
+	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return s.record(ctx, tx, made, by) })
 }
 
 // reason says why the policy has made a decision.
@@ -172,7 +132,7 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 	}
 	if v.Reversed == "" && !made.WrittenOff.Equal(made.Free) {
 		setting := "write_off_up_to is " + p.Limit.Decimal.String()
-		if cause := plan.line.debt().Cause; p.ChoiceFor(cause) == settle.Waive {
+		if cause := plan.line.Debt().Cause; p.ChoiceFor(cause) == settle.Waive {
 			setting = "usage.unbilled." + string(cause.Rule().Choice) + " is waive"
 		}
 		waiver := setting + ", and " + shortfall
@@ -195,14 +155,8 @@ UPDATE weir.invoice_lines
  WHERE id = $1
    AND ($2 OR policy_until IS NOT NULL OR policy_note IS DISTINCT FROM nullif($4, ''))`
 
-// writeVerdict leaves a line to the policy or to a person, and returns when to ask the provider about it again.
-func (r *round) writeVerdict(ctx context.Context, s *Stored, v settle.Verdict) (wait, error) {
-	w := wait{LastDay: v.LastDay, State: s.state(r.policy(s.Meter)), Quiet: v.State == settle.Waiting}
-	w.Next = cmp.Or(v.Until, r.now.Add((roundsPerSweep-1)*r.Interval))
-	if (Span{Start: r.now, End: w.Next}).has(v.LastDay) {
-		w.Next = v.LastDay
-	}
-	deadline := w.Next.Add(roundsPerSweep * r.Interval).Truncate(time.Second)
-	_, err := r.DB.Exec(ctx, deadlineSQL, s.ID, w.Quiet, deadline, v.Why())
-	return w, machine.Wrap("note who settles an invoice line", err)
+// NoteWhoSettles leaves a line to the policy until a day after a deadline, or else to a person, and notes why it waits.
+func NoteWhoSettles(ctx context.Context, db machine.DB, id int64, policy bool, deadline time.Time, why string) error {
+	_, err := db.Exec(ctx, deadlineSQL, id, policy, deadline, why)
+	return machine.Wrap("note who settles an invoice line", err)
 }

@@ -1,15 +1,20 @@
-package invoice
+package store
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/events"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // storeSQL leaves what was decided as it is, and adds what other databases have decided. The items' $15 carries of $14
@@ -34,68 +39,51 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, 
    AND (excluded.facts ? 'Why' OR (l.facts -> 'Twins' <@ to_jsonb($19::text[])) IS NOT FALSE)
    AND NOT $13`
 
-// Store keeps the results of a complete report. A line for which the lane has no usage at all is stored as not compared:
-// another lane may send it, or it is from before weir did.
-func Store(ctx context.Context, c Config, report *Report) error {
-	if report.Incomplete != "" {
-		return nil
-	}
-	var p progress
-	if err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(nil, &p); err != nil {
-		return machine.Wrap("read how far invoices are compared", err)
-	}
-	if err := c.keepResults(ctx, report.Lines, &p.Events); err != nil {
-		return err
-	}
-	_, err := c.DB.Exec(ctx, coveredGapsSQL, c.Lane)
-	return machine.Wrap("note usage that has got its line", err)
-}
-
-// keepResults completes the results of a comparison, and stores them.
-func (c *Config) keepResults(ctx context.Context, lines []Result, read *events) error {
-	completed, err := c.complete(ctx, lines, read.known())
+// Keep completes the results of a comparison, and stores them.
+func Keep(ctx context.Context, c *scope.Config, lines []verdict.Result, read *events.Progress) error {
+	completed, err := completeAll(ctx, c, lines, read.Covered())
 	if err != nil {
 		return err
 	}
-	return c.store(ctx, completed)
+	return write(ctx, c, completed)
 }
 
-// store writes results as they are, with what other databases have written off.
-func (c *Config) store(ctx context.Context, lines []Result) (err error) {
-	var waivers []map[[3]string]waiver
-	if c.several() {
-		if waivers, err = c.waivers(ctx, customersOf(lines)); err != nil {
+// write writes results as they are, with what other databases have written off.
+func write(ctx context.Context, c *scope.Config, lines []verdict.Result) (err error) {
+	var waivers []map[[3]string]verdict.Waiver
+	if c.Several() {
+		if waivers, err = readWaivers(ctx, c, verdict.CustomersOf(lines)); err != nil {
 			return err
 		}
 	}
 	keys := map[string][]string{} // by customer
 	for i := range lines {
-		keys[lines[i].Customer] = append(keys[lines[i].Customer], lines[i].key())
+		keys[lines[i].Customer] = append(keys[lines[i].Customer], lines[i].Key())
 	}
-	inserted, err := c.insertEqual(ctx, lines)
+	inserted, err := insertEqual(ctx, c, lines)
 	if err != nil {
 		return err
 	}
 	for _, r := range lines {
-		if inserted[r.key()] {
-			delete(inserted, r.key())
+		if inserted[r.Key()] {
+			delete(inserted, r.Key())
 			continue
 		}
 		var own *string
 		var more decimal.Decimal
 		if waivers != nil {
-			before, total := r.waive(waivers)
+			before, total := r.Waive(waivers)
 			own = new(before.String())
 			more = total.Sub(before)
 		}
-		result, facts, err := r.encode()
+		result, facts, err := encode(&r)
 		if err != nil {
 			return err
 		}
-		leftToPolicy := c.hasPolicy(r.Meter) && !r.hasFault()
-		resolvesItself := r.facts.Dividing && r.hasCause(AcrossBound)
-		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.part(), r.Meter, r.Start, r.End,
-			string(r.Status), result, facts, r.lacks(), r.forgotten, r.carried, r.carryCount, more, own,
+		leftToPolicy := c.HasPolicy(r.Meter) && !r.HasFault()
+		resolvesItself := r.Facts.Dividing && r.HasCause(verdict.AcrossBound)
+		_, err = c.DB.Exec(ctx, storeSQL, c.Lane, c.Records.Mode(), r.Customer, r.Invoice, r.Part(), r.Meter, r.Start, r.End,
+			string(r.Status), result, facts, r.Shortfall(), r.Forgotten, r.CarriedByItems, r.CarryCount, more, own,
 			leftToPolicy || resolvesItself, keys[r.Customer])
 		if err != nil {
 			return fmt.Errorf("store an invoice line: %w", err)
@@ -117,28 +105,28 @@ RETURNING invoice || '/' || part`
 
 // insertEqual writes the new and equal ones of some lines in one statement, and returns their keys. At a renewal, that
 // is nearly all. It leaves them to storeSQL if another database may have a decision about them.
-func (c *Config) insertEqual(ctx context.Context, lines []Result) (map[string]bool, error) {
+func insertEqual(ctx context.Context, c *scope.Config, lines []verdict.Result) (map[string]bool, error) {
 	var customers, invoices, parts, meters, results, allFacts []string
 	var starts, ends []time.Time
 	var governed []bool
 	for i := range lines {
 		r := &lines[i]
-		if !r.unstored || r.Status != Equal || len(r.Causes) > 0 || r.carryCount > 0 || c.several() {
+		if !r.Unstored || r.Status != verdict.Equal || len(r.Causes) > 0 || r.CarryCount > 0 || c.Several() {
 			continue
 		}
-		result, facts, err := r.encode()
+		result, facts, err := encode(r)
 		if err != nil {
 			return nil, err
 		}
 		customers = append(customers, r.Customer)
 		invoices = append(invoices, r.Invoice)
-		parts = append(parts, r.part())
+		parts = append(parts, r.Part())
 		meters = append(meters, r.Meter)
 		starts = append(starts, r.Start)
 		ends = append(ends, r.End)
 		results = append(results, result)
 		allFacts = append(allFacts, facts)
-		governed = append(governed, c.hasPolicy(r.Meter))
+		governed = append(governed, c.HasPolicy(r.Meter))
 	}
 	if customers == nil {
 		return nil, nil
@@ -153,25 +141,56 @@ func (c *Config) insertEqual(ctx context.Context, lines []Result) (map[string]bo
 }
 
 // encode returns the line's columns result and facts.
-func (r *Result) encode() (result, facts string, err error) {
+func encode(r *verdict.Result) (result, facts string, err error) {
 	resultJSON, err := json.Marshal(r)
 	if err != nil {
 		return "", "", err
 	}
-	factsJSON, err := json.Marshal(r.facts)
+	factsJSON, err := json.Marshal(r.Facts)
 	return string(resultJSON), string(factsJSON), err
 }
 
-const emptySQL = `
-UPDATE weir.invoice_lines g
-   SET status = 'equal', lacks = 0, compared_at = now(),
-       result = result - '{causes,why}'::text[] || '{"status": "equal", "expected": "0", "difference": null}'`
+// completeAll returns a copy of some results with the facts that only settling needs. The provider's events are known for
+// some time.
+func completeAll(ctx context.Context, c *scope.Config, lines []verdict.Result, known settle.Span) ([]verdict.Result, error) {
+	lines = slices.Clone(lines)
+	for i := range lines {
+		r := &lines[i]
+		r.Complete()
+		if err := notePricing(ctx, c, r, known); err != nil {
+			return nil, err
+		}
+	}
+	return lines, nil
+}
 
-// coveredGapsSQL empties the unsettled gaps that one line covers, as when a draft was finalized.
-const coveredGapsSQL = emptySQL + `
- WHERE unsettled AND exporter = $1 AND invoice = '' AND status <> 'equal' AND NOT ` + standsAloneSQL + `
-   AND EXISTS (SELECT FROM weir.invoice_lines l
-                WHERE (l.exporter, l.mode, l.customer, l.meter) = (g.exporter, g.mode, g.customer, g.meter)
-                  AND l.invoice <> '' AND l.status <> 'not_compared' AND NOT l.result ? 'replaced_by'
-                  AND NOT l.facts -> 'Line' ? 'Forgiven'
-                  AND l.period_start <= g.period_start AND l.period_end >= g.period_end)`
+// notePricing notes whether a line that differs shows some time in which its meter had another price, or none.
+// Where events are missing, timely usage may lack for that reason.
+func notePricing(ctx context.Context, c *scope.Config, r *verdict.Result, known settle.Span) error {
+	if _, lists := c.Provider.(feeds.UpdateFeed); !lists || r.Status != verdict.Differs || r.Invoice == "" {
+		return nil
+	}
+	terms, err := events.EndedTerms(ctx, c, r.Subscription)
+	for _, t := range terms[r.Subscription] {
+		switch {
+		case t.Meter != r.MeterID, !(feeds.Span{Start: r.Start.Add(time.Minute), End: r.End}).Has(t.End), t.Price == r.Price:
+		case t.Price == "":
+			r.Facts.Pricing = verdict.Unproven
+		default:
+			r.Facts.Repriced = true
+		}
+	}
+	if err != nil || !r.LacksTimely() {
+		return err
+	}
+	if !known.Has(r.Start) || !known.Has(r.End.Add(-feeds.Lag)) {
+		r.Facts.Pricing = verdict.Unproven
+	}
+	if r.Model == nil {
+		return nil
+	}
+	whole := &settle.Gap{Place: settle.Place{Cause: settle.Late, Period: r.Start, Closes: r.End}}
+	counts, err := c.Counts(ctx, r.Names(), r.Meter, []string{r.Model.TenantKey}, []*settle.Gap{whole})
+	r.Facts.Gap.Peak = counts != nil
+	return err
+}

@@ -1,11 +1,15 @@
-package invoice
+package store
 
 import (
+	"cmp"
+	"context"
+	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -41,4 +45,79 @@ type Settlement struct {
 type carriedItem struct {
 	*machine.Item
 	copies int64
+}
+
+// Cost is money before tax, in the currency's smallest unit.
+type Cost struct {
+	Amount   decimal.Decimal `json:"amount"`
+	Currency string          `json:"currency"` // with its unit, as in "cents (USD)"; "" if the cost is unknown
+}
+
+func (c Cost) String() string {
+	if c.Currency == "" {
+		return "unknown"
+	}
+	return settle.Money(c).String()
+}
+
+// newSettlement returns a settlement of a line, without an amount.
+func newSettlement(s *Stored) *Settlement {
+	d := Decision{Lane: s.Lane, Invoice: s.Invoice, Customer: s.Customer, Meter: s.Meter, Start: s.Start, End: s.End}
+	return &Settlement{Decision: d, line: s}
+}
+
+// PlanWriteOff returns the decision to leave a line's open difference as it is.
+func PlanWriteOff(s *Stored) *Settlement {
+	plan := newSettlement(s)
+	if s.Unsettled {
+		debt := s.Debt()
+		plan.Amount = debt.WriteOff("").WrittenOff
+	}
+	return plan
+}
+
+// Refuse returns a settlement that does nothing, and says why.
+func Refuse(s *Stored, why string) *Settlement {
+	plan := PlanWriteOff(s)
+	plan.Refused = why
+	return plan
+}
+
+// PlanPreviewed returns the settlement for a person's carry to the open line. It says if that is refused.
+func PlanPreviewed(ctx context.Context, c *scope.Config, s *Stored, preview settle.Preview, open *settle.Opening, now time.Time,
+) (*Settlement, error) {
+	if preview.Refused != "" {
+		return Refuse(s, preview.Refused), nil
+	}
+	plan := newSettlement(s)
+	plan.Amount = preview.Amount
+	plan.OwnCost = Cost(preview.OwnCost)
+	plan.NewCost = Cost(preview.NewCost)
+	plan.Warning = strings.Join(preview.Warnings, "; ")
+	plan.onto = &open.Quote.Line
+	plan.until = open.Closes
+	unsendable, err := makeItems(ctx, c, plan, now)
+	plan.Refused = unsendable.Obstacle().Why
+	return plan, err
+}
+
+// PlanDecision returns the settlement for a decision of the policy, or why its items can't be made. open may be nil
+// if nothing is carried.
+func PlanDecision(ctx context.Context, c *scope.Config, s *Stored, made settle.Decision, v settle.Verdict,
+	open *settle.Opening, now time.Time,
+) (*Settlement, settle.Unsendable, error) {
+	plan := newSettlement(s)
+	plan.Amount = made.Carried
+	plan.byHand = made.Amends.IsPositive()
+	if made.Carried.IsZero() {
+		return plan, settle.Unsendable{}, nil
+	}
+	plan.until = open.Closes
+	if made.Floor.IsPositive() { // a correction of the open line may call for amends, even after its invoice
+		plan.until = open.Closes.Add(Recent)
+	}
+	plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
+	plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
+	unsendable, err := makeItems(ctx, c, plan, cmp.Or(made.Dated, now))
+	return plan, unsendable, err
 }

@@ -1,4 +1,4 @@
-package invoice
+package store
 
 import (
 	"context"
@@ -11,6 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,7 +32,7 @@ const uncomparedSQL = `status = 'not_compared' AND lacks = 0 AND NOT result ? 'r
 type Stored struct {
 	ID   int64  `json:"id"`
 	Lane string `json:"lane"`
-	Result
+	verdict.Result
 	// Lacks is the usage that the line lacks, negative if it has too much. Carried and WrittenOff are parts of it.
 	Lacks      decimal.Decimal `json:"lacks"`
 	Carried    decimal.Decimal `json:"carried"`
@@ -47,12 +50,13 @@ type Stored struct {
 	// Refund is what the customer has paid too much, if the policy has asked for a refund and knows the price.
 	Refund Cost `json:"refund,omitzero"`
 
-	mode        string
+	Mode        string `json:"-"`
+	Provisional bool   `json:"-"` // a decision about it may still be taken back
+	Unbalanced  bool   `json:"-"` // its account is; only debts.Read sets it
+
 	carries     int
 	decisions   []decided
-	provisional bool      // a decision about it may still be taken back
-	reviewUntil time.Time // until then
-	unbalanced  bool      // its account is; only round.readBooks sets it
+	reviewUntil time.Time // it is provisional until then
 }
 
 // decided is an element of the column decisions.
@@ -72,7 +76,7 @@ func (s *Stored) Open() decimal.Decimal {
 // Filter selects stored lines. A zero field selects all. Customer may be an alias.
 type Filter struct {
 	Lane, Customer, Invoice, Meter string
-	Status                         Status
+	Status                         verdict.Status
 	Unsettled                      bool  // only those that wait for a person or the policy
 	NoQuestions                    bool  // leave out those that Questions adds up
 	Before                         int64 // only lower ids: the last one of the previous page
@@ -103,8 +107,8 @@ func List(ctx context.Context, db machine.DB, f Filter) ([]Stored, error) {
 		f.NoQuestions)
 }
 
-// reload returns a line as it is stored now, or the zero value if it is gone.
-func reload(ctx context.Context, db machine.DB, id int64) (Stored, error) {
+// Reload returns a line as it is stored now, or the zero value if it is gone.
+func Reload(ctx context.Context, db machine.DB, id int64) (Stored, error) {
 	found, err := list(ctx, db, `WHERE id = $1`, id)
 	if err != nil || len(found) == 0 {
 		return Stored{}, err
@@ -115,41 +119,18 @@ func reload(ctx context.Context, db machine.DB, id int64) (Stored, error) {
 func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stored, error) {
 	rows := fetch.Rows(ctx, db, "list invoice lines", listSQL+where, args...)
 	return fetch.Collect(rows, func(row pgx.CollectableRow) (s Stored, err error) {
-		err = row.Scan(&s.ID, &s.Lane, &s.mode, &s.Result, &s.facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
-			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote, &s.provisional,
+		err = row.Scan(&s.ID, &s.Lane, &s.Mode, &s.Result, &s.Facts, &s.carries, &s.Lacks, &s.Carried, &s.WrittenOff,
+			&s.Unsettled, &s.ComparedAt, &s.Uncompared, &s.Settling, &s.decisions, &s.Free, &s.PolicyNote, &s.Provisional,
 			&s.reviewUntil)
-		s.Item = s.facts.Line.Item
-		s.Origin = string(s.facts.Gap.Cause)
-		s.Settled = s.flawed() && !s.Unsettled
+		s.Item = s.Facts.Line.Item
+		s.Origin = string(s.Facts.Gap.Cause)
+		s.Settled = s.Flawed() && !s.Unsettled
 		s.Refund = s.refund()
-		if s.PolicyNote == settle.InPendingItem && len(s.Causes) > 0 && s.Causes[0].Code == NoLine {
+		if s.PolicyNote == settle.InPendingItem && len(s.Causes) > 0 && s.Causes[0].Code == verdict.NoLine {
 			s.Causes[0].Why = "on no line yet" // the comparison doesn't know of the item, and advises to bill by hand
 		}
 		return s, err
 	})
-}
-
-// Recall adds to a report what only the stored results know: which differences are settled, and which usage has no line.
-func Recall(ctx context.Context, c Config, q Query, report *Report) error {
-	stored, err := List(ctx, c.DB, Filter{Lane: c.Lane, Customer: q.Customer, Invoice: q.Invoice, Meter: q.Meter})
-	lines := map[string]Stored{}
-	for _, s := range stored {
-		switch {
-		case s.Invoice != "":
-			lines[s.key()] = s
-		case s.Unsettled:
-			report.Unlined = append(report.Unlined, s)
-		case s.Status == NotCompared:
-			report.Excused = append(report.Excused, s)
-		}
-	}
-	for i := range report.Lines {
-		r := &report.Lines[i]
-		s, known := lines[r.key()]
-		r.Settling = s.Settling
-		r.Settled = known && !s.Unsettled && r.flawed() && s.Lacks.Equal(r.lacks())
-	}
-	return err
 }
 
 const recentSQL = `
@@ -165,8 +146,8 @@ const allRecentSQL = `
         OFFSET 0) l
  WHERE exporter = $1 AND mode = $2`
 
-// customers returns those with a line that ends at since or later, or is unsettled.
-func (c *Config) customers(ctx context.Context, since time.Time) ([]string, error) {
+// Customers returns those with a line that ends at since or later, or is unsettled.
+func Customers(ctx context.Context, c *scope.Config, since time.Time) ([]string, error) {
 	return fetch.Values[string](ctx, c.DB, "read invoice lines", `SELECT DISTINCT customer`+allRecentSQL,
 		c.Lane, c.Records.Mode(), since)
 }
@@ -178,15 +159,29 @@ SELECT result, facts, carries > 0 OR written_off <> 0
        LATERAL (SELECT *` + recentSQL + ` AND customer = name OFFSET 0) l
  ORDER BY id`
 
-// load returns the customers' stored results: those that end at since or later, or are unsettled.
-func (c *Config) load(ctx context.Context, customers []string, since time.Time) ([]Result, error) {
+// Load returns the customers' stored results: those that end at since or later, or are unsettled.
+func Load(ctx context.Context, c *scope.Config, customers []string, since time.Time) ([]verdict.Result, error) {
 	rows := fetch.Rows(ctx, c.DB, "read invoice lines", loadSQL, c.Lane, c.Records.Mode(), since, customers)
-	return fetch.Collect(rows, func(row pgx.CollectableRow) (Result, error) {
-		var r Result
-		err := row.Scan(&r, &r.facts, &r.decided)
-		start := r.Start // see startAtPrices
-		r.Line = Line(r.facts.Line)
+	return fetch.Collect(rows, func(row pgx.CollectableRow) (verdict.Result, error) {
+		var r verdict.Result
+		err := row.Scan(&r, &r.Facts, &r.Decided)
+		start := r.Start // that of its price: see verdict.Result.StartAt
+		r.Line = feeds.Line(r.Facts.Line)
 		r.Start = start
 		return r, err
 	})
+}
+
+// Recent is for how long after its end a settled line is compared again.
+const Recent = 2 * feeds.LookBack
+
+const restingSQL = `SELECT customer` + allRecentSQL + `
+ GROUP BY 1
+HAVING every(status = 'equal' AND invoice <> '') AND abs(hashtext(customer) % $4) <> $5`
+
+// RestingCustomers returns those whose lines since a time are all equal. Each has one of so many turns, and is left
+// out in it.
+func RestingCustomers(ctx context.Context, db machine.DB, lane, mode string, since time.Time, turns, turn int,
+) ([]string, error) {
+	return fetch.Values[string](ctx, db, "read invoice lines", restingSQL, lane, mode, since, turns, turn)
 }

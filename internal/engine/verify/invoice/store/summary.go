@@ -1,4 +1,4 @@
-package invoice
+package store
 
 import (
 	"context"
@@ -92,8 +92,8 @@ SELECT json_build_object('top', max(top), 'at', max(at),
   FROM counts
 HAVING sum(unnoted) >= $2::bigint`
 
-// noteCounts renews the note, if many lines aren't in it, or if it may have some that are gone.
-func noteCounts(ctx context.Context, db machine.DB, anew bool) error {
+// NoteCounts renews the note, if many lines aren't in it, or if it may have some that are gone.
+func NoteCounts(ctx context.Context, db machine.DB, anew bool) error {
 	notes, err := fetch.Values[json.RawMessage](ctx, db, "count invoice lines", noteSQL, anew, countedFrom)
 	switch {
 	case err != nil:
@@ -197,7 +197,7 @@ func CarryProceeds(ctx context.Context, db machine.DB, f Filter) ([]Proceeds, er
 		}
 		var debts []settle.Debt
 		for i := range lines {
-			debts = append(debts, lines[i].debt())
+			debts = append(debts, lines[i].Debt())
 		}
 		for _, carry := range settle.CarryProceeds(debts) {
 			if f.Invoice != "" && f.Invoice != lines[carry.Debt].Invoice {

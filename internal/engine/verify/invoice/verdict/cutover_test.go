@@ -1,4 +1,4 @@
-package invoice
+package verdict
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,20 +29,20 @@ func TestLinesOfTwoReporters(t *testing.T) {
 		"the job's part hides an unsent item":  {500, 7, false, "differs unsent -7"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &Result{Line: Line{Start: start, End: end, Drafted: end, Fixed: end, Quantity: decimal.NewFromInt(tt.quantity)}, Status: NotCompared}
+			r := &Result{Line: feeds.Line{Start: start, End: end, Drafted: end, Fixed: end, Quantity: decimal.NewFromInt(tt.quantity)}, Status: NotCompared}
 			line := newTally(r)
-			line.formula = reconcile.Sum
+			line.formula = ledger.Sum
 			line.reported = &reported{amount: decimal.NewFromInt(100), whole: tt.whole}
-			line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: reconcile.Usage{At: sent, Value: decimal.NewFromInt(10)}})
+			line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: ledger.Usage{At: sent, Value: decimal.NewFromInt(10)}})
 			if tt.unsent != 0 {
-				line.add(&ledger.Entry{State: machine.Pending, Usage: reconcile.Usage{At: sent, Value: decimal.NewFromInt(tt.unsent)}})
+				line.add(&ledger.Entry{State: machine.Pending, Usage: ledger.Usage{At: sent, Value: decimal.NewFromInt(tt.unsent)}})
 			}
-			judgeShared(line, func(*Line) (Terms, error) { return Terms{}, nil })
+			judgeShared(line, func(*feeds.Line) (feeds.Terms, error) { return feeds.Terms{}, nil })
 			got := string(r.Status)
 			for _, c := range r.Causes {
 				got += fmt.Sprint(" ", c.Code, " ", c.Quantity)
 			}
-			if got != tt.want || r.lacks().IntPart() != -r.Difference.Decimal.IntPart() {
+			if got != tt.want || r.Shortfall().IntPart() != -r.Difference.Decimal.IntPart() {
 				t.Errorf("want %s, got %s: %+v", tt.want, got, r)
 			}
 		})

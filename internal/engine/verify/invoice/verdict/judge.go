@@ -1,4 +1,4 @@
-package invoice
+package verdict
 
 import (
 	"cmp"
@@ -11,13 +11,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 const freeTrial = "the period is a trial, whose usage is free"
 
 // judge sets the status of a line. It calls terms only if the line differs, or its usage is below 0.
-func judge(t *tally, terms func(*Line) (Terms, error)) {
+func judge(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 	r := read(t)
 	sure, _ := t.choices()
 	expected := r.value(nil)
@@ -43,7 +43,7 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		t.inconclusive = true
 	case lacks && len(t.sharedWith) > 0:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
-		t.facts.Twins = slices.Sorted(slices.Values(t.sharedWith))
+		t.Facts.Twins = slices.Sorted(slices.Values(t.sharedWith))
 		t.inconclusive = true
 	}
 	sum := t.total(nil).Sum
@@ -55,9 +55,9 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		switch {
 		case found.Trial, found.MaybeTrial && emptied:
 			t.Why = freeTrial
-		case explained && billsLastMinute && !found.EndedAt.IsZero() && t.formula != reconcile.Last:
+		case explained && billsLastMinute && !found.EndedAt.IsZero() && t.formula != ledger.Last:
 			t.includeLastMinute(found.EndedAt)
-			t.facts.LastMinute = r.value(nil).Sub(expected)
+			t.Facts.LastMinute = r.value(nil).Sub(expected)
 			judge(t, terms)
 			return
 		case explained, !lacks:
@@ -81,23 +81,23 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 		t.Status = Differs
 		t.Difference = decimal.NewNullDecimal(t.Quantity.Sub(expected))
 		t.Causes = causes
-		t.facts.Rounded = !explained && t.Truncated && t.fractions
+		t.Facts.Rounded = !explained && t.Truncated && t.fractions
 	}
 	if explained {
-		t.facts.Missed = cmp.Or(t.timeOf(causes), t.facts.Missed)
+		t.Facts.Missed = cmp.Or(t.timeOf(causes), t.Facts.Missed)
 	}
 	t.foreign = len(t.cells) == 0
-	t.facts.Divided = r.divided || t.Roundings > 0
+	t.Facts.Divided = r.divided || t.Roundings > 0
 	for _, c := range t.Causes {
 		if c.Code == Late && (c.group.sure || t.Estimated) && explained {
-			t.facts.Late = t.facts.Late.Sub(c.Quantity)
+			t.Facts.Late = t.Facts.Late.Sub(c.Quantity)
 		}
 	}
 	r.annotate(expected)
 	switch {
 	case !sum.IsNegative(), t.Quantity.IsNegative():
-	case !t.credited && t.facts.Follows.End.IsZero() && (!t.refunds || !t.unlined.Add(sum).IsNegative()):
-		t.facts.Swallowed = sum.Neg()
+	case !t.credited && t.Facts.Follows.End.IsZero() && (!t.refunds || !t.unlined.Add(sum).IsNegative()):
+		t.Facts.Swallowed = sum.Neg()
 	case equal:
 		t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
 	default:
@@ -106,10 +106,10 @@ func judge(t *tally, terms func(*Line) (Terms, error)) {
 }
 
 // timeOf returns when the usage of some causes was, without that of stuck items. It is zero if no item tells.
-func (t *tally) timeOf(causes []Cause) (all Span) {
+func (t *Tally) timeOf(causes []Cause) (all feeds.Span) {
 	for _, c := range causes {
-		if s, known := t.times[c.group]; known && !slices.Contains(stuck, c.Code) {
-			all = all.including(s.Start).including(s.End.Add(-time.Minute))
+		if s, known := t.times[c.group]; known && !c.Code.IsStuck() {
+			all = all.Including(s.Start).Including(s.End.Add(-time.Minute))
 		}
 	}
 	return all
@@ -117,20 +117,20 @@ func (t *tally) timeOf(causes []Cause) (all Span) {
 
 // judgeReplaced sets the status of a line that is void, or whose usage another invoice has counted again. The line
 // bills only what was carried forward from it, and should bill nothing.
-func (t *tally) judgeReplaced() {
-	if t.carried.IsZero() {
+func (t *Tally) judgeReplaced() {
+	if t.CarriedByItems.IsZero() {
 		t.Why = cmp.Or(t.Why, "the invoice is void, and "+t.ReplacedBy+" replaces it")
 		return
 	}
 	t.Status = Differs
-	t.Quantity = t.carried
+	t.Quantity = t.CarriedByItems
 	t.Expected = decimal.NewNullDecimal(decimal.Zero)
-	t.Difference = decimal.NewNullDecimal(t.carried)
-	t.Causes = []Cause{{Code: Regenerated, Quantity: t.carried, Why: meanings[Regenerated]}}
-	t.facts.CarryOpen = t.carryOpen
+	t.Difference = decimal.NewNullDecimal(t.CarriedByItems)
+	t.Causes = []Cause{{Code: Regenerated, Quantity: t.CarriedByItems, Why: meanings[Regenerated]}}
+	t.Facts.CarryOpen = t.carryOpen
 	if t.Void {
 		t.Why = ""
-		t.Causes[0] = Cause{Code: onVoid, Quantity: t.carried, Why: "carried forward from an invoice that was then voided"}
+		t.Causes[0] = Cause{Code: onVoid, Quantity: t.CarriedByItems, Why: "carried forward from an invoice that was then voided"}
 	}
 }
 
@@ -142,8 +142,8 @@ func (r reading) annotate(expected decimal.Decimal) {
 	} else if r.DivideBy > 1 {
 		note("compared before the price divides the usage by %d", r.DivideBy)
 	}
-	if !r.facts.LastMinute.IsZero() {
-		note("weir's number includes %s from the minute in which the subscription has ended", r.facts.LastMinute)
+	if !r.Facts.LastMinute.IsZero() {
+		note("weir's number includes %s from the minute in which the subscription has ended", r.Facts.LastMinute)
 	}
 	if r.Truncated && !expected.IsInteger() {
 		note("the invoice shows no fraction, so a difference of less than 1 can't be seen")
@@ -151,21 +151,21 @@ func (r reading) annotate(expected decimal.Decimal) {
 	if len(r.sharedWith) > 0 {
 		note("another line bills the same meter in this period: the customer may pay twice")
 	}
-	if r.before > 0 {
-		note("the line begins after its invoice's period, and no line was found for the usage before it (items: %d)", r.before)
+	if r.EarlierItems > 0 {
+		note("the line begins after its invoice's period, and no line was found for the usage before it (items: %d)", r.EarlierItems)
 	}
 }
 
 // reading is a tally in the unit of its line.
 type reading struct {
-	*tally
+	*Tally
 	divided bool // the line shows its quantity after dividing by DivideBy
 }
 
 // read returns the reading that is nearer to the line: nobody knows which one the provider shows.
-func read(t *tally) reading {
-	plain := reading{tally: t}
-	divided := reading{tally: t, divided: true}
+func read(t *Tally) reading {
+	plain := reading{Tally: t}
+	divided := reading{Tally: t, divided: true}
 	sure, _ := t.choices()
 	distance := func(r reading) decimal.Decimal {
 		return decimal.Min(r.value(nil).Sub(t.Quantity).Abs(), r.value(sure).Sub(t.Quantity).Abs())
@@ -204,14 +204,14 @@ func (r reading) matches(value decimal.Decimal) bool {
 
 // blur returns how far a sum of doubles may be from the exact one: each addition of a fraction may be off by 2^-53.
 func (r reading) blur() decimal.Decimal {
-	if !r.fractions || r.formula != reconcile.Sum || r.divided {
+	if !r.fractions || r.formula != ledger.Sum || r.divided {
 		return decimal.Zero
 	}
 	return r.size.Mul(decimal.NewFromInt(r.total(nil).Events + 1)).Mul(decimal.New(112, -18))
 }
 
 // choices returns the groups that can't be on the line, and those that may be, in a fixed order.
-func (t *tally) choices() (sure, open choice) {
+func (t *Tally) choices() (sure, open choice) {
 	for _, g := range slices.SortedFunc(maps.Keys(t.groups), func(a, b group) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) }) {
 		if g.sure {
 			sure = append(sure, g)
@@ -246,7 +246,7 @@ func (r reading) explain() (causes []Cause, explained bool) {
 		return r.causes(slices.MinFunc(fit, likelier)), true
 	case slices.ContainsFunc(r.total(sure).Latest, func(e ledger.Event) bool { return r.matches(r.scale(e.Value)) }):
 		return rest(SameSecond, sure), true
-	case r.formula == reconcile.Last && slices.ContainsFunc(open, func(g group) bool { return g.code != AtStart && g.code != AtEnd }):
+	case r.formula == ledger.Last && slices.ContainsFunc(open, func(g group) bool { return g.code != AtStart && g.code != AtEnd }):
 		// If only some of a group's levels came in time, the line may have any of them.
 	case r.Quantity.GreaterThan(r.value(most)):
 		return rest(MoreAtProvider, most), false
@@ -278,7 +278,7 @@ func (r reading) doubts(c choice) (n int) {
 		switch {
 		case g.code == JustBefore, g.code == DuringGrace:
 			n++
-		case g.code == AtEnd && r.formula != reconcile.Last && r.value(choice{g}).GreaterThan(r.value(nil)):
+		case g.code == AtEnd && r.formula != ledger.Last && r.value(choice{g}).GreaterThan(r.value(nil)):
 			n += 2
 		}
 	}

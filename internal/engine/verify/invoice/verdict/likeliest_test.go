@@ -1,4 +1,4 @@
-package invoice
+package verdict
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -15,13 +15,13 @@ import (
 func TestAnUncertainItemIsTheLikelierCause(t *testing.T) {
 	end := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
 	sent, five := end.Add(-time.Minute), decimal.NewFromInt(5)
-	r := &Result{Line: Line{Start: end.AddDate(0, -1, 0), End: end, Drafted: end, Fixed: end.Add(time.Hour), Quantity: five}, Status: NotCompared}
+	r := &Result{Line: feeds.Line{Start: end.AddDate(0, -1, 0), End: end, Drafted: end, Fixed: end.Add(time.Hour), Quantity: five}, Status: NotCompared}
 	line := newTally(r)
-	line.formula = reconcile.Sum
-	usage := reconcile.Usage{At: end.Add(-time.Hour), Value: five}
+	line.formula = ledger.Sum
+	usage := ledger.Usage{At: end.Add(-time.Hour), Value: five}
 	line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: usage})
 	line.add(&ledger.Entry{State: machine.Uncertain, Attempted: sent, Usage: usage})
-	judge(line, func(*Line) (Terms, error) { return Terms{}, nil })
+	judge(line, func(*feeds.Line) (feeds.Terms, error) { return feeds.Terms{}, nil })
 	if len(r.Causes) != 1 || r.Causes[0].Code != Uncertain {
 		t.Errorf("want the cause uncertain, got %+v", r.Causes)
 	}

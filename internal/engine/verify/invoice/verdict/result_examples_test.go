@@ -1,4 +1,4 @@
-package invoice
+package verdict
 
 import (
 	"slices"

@@ -24,7 +24,7 @@ short_windows AS (
                          OR w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC') AS may_have_late_item,
                          w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AS stamped_in_minute,
                          b.sharp AND coalesce(w.first_at, w.from_at) >= b.at AS surely_after,
-                         -- Where weir has an edge, compare_levels.sql finds the right level.
+                         -- Where weir has an edge, levels.sql finds the right level.
                          w.aggregate = 'last' AND b.kind IS NOT NULL AS level_is_known) fact
             WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter)
               AND w.from_at > b.at - interval '61 minutes' AND w.from_at <= b.at

@@ -1,20 +1,6 @@
-package invoice
+package compare
 
-import (
-	"cmp"
-	"context"
-	"fmt"
-	"slices"
-	"time"
-
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-)
-
-// Around a cutover, another job reports a part of a line. weir's number then includes what its windows have counted for that part.
-
-// OldReporter is the cause of a difference that the items don't explain, in a line that another job has reported to.
-const OldReporter Code = "old_reporter"
+import "context"
 
 // isCustomersSQL holds if the window w belongs to the customer of the row m. Only a tenant with a history has to be asked about.
 const isCustomersSQL = `CASE WHEN (SELECT count(DISTINCT customer) FROM weir.payers WHERE (tenant_key, exporter) = (l.tenant_key, $1)) > 1
@@ -64,60 +50,7 @@ SELECT l.tenant_key, m.configured, m.mapping_version, m.at, l.n, '', m.at,
 
 // addReported notes in each tally what another job has reported to its line.
 func (c *comparison) addReported(ctx context.Context) error {
-	found, err := c.find(ctx, reportedSQL, c.tallies)
-	for _, f := range found {
-		o := cmp.Or(f.line.reported, &reported{})
-		o.amount = o.amount.Add(f.amount)
-		o.whole = o.whole || f.flag
-		o.until = ledger.Later(o.until, f.at.Add(time.Second))
-		f.line.reported = o
-		f.line.refunds = false // the other job's part may be unknown
-	}
+	found, err := c.find(ctx, reportedSQL, c.sheet.Tallies)
+	c.sheet.AddReported(found)
 	return err
-}
-
-// judgeShared is judge for a line that another job may have reported to. What neither the items nor weir's count of the other
-// part explain is a difference only if weir has counted the whole period, or if the line has less than weir alone has sent.
-func judgeShared(t *tally, terms func(*Line) (Terms, error)) {
-	o := t.reported
-	foreign := len(t.cells) == 0
-	if o == nil || t.formula == reconcile.Last && o.until.Before(t.End) && !foreign {
-		judge(t, terms)
-		return
-	}
-	if t.formula != reconcile.Last {
-		c := t.cells[class{}]
-		c.Plus(ledger.Total{Events: o.amount.IntPart(), Sum: o.amount})
-		t.cells[class{}] = c
-	}
-	judge(t, terms)
-	t.foreign = foreign
-	if t.formula == reconcile.Last {
-		if t.Status == Differs {
-			t.excuse("another job has reported the period's latest level")
-		}
-		return
-	}
-	if t.Status != NotCompared {
-		t.Notes = append(t.Notes, fmt.Sprintf("weir's number includes %s that it counted in shadow mode, for another job to report", o.amount))
-	}
-	i := slices.IndexFunc(t.Causes, func(c Cause) bool { return c.Code == MoreAtProvider || c.Code == LessAtProvider })
-	if i < 0 || t.Causes[i].Quantity.Neg().GreaterThan(o.amount) {
-		return
-	}
-	rest := t.Causes[i].Quantity
-	switch {
-	case o.whole:
-		t.Causes[i].Code = OldReporter
-		t.Causes[i].Why = "another job has reported a part of the period, and probably not what weir has counted for it"
-	case len(t.Causes) == 1:
-		t.Notes = t.Notes[:len(t.Notes)-1]
-		t.excuse(fmt.Sprintf("another job has reported a part of the period, and weir began to count within it: beside weir's items the line has %s, and weir has counted %s for that job",
-			o.amount.Add(rest), o.amount))
-	default: // weir's own items lack
-		t.Causes = slices.Delete(t.Causes, i, i+1)
-		t.Expected.Decimal = t.Expected.Decimal.Add(rest)
-		t.Difference.Decimal = t.Difference.Decimal.Sub(rest)
-		t.Notes = append(t.Notes, fmt.Sprintf("it also includes %s that the other job seems to have reported beyond that", rest))
-	}
 }

@@ -1,11 +1,10 @@
-package invoice
+package compare
 
 import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -35,78 +34,37 @@ func (r sameAccount) Usage(it *machine.Item) (ledger.Usage, bool) {
 
 // addOtherLanes adds those items to the tallies.
 func (c *comparison) addOtherLanes(ctx context.Context) error {
-	if len(c.tallies) == 0 {
+	if len(c.sheet.Tallies) == 0 {
 		return nil
 	}
 	lanes, err := fetch.Values[string](ctx, c.DB, "look for lanes with the same account", otherLanesSQL, c.Lane, c.Records.Mode())
 	if err != nil {
 		return err
 	}
-	doubtful := map[*tally][]*ledger.Entry{} // accepted while the invoice was a draft
 	for _, lane := range lanes {
-		err := c.eachOfLane(ctx, lane, func(t *tally, it *ledger.Entry) {
-			switch fate(it, &t.Line).code {
-			case "":
-				c.addOfOtherLane(t, it)
-			case JustBefore, DuringGrace:
-				doubtful[t] = append(doubtful[t], it)
-			}
-		})
-		if err != nil {
+		if err := c.readLane(ctx, lane); err != nil {
 			return err
 		}
 	}
-	for t, items := range doubtful {
-		r := read(t)
-		if expected := r.value(nil); r.matches(expected) || t.formula != reconcile.Last && t.Quantity.LessThan(expected) {
-			continue
-		}
-		for _, it := range items {
-			c.addOfOtherLane(t, it)
-		}
-	}
+	c.sheet.CloseOtherLanes()
 	return nil
 }
 
-// eachOfLane calls do for each of another lane's items and each line whose period has it.
-func (c *comparison) eachOfLane(ctx context.Context, lane string, do func(*tally, *ledger.Entry)) error {
-	named := map[string][]*tally{}
-	var lines []*Result
+// readLane gives the sheet another lane's items.
+func (c *comparison) readLane(ctx context.Context, lane string) error {
 	var customers []string
-	since := c.tallies[0].Start
-	for _, t := range c.tallies {
-		for _, name := range t.names() {
-			named[name] = append(named[name], t)
-		}
-		customers = append(customers, t.names()...)
-		lines = append(lines, t.Result)
+	since := c.sheet.Tallies[0].Start
+	for _, t := range c.sheet.Tallies {
+		customers = append(customers, t.Names()...)
 		since = ledger.Earlier(since, t.Start)
 	}
-	parts := c.ledger()
+	parts := c.Ledger()
 	for i := range parts {
 		parts[i].Lane = lane
 		parts[i].Records = sameAccount{c.Records}
 	}
-	q := c.query(since, ledger.OfCustomers(ledger.Names(customers)).StampedSince(since), lineRuns(lines, false))
-	forgotten, err := parts.Read(ctx, q, func(it *ledger.Entry) {
-		for _, t := range named[it.Customer] {
-			if t.Meter == it.Meter && t.span().has(it.At) && it.Cancel == nil && !t.leavesToNamesake(it) {
-				do(t, it)
-			}
-		}
-	})
+	q := c.Query(since, ledger.OfCustomers(ledger.Names(customers)).StampedSince(since), c.sheet.Runs())
+	forgotten, err := parts.Read(ctx, q, c.sheet.AddOfOtherLane)
 	c.forgotten = ledger.Later(c.forgotten, forgotten)
 	return err
-}
-
-func (c *comparison) addOfOtherLane(t *tally, it *ledger.Entry) {
-	t.onlyOfOthers = t.onlyOfOthers || len(t.cells) == 0
-	t.addToCell(class{}, it)
-	t.size = t.size.Add(it.Value.Abs()).Add(it.Rest().Sum)
-	t.fractions = t.fractions || !it.Value.IsInteger()
-	if it.SubjectKind == ledger.Window {
-		c.tenants[it.Customer][it.TenantKey] = true
-	} else {
-		t.byHand = true
-	}
 }

@@ -1,19 +1,15 @@
-package invoice
+package compare
 
 import (
 	"cmp"
 	"context"
 	_ "embed"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/shopspring/decimal"
-
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // linesSQL begins a statement about the windows of the lines $3 to $6, which it numbers. It lists each line's tenants and
@@ -44,22 +40,11 @@ WITH lines AS MATERIALIZED (
             LIMIT 1) e ON true
 )`
 
-// finding is a row of a statement that begins with linesSQL.
-type finding struct {
-	line     *tally
-	database string
-	tenant   string
-	meter    string // weir's
-	at       time.Time
-	flag     bool
-	amount   decimal.Decimal
-}
-
 // find runs a statement that begins with linesSQL in all databases. Its rows have the columns of ledger.Windows, a
 // line's number, and the fields of a finding from meter on. It returns those that the lane sends to the line's customer
 // and meter.
-func (c *comparison) find(ctx context.Context, sql string, lines []*tally) ([]finding, error) {
-	var all []finding
+func (c *comparison) find(ctx context.Context, sql string, lines []*verdict.Tally) ([]verdict.Finding, error) {
+	var all []verdict.Finding
 	for some := range slices.Chunk(lines, linesAtOnce) {
 		found, err := c.findAmong(ctx, some, sql)
 		if err != nil {
@@ -81,16 +66,16 @@ type extent struct {
 	sharp      bool
 }
 
-func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string) ([]finding, error) {
+func (c *comparison) findAmong(ctx context.Context, some []*verdict.Tally, sql string) ([]verdict.Finding, error) {
 	tenants := map[string]map[string]bool{}
-	var lines [][]*tally // by the number of their extent
+	var lines [][]*verdict.Tally // by the number of their extent
 	numbers := map[extent]int{}
 	var customers []string
 	var starts, ends []time.Time
 	var whole, sharp []bool
 	for _, t := range some {
-		for _, name := range t.names() {
-			tenants[name] = c.tenants[name]
+		for _, name := range t.Names() {
+			tenants[name] = c.sheet.Tenants[name]
 			e := extent{customer: name, start: t.Start, end: t.End, sharp: t.Sharp}
 			e.whole = !cmp.Or(t.InvoiceStart, t.Start).Before(t.Start)
 			if n, known := numbers[e]; known {
@@ -98,7 +83,7 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string) (
 				continue
 			}
 			numbers[e] = len(lines)
-			lines = append(lines, []*tally{t})
+			lines = append(lines, []*verdict.Tally{t})
 			customers = append(customers, name)
 			starts = append(starts, t.Start)
 			ends = append(ends, t.End)
@@ -107,20 +92,20 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string) (
 		}
 	}
 	named, _ := json.Marshal(tenants) // texts: it can't fail
-	found := make([][]finding, len(c.ledger()))
-	err := c.ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
+	found := make([][]verdict.Finding, len(c.Ledger()))
+	err := c.Ledger().AtOnce(ctx, func(ctx context.Context, i int, d ledger.Part) error {
 		var n int
-		var f finding
+		var f verdict.Finding
 		return d.EachWindow(ctx, ledger.Windows{
 			SQL:     sql,
 			Args:    []any{customers, starts, ends, whole, string(named), sharp},
-			Columns: []any{&n, &f.meter, &f.at, &f.flag, &f.amount},
+			Columns: []any{&n, &f.Meter, &f.At, &f.Flag, &f.Amount},
 			Sent:    true,
 		}, func(tenant string, u ledger.Usage) {
-			f.tenant = tenant
-			f.database = d.Label
-			for _, f.line = range lines[n-1] {
-				if u.Customer == customers[n-1] && u.Meter == f.line.Meter {
+			f.Tenant = tenant
+			f.Database = d.Label
+			for _, f.Line = range lines[n-1] {
+				if u.Customer == customers[n-1] && u.Meter == f.Line.Meter {
 					found[i] = append(found[i], f)
 				}
 			}
@@ -132,86 +117,32 @@ func (c *comparison) findAmong(ctx context.Context, some []*tally, sql string) (
 // A line that equals the items is still wrong if raw usage was added up across its bounds, or a maximum within other
 // ones. That happens if weir learns of a period late or never, and can't read the rows again.
 
-//go:embed compare_crossing.sql
+//go:embed crossing.sql
 var crossingSteps string
 
 // crossingSQL returns the windows that don't fit the lines' bounds.
 var crossingSQL = linesSQL + ",\n" + crossingSteps
 
-// doubt takes back the verdict of a line that equals the items, since it may still be wrong by up to an amount. It then
-// waits for a person, as one that differs does.
-func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
-	r.Status = NotCompared
-	r.Why = "the line equals the items, but " + why
-	r.Causes = []Cause{{Code: code, Quantity: amount.Neg(), Possible: true, Why: meanings[code]}}
-}
-
-// doubtBounds takes back the verdict of equal lines whose windows don't fit their bounds, and adds a note to those that differ.
+// doubtBounds looks for windows that don't fit the lines' bounds.
 func (c *comparison) doubtBounds(ctx context.Context) error {
-	found, err := c.find(ctx, crossingSQL, c.tallies)
-	noted := map[*tally]bool{}
-	for _, f := range found {
-		f.line.facts.Dividing = f.line.facts.Dividing || f.meter != ""
-		// A declined update divides a period at one price, so either line may have the usage.
-		if noted[f.line] || f.line.facts.Follows == (earlierLine{End: f.at.UTC(), Price: f.line.Price, Void: true}) {
-			continue
-		}
-		noted[f.line] = true
-		at := f.at
-		total := f.amount
-		why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
-		if f.flag {
-			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so %s may be usage of either side", at.UTC().Format(time.RFC3339), total)
-		}
-		switch l := f.line; l.Status {
-		case Equal:
-			if terms, _ := c.terms(ctx, l); !terms.Trial { // the comparison notes the error
-				l.doubt(AcrossBound, total, why)
-			}
-		case Differs:
-			l.Notes = append(l.Notes, why)
-			l.facts.Crossed = true
-		}
-	}
+	found, err := c.find(ctx, crossingSQL, c.sheet.Tallies)
+	c.sheet.DoubtBounds(found, c.asker(ctx))
 	return err
 }
 
 // Only the latest of several levels becomes an item, so the items can't show that a line's own level was never sent.
 // The windows can.
 
-//go:embed compare_levels.sql
+//go:embed levels.sql
 var levelsSteps string
 
 // levelsSQL returns the level that a database's windows give each line.
 var levelsSQL = linesSQL + ",\n" + levelsSteps
 
-// addLevels adds a line's level to its tally if no item has it.
+// addLevels reads the levels that the windows give the lines.
 func (c *comparison) addLevels(ctx context.Context) error {
-	found, err := c.find(ctx, levelsSQL, c.without(func(t *tally) bool { return t.formula != reconcile.Last || t.byHand }))
-	// A tenant who has moved has a level in several databases. The one with the latest usage holds.
-	slices.SortStableFunc(found, func(a, b finding) int { return b.at.Compare(a.at) })
-	levels := map[*tally]decimal.Decimal{}
-	senders := map[*tally][][2]string{} // databases and meters
-	changed := map[*tally]time.Time{}   // when each got its level
-	seen := map[finding]bool{}
-	for _, f := range found {
-		if of := (finding{line: f.line, tenant: f.tenant, meter: f.meter}); !seen[of] {
-			seen[of] = true
-			levels[f.line] = levels[f.line].Add(f.amount)
-			senders[f.line] = append(senders[f.line], [2]string{f.database, f.meter})
-			changed[f.line] = ledger.Later(changed[f.line], f.at, f.line.Start)
-		}
-	}
-	for t, level := range levels {
-		cause := MissedLevel
-		if len(slices.Compact(senders[t])) > 1 {
-			cause = SharedLevel
-		}
-		if !t.usage(nil).Equal(decimal.Max(level, decimal.Zero)) {
-			t.addLacking(cause, level)
-			t.times[group{code: cause, sure: true}] = Span{}.including(changed[t])
-		}
-	}
+	found, err := c.find(ctx, levelsSQL, c.sheet.Levels())
+	c.sheet.AddLevels(found)
 	return err
 }
 
@@ -242,25 +173,9 @@ SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens,
    AND NOT b.moved
    AND EXISTS (SELECT FROM weir.windows WHERE aggregate IN ('last', 'max', 'unique'))`
 
-// moveSurpluses takes each such surplus from the tally of the old price, and adds it to that of the new one.
+// moveSurpluses reads those surpluses.
 func (c *comparison) moveSurpluses(ctx context.Context) error {
-	found, err := c.find(ctx, surplusSQL, c.without(func(t *tally) bool { return t.formula != reconcile.Sum }))
-	for _, f := range found {
-		if !f.flag {
-			f.amount = f.amount.Neg()
-		} else if f.amount.IsNegative() {
-			f.line.facts.Misdated = f.line.facts.Misdated.Add(f.amount)
-		}
-		f.line.addLacking(correctedMax, f.amount)
-	}
+	found, err := c.find(ctx, surplusSQL, c.sheet.Sums())
+	c.sheet.MoveSurpluses(found)
 	return err
-}
-
-// coverMisdated takes the corrections out of a gap that the next price's line already lists.
-func coverMisdated(g *settle.Gap, of account, stored []*Result) {
-	for _, l := range stored {
-		if l.Meter == of.Meter && l.Subscription == g.Subscription && l.Start.Equal(g.End.Truncate(time.Minute)) {
-			g.Covered = g.Covered.Add(settle.Common(g.Owed(), l.facts.Misdated))
-		}
-	}
 }

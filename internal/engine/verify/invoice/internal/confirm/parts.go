@@ -1,4 +1,4 @@
-package invoice
+package confirm
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -26,11 +26,11 @@ func (p *proof) release() {
 }
 
 // parts returns spans of time in which about so many of the released items were enqueued.
-func (p *proof) parts(size int) (all []Span) {
+func (p *proof) parts(size int) (all []feeds.Span) {
 	items := size
 	for _, minute := range slices.SortedFunc(maps.Keys(p.released), time.Time.Compare) {
 		if items >= size {
-			all = append(all, Span{Start: minute})
+			all = append(all, feeds.Span{Start: minute})
 			items = 0
 		}
 		all[len(all)-1].End = minute.Add(time.Minute)
@@ -43,7 +43,7 @@ func (p *proof) parts(size int) (all []Span) {
 func (c *confirmation) applyInParts(ctx context.Context, p *proof) error {
 	p.release()
 	offered := false
-	mayLapse := p.closed() && c.now.Sub(p.Start) > sumsFor()
+	mayLapse := p.Closed() && c.now.Sub(p.Start) > sumsFor()
 	if p.equalsSent(c.forgotten) || mayLapse {
 		for _, part := range p.parts(c.mostHeld) {
 			if offered && time.Now().After(c.deadline) {
@@ -56,18 +56,18 @@ func (c *confirmation) applyInParts(ctx context.Context, p *proof) error {
 			offered = offered || n > 0
 		}
 	}
-	next := p.next(c.now, offered || slices.ContainsFunc(p.disputes, p.span().overlaps))
+	next := p.next(c.now, offered || slices.ContainsFunc(p.disputes, p.Span().Overlaps))
 	_, err := c.DB.Exec(ctx, postponeProofsSQL, []int64{p.id}, []*time.Time{p.due}, []*time.Time{next})
 	return machine.Wrap("note the lines whose items are confirmed", err)
 }
 
 // applyPart reads the waiting items that were enqueued in a span, and returns how many it has offered for confirmation.
-func (c *confirmation) applyPart(ctx context.Context, p *proof, enqueued Span) (int, error) {
+func (c *confirmation) applyPart(ctx context.Context, p *proof, enqueued feeds.Span) (int, error) {
 	// The line's total may lack an item that was accepted since.
-	items := ledger.OfCustomers(ledger.Names(p.names())).Enqueued(enqueued.Start, enqueued.End).Until(c.now)
-	_, err := c.eachEntry(ctx, p.Start, items, func(e *ledger.Entry) {
+	items := ledger.OfCustomers(ledger.Names(p.Names())).Enqueued(enqueued.Start, enqueued.End).Until(c.now)
+	_, err := c.EachEntry(ctx, p.Start, items, func(e *ledger.Entry) {
 		e.Payload = nil
-		if slices.Contains(p.names(), e.Customer) && e.Meter == p.Meter && p.span().has(e.At) && p.awaits(e) {
+		if slices.Contains(p.Names(), e.Customer) && e.Meter == p.Meter && p.Span().Has(e.At) && p.awaits(e) {
 			p.waiting = append(p.waiting, e)
 		}
 	})
@@ -76,6 +76,6 @@ func (c *confirmation) applyPart(ctx context.Context, p *proof, enqueued Span) (
 	}
 	offered := append(p.proven(c.forgotten), p.lapsed(c.now)...)
 	p.waiting = nil
-	levels := map[string]bool{p.Meter: p.facts.Formula == reconcile.Last}
+	levels := map[string]bool{p.Meter: p.Facts.Formula == ledger.Last}
 	return len(offered), c.refused.Keep(c.by.ConfirmInvoiced(ctx, offered, levels))
 }

@@ -1,4 +1,8 @@
-package invoice
+// Package events follows a provider's events, and records the terms of subscriptions that they have ended.
+//
+// Invoices and subscriptions look the same whether a price was swapped, or removed and added again later. Only the
+// provider's events tell, and they expire before a month is invoiced. So weir.terms keeps what they say.
+package events
 
 import (
 	"context"
@@ -9,21 +13,38 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/machine"
 )
 
-// Invoices and subscriptions look the same whether a price was swapped, or removed and added again later. Only the
-// provider's events tell, and they expire before a month is invoiced. So weir.terms keeps what they say.
+// Stay is how long an event is listed, at least.
+const Stay = 30*24*time.Hour - time.Hour
 
-// eventsStay is how long an event is listed, at least.
-const eventsStay = 30*24*time.Hour - time.Hour
+// Progress is how far an UpdateFeed has been read.
+type Progress struct {
+	Known  settle.Span `json:"known"`          // no update of this time is missing
+	Since  time.Time   `json:"since"`          // where the next listing begins
+	Newest time.Time   `json:"newest"`         // of all updates
+	Began  time.Time   `json:"began"`          // when the latest listing did
+	Page   string      `json:"page,omitempty"` // where it continues, unless it is finished
+}
 
-// updateFeed is a Feed that lists the updates of subscriptions and finalized invoices.
-type updateFeed interface {
-	// Updates returns a page of the updates since a time, newest first, and the next page, or "".
-	Updates(ctx context.Context, since time.Time, page string, b *Budget) ([]settle.Update, string, error)
-	// Pending reports whether an invoice item that may bill a term's usage still waits for an invoice.
-	Pending(ctx context.Context, customer string, t settle.Term, b *Budget) (settle.ItemState, error)
+// Covered returns the time whose terms follow from weir.terms and the present subscriptions.
+func (e *Progress) Covered() settle.Span {
+	if e.Page != "" {
+		return settle.Span{}
+	}
+	return e.Known
+}
+
+// Coming reports whether the events up to a time aren't all read, but soon will be. After two days without a complete
+// listing, they no longer count as coming.
+func (e *Progress) Coming(upTo, now time.Time) bool {
+	if e.Page != "" {
+		return true
+	}
+	return now.Sub(e.Known.End) < 48*time.Hour && e.Known.End.Before(upTo.Add(settle.EventLag))
 }
 
 const keepTermsSQL = `
@@ -36,14 +57,14 @@ SELECT $1, t.subscription, u."Event", t.meter, coalesce(t.price, ''), u."Custome
                                         start timestamptz, period_end timestamptz, next text, discounts text[])
     ON CONFLICT DO NOTHING`
 
-// followEvents records the terms that have ended, if the provider tells and the key may read that. It returns the
+// Follow records the terms that have ended, if the provider tells and the key may read that. It returns the
 // updates that may be new, also with an error.
-func (c *Config) followEvents(ctx context.Context, e *events, now time.Time, b *Budget) (news []settle.Update, _ error) {
-	feed, lists := c.Provider.(updateFeed)
+func Follow(ctx context.Context, c *scope.Config, e *Progress, now time.Time, b *feeds.Budget) (news []settle.Update, _ error) {
+	feed, lists := c.Provider.(feeds.UpdateFeed)
 	if !lists {
 		return nil, nil
 	}
-	if listed := now.Add(-eventsStay); e.Known.End.Before(listed) { // some may have expired unread
+	if listed := now.Add(-Stay); e.Known.End.Before(listed) { // some may have expired unread
 		e.Known.Start = listed
 	}
 	if e.Page == "" {
@@ -51,7 +72,7 @@ func (c *Config) followEvents(ctx context.Context, e *events, now time.Time, b *
 	}
 	for more := true; more; more = e.Page != "" {
 		updates, next, err := feed.Updates(ctx, ledger.Later(e.Since, e.Known.Start), e.Page, b)
-		if errors.Is(err, ErrPermission) {
+		if errors.Is(err, feeds.ErrPermission) {
 			return news, nil
 		} else if err != nil {
 			return news, err
@@ -68,7 +89,7 @@ func (c *Config) followEvents(ctx context.Context, e *events, now time.Time, b *
 		}
 		e.Page = next
 	}
-	e.Known.End = ledger.Later(e.Began, e.Newest).Add(-lag)
+	e.Known.End = ledger.Later(e.Began, e.Newest).Add(-feeds.Lag)
 	// Both clocks must agree that no earlier update can appear.
 	e.Since = ledger.Earlier(e.Began.Add(-settle.EventLag), e.Newest)
 	return news, nil
@@ -82,33 +103,12 @@ SELECT jsonb_build_object('subscription', subscription, 'meter', meter, 'price',
  WHERE exporter = $1 AND subscription = ANY ($2)
  ORDER BY ends, id DESC`
 
-// endedTerms returns the recorded terms of some subscriptions, by subscription and oldest first.
-func (c *Config) endedTerms(ctx context.Context, subscriptions ...string) (map[string][]settle.Term, error) {
+// EndedTerms returns the recorded terms of some subscriptions, by subscription and oldest first.
+func EndedTerms(ctx context.Context, c *scope.Config, subscriptions ...string) (map[string][]settle.Term, error) {
 	terms, err := fetch.Values[settle.Term](ctx, c.DB, "read the terms of subscriptions", termsSQL, c.Lane, subscriptions)
 	all := map[string][]settle.Term{}
 	for _, t := range terms {
 		all[t.Subscription] = append(all[t.Subscription], t)
 	}
 	return all, err
-}
-
-// followEvents reads the provider's events, once a round, and notes what they make due.
-func (r *round) followEvents(ctx context.Context) {
-	if r.eventsAsked {
-		return
-	}
-	r.eventsAsked = true
-	share := r.share()
-	news, err := r.config.followEvents(ctx, &r.Events, r.now, share)
-	r.eventsErr = err
-	r.noteProblem(err)
-	r.budget.Used += share.Used
-	for _, u := range news {
-		r.Updated = append(r.Updated, u.Customer)
-		if u.Invoice != "" {
-			r.Revised = append(r.Revised, u.Invoice)
-		} else if u.Ended != nil && len(r.WriteOffUpTo) > 0 {
-			r.Watched = append(r.Watched, u.Customer)
-		}
-	}
 }

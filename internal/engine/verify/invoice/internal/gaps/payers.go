@@ -1,4 +1,4 @@
-package invoice
+package gaps
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 )
 
 // payersSQL leaves out the tenants that have never had a customer, but for one, which shows that the database says who pays.
@@ -19,19 +20,19 @@ SELECT tenant_key, min(noted_at) FILTER (WHERE paying)
        (SELECT tenant_key FROM weir.payers WHERE hashtext(exporter) = hashtext($1) AND plain IS NULL LIMIT 1)))
  GROUP BY 1`
 
-// payers has the tenants of whom the application says whether they pay, by database and key, with the time at which it
+// Payers has the tenants of whom the application says whether they pay, by database and key, with the time at which it
 // first vouched for each, or nil.
-type payers map[[2]string]*time.Time
+type Payers map[[2]string]*time.Time
 
-// payersOnce returns a function that reads them when they are first needed.
-func (c *Config) payersOnce(ctx context.Context) func() (payers, error) {
-	return sync.OnceValues(func() (payers, error) { return c.payers(ctx) })
+// PayersOnce returns a function that reads them when they are first needed.
+func PayersOnce(ctx context.Context, c *scope.Config) func() (Payers, error) {
+	return sync.OnceValues(func() (Payers, error) { return readPayers(ctx, c) })
 }
 
-func (c *Config) payers(ctx context.Context) (payers, error) {
+func readPayers(ctx context.Context, c *scope.Config) (Payers, error) {
 	var mu sync.Mutex
-	all := payers{}
-	return all, c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+	all := Payers{}
+	return all, c.Ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		// A role that counts no raw usage need not read them.
 		may, err := fetch.Value[bool](ctx, d.DB, "read privileges", `SELECT has_table_privilege('weir.payers', 'SELECT')`)
 		if err != nil || !may {
@@ -50,7 +51,7 @@ func (c *Config) payers(ctx context.Context) (payers, error) {
 }
 
 // of reports whether the application says who pays for an item, and whether it may have vouched for it.
-func (all payers) of(it *ledger.Entry) (says, mayVouch bool) {
+func (all Payers) of(it *ledger.Entry) (says, mayVouch bool) {
 	since, says := all[[2]string{it.Database, it.TenantKey}]
 	return says, since != nil && !it.InsertedAt.Before(*since)
 }

@@ -1,4 +1,4 @@
-package invoice
+package gaps
 
 import (
 	"cmp"
@@ -10,19 +10,17 @@ import (
 	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // Usage without a subscription or a price, about which the application says nothing, may be a free tier or a mistake.
 // It is a debt with a question, until the seller has answered that its kind is free.
 
-// signUpTakes is how far apart the application and the provider may be, when a subscription or a price begins or ends.
-const signUpTakes = time.Hour
-
-// question marks a gap that an answer would make free.
-type question struct {
-	Answer string    `json:"answer"` // see free.Kind.Answer
-	Kind   free.Kind `json:"kind"`
-}
+// SignUpTakes is how far apart the application and the provider may be, when a subscription or a price begins or ends.
+const SignUpTakes = time.Hour
 
 // unanswered is an account's usage of the kinds that no answer covers.
 type unanswered struct {
@@ -33,21 +31,17 @@ type unanswered struct {
 }
 
 // planOf returns the plan of the subscriptions that have lasted at a time, as they are now.
-func planOf(subscriptions []Subscription, at time.Time) free.Kind {
+func planOf(subscriptions []feeds.Subscription, at time.Time) free.Kind {
 	kind := free.Kind{Unsubscribed: true}
 	for _, s := range subscriptions {
-		if !s.lasts(at) {
+		if !s.Lasts(at) {
 			continue
 		}
 		kind.Unsubscribed = false
 		kind.Plan = append(kind.Plan, s.Plan...)
-		kind.Metered = kind.Metered || slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return it.MeterID != "" })
+		kind.Metered = kind.Metered || slices.ContainsFunc(s.Items, func(it feeds.SubscriptionItem) bool { return it.MeterID != "" })
 	}
 	return kind
-}
-
-func (s *Subscription) lasts(at time.Time) bool {
-	return !at.Before(s.Started) && (s.Ended.IsZero() || at.Before(s.Ended))
 }
 
 // kindOf returns the kind of usage that had no subscription or no price. If the subscription has got the price since,
@@ -65,7 +59,7 @@ func (s *survey) kindOf(u *unlinedUsage) free.Kind {
 		return planOf(s.subscriptions[customer], u.At)
 	}
 	for _, r := range s.stored[customer] {
-		if q := r.facts.Question; q != nil && r.Meter == meter && !q.Kind.Unsubscribed {
+		if q := r.Facts.Question; q != nil && r.Meter == meter && !q.Kind.Unsubscribed {
 			return q.Kind
 		}
 	}
@@ -89,7 +83,7 @@ func (a *surveyed) wasNamed(at time.Time, cause settle.Cause) bool {
 
 // nearChange reports whether a subscription, or its price for the meter, has begun or ended about a time.
 func (a *surveyed) nearChange(at time.Time) bool {
-	near := func(change time.Time) bool { return at.Sub(change).Abs() <= signUpTakes }
+	near := func(change time.Time) bool { return at.Sub(change).Abs() <= SignUpTakes }
 	ofMeter := func(t settle.Term) bool { return t.Meter == a.Meter && near(t.End) }
 	return slices.ContainsFunc(a.Subscriptions, func(s settle.Subscription) bool {
 		return near(s.Started) || near(s.Ended) || near(s.Added) || slices.ContainsFunc(s.Terms, ofMeter)
@@ -102,8 +96,8 @@ func (s *survey) addUnvouched(u *unlinedUsage, saidFree bool) {
 	a := s.of(u.Entry.Customer, u.Entry.Meter)
 	debt, _ := u.Cause.IfPaying()
 	isFree := saidFree || s.isAnswered(u)
-	read := cmp.Or(s.Position.Visits[u.Entry.Customer], &Visit{Read: s.now}).Read
-	switch due := u.At.Add(signUpTakes); {
+	read := cmp.Or(s.Position.Visits[u.Entry.Customer], &feeds.Visit{Read: s.now}).Read
+	switch due := u.At.Add(SignUpTakes); {
 	case a.wasDecided(u.At, debt) && isFree:
 		u.Place = settle.Place{Cause: debt}
 		s.add(u)
@@ -111,7 +105,7 @@ func (s *survey) addUnvouched(u *unlinedUsage, saidFree bool) {
 		s.addQuestioned(u)
 	case isFree || !u.Arrived(): // an item that waits for a person is named as such
 		s.add(u)
-	case u.At.Before(s.now.Add(-recent)) && !a.wasNamed(u.At, debt): // another debt has had all of the past read
+	case u.At.Before(s.now.Add(-store.Recent)) && !a.wasNamed(u.At, debt): // another debt has had all of the past read
 		s.add(u)
 	case due.After(read):
 		a.due = ledger.Earlier(cmp.Or(a.due, due), due)
@@ -131,7 +125,7 @@ func (s *survey) addUnvouched(u *unlinedUsage, saidFree bool) {
 func (s *survey) addQuestioned(u *unlinedUsage) {
 	kind := s.kindOf(u)
 	debt, _ := u.Cause.IfPaying()
-	u.question = &question{Answer: kind.Answer(u.Entry.Meter), Kind: kind}
+	u.question = &verdict.Question{Answer: kind.Answer(u.Entry.Meter), Kind: kind}
 	u.Place = settle.Place{Cause: debt}
 	s.add(u)
 }
@@ -154,13 +148,13 @@ const recheckedItems = 10_000
 
 // noteUnsure notes the customers whose usage is too recent to tell, and those with a question, which a new subscription
 // may end.
-func (c *surveyor) noteUnsure(s *survey) {
+func (c *Surveyor) noteUnsure(s *survey) {
 	for of, a := range s.accounts {
 		tooRecent := a.raised == nil && !a.due.IsZero()
 		if visit := c.Position.Visits[of.Customer]; visit != nil && tooRecent {
 			visit.Due = ledger.Earlier(cmp.Or(visit.Due, a.due), a.due)
 		}
-		if len(c.Unsure) < customersAtOnce && (tooRecent || a.raised != nil && a.items <= recheckedItems) {
+		if len(c.Unsure) < progress.CustomersAtOnce && (tooRecent || a.raised != nil && a.items <= recheckedItems) {
 			c.Unsure = ledger.Names(c.Unsure, []string{of.Customer})
 		}
 	}
@@ -168,22 +162,22 @@ func (c *surveyor) noteUnsure(s *survey) {
 
 // leaveOutClocks takes the customers on a test clock out of a survey, since neither their subscriptions nor their
 // invoices are listed with the others. It asks about each customer who is about to be named for the lack of one.
-func (c *surveyor) leaveOutClocks(ctx context.Context, s *survey) {
-	feed, follows := c.Provider.(Feed)
-	if c.probes == nil || !follows {
+func (c *Surveyor) leaveOutClocks(ctx context.Context, s *survey) {
+	feed, follows := c.Provider.(feeds.Feed)
+	if c.Probes == nil || !follows {
 		return
 	}
 	suspects := map[string]bool{}
 	for of, a := range s.accounts {
-		named := slices.ContainsFunc(s.stored[of.Customer], func(r *Result) bool { return r.facts.Question != nil })
-		if a.raised[settle.NoSubscription] && c.subscriptions[of.Customer] == nil && !named {
+		named := slices.ContainsFunc(s.stored[of.Customer], func(r *verdict.Result) bool { return r.Facts.Question != nil })
+		if a.raised[settle.NoSubscription] && c.Subscriptions[of.Customer] == nil && !named {
 			suspects[of.Customer] = true
 		}
 	}
 	for customer := range suspects {
-		if found, _ := feed.Subscriptions(ctx, customer, c.probes); found != nil { // in doubt, the usage is named
+		if found, _ := feed.Subscriptions(ctx, customer, c.Probes); found != nil { // in doubt, the usage is named
 			delete(s.stored, customer)
-			maps.DeleteFunc(s.accounts, func(a account, _ *surveyed) bool { return a.Customer == customer })
+			maps.DeleteFunc(s.accounts, func(a verdict.Account, _ *surveyed) bool { return a.Customer == customer })
 		}
 	}
 }

@@ -1,53 +1,97 @@
-package invoice
+package gaps
 
 import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/events"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
+// Surveyor reads the records of customers, and searches them for usage without a line. It notes in the progress whom
+// later rounds must look at.
+type Surveyor struct {
+	*scope.Config
+	*progress.Progress
+	Feed          feeds.Feed
+	Budget        *feeds.Budget
+	Now           time.Time                       // the database's
+	Subscriptions map[string][]feeds.Subscription // by customer, of those that it is asked about
+	Probes        *feeds.Budget                   // for leaveOutClocks; nil if the subscriptions that it has are complete
+
+	whoPays  func() (Payers, error)
+	relisted bool // see listMeters
+}
+
+// NewSurveyor returns one that knows no subscription yet. whoPays is a result of PayersOnce.
+func NewSurveyor(c *scope.Config, p *progress.Progress, feed feeds.Feed, b *feeds.Budget, now time.Time, whoPays func() (Payers, error)) *Surveyor {
+	return &Surveyor{
+		Config: c, Progress: p, Feed: feed, Budget: b, Now: now, whoPays: whoPays,
+		Subscriptions: map[string][]feeds.Subscription{},
+	}
+}
+
+// Ask reads a customer's subscriptions.
+func (c *Surveyor) Ask(ctx context.Context, customer string) (err error) {
+	c.Subscriptions[customer], err = c.Feed.Subscriptions(ctx, customer, c.Budget)
+	return err
+}
+
+// Know takes the subscriptions of all customers.
+func (c *Surveyor) Know(subscriptions []feeds.Subscription) {
+	for i, s := range subscriptions {
+		if others := c.Subscriptions[s.Customer]; others != nil {
+			c.Subscriptions[s.Customer] = append(others, s)
+		} else { // most customers have one, which needs no copy
+			c.Subscriptions[s.Customer] = subscriptions[i : i+1 : i+1]
+		}
+	}
+}
+
 // records is what weir and the provider have about a few customers. The maps are by customer, unless they say otherwise.
 type records struct {
-	*progress
+	*progress.Progress
 	now           time.Time
 	meters        map[string]reconcile.Meter // by event name
 	namesakes     provider.Namesakes
-	stored        map[string][]*Result
-	subscriptions map[string][]Subscription
+	stored        map[string][]*verdict.Result
+	subscriptions map[string][]feeds.Subscription
 	drafts        map[string][]settle.Draft
 	terms         map[string][]settle.Term // by subscription
 	ids           map[string]string        // by alias
 	aliases       map[string][]string
 }
 
-// surveyor reads the records of customers.
-type surveyor struct {
-	*Config
-	*progress
-	now           time.Time
-	subscriptions map[string][]Subscription // by customer, of those that it is asked about
-	whoPays       func() (payers, error)
-	relisted      bool    // see listMeters
-	probes        *Budget // for leaveOutClocks; nil if the subscriptions that it has are complete
+// Opening returns the line that would bill an account's usage now, without its price.
+func (c *Surveyor) Opening(ctx context.Context, of verdict.Account) (settle.Opening, error) {
+	known, err := c.read(ctx, []string{of.Customer}, c.Now.Add(-store.Recent))
+	if err != nil {
+		return settle.Opening{}, err
+	}
+	known.namesakes = nil // a price on a deactivated meter bills no new usage
+	return known.survey(of).Opening(c.Now), nil
 }
 
 // read returns the records of some customers, with the lines that are unsettled or end at since or later.
-func (c *surveyor) read(ctx context.Context, customers []string, since time.Time) (*records, error) {
-	stored, err := c.load(ctx, customers, since)
+func (c *Surveyor) read(ctx context.Context, customers []string, since time.Time) (*records, error) {
+	stored, err := store.Load(ctx, c.Config, customers, since)
 	if err != nil {
 		return nil, err
 	}
 	all := &records{
-		progress: c.progress, now: c.now, subscriptions: c.subscriptions,
-		stored: map[string][]*Result{}, drafts: map[string][]settle.Draft{},
+		Progress: c.Progress, now: c.Now, subscriptions: c.Subscriptions,
+		stored: map[string][]*verdict.Result{}, drafts: map[string][]settle.Draft{},
 		ids: map[string]string{}, aliases: map[string][]string{},
 	}
 	name := func(customer string, aliases []string) {
@@ -79,7 +123,7 @@ func (c *surveyor) read(ctx context.Context, customers []string, since time.Time
 	}
 	var ids, meterIDs []string
 	for _, customer := range customers {
-		for _, s := range c.subscriptions[customer] {
+		for _, s := range c.Subscriptions[customer] {
 			ids = append(ids, s.ID)
 			for _, it := range s.Items {
 				meterIDs = append(meterIDs, it.MeterID)
@@ -95,100 +139,90 @@ func (c *surveyor) read(ctx context.Context, customers []string, since time.Time
 		return nil, err
 	}
 	all.namesakes = provider.KnownNamesakes(ctx, c.Records)
-	all.terms, err = c.endedTerms(ctx, ids...)
+	all.terms, err = events.EndedTerms(ctx, c.Config, ids...)
 	return all, err
 }
 
 // survey returns an account's history, and its recorded gaps.
-func (all *records) survey(a account) *settle.Survey {
+func (all *records) survey(a verdict.Account) *settle.Survey {
 	m := all.meters[a.Meter]
 	s := &settle.Survey{Now: all.now, History: settle.History{
-		Meter: m.ID, Level: m.Formula == reconcile.Last, Drafts: all.drafts[a.Customer], Known: all.Events.known(),
+		Meter: m.ID, Level: m.Formula == ledger.Last, Drafts: all.drafts[a.Customer], Known: all.Events.Covered(),
 	}}
 	for _, r := range all.stored[a.Customer] {
 		switch {
 		case !settle.MayMatch(r.Meter, a.Meter): // a meter that is unknown has no name
 		case r.Invoice == "":
-			s.Recorded = append(s.Recorded, r.gap())
+			s.Recorded = append(s.Recorded, r.Gap())
 		case r.Bare:
-			s.Bare = append(s.Bare, r.invoiced())
+			s.Bare = append(s.Bare, r.Invoiced())
 		case r.ReplacedBy == "":
-			s.Lines = append(s.Lines, r.invoiced())
+			s.Lines = append(s.Lines, r.Invoiced())
 		}
 	}
 	for _, sub := range all.subscriptions[a.Customer] {
 		if namesakes := all.namesakes[a.Meter]; namesakes != nil {
-			s.Subscriptions = append(s.Subscriptions, sub.ofNamesakes(namesakes, all.terms[sub.ID]))
+			s.Subscriptions = append(s.Subscriptions, sub.OfNamesakes(namesakes, all.terms[sub.ID]))
 		} else {
-			s.Subscriptions = append(s.Subscriptions, sub.of(m.ID, all.terms[sub.ID]))
+			s.Subscriptions = append(s.Subscriptions, sub.Of(m.ID, all.terms[sub.ID]))
 		}
 	}
 	return s
 }
 
-// period returns when the line's billing period began. An invoice item may be on a later period's invoice.
-func (l *lineFacts) period() time.Time {
-	return ledger.Earlier(cmp.Or(l.InvoiceStart, l.Start), l.Start)
+// listMeters returns the meters, after listing them again if one of some ids is new. A subscription that has moved to
+// a new meter would otherwise seem to have lost its price.
+func (c *Surveyor) listMeters(ctx context.Context, ids []string) (map[string]reconcile.Meter, error) {
+	meters, err := c.Records.MetersByEvent(ctx)
+	if err != nil || c.relisted {
+		return meters, err
+	}
+	names := c.MeterNames(ctx, meters)
+	if !slices.ContainsFunc(ids, func(id string) bool { return id != "" && names[id].Event == "" }) {
+		return meters, nil
+	}
+	c.relisted = true
+	_, listed, err := provider.NamesakesOf(ctx, c.Records, 0)
+	if err != nil || !listed {
+		return meters, err
+	}
+	return c.Records.MetersByEvent(ctx)
 }
 
-func (r *Result) invoiced() settle.Invoiced {
-	l := settle.Invoiced{
-		Subscription: r.Subscription, Price: r.Price, Span: settle.Span{Start: r.Start, End: r.End},
-		Period: r.facts.Line.period(), Fixed: r.Fixed, Quantity: r.Quantity, Swallowed: r.facts.Swallowed,
-		Lacks: r.lacks(), Void: r.Void, Forgiven: r.Forgiven, Interim: r.Interim,
-	}
-	if r.End.After(r.Fixed.Add(time.Minute)) {
-		l.End = l.Start
-	} else if r.hasCause(AtEnd) || !r.facts.LastMinute.IsZero() {
-		l.End = l.End.Add(time.Minute)
-	}
-	return l
-}
-
-// gap returns stored usage without a line. Of one that an earlier release has stored, the name tells the cause.
-func (r *Result) gap() settle.Gap {
-	g := r.facts.Gap
-	g.Name = strings.TrimPrefix(r.Item, r.Meter+"/")
-	g.Used = settle.Span{Start: r.Start, End: r.End}
-	g.Decided = r.decided
-	named, _, _ := strings.Cut(g.Name, "/")
-	switch {
-	case g.Cause != "":
-	case named != string(NoLine):
-		g.Cause = settle.Cause(named)
-	case r.facts.Pricing < unproven && r.facts.Unowed.IsZero():
-		g.Cause = settle.Mixed
-	default:
-		g.Cause = settle.Unknown
-	}
-	return g
-}
-
-func (s *Subscription) charges(at time.Time) bool { return new(s.of("", nil)).Charges(at) }
-
-// of returns what the subscription says about a meter.
-func (s *Subscription) of(meterID string, terms []settle.Term) settle.Subscription {
-	out := settle.Subscription{
-		ID: s.ID, Started: s.Started, Ended: s.Ended, Trial: settle.Span(s.Trial), Pause: settle.Span(s.Pause), Terms: terms,
-		Flexible: s.KeepsRemoved, Uncollected: s.Uncollected, CollectionPaused: s.CollectionPaused,
-		Eventless: !slices.ContainsFunc(s.Items, func(it SubscriptionItem) bool { return !it.Added.IsZero() }),
-	}
-	// Another meter's item may have a longer period, but a removed price is billed on the subscription's next invoice.
-	var invoiced time.Time
-	for _, it := range s.Items {
-		if !out.Eventless && it.Period.Start.After(it.Added) { // adding an item makes no invoice
-			invoiced = ledger.Later(invoiced, it.Period.Start)
+// runs returns the runs that add to no gap, since a line has them or their period goes on.
+func (all *records) runs(customers []string, since time.Time) *ledger.Runs {
+	spans := map[string][]ledger.Span{}
+	for _, customer := range customers {
+		known := all.Events.Covered()
+		times := []time.Time{since, known.Start, known.End}
+		for _, r := range all.stored[customer] {
+			l := r.Invoiced()
+			times = append(times, l.Start, l.End)
+		}
+		for _, sub := range all.subscriptions[customer] {
+			times = append(times, sub.Started, sub.Pause.Start, sub.Pause.End)
+			for _, it := range sub.Items {
+				times = append(times, it.Added, it.Period.Start.Truncate(time.Minute))
+			}
+			for _, t := range all.terms[sub.ID] {
+				times = append(times, t.Start, t.End.Truncate(time.Minute))
+			}
+		}
+		for _, name := range append([]string{customer}, all.aliases[customer]...) {
+			for _, t := range times {
+				spans[name] = append(spans[name], verdict.CutAt(t))
+			}
 		}
 	}
-	for _, it := range s.Items {
-		renewed := ledger.Later(invoiced, it.Period.Start)
-		if it.MeterID == meterID {
-			renewed = it.Period.Start
-			out.Periods = append(out.Periods, settle.Span(it.Period))
-			out.Added = ledger.Earlier(cmp.Or(out.Added, it.Added), it.Added)
+	return &ledger.Runs{Spans: spans, Suffices: func(e *ledger.Entry) bool {
+		customer := cmp.Or(all.ids[e.Customer], e.Customer)
+		if all.meters[e.Meter].Formula == "" || !slices.Contains(customers, customer) || e.Run.Last.Before(since) {
+			return true
 		}
-		out.Renewed = ledger.Earlier(cmp.Or(out.Renewed, renewed), renewed)
-		out.Length = max(out.Length, it.Period.End.Sub(it.Period.Start))
-	}
-	return out
+		h := all.survey(verdict.Account{Customer: customer, Meter: e.Meter})
+		first := h.Place(settle.Usage{At: e.Run.First, Accepted: all.now})
+		last := h.Place(settle.Usage{At: e.Run.Last, Accepted: all.now})
+		lined := first.Cause.Rule().Gap == "" && first.Cause == last.Cause && first.Subscription == last.Subscription
+		return lined && !(h.Level && e.Run.Tied)
+	}}
 }

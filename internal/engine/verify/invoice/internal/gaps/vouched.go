@@ -1,4 +1,4 @@
-package invoice
+package gaps
 
 import (
 	"cmp"
@@ -10,10 +10,11 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 // Usage without a subscription or a price is owed if the application vouches for it, with paying = true. If it says
-// neither that nor that the usage is free, see gap_questions.go.
+// neither that nor that the usage is free, see questions.go.
 
 // vouchedSQL returns for each item whether it is vouched for, and whether it is said to be free: by its tenant's row of
 // that time or of today, or by a row with paying = true that weir.payer excuses as a sign-up or a cancellation.
@@ -39,8 +40,8 @@ SELECT i.n, (p.standing = 'vouched') IS TRUE AND NOT on_clock, on_clock OR said.
                  WHERE y.until IS NULL OR y.since <= i.at AND i.at < y.until) said`
 
 // noteVouched sets the fields vouched and saidFree of each usage.
-func (c *surveyor) noteVouched(ctx context.Context, all []*unlinedUsage) error {
-	return c.ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
+func (c *Surveyor) noteVouched(ctx context.Context, all []*unlinedUsage) error {
+	return c.Ledger().AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
 		own := slices.DeleteFunc(slices.Clone(all), func(u *unlinedUsage) bool { return u.Database != d.Label })
 		if len(own) == 0 {
 			return nil
@@ -49,7 +50,7 @@ func (c *surveyor) noteVouched(ctx context.Context, all []*unlinedUsage) error {
 		unlisted := make([]string, len(own))
 		var times []time.Time
 		for i, u := range own {
-			if c.subscriptions[u.Customer] == nil {
+			if c.Subscriptions[u.Customer] == nil {
 				unlisted[i] = u.Customer
 			}
 			tenants = append(tenants, u.TenantKey)
@@ -69,14 +70,14 @@ func (c *surveyor) noteVouched(ctx context.Context, all []*unlinedUsage) error {
 }
 
 // addClaims adds usage that may be vouched for to a survey. It watches a customer whose usage is too recent to tell.
-func (c *surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
+func (c *Surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUsage) error {
 	if err := c.noteVouched(ctx, claims); err != nil {
 		return err
 	}
 	early := map[string]bool{}
 	failed := map[string]bool{}
 	for _, u := range claims {
-		seen := cmp.Or(c.Position.Visits[u.Customer], &Visit{Read: c.now})
+		seen := cmp.Or(c.Position.Visits[u.Customer], &feeds.Visit{Read: c.Now})
 		ifPaying, grace := u.Cause.IfPaying()
 		switch due := u.At.Add(grace); {
 		case !u.vouched:
@@ -93,89 +94,4 @@ func (c *surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUs
 	maps.DeleteFunc(early, func(customer string, _ bool) bool { return failed[customer] })
 	maps.Copy(s.early, early)
 	return nil
-}
-
-// sayingWhoPays returns the databases in which the application does.
-func (p *planner) sayingWhoPays() (ledger.Ledger, error) {
-	says := map[string]bool{}
-	said, err := p.whoPays()
-	for key := range said {
-		says[key[0]] = true
-	}
-	return slices.DeleteFunc(p.ledger(), func(d ledger.Part) bool { return !says[d.Label] }), err
-}
-
-// noteUnsent has those databases look for usage that isn't sent for lack of a subscription or a price, and for
-// subscribers who pass for free.
-func (p *planner) noteUnsent(ctx context.Context) error {
-	// Each search finds what it can, even if a database or the other search fails.
-	customers, unpricedErr := p.undeclared(ctx, time.Time{})
-	if unpricedErr == nil {
-		unpricedErr = p.noteUnpriced(ctx, customers, true)
-	}
-	parts, _ := p.sayingWhoPays() // unpricedErr has its error
-	unclaimedErr := parts.NoteUnclaimed(ctx, p.wouldCost(ctx, maps.Clone(p.subscriptions), p.now))
-	if unpricedErr != nil {
-		return unpricedErr
-	}
-	return unclaimedErr
-}
-
-// noteUnpriced is ledger.Part.NoteUnpriced for those databases.
-func (p *planner) noteUnpriced(ctx context.Context, customers []string, all bool) error {
-	parts, err := p.sayingWhoPays()
-	if err != nil {
-		return err
-	}
-	return parts.AtOnce(ctx, func(ctx context.Context, _ int, d ledger.Part) error {
-		return d.NoteUnpriced(ctx, customers, all, p.presentPlan, p.Answered)
-	})
-}
-
-// presentPlan returns a customer's plan, and false during a trial or a pause.
-func (p *planner) presentPlan(customer string) (ledger.Plan, bool) {
-	plan := ledger.Plan{Customer: customer, Kind: planOf(p.subscriptions[customer], p.now), Since: p.now.Add(-recent)}
-	for _, s := range p.subscriptions[customer] {
-		switch {
-		case s.charges(p.now):
-			plan.Since = ledger.Later(plan.Since, s.Started, s.Trial.End, s.Pause.End)
-		case s.lasts(p.now):
-			return plan, false
-		case plan.Unsubscribed:
-			plan.Since = ledger.Later(plan.Since, s.Ended)
-		}
-	}
-	return plan, true
-}
-
-// wouldCost returns a test of whether usage is known to cost money if it were sent. listed has subscriptions by
-// customer. A plan that costs nothing is read once, however many customers have it.
-func (p *planner) wouldCost(ctx context.Context, listed map[string][]Subscription, now time.Time,
-) func(ledger.Unclaimed) bool {
-	reader, unreadable := p.prices()
-	meters, _ := p.Records.MetersByEvent(ctx) // the round has read them
-	plans := map[string]settle.Line{}
-	return func(u ledger.Unclaimed) bool {
-		costs := func(l settle.Line) bool {
-			l.Quantity = u.Sent
-			return l.Adds(u.Amount).IsPositive()
-		}
-		if plan := plans[u.Price]; unreadable != nil || u.Price != "" && plan.Tiers != nil && !costs(plan) {
-			return false
-		}
-		if listed[u.Customer] == nil { // the next sweep tries again
-			listed[u.Customer], _ = p.feed.Subscriptions(ctx, u.Customer, p.budget)
-		}
-		return slices.ContainsFunc(listed[u.Customer], func(s Subscription) bool {
-			if !s.charges(u.Since) || !s.charges(now) {
-				return false
-			}
-			meter := cmp.Or(meters[u.MeterID].ID, u.MeterID) // a contract's periods name the event
-			term := settle.Term{Subscription: s.ID, Meter: meter, End: now}
-			open, err := reader.OpenLine(ctx, s.Customer, &term, p.budget)
-			plans[term.Price] = settle.Line{Price: open.Price}
-			open.Off = open.MostOff
-			return err == nil && costs(open)
-		})
-	}
 }

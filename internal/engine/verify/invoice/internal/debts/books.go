@@ -1,0 +1,50 @@
+package debts
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+)
+
+// Books is an account as package settle needs it, together with the stored lines that it was read from.
+type Books struct {
+	settle.Account
+	Lines []store.Stored // for each of Account.Debts
+}
+
+// Read reads an account from the database, without a request to the provider.
+func Read(ctx context.Context, c *scope.Config, saved *progress.Progress, of verdict.Account, now time.Time) (*Books, error) {
+	lines, err := store.ListDebts(ctx, c.DB, c.Lane, saved.Mode, of)
+	if err != nil {
+		return nil, err
+	}
+	b := &Books{Lines: lines}
+	b.EventsRead = saved.Events.Covered().End
+	// Usage that no invoice bills is a debt. So an account only fails to balance if invoices bill more than its usage.
+	b.Unbalanced = slices.ContainsFunc(lines, func(s store.Stored) bool { return s.Unsettled && s.HasCause(verdict.MoreAtProvider) })
+	for i := range lines {
+		s := &lines[i]
+		s.Unbalanced = b.Unbalanced
+		b.CountsEvents = s.Facts.Formula == ledger.Count
+
+		d := s.Debt()
+		d.LastDay = saved.Waits[s.ID].LastDay
+		d.Findings.Final = !s.Unsettled && !s.Provisional
+		d.Findings.EventsComing = saved.Events.Coming(s.End, now)
+		d.Findings.EventsKnown = saved.Events.Covered().Has(s.Start)
+		d.Findings.Unsent = s.HasCause(verdict.Unsent) && c.HasPolicy(s.Meter)
+		if !d.Lined || s.Facts.Line.Void {
+			d.Findings.BeforeUpgrade = saved.Predates(cmp.Or(d.Closes, now))
+		}
+		b.Debts = append(b.Debts, d)
+	}
+	return b, nil
+}
