@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/engine/count/periods"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 	"github.com/weir-relay/weir/internal/providers/metronome/billing"
 )
@@ -18,7 +18,7 @@ func (e *Exporter) Fingerprint() string {
 }
 
 // InvoiceFeed returns a reader of invoices. Take a new one for each comparison. It isn't safe for concurrent use.
-func (r Records) InvoiceFeed() invoice.Feed {
+func (r Records) InvoiceFeed() feeds.Feed {
 	return billing.Invoices(r.e.api, r.measures, r.e.Remembers())
 }
 

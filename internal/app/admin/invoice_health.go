@@ -15,25 +15,26 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // InvoiceLanes is what is known of the finalized invoices of each lane.
-type InvoiceLanes []invoice.Summary
+type InvoiceLanes []store.Summary
 
 // invoiceLanes returns what this database knows. Only the first has the lines: the others are told how each round has ended.
 func (db *Database) invoiceLanes(ctx context.Context) (InvoiceLanes, error) {
-	lanes, err := invoice.Summarize(ctx, db)
+	lanes, err := store.Summarize(ctx, db)
 	if !db.Settings.First() {
 		for i, l := range lanes {
-			lanes[i] = invoice.Summary{Lane: l.Lane, ComparedAt: l.ComparedAt, Problem: l.Problem}
+			lanes[i] = store.Summary{Lane: l.Lane, ComparedAt: l.ComparedAt, Problem: l.Problem}
 		}
 	}
 	return lanes, err
 }
 
 // Total returns the counts of all lanes together.
-func (lanes InvoiceLanes) Total() (t invoice.Summary) {
+func (lanes InvoiceLanes) Total() (t store.Summary) {
 	for _, l := range lanes {
 		t.Equal, t.Unsettled, t.Settled, t.NotCompared = t.Equal+l.Equal, t.Unsettled+l.Unsettled, t.Settled+l.Settled, t.NotCompared+l.NotCompared
 		t.Settling += l.Settling
@@ -59,7 +60,7 @@ type lineFault struct{ what, fix string }
 
 const otherDifference = "differs"
 
-var lineFaults = map[invoice.Code]lineFault{
+var lineFaults = map[verdict.Code]lineFault{
 	otherDifference: {
 		what: "isn't billed",
 		fix: "`weir invoices late` shows the causes. If a later invoice can take it, run `weir invoices carry %[1]s`. " +
@@ -90,7 +91,7 @@ const SettledByHand = "If somebody has billed or refunded an amount by hand alre
 const billByHand = "Bill the amount by hand if it is owed, and run `weir invoices write-off %[1]s`."
 
 // sharedFaults have one problem for all customers of a meter, since one step settles them.
-var sharedFaults = map[invoice.Code]lineFault{
+var sharedFaults = map[verdict.Code]lineFault{
 	"unprorated": {
 		what: "isn't billed, since a price was changed or removed without proration",
 		fix: "To have Stripe bill such usage, pass `proration_behavior=create_prorations`, in flexible billing mode. " +
@@ -147,12 +148,12 @@ const (
 // wrongBill is the unsettled lines of one meter that have the same fault, and unless that is shared, one customer.
 type wrongBill struct {
 	health.Subject
-	fault     invoice.Code
+	fault     verdict.Code
 	customers []string
 	lines     int
 	lacks     decimal.Decimal
-	note      string         // why the policy hasn't carried the latest
-	refunds   []invoice.Cost // of the lines whose price is known
+	note      string       // why the policy hasn't carried the latest
+	refunds   []store.Cost // of the lines whose price is known
 	// aboveLimit means that a higher write_off_up_to would settle one of the lines.
 	aboveLimit bool
 }
@@ -181,7 +182,7 @@ func (b wrongBill) problem() health.Problem {
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
 		p.Text = linesDiffer(b.lines) + " " + p.Text
 	}
-	if b.note != "" && slices.Contains([]invoice.Code{otherDifference, "meter_replaced", "dropped", lateUsage, unknownCause}, b.fault) {
+	if b.note != "" && slices.Contains([]verdict.Code{otherDifference, "meter_replaced", "dropped", lateUsage, unknownCause}, b.fault) {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
 	}
 	if len(b.refunds) > 0 {
@@ -205,7 +206,7 @@ func (b wrongBill) refundText() string {
 	}
 	var texts []string
 	for _, currency := range slices.Sorted(maps.Keys(totals)) {
-		texts = append(texts, invoice.Cost{Amount: totals[currency], Currency: currency}.String())
+		texts = append(texts, store.Cost{Amount: totals[currency], Currency: currency}.String())
 	}
 	text := "That is worth " + strings.Join(texts, " and ")
 	if unpriced := b.lines - len(b.refunds); unpriced > 0 {
@@ -221,13 +222,13 @@ const (
 
 // invoiceProblems returns a problem for each of the latest wrong bills, and one for all others. It also returns the
 // lines that it has read.
-func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem, _ []invoice.Stored) {
+func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem, _ []store.Stored) {
 	total := lanes.Total()
 	rest := total.Unsettled
 	if rest == 0 {
 		return nil, nil
 	}
-	lines, err := invoice.List(ctx, db, invoice.Filter{Unsettled: true, NoQuestions: true, Limit: linesRead + total.Settling})
+	lines, err := store.List(ctx, db, store.Filter{Unsettled: true, NoQuestions: true, Limit: linesRead + total.Settling})
 	if err != nil {
 		all = append(all, health.Unchecked("Invoice lines", err))
 	}
@@ -245,7 +246,7 @@ func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (al
 	return all, lines
 }
 
-func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
+func wrongBills(lines []store.Stored) (bills []wrongBill) {
 	for _, l := range lines {
 		if l.Settling {
 			continue
@@ -284,10 +285,10 @@ func wrongBills(lines []invoice.Stored) (bills []wrongBill) {
 }
 
 // faultOfCause returns the shared fault of usage that waits for the seller's choice for its cause, or else "".
-func faultOfCause(l *invoice.Stored) invoice.Code {
+func faultOfCause(l *store.Stored) verdict.Code {
 	cause := cmp.Or(settle.Cause(l.Origin), settle.Late)
 	if cause == settle.Unprorated || cause == settle.Uninvoiced || strings.HasSuffix(l.PolicyNote, settle.MoreThanARemainder) {
-		return cmp.Or(invoice.Code(cause.Rule().Choice), unknownCause)
+		return cmp.Or(verdict.Code(cause.Rule().Choice), unknownCause)
 	}
 	return ""
 }
@@ -296,11 +297,11 @@ func faultOfCause(l *invoice.Stored) invoice.Code {
 const invoicesFor = 26 * time.Hour
 
 // of returns the summary of a lane, which is empty if nothing is known of it.
-func (lanes InvoiceLanes) of(lane string) invoice.Summary {
-	if i := slices.IndexFunc(lanes, func(s invoice.Summary) bool { return s.Lane == lane }); i >= 0 {
+func (lanes InvoiceLanes) of(lane string) store.Summary {
+	if i := slices.IndexFunc(lanes, func(s store.Summary) bool { return s.Lane == lane }); i >= 0 {
 		return lanes[i]
 	}
-	return invoice.Summary{}
+	return store.Summary{}
 }
 
 // gap says why the invoices of a lane aren't verified, or is "".

@@ -7,17 +7,18 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // Whatever has left a remainder, its advice names the limit if only that calls a person.
 func TestAdviceNamesALimitThatIsTooLow(t *testing.T) {
-	for _, cause := range []invoice.Code{otherDifference, "draft", "no_subscription"} {
+	for _, cause := range []verdict.Code{otherDifference, "draft", "no_subscription"} {
 		for _, aboveLimit := range []bool{false, true} {
-			line := invoice.Stored{Lacks: decimal.NewFromInt(12_000), Unsettled: true}
-			line.Causes = []invoice.Cause{{Code: cause}}
+			line := store.Stored{Lacks: decimal.NewFromInt(12_000), Unsettled: true}
+			line.Causes = []verdict.Cause{{Code: cause}}
 			line.PolicyNote = settle.Verdict{OnlyAboveLimit: aboveLimit}.Why()
-			if fix := wrongBills([]invoice.Stored{line})[0].problem().Fix; strings.Contains(fix, "write_off_up_to") != aboveLimit {
+			if fix := wrongBills([]store.Stored{line})[0].problem().Fix; strings.Contains(fix, "write_off_up_to") != aboveLimit {
 				t.Errorf("%q, above the limit %t: %s", cause, aboveLimit, fix)
 			}
 		}

@@ -7,16 +7,16 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // Refunds are added up by currency, and one without a price isn't passed off as 0.
 func TestRefundsAreShownInMoney(t *testing.T) {
-	var lines []invoice.Stored
+	var lines []store.Stored
 	for _, currency := range []string{"cents (USD)", "cents (EUR)", "cents (USD)", ""} {
-		lines = append(lines, invoice.Stored{
+		lines = append(lines, store.Stored{
 			Lacks: decimal.NewFromInt(-100), Unsettled: true, PolicyNote: settle.RefundDue,
-			Refund: invoice.Cost{Amount: decimal.NewFromInt(250), Currency: currency},
+			Refund: store.Cost{Amount: decimal.NewFromInt(250), Currency: currency},
 		})
 	}
 	problem := wrongBills(lines)[0].problem()

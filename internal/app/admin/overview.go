@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 // Overview is the one model of weir's health: the console, weir top, weir status, weir doctor and the relay's log and
@@ -127,7 +127,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 }
 
 // addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
-func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []invoice.Stored, differing InvoiceLanes) {
+func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.Stored, differing InvoiceLanes) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
 	parts, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -20,7 +20,7 @@ func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
 		all["held."+r.Code] = r.Mend
 	}
 	for _, fault := range []string{otherDifference, "billed_twice", "no_price", "no_subscription", refund} {
-		all["invoice."+fault] = wrongBill{fault: invoice.Code(fault), customers: []string{"cus_1"}}.problem().Fix
+		all["invoice."+fault] = wrongBill{fault: verdict.Code(fault), customers: []string{"cus_1"}}.problem().Fix
 	}
 	for code, advice := range all {
 		if enters.MatchString(advice) && !limits.MatchString(advice) {

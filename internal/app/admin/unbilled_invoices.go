@@ -7,12 +7,14 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // invoiceParts returns what the lines lack that wait for a person, without the usage that the earlier parts have.
 // If a line lacks 100, of which 70 are a quarantined item's, its part is 30.
-func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes, earlier []unbilled.Part) (parts []unbilled.Part) {
+func (db *Database) invoiceParts(lines []store.Stored, lanes InvoiceLanes, earlier []unbilled.Part) (parts []unbilled.Part) {
 	const why = "An invoice line differs from the usage"
 	listed := listedIn(earlier)
 	read := 0
@@ -42,8 +44,8 @@ func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes, ear
 }
 
 // inOtherQueue reports whether the items of a cause wait for a person in other databases, which list their usage.
-func inOtherQueue(c invoice.Cause, own string) bool {
-	waits := c.Code == invoice.Quarantined || c.Code == invoice.Rejected || c.Code == invoice.Uncertain
+func inOtherQueue(c verdict.Cause, own string) bool {
+	waits := c.Code == verdict.Quarantined || c.Code == verdict.Rejected || c.Code == verdict.Uncertain
 	return waits && len(c.Databases) > 0 && !slices.Contains(c.Databases, own)
 }
 
@@ -52,16 +54,16 @@ type listedUsage map[listedKey]decimal.Decimal
 
 type listedKey struct {
 	meter    string
-	cause    invoice.Code // an item's state, or invoice.Held
+	cause    verdict.Code // an item's state, or verdict.Held
 	customer string       // "" if only the tenant is known
 }
 
 func listedIn(parts []unbilled.Part) listedUsage {
 	listed := listedUsage{}
 	for _, p := range parts {
-		key := listedKey{meter: p.Meter, cause: invoice.Held, customer: p.Customer}
+		key := listedKey{meter: p.Meter, cause: verdict.Held, customer: p.Customer}
 		if state, isItem := strings.CutPrefix(p.Reason, "items."); isItem {
-			key.cause = invoice.Code(state)
+			key.cause = verdict.Code(state)
 		}
 		listed[key] = listed[key].Add(p.Quantity.Amount).Sub(p.Quantity.Refund)
 	}
@@ -69,7 +71,7 @@ func listedIn(parts []unbilled.Part) listedUsage {
 }
 
 // take removes up to an amount of the usage that a line may lack for a cause, and returns how much that was.
-func (u listedUsage) take(meter string, cause invoice.Code, l invoice.Line, most decimal.Decimal) (taken decimal.Decimal) {
+func (u listedUsage) take(meter string, cause verdict.Code, l feeds.Line, most decimal.Decimal) (taken decimal.Decimal) {
 	for _, customer := range slices.Concat([]string{l.Customer}, l.Aliases, []string{""}) {
 		key := listedKey{meter: meter, cause: cause, customer: customer}
 		amount := overlap(u[key], most.Sub(taken))

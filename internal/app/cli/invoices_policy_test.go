@@ -7,7 +7,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -51,7 +52,7 @@ func TestPolicyWritesOffTheExcessOfAPeak(t *testing.T) {
 	d.configure("usage: {meters: {seats: {aggregate: max, repeat: false, write_off_up_to: 0}}, unbilled: {dropped: waive}}")
 	d.compareNow()
 	d.invoiceProblem("")
-	var got struct{ Months []invoice.Month }
+	var got struct{ Months []store.Month }
 	d.run("invoices", "settled", "--json").wants(exitOK).json(&got)
 	if len(got.Months) != 1 || got.Months[0].WrittenOff.String() != "5" || !got.Months[0].Carried.IsZero() {
 		t.Errorf("%+v", got)
@@ -108,7 +109,7 @@ func TestPolicyCarriesADroppedCarryOfAPeak(t *testing.T) {
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
 VALUES ('cus_c', $1, 'earlier', 'test', '1',
         jsonb_build_object('customer', 'cus_c', 'meter', 'seats', 'value', 56, 'timestamp', $2::timestamptz))`,
-		invoice.CarryKind, d.zero.Add(time.Hour))
+		ledger.Carry, d.zero.Add(time.Hour))
 	d.use(time.Hour, "c", "seats", 15)
 	d.sendAt(2 * time.Hour)
 	d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+sub.ID,

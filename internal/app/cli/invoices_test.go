@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -57,7 +58,7 @@ func TestInvoices(t *testing.T) {
 	var got struct{ Lanes []invoice.Report }
 	b.run("invoices", "--customer", "cus_2", "--json").wants(exitFindings).json(&got)
 	l := got.Lanes[0].Lines[0]
-	if l.Status != invoice.Differs || l.Quantity.String() != "30" || l.Expected.Decimal.String() != "37" || l.Causes[0].Code != invoice.Unsent {
+	if l.Status != verdict.Differs || l.Quantity.String() != "30" || l.Expected.Decimal.String() != "37" || l.Causes[0].Code != verdict.Unsent {
 		t.Errorf("got %+v", l)
 	}
 	b.run("invoices", "--invoice", l.Invoice).wants(exitFindings, "0 equal, 1 differ")
@@ -121,7 +122,7 @@ func TestLateUsage(t *testing.T) {
 	b.sandbox.Advance(24 * time.Hour)
 	var got struct{ Lanes []invoice.Report }
 	b.run("invoices", "--json").wants(exitOK).json(&got)
-	if l := got.Lanes[0].Lines[0]; l.Status != invoice.Equal || l.Quantity.String() != "11" {
+	if l := got.Lanes[0].Lines[0]; l.Status != verdict.Equal || l.Quantity.String() != "11" {
 		t.Errorf("the next invoice has %+v", l)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	cutovers "github.com/weir-relay/weir/internal/app/feature/cutover"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
@@ -179,7 +180,7 @@ INSERT INTO public.requests (account, tokens, created_at) VALUES ($1, $2, $3), (
 	for _, l := range got.Lanes[0].Lines {
 		var want string
 		must(b.db.Pool().QueryRow(t.Context(), `SELECT sum(tokens)::text FROM public.requests WHERE account = $1`, l.Customer).Scan(&want))
-		if l.Quantity.String() != want || l.Status != invoice.Equal {
+		if l.Quantity.String() != want || l.Status != verdict.Equal {
 			t.Errorf("want %s, got %+v", want, l)
 		}
 	}

@@ -14,7 +14,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	invoicefeeds "github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -49,13 +50,13 @@ SELECT 'acme', 'seats', $1::timestamptz + interval '1 hour', 12, '{}'`, ends)
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload) VALUES
 		('acme', 'import', 'test', '1', 'review', jsonb_build_object('customer', 'cus_Qa81', 'meter', 'tokens', 'value', 90, 'timestamp', $1::timestamptz + interval '34 hours'))`, begins)
 	for meter, quantity := range map[string]int64{"tokens": inTime, "seats": 15} {
-		r, lacks := invoice.Result{Meter: meter, Status: invoice.Equal}, 0
-		r.Line = invoice.Line{Invoice: "in_1PqX", Customer: "cus_Qa81", Start: begins, End: ends, Quantity: decimal.NewFromInt(quantity)}
+		r, lacks := verdict.Result{Meter: meter, Status: verdict.Equal}, 0
+		r.Line = invoicefeeds.Line{Invoice: "in_1PqX", Customer: "cus_Qa81", Start: begins, End: ends, Quantity: decimal.NewFromInt(quantity)}
 		if meter == "tokens" {
-			r.Status, lacks = invoice.Differs, 400
-			r.Causes = []invoice.Cause{
-				{Code: invoice.Late, Quantity: decimal.NewFromInt(-310), Items: 1},
-				{Code: invoice.Quarantined, Quantity: decimal.NewFromInt(-90), Items: 1},
+			r.Status, lacks = verdict.Differs, 400
+			r.Causes = []verdict.Cause{
+				{Code: verdict.Late, Quantity: decimal.NewFromInt(-310), Items: 1},
+				{Code: verdict.Quarantined, Quantity: decimal.NewFromInt(-90), Items: 1},
 			}
 		}
 		s.db.Exec(t, `

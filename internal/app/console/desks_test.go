@@ -7,13 +7,13 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 func TestDecisionNeedsRoleReasonAndToken(t *testing.T) {
 	p := newPlant(t)
 	lacking := decimal.NewNullDecimal(decimal.NewFromInt(-7))
-	p.line("in_3", "cus_3", 30, invoice.Result{Status: invoice.Differs, Difference: lacking})
+	p.line("in_3", "cus_3", 30, verdict.Result{Status: verdict.Differs, Difference: lacking})
 	of := html.UnescapeString(p.get("/queue").has("cus_3 7 tokens").find(`name="of" value="([^"]*)">Preview: write off`))
 	token := p.post("/decisions", "of", of).is(http.StatusOK).find(`name="token" value="([^"]*)"`)
 

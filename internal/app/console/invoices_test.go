@@ -8,11 +8,11 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // line stores a result as a relay does.
-func (p *plant) line(id, customer string, invoiced int64, r invoice.Result) {
+func (p *plant) line(id, customer string, invoiced int64, r verdict.Result) {
 	r.Invoice, r.Customer, r.Meter, r.Quantity = id, customer, "tokens", decimal.NewFromInt(invoiced)
 	r.End = time.Now().Truncate(time.Hour)
 	r.Start = r.End.AddDate(0, -1, 0)
@@ -31,14 +31,14 @@ func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 	p.get("/").has("but invoices aren't fully verified", "no relay has compared them")
 
 	p.db.Exec(t, `INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads, invoices_next_at, invoices_at) VALUES ('stripe', 'relay-a', now(), 1, now(), now())`)
-	p.line("in_1PqX7aKd93LmZr04TgHw2VbN", "cus_Qa81LmZr04TgHw", 12480, invoice.Result{Status: invoice.Equal, Expected: known(12480)})
+	p.line("in_1PqX7aKd93LmZr04TgHw2VbN", "cus_Qa81LmZr04TgHw", 12480, verdict.Result{Status: verdict.Equal, Expected: known(12480)})
 	p.get("/").has("Nothing needs you. No item is lost or billed twice.").lacks("Not verified")
 
-	p.line("in_2", "<script>alert(1)</script>", 9, invoice.Result{Status: invoice.NotCompared, Why: "its price couldn't be fetched"})
+	p.line("in_2", "<script>alert(1)</script>", 9, verdict.Result{Status: verdict.NotCompared, Why: "its price couldn't be fetched"})
 	p.get("/").has("but invoices aren't fully verified", "1 line couldn't be compared")
 
-	p.line("in_3", "cus_3", 30, invoice.Result{Status: invoice.Differs, Expected: known(37), Difference: known(-7),
-		Causes: []invoice.Cause{{Code: invoice.Late, Quantity: decimal.NewFromInt(-7), Items: 3, Examples: []int64{41, 42}, Why: "accepted after the invoice was finalized"}}})
+	p.line("in_3", "cus_3", 30, verdict.Result{Status: verdict.Differs, Expected: known(37), Difference: known(-7),
+		Causes: []verdict.Cause{{Code: verdict.Late, Quantity: decimal.NewFromInt(-7), Items: 3, Examples: []int64{41, 42}, Why: "accepted after the invoice was finalized"}}})
 	p.shows("/", `One thing needs you.* 1 invoice line differs from weir's number\.`, `\[invoice\]`, "See the lines")
 	p.get("/invoices").has("1 equal, 1 different, 0 settled, 1 not compared", "differs: 7 too little invoiced", "7 accepted after the invoice was finalized (3 items:",
 		"not compared", "its price couldn't be fetched", "12,480 12,480 equal", "<script>alert(1)</script>")
@@ -51,17 +51,17 @@ func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 	p.get("/invoices").has("is settled", "7 written off")
 	p.get("/").has("Nothing needs you")
 
-	p.line("in_4", "cus_4", 30, invoice.Result{Status: invoice.Differs, Expected: known(37), Difference: known(-7),
-		Causes: []invoice.Cause{{Code: invoice.Late, Quantity: decimal.NewFromInt(-7), Items: 1, Examples: []int64{43}, Databases: []string{"us"}}}})
+	p.line("in_4", "cus_4", 30, verdict.Result{Status: verdict.Differs, Expected: known(37), Difference: known(-7),
+		Causes: []verdict.Cause{{Code: verdict.Late, Quantity: decimal.NewFromInt(-7), Items: 1, Examples: []int64{43}, Databases: []string{"us"}}}})
 	p.get("/invoices").has("us/43")
 }
 
 // The count and the list agree about a line that only announces the period ahead.
 func TestInvoicesCountWhatTheyList(t *testing.T) {
 	p := newPlant(t)
-	p.line("in_1", "cus_1", 0, invoice.Result{Status: invoice.NotCompared, Why: "its period lies ahead"})
+	p.line("in_1", "cus_1", 0, verdict.Result{Status: verdict.NotCompared, Why: "its period lies ahead"})
 	p.db.Exec(t, `UPDATE weir.invoice_lines SET facts = jsonb_build_object('Line', jsonb_build_object('Fixed', period_start))`)
 	p.get("/invoices").has("0 not compared", "nothing to compare: its period lies ahead")
-	p.line("in_2", "cus_2", 9, invoice.Result{Status: invoice.NotCompared, Why: "its price couldn't be fetched"})
+	p.line("in_2", "cus_2", 9, verdict.Result{Status: verdict.NotCompared, Why: "its price couldn't be fetched"})
 	p.get("/invoices").has("1 not compared").lacks("nothing to compare: its price")
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 const confirmedBefore = "This preview was confirmed before. Nothing more was done."
@@ -73,7 +73,7 @@ func TestPauseCountsOnceInEachDatabase(t *testing.T) {
 // owed stores an invoice line of cus_N that lacks 7 tokens.
 func (p *plant) owed(n string) {
 	lacking := decimal.NewNullDecimal(decimal.NewFromInt(-7))
-	p.line("in_"+n, "cus_"+n, 30, invoice.Result{Status: invoice.Differs, Difference: lacking})
+	p.line("in_"+n, "cus_"+n, 30, verdict.Result{Status: verdict.Differs, Difference: lacking})
 }
 
 func TestWriteOffSaysWhichKindItIs(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -23,7 +24,7 @@ type invoiceKeepers struct {
 	keepers []*invoice.Keeper
 
 	carried           bool            // a round has enqueued items
-	measured          string          // what invoice.Version was at the latest count
+	measured          string          // what store.Version was at the latest count
 	warned            map[string]bool // by lane: the log says that not all invoices are compared
 	lines, incomplete *prometheus.GaugeVec
 }
@@ -125,11 +126,11 @@ func (k *invoiceKeepers) round(ctx context.Context, keeper *invoice.Keeper) erro
 
 // measure sets the gauges from the database, so that all relays agree. If that fails, they keep their values.
 func (k *invoiceKeepers) measure(ctx context.Context) {
-	version, err := invoice.Version(ctx, k.Pool)
+	version, err := store.Version(ctx, k.Pool)
 	if err != nil || version == k.measured {
 		return
 	}
-	summaries, err := invoice.Summarize(ctx, k.Pool)
+	summaries, err := store.Summarize(ctx, k.Pool)
 	if k.measured = version; err != nil {
 		k.measured = ""
 		k.log.Debug("the invoice lines couldn't be counted", "error", err)

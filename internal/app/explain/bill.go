@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // tally adds the book up, and names the rest.
@@ -49,7 +49,7 @@ func (b *book) bill() *Bill {
 	bill.Days = b.days(t, bill.Level())
 	if b.line != nil {
 		bill.Invoice = b.invoiced(t)
-		bill.Agrees = b.line.Quantity.Equal(t.Total) && b.line.Status != invoice.NotCompared && !b.line.Unsettled && !b.partial && !bill.Has(Unexplained) && !bill.Has(UnreadItems) &&
+		bill.Agrees = b.line.Quantity.Equal(t.Total) && b.line.Status != verdict.NotCompared && !b.line.Unsettled && !b.partial && !bill.Has(Unexplained) && !bill.Has(UnreadItems) &&
 			!slices.ContainsFunc(b.line.Causes, isNoted)
 	}
 	bill.Notes, bill.Summary = b.notes(t, bill), bill.summary()
@@ -120,11 +120,11 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 	if b.line == nil {
 		return notes
 	}
-	if b.line.Status == invoice.NotCompared && !bill.Has(NotCompared) && !bill.Has(OldReporter) && !b.foreign(t) {
+	if b.line.Status == verdict.NotCompared && !bill.Has(NotCompared) && !bill.Has(OldReporter) && !b.foreign(t) {
 		note("weir couldn't check this line: %s.", b.line.Why)
 	}
 	for _, c := range b.line.Causes {
-		if c.Possible || b.line.Status == invoice.NotCompared {
+		if c.Possible || b.line.Status == verdict.NotCompared {
 			note("Up to %s: %s.", Number(c.Quantity.Abs()), c.Why)
 		} else if isNoted(c) {
 			note("%s %s%s.", Number(c.Quantity.Abs()), showings[c.Code].verb, c.Why)

@@ -1,6 +1,6 @@
 package explain
 
-import "github.com/weir-relay/weir/internal/engine/verify/invoice"
+import "github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 
 // place is where a bill shows a cause that the comparison of invoices has stored.
 type place int
@@ -23,40 +23,40 @@ type showing struct {
 	verb   string // in a note, it stands between the quantity and the reason
 }
 
-// showings has every invoice.Code. One that only a later release knows becomes a note.
-var showings = map[invoice.Code]showing{
-	invoice.Late:           {place: afterSent, step: Late},
-	invoice.JustBefore:     {place: afterSent, step: Late},
-	invoice.DuringGrace:    {place: afterSent, step: Late},
-	invoice.Abandoned:      {place: afterSent, step: Arrived},
-	invoice.AtStart:        {place: afterSent, step: Boundary},
-	invoice.AtEnd:          {place: afterSent, step: Boundary},
-	invoice.SameSecond:     {place: afterSent, step: SameSecond},
-	invoice.MoreAtProvider: {place: afterSent, step: SomebodyElse},
-	invoice.LessAtProvider: {place: afterSent, step: Missing},
-	invoice.OldReporter:    {place: afterSent, step: OldDifference},
+// showings has every verdict.Code. One that only a later release knows becomes a note.
+var showings = map[verdict.Code]showing{
+	verdict.Late:           {place: afterSent, step: Late},
+	verdict.JustBefore:     {place: afterSent, step: Late},
+	verdict.DuringGrace:    {place: afterSent, step: Late},
+	verdict.Abandoned:      {place: afterSent, step: Arrived},
+	verdict.AtStart:        {place: afterSent, step: Boundary},
+	verdict.AtEnd:          {place: afterSent, step: Boundary},
+	verdict.SameSecond:     {place: afterSent, step: SameSecond},
+	verdict.MoreAtProvider: {place: afterSent, step: SomebodyElse},
+	verdict.LessAtProvider: {place: afterSent, step: Missing},
+	verdict.OldReporter:    {place: afterSent, step: OldDifference},
 	"meter_replaced":       {place: afterSent, step: Missing, quoted: true},
-	invoice.Regenerated:    {place: afterSent, step: Carried, quoted: true},
+	verdict.Regenerated:    {place: afterSent, step: Carried, quoted: true},
 	"void":                 {place: afterSent, step: Carried, quoted: true},
 
-	invoice.Unsent:      {place: beforeSent, step: Unsent},
-	invoice.Held:        {place: beforeSent, step: Held},
-	invoice.Quarantined: {place: beforeSent, step: Quarantined},
-	invoice.Rejected:    {place: beforeSent, step: Rejected},
-	invoice.Uncertain:   {place: beforeSent, step: Uncertain},
+	verdict.Unsent:      {place: beforeSent, step: Unsent},
+	verdict.Held:        {place: beforeSent, step: Held},
+	verdict.Quarantined: {place: beforeSent, step: Quarantined},
+	verdict.Rejected:    {place: beforeSent, step: Rejected},
+	verdict.Uncertain:   {place: beforeSent, step: Uncertain},
 	"expired":           {place: beforeSent, step: Abandoned},
 	"customer_deleted":  {place: beforeSent, step: Abandoned},
-	invoice.MissedLevel: {place: beforeSent, step: MissedLevel},
-	invoice.SharedLevel: {place: beforeSent, step: SharedLevel},
+	verdict.MissedLevel: {place: beforeSent, step: MissedLevel},
+	verdict.SharedLevel: {place: beforeSent, step: SharedLevel},
 
-	invoice.Swallowed:   {place: inNote},
-	invoice.AcrossBound: {place: inNote},
+	verdict.Swallowed:   {place: inNote},
+	verdict.AcrossBound: {place: inNote},
 	"billed_twice":      {place: inNote, verb: "is "},
 	"corrected_max":     {place: inNote},
 	"unexplained":       {place: inNote},
 
 	// Only usage without a line has these.
-	invoice.NoLine:    {place: inNote},
+	verdict.NoLine:    {place: inNote},
 	"draft":           {place: inNote},
 	"credit":          {place: inNote},
 	"no_price":        {place: inNote},
@@ -64,7 +64,7 @@ var showings = map[invoice.Code]showing{
 }
 
 // addCause adds the step of a cause.
-func (s *Steps) addCause(c invoice.Cause) {
+func (s *Steps) addCause(c verdict.Cause) {
 	shown := showings[c.Code]
 	if shown.quoted {
 		s.addFor(shown.step, c.Why, c.Quantity)
@@ -74,4 +74,4 @@ func (s *Steps) addCause(c invoice.Cause) {
 }
 
 // isNoted reports whether only a note can show a cause.
-func isNoted(c invoice.Cause) bool { return showings[c.Code].place == inNote }
+func isNoted(c verdict.Cause) bool { return showings[c.Code].place == inNote }

@@ -10,16 +10,16 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
-// Most causes aren't exported, so only the source of package invoice lists them all.
-func declaredCauses(t *testing.T) map[invoice.Code]bool {
-	paths, err := filepath.Glob("../../engine/verify/invoice/*.go")
+// Most causes aren't exported, so only the source of package verdict lists them all.
+func declaredCauses(t *testing.T) map[verdict.Code]bool {
+	paths, err := filepath.Glob("../../engine/verify/invoice/verdict/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	declared := map[invoice.Code]bool{}
+	declared := map[verdict.Code]bool{}
 	for _, path := range paths {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 		if err != nil {
@@ -38,7 +38,7 @@ func declaredCauses(t *testing.T) map[invoice.Code]bool {
 	return declared
 }
 
-func causeOf(t *testing.T, source string) invoice.Code {
+func causeOf(t *testing.T, source string) verdict.Code {
 	if source == "ledger.Held" {
 		return ledger.Held
 	}
@@ -46,7 +46,7 @@ func causeOf(t *testing.T, source string) invoice.Code {
 	if err != nil {
 		t.Fatalf("a cause is declared as %s: write it as a string, or add it to causeOf", source)
 	}
-	return invoice.Code(code)
+	return verdict.Code(code)
 }
 
 func TestEveryCauseIsShown(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/engine/count/divide"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -122,7 +122,7 @@ func TestLateEdgesAreExplained(t *testing.T) {
 			begins.Add(edge), kind)
 		w.must(divide.Recount(t.Context(), w.pool, 0))
 		w.sendInTime()
-		var lines []invoice.Line
+		var lines []feeds.Line
 		want := []string{levels[0], levels[1], "stored 10 = 10", levels[2], "tokens 10 = 10", "tokens 10 = 10"}
 		for i, ledger := range want {
 			words := strings.Fields(ledger)

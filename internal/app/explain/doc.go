@@ -9,7 +9,7 @@
 //	            ├─► Total ──Steps──► Sent ──Invoice.Steps──► Invoice.Quantity
 //	own items ──┘     └─► days ─► hours ─► items, rows
 //
-// Package invoice judges each line. This one only shows the stored verdict: causes.go has a place for each cause, and
+// Package verdict judges each line. This one only shows the stored verdict: causes.go has a place for each cause, and
 // invoiced.go adds what has changed since the comparison.
 //
 // # Invariants

@@ -15,6 +15,8 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -63,7 +65,7 @@ func TestMergingChangesNoFigure(t *testing.T) {
 	w := newWorld(t)
 	meters := []string{"tokens", "calls", "seats", "users", "stored"}
 	w.busy(6, meters...)
-	var lines []invoice.Line
+	var lines []feeds.Line
 	for _, meter := range meters {
 		first := lineOf(meter, 5)
 		second := lineOf(meter, 5)
@@ -82,8 +84,8 @@ func TestMergingChangesNoFigure(t *testing.T) {
 		add(ledger.Ledger{{DB: w.pool, Lane: "stripe", Records: provider{}}}.Read(t.Context(),
 			ledger.Query{Items: ledger.OfAll, Since: begins}, func(e *ledger.Entry) { add(e.Usage, nil) }))
 		slices.Sort(all)
-		c := invoice.Config{DB: w.pool, Lane: "stripe", Records: provider{}, Provider: provider{lines: lines}}
-		add(invoice.Compare(t.Context(), c, invoice.Query{MaxRequests: 100}))
+		c := scope.Config{DB: w.pool, Lane: "stripe", Records: provider{}, Provider: provider{lines: lines}}
+		add(invoice.Compare(t.Context(), c, feeds.Query{MaxRequests: 100}))
 		add(report.ReadAudit(t.Context(), w.pool))
 		for _, b := range w.read(Query{Name: "cus_1", Hour: begins.Add(day + 5*time.Hour)}).Bills {
 			for i := range b.Detail.Items {

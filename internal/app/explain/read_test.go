@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -123,7 +123,7 @@ func TestEachDifferenceToTheLineHasItsName(t *testing.T) {
 	bills(t, w.read(Query{Name: "in_1"}), "calls 0 = 0 somebody_else+40 = 40", "events 3 = 3 = 3", "tokens 1500 = 1500 = 1500")
 	w.use("acme", "tokens", time.Hour, 8, "small")
 	w.send()
-	tokens := func(l invoice.Line, want string) *Bill {
+	tokens := func(l feeds.Line, want string) *Bill {
 		t.Helper()
 		w.invoice(l)
 		r := w.read(Query{Name: "in_1", Meter: "tokens"})
@@ -370,7 +370,7 @@ func TestLinesOnBothSidesOfAnEdge(t *testing.T) {
 	w := newWorld(t)
 	edge := 10*day + 30*time.Minute + 7*time.Second
 	w.exec(`INSERT INTO weir.edges (tenant_key, at, kind) VALUES ('acme', $1, 'price')`, begins.Add(edge))
-	var lines []invoice.Line
+	var lines []feeds.Line
 	for meter, quantities := range map[string][2]int64{"seats": {5, 3}, "tokens": {5, 8}} {
 		w.use("acme", meter, edge-2*time.Second, 5, "a")
 		w.sendInTime()

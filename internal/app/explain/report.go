@@ -8,7 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // Query says what to explain.
@@ -89,7 +89,7 @@ type Listed struct {
 	From     time.Time       `json:"from"`
 	To       time.Time       `json:"to"`
 	Quantity decimal.Decimal `json:"quantity"`
-	Status   invoice.Status  `json:"status"`
+	Status   verdict.Status  `json:"status"`
 	// Unsettled means that the line has a difference about which nobody has decided.
 	Unsettled bool `json:"unsettled"`
 }
@@ -156,7 +156,7 @@ type Invoice struct {
 	ID       string          `json:"id"`
 	Steps    Steps           `json:"steps"`
 	Quantity decimal.Decimal `json:"quantity"`
-	Status   invoice.Status  `json:"status"`
+	Status   verdict.Status  `json:"status"`
 	// Owed is what the comparison expects of the line; null if it isn't compared.
 	Owed decimal.NullDecimal `json:"owed"`
 	// Settling means that the standing policy is about to decide.

@@ -8,7 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // compared reports whether the comparison has stored what it expects of the line.
@@ -21,20 +21,20 @@ func (l *line) comparedBefore(attempt *time.Time) bool {
 
 // equalWith reports whether the comparison has found the line equal, and knew of a first attempt.
 func (l *line) equalWith(attempt *time.Time) bool {
-	return l.Status == invoice.Equal && !l.comparedBefore(attempt)
+	return l.Status == verdict.Equal && !l.comparedBefore(attempt)
 }
 
 // parts returns the causes of the line's difference, each with its part of it. What the certain ones leave goes to
 // the possible ones, first to those of unaccepted items. Possible causes of -5 and -100 divide -50 into -5 and -45.
-func (l *line) parts() []invoice.Cause {
-	if l.Status != invoice.Differs {
+func (l *line) parts() []verdict.Cause {
+	if l.Status != verdict.Differs {
 		return nil
 	}
-	var parts, possible []invoice.Cause
+	var parts, possible []verdict.Cause
 	rest := l.Quantity.Sub(l.Expected.Decimal)
 	for _, c := range l.Causes {
 		switch {
-		case c.Code == invoice.Swallowed: // the expected quantity leaves it out too
+		case c.Code == verdict.Swallowed: // the expected quantity leaves it out too
 		case c.Possible:
 			possible = append(possible, c)
 		default:
@@ -42,7 +42,7 @@ func (l *line) parts() []invoice.Cause {
 			rest = rest.Sub(c.Quantity)
 		}
 	}
-	slices.SortStableFunc(possible, func(a, b invoice.Cause) int {
+	slices.SortStableFunc(possible, func(a, b verdict.Cause) int {
 		return cmp.Compare(showings[b.Code].place, showings[a.Code].place)
 	})
 	for i, c := range possible {

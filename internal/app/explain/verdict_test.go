@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -43,7 +43,7 @@ func TestUsageSinceTheComparisonAddsUp(t *testing.T) {
 	w.count()
 	calls := lineOf("calls", 1)
 	calls.Estimated = true
-	lines := []invoice.Line{calls, lineOf("stored", 5), lineOf("tokens", 105)}
+	lines := []feeds.Line{calls, lineOf("stored", 5), lineOf("tokens", 105)}
 	w.invoice(lines...)
 	w.use("acme", "tokens", 3*day, 8, "a")
 	w.use("acme", "calls", 3*day, 1, "a")
@@ -70,7 +70,7 @@ func TestALateLevelIsNotCountedAfterAll(t *testing.T) {
 
 func TestALineWithoutAVerdictStillShowsLateUsage(t *testing.T) {
 	w := newWorld(t)
-	var lines []invoice.Line
+	var lines []feeds.Line
 	for _, meter := range []string{"stored", "tokens"} {
 		w.use("acme", meter, day, 5, "a")
 		l := lineOf(meter, 6)
@@ -200,7 +200,7 @@ func TestATruncatedLineThatTheComparisonCallsEqual(t *testing.T) {
 	w.attempt()
 	w.enqueue("usage", "afterwards", day, 5, `{"meter": "calls"}`, "")
 	w.send()
-	lines := []invoice.Line{lineOf("calls", 15), lineOf("tokens", 15)}
+	lines := []feeds.Line{lineOf("calls", 15), lineOf("tokens", 15)}
 	for i := range lines {
 		lines[i].Truncated = true
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -119,7 +121,7 @@ func (w *world) sendInTime() {
 // provider has the lines that it is given.
 type provider struct {
 	reconcile.Records
-	lines []invoice.Line
+	lines []feeds.Line
 }
 
 func (provider) Mode() string { return "test" }
@@ -144,25 +146,25 @@ func (provider) MetersByEvent(context.Context) (map[string]reconcile.Meter, erro
 	return meters, nil
 }
 
-func (p provider) Lines(context.Context, invoice.Query, *invoice.Budget) ([]invoice.Line, error) {
+func (p provider) Lines(context.Context, feeds.Query, *feeds.Budget) ([]feeds.Line, error) {
 	return p.lines, nil
 }
 
-func (provider) Terms(context.Context, *invoice.Line, *invoice.Budget) (invoice.Terms, error) {
-	return invoice.Terms{}, nil
+func (provider) Terms(context.Context, *feeds.Line, *feeds.Budget) (feeds.Terms, error) {
+	return feeds.Terms{}, nil
 }
 
 // lineOf returns a line of the invoice in_1.
-func lineOf(meter string, quantity int64) invoice.Line {
+func lineOf(meter string, quantity int64) feeds.Line {
 	fixed := ends.Add(time.Hour)
-	return invoice.Line{Invoice: "in_1", Customer: "cus_1", Item: meter, MeterID: meter, Start: begins, End: ends, Quantity: decimal.NewFromInt(quantity), Drafted: fixed, Fixed: fixed}
+	return feeds.Line{Invoice: "in_1", Customer: "cus_1", Item: meter, MeterID: meter, Start: begins, End: ends, Quantity: decimal.NewFromInt(quantity), Drafted: fixed, Fixed: fixed}
 }
 
 // invoice compares lines and stores the results, as a relay does.
-func (w *world) invoice(lines ...invoice.Line) {
+func (w *world) invoice(lines ...feeds.Line) {
 	w.t.Helper()
-	c := invoice.Config{DB: w.pool, Lane: "stripe", Records: provider{}, Provider: provider{lines: lines}}
-	report, err := invoice.Compare(w.t.Context(), c, invoice.Query{MaxRequests: 100})
+	c := scope.Config{DB: w.pool, Lane: "stripe", Records: provider{}, Provider: provider{lines: lines}}
+	report, err := invoice.Compare(w.t.Context(), c, feeds.Query{MaxRequests: 100})
 	w.must(err)
 	w.must(invoice.Store(w.t.Context(), c, report))
 }

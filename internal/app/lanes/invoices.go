@@ -6,13 +6,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 )
 
 // Invoiced returns the databases whose total is compared with invoices.
-func Invoiced(all shards.Set) (list []invoice.Database) {
+func Invoiced(all shards.Set) (list []scope.Database) {
 	for _, d := range all {
-		list = append(list, invoice.Database{Label: d.Label, DB: d.Pool, Check: func(ctx context.Context) error { return genuine(ctx, d) }})
+		list = append(list, scope.Database{Label: d.Label, DB: d.Pool, Check: func(ctx context.Context) error { return genuine(ctx, d) }})
 	}
 	return list
 }

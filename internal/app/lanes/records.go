@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
@@ -26,7 +26,7 @@ type Records interface {
 	// TrySummaries returns an error if the sums can't be read: reconcile.ErrDenied, wrapped, for a missing permission.
 	TrySummaries(ctx context.Context) error
 	// InvoiceFeed returns a new reader of invoices.
-	InvoiceFeed() invoice.Feed
+	InvoiceFeed() feeds.Feed
 }
 
 // Billing is a lane's connection to its billing provider.

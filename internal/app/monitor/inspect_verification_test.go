@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -53,7 +53,7 @@ func TestAdviceNamesOneCause(t *testing.T) {
 		{fix: combinationsFix(refused("23514")), want: "constraint"},
 		{fix: combinationsFix(refused("P0001")), want: "trigger"},
 		{fix: invoicesFix(refused("42501")), want: "migrate roles"},
-		{fix: invoicesFix(invoice.ErrPermission.Error()), want: "permission"},
+		{fix: invoicesFix(feeds.ErrPermission.Error()), want: "permission"},
 		{fix: invoicesFix("reconcile.read_allowance leaves too few requests"), want: "read_allowance"},
 		{fix: confirmationFix(Fleet{}), want: "start a relay"},
 		{fix: confirmationFix(Fleet{Relays: []Relay{old, denied}}), want: "migrate roles"},

@@ -3,7 +3,7 @@ package bills
 import (
 	"slices"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -19,9 +19,9 @@ func lineAdvice(lines []LateLine) (all []string) {
 }
 
 // causeAdvice returns "" for a cause that needs no more than a carry or a write-off.
-func causeAdvice(code invoice.Code) string {
+func causeAdvice(code verdict.Code) string {
 	switch code {
-	case invoice.Unsent, invoice.Quarantined, invoice.Rejected, invoice.Uncertain, invoice.Held:
+	case verdict.Unsent, verdict.Quarantined, verdict.Rejected, verdict.Uncertain, verdict.Held:
 		return "Some usage hasn't been accepted: fix what weir status names. Once it is sent, it can be carried forward."
 	case "billed_twice":
 		return "Two prices bill the same usage: correct the subscription and the bill, and write the difference off."
@@ -35,17 +35,17 @@ func causeAdvice(code invoice.Code) string {
 		return "An invoice is still a draft: finalize it, which bills its usage."
 	case "credit":
 		return "A credit has reached no invoice: refund it, and write it off with --billed-by-hand."
-	case invoice.Abandoned:
+	case verdict.Abandoned:
 		return "An abandoned item may have been billed: check whether its replacement was billed too."
-	case invoice.Regenerated:
+	case verdict.Regenerated:
 		return "A regenerated invoice bills usage that was carried forward: weir invoices carry takes that carry back."
-	case invoice.OldReporter:
+	case verdict.OldReporter:
 		return "Another job has reported a different quantity: find the hours with weir usage compare, and correct the invoice."
-	case invoice.MoreAtProvider:
+	case verdict.MoreAtProvider:
 		return "An invoice has more than weir sent: find the other sender, repeat or edit. Meanwhile relays carry only " +
 			"credits for that customer's meter. If your own code has sent missed usage again, write off both that usage " +
 			"and the surplus with --billed-by-hand."
-	case invoice.LessAtProvider:
+	case verdict.LessAtProvider:
 		return "An invoice lacks usage that was accepted in time: look for a price change or an edit, " +
 			"and for dropped events with weir reconcile."
 	}

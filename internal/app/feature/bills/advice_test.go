@@ -6,7 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,14 +24,14 @@ func wantAdvice(t *testing.T, got []string, step string) {
 
 // A cause that needs its own step gets it once, however many lines have that cause.
 func TestLineAdvice(t *testing.T) {
-	for code, step := range map[invoice.Code]string{
-		invoice.Late:           "",
-		invoice.Quarantined:    "weir status",
-		invoice.Abandoned:      "replacement",
-		invoice.Regenerated:    "weir invoices carry",
-		invoice.OldReporter:    "weir usage compare",
-		invoice.MoreAtProvider: "other sender",
-		invoice.LessAtProvider: "weir reconcile",
+	for code, step := range map[verdict.Code]string{
+		verdict.Late:           "",
+		verdict.Quarantined:    "weir status",
+		verdict.Abandoned:      "replacement",
+		verdict.Regenerated:    "weir invoices carry",
+		verdict.OldReporter:    "weir usage compare",
+		verdict.MoreAtProvider: "other sender",
+		verdict.LessAtProvider: "weir reconcile",
 		"billed_twice":         "correct the subscription",
 		"no_price":             "correct the subscription",
 		"draft":                "finalize",
@@ -39,7 +39,7 @@ func TestLineAdvice(t *testing.T) {
 	} {
 		t.Run(string(code), func(t *testing.T) {
 			var line LateLine
-			line.Causes = []invoice.Cause{{Code: code}}
+			line.Causes = []verdict.Cause{{Code: code}}
 			wantAdvice(t, lineAdvice([]LateLine{line, line}), step)
 		})
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/health"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 func desk() kit.Desk {
@@ -40,7 +40,7 @@ func writeOff(line url.Values, flag, manner string) kit.Choice {
 }
 
 func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, err error) {
-	lines, err := lateUsage(ctx, db.First(), invoice.Filter{Limit: monitor.Most})
+	lines, err := lateUsage(ctx, db.First(), store.Filter{Limit: monitor.Most})
 	lines = slices.DeleteFunc(lines, func(l LateLine) bool { return l.Settling })
 	for _, l := range lines[:min(len(lines), kit.MostCases)] {
 		var causes []string

@@ -16,6 +16,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // invoicesCommand returns weir invoices, which compares finalized invoices with the items.
@@ -61,14 +64,14 @@ The exit code is 3 if a difference needs you. Otherwise it is 1 if something cou
 
 // invoiceQuery holds the flags of weir invoices.
 type invoiceQuery struct {
-	invoice.Query
+	feeds.Query
 	lane string
 	age  time.Duration
 }
 
 // run compares the invoices that are younger than age, and stores the results if the role may.
 func (q *invoiceQuery) run(ctx context.Context, a *kit.App) (err error) {
-	if q.Since, err = invoice.Ago(ctx, a.DB.Pool, q.age); err != nil {
+	if q.Since, err = scope.Ago(ctx, a.DB.Pool, q.age); err != nil {
 		return err
 	}
 	var found []LaneInvoices
@@ -98,10 +101,10 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 	t := w.Table("INVOICE", "CUSTOMER", "METER", "FROM", "TO", "WEIR", "INVOICED", "RESULT", "WHY")
 	for _, r := range l.Lines {
 		expected, result, details := "-", "not compared", []string{r.Why}
-		if r.Status != invoice.NotCompared {
+		if r.Status != verdict.NotCompared {
 			expected, result, details = r.Expected.Decimal.String(), "equal", nil
 		}
-		if r.Status == invoice.Differs {
+		if r.Status == verdict.Differs {
 			result = "differs by " + r.Difference.Decimal.String()
 		}
 		if r.Settled {
@@ -117,7 +120,7 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 	}
 	t.PrintBetween("", "\n")
 	w.Say("lane %s: %s read with %s: %d equal, %d differ, %d not compared.", l.Lane, units.Plural(len(l.Lines), "line"),
-		units.Plural(l.Requests, "request"), l.Count(invoice.Equal), l.Count(invoice.Differs), l.Count(invoice.NotCompared))
+		units.Plural(l.Requests, "request"), l.Count(verdict.Equal), l.Count(verdict.Differs), l.Count(verdict.NotCompared))
 	if len(l.Unlined) > 0 {
 		w.Say("This usage is on no line:")
 		printLate(w, lateLines(l.Unlined))
@@ -146,10 +149,10 @@ type LaneInvoices struct {
 
 // checkDatabases returns an error that names a database without which no invoice line can be compared, or nil.
 func checkDatabases(ctx context.Context, db *admin.Database) error {
-	return (&invoice.Config{DB: db.Pool, Databases: lanes.Invoiced(db.All)}).Check(ctx)
+	return (&scope.Config{DB: db.Pool, Databases: lanes.Invoiced(db.All)}).Check(ctx)
 }
 
-func compareInvoices(ctx context.Context, db *admin.Database, lane string, q invoice.Query) (*invoice.Report, error) {
+func compareInvoices(ctx context.Context, db *admin.Database, lane string, q feeds.Query) (*invoice.Report, error) {
 	c, err := invoiceLane(db, lane)
 	if err != nil {
 		return nil, err
@@ -163,12 +166,12 @@ func compareInvoices(ctx context.Context, db *admin.Database, lane string, q inv
 }
 
 // invoiceLane returns what compares a lane's invoices.
-func invoiceLane(db *admin.Database, lane string) (invoice.Config, error) {
+func invoiceLane(db *admin.Database, lane string) (scope.Config, error) {
 	records, err := lanes.RecordsOf(db.Settings, lane, db.Logger)
 	if err != nil {
-		return invoice.Config{}, err
+		return scope.Config{}, err
 	}
-	return invoice.Config{
+	return scope.Config{
 		DB: db.Pool, Databases: lanes.Invoiced(db.All), Lane: lane, Records: records, Provider: records.InvoiceFeed(),
 		WriteOffUpTo: lanes.WriteOffLimits(db.Settings, lane),
 	}, nil

@@ -18,11 +18,15 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 const periodBound = "2006-01-02T15:04Z"
 
-func lineFlags(c *kit.Command, f *invoice.Filter) {
+func lineFlags(c *kit.Command, f *store.Filter) {
 	c.StringVar(&f.Lane, "lane", "", "only this `lane`")
 	c.StringVar(&f.Customer, "customer", "", "only this `customer`, by id or ingest alias")
 	c.StringVar(&f.Invoice, "invoice", "", "only the invoice with this `id`")
@@ -30,7 +34,7 @@ func lineFlags(c *kit.Command, f *invoice.Filter) {
 }
 
 func invoicesLateCommand() *kit.Command {
-	var filter invoice.Filter
+	var filter store.Filter
 	c := &kit.Command{
 		Use:   "late",
 		Short: "List usage that missed its invoice, and other unsettled differences",
@@ -115,7 +119,7 @@ func printLate(w kit.Text, lines []LateLine) {
 }
 
 func invoicesCarryCommand() *kit.Command {
-	s := &settlement{carry: true, done: "carried forward", lanes: map[string]invoice.Config{}}
+	s := &settlement{carry: true, done: "carried forward", lanes: map[string]scope.Config{}}
 	c := s.command("carry")
 	c.Short = "Bill usage that missed its invoice in the current period"
 	c.Long = `Bill usage that missed its invoice in the customer's current period, once, and at that period's
@@ -144,13 +148,13 @@ It shows what it would do, and prints a token: --yes --token --reason does it.`
 
 // settlement is a run of weir invoices carry, or of write-off.
 type settlement struct {
-	filter invoice.Filter
+	filter store.Filter
 	carry  bool
 	waived bool
 	byHand bool
 	done   string // says what becomes of the usage
-	budget invoice.Budget
-	lanes  map[string]invoice.Config // those that are open
+	budget feeds.Budget
+	lanes  map[string]scope.Config // those that are open
 }
 
 func (s *settlement) command(verb string) *kit.Command {
@@ -182,8 +186,8 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	if len(lines) == 0 {
 		return errors.New("no unsettled line fits, so nothing was done: weir invoices late lists them")
 	}
-	var plans []*invoice.Settlement
-	var result action.Changes[invoice.Decision]
+	var plans []*store.Settlement
+	var result action.Changes[store.Decision]
 	for _, l := range lines {
 		p, err := s.plan(ctx, a.DB, &l.Stored)
 		if err != nil {
@@ -192,7 +196,7 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 		plans = append(plans, p)
 		result.Changes = append(result.Changes, p.Decision)
 	}
-	if !slices.ContainsFunc(result.Changes, func(d invoice.Decision) bool { return d.Refused == "" }) {
+	if !slices.ContainsFunc(result.Changes, func(d store.Decision) bool { return d.Refused == "" }) {
 		printDecisions(a.Result(result), result.Changes, s.done)
 		return errors.New("none of this usage can be carried forward now: " +
 			"if the reason above lasts, correct the bill by hand, and use weir invoices write-off")
@@ -220,7 +224,7 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 }
 
 // effect returns the record of the decisions that aren't refused.
-func (s *settlement) effect(decisions []invoice.Decision) action.Effect {
+func (s *settlement) effect(decisions []store.Decision) action.Effect {
 	var parts []unbilled.Part
 	var customers []string
 	for _, d := range decisions {
@@ -235,7 +239,7 @@ func (s *settlement) effect(decisions []invoice.Decision) action.Effect {
 	return effect
 }
 
-func printDecisions(w kit.Text, decisions []invoice.Decision, done string) {
+func printDecisions(w kit.Text, decisions []store.Decision, done string) {
 	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "AMOUNT", "RESULT")
 	for _, d := range decisions {
 		result := strings.TrimSuffix(done+": "+strings.ReplaceAll(d.Intent, "_", " "), ": ")
@@ -254,7 +258,7 @@ func printDecisions(w kit.Text, decisions []invoice.Decision, done string) {
 }
 
 // customerText returns a line's customer, with the first alias if the provider's id isn't the only name.
-func customerText(l *invoice.Line) string {
+func customerText(l *feeds.Line) string {
 	if len(l.Aliases) == 0 {
 		return l.Customer
 	}
@@ -262,7 +266,7 @@ func customerText(l *invoice.Line) string {
 }
 
 // causeText returns a cause in words, such as "-7 still unsent (1 item: 42)".
-func causeText(c invoice.Cause) string {
+func causeText(c verdict.Cause) string {
 	text := c.Quantity.String() + " " + c.Why
 	if c.Quantity.IsPositive() {
 		text = "+" + text
@@ -286,13 +290,13 @@ func causeText(c invoice.Cause) string {
 
 // LateLine is a line, or usage without one, whose difference waits for a person.
 type LateLine struct {
-	invoice.Stored
+	store.Stored
 	Amount decimal.Decimal `json:"amount"` // of usage that isn't billed; negative if too much is
 	Missed decimal.Decimal `json:"missed"` // the part of it that the provider has accepted, and that can be carried forward
 }
 
 // lateLines returns stored lines with their amounts, by customer.
-func lateLines(stored []invoice.Stored) []LateLine {
+func lateLines(stored []store.Stored) []LateLine {
 	lines := make([]LateLine, len(stored))
 	for i, s := range stored {
 		lines[i] = LateLine{s, s.Open(), s.Missed()}
@@ -303,7 +307,7 @@ func lateLines(stored []invoice.Stored) []LateLine {
 	return lines
 }
 
-func checkFilter(f invoice.Filter) error {
+func checkFilter(f store.Filter) error {
 	for _, given := range []string{f.Lane, f.Customer, f.Invoice, f.Meter} {
 		if _, err := admin.CheckText(given); given != "" && err != nil {
 			return action.Inputf("%w", err)
@@ -313,21 +317,21 @@ func checkFilter(f invoice.Filter) error {
 }
 
 // lateUsage returns the unsettled lines that a filter selects.
-func lateUsage(ctx context.Context, db *admin.Database, f invoice.Filter) ([]LateLine, error) {
+func lateUsage(ctx context.Context, db *admin.Database, f store.Filter) ([]LateLine, error) {
 	if err := checkFilter(f); err != nil {
 		return nil, err
 	}
 	f.Unsettled = true
-	stored, err := invoice.List(ctx, db, f)
+	stored, err := store.List(ctx, db, f)
 	return lateLines(stored), err
 }
 
 // plan says how a line is settled. Before it carries usage forward, it asks the provider about the line again.
 func (s *settlement) plan(
-	ctx context.Context, db *admin.Database, line *invoice.Stored,
-) (plan *invoice.Settlement, err error) {
+	ctx context.Context, db *admin.Database, line *store.Stored,
+) (plan *store.Settlement, err error) {
 	if !s.carry {
-		plan = invoice.PlanWriteOff(line)
+		plan = store.PlanWriteOff(line)
 		if s.waived {
 			plan.Intent = "waived"
 		} else if s.byHand {

@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
 func invoicesSettledCommand() *kit.Command {
-	var filter invoice.Filter
+	var filter store.Filter
 	c := &kit.Command{
 		Use:   "settled",
 		Short: "Add up by month what was carried forward or written off",
@@ -23,11 +23,11 @@ line is invoiced, a second table shows the money that you have forgone.`,
 			if err := checkFilter(filter); err != nil {
 				return err
 			}
-			months, err := invoice.Months(ctx, a.DB, filter)
+			months, err := store.Months(ctx, a.DB, filter)
 			if err != nil {
 				return err
 			}
-			proceeds, err := invoice.CarryProceeds(ctx, a.DB, filter)
+			proceeds, err := store.CarryProceeds(ctx, a.DB, filter)
 			if err != nil {
 				return err
 			}
@@ -50,7 +50,7 @@ line is invoiced, a second table shows the money that you have forgone.`,
 	return c
 }
 
-func printProceeds(w kit.Text, proceeds []invoice.Proceeds) {
+func printProceeds(w kit.Text, proceeds []store.Proceeds) {
 	if len(proceeds) == 0 {
 		return
 	}

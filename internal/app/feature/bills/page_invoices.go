@@ -7,25 +7,26 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks the provider nothing.
 type invoicesPage struct {
 	Lanes admin.InvoiceLanes
-	Total invoice.Summary
+	Total store.Summary
 	Query url.Values
-	Lines []invoice.Stored
+	Lines []store.Stored
 	Next  int64
 }
 
 func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 	p := &invoicesPage{Query: r.URL.Query()}
-	f := invoice.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
-	switch status := invoice.Status(p.Query.Get("status")); status {
+	f := store.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
+	switch status := verdict.Status(p.Query.Get("status")); status {
 	case "unsettled":
 		f.Unsettled = true
-	case "", invoice.Equal, invoice.Differs, invoice.NotCompared:
+	case "", verdict.Equal, verdict.Differs, verdict.NotCompared:
 		f.Status = status
 	default:
 		return nil, web.BadRequest("status %q: write unsettled, differs, not_compared or equal.", status)
@@ -34,11 +35,11 @@ func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 		return nil, err
 	}
 	p.Query.Del("before")
-	if p.Lanes, err = invoice.Summarize(r.Context(), c.Read.First()); err != nil {
+	if p.Lanes, err = store.Summarize(r.Context(), c.Read.First()); err != nil {
 		return nil, err
 	}
 	p.Total = p.Lanes.Total()
-	if p.Lines, err = invoice.List(r.Context(), c.Read.First(), f); err != nil {
+	if p.Lines, err = store.List(r.Context(), c.Read.First(), f); err != nil {
 		return nil, err
 	}
 	if len(p.Lines) > web.ListLength {

@@ -9,14 +9,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
 // Invoices returns a reader of invoices. It keeps the products that it reads, so take a new one for each comparison. It isn't safe
 // for concurrent use. remembers is how long Metronome ignores a repeated event.
-func Invoices(client *api.Client, measure Measures, remembers time.Duration) invoice.Feed {
-	return invoice.ByCustomer(&accounts{reader{client: client, measure: measure}, remembers})
+func Invoices(client *api.Client, measure Measures, remembers time.Duration) feeds.Feed {
+	return feeds.ByCustomer(&accounts{reader{client: client, measure: measure}, remembers})
 }
 
 type accounts struct {
@@ -24,16 +24,16 @@ type accounts struct {
 	remembers time.Duration
 }
 
-// Remembers implements invoice.Accounts.
+// Remembers implements feeds.Accounts.
 func (a *accounts) Remembers() time.Duration { return a.remembers }
 
-// Terms implements invoice.Provider. Metronome has a line item for free usage too, and one invoice for a period.
-func (*accounts) Terms(context.Context, *invoice.Line, *invoice.Budget) (invoice.Terms, error) {
-	return invoice.Terms{}, nil
+// Terms implements feeds.Provider. Metronome has a line item for free usage too, and one invoice for a period.
+func (*accounts) Terms(context.Context, *feeds.Line, *feeds.Budget) (feeds.Terms, error) {
+	return feeds.Terms{}, nil
 }
 
-// Lines implements invoice.Provider. An invoice counts as created when its period ends.
-func (a *accounts) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget) (lines []invoice.Line, err error) {
+// Lines implements feeds.Provider. An invoice counts as created when its period ends.
+func (a *accounts) Lines(ctx context.Context, q feeds.Query, b *feeds.Budget) (lines []feeds.Line, err error) {
 	ctx = api.Metered(ctx, b.Spend)
 	customers, err := a.customers(ctx, q.Customer)
 	for _, c := range customers {
@@ -53,7 +53,7 @@ func (a *accounts) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 			contracts, err = a.contracts(ctx, c.ID)
 		}
 		if err != nil {
-			return lines, denied(err, invoice.ErrPermission)
+			return lines, denied(err, feeds.ErrPermission)
 		}
 		switch found := a.lines(&c, invoices, filtersOf(contracts)); {
 		case q.Invoice == "":
@@ -62,13 +62,13 @@ func (a *accounts) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 		case named.Status == draft:
 			return nil, errors.New("the invoice is still a draft: compare it once it is finalized")
 		default:
-			return slices.DeleteFunc(found, func(l invoice.Line) bool { return l.Invoice != q.Invoice }), nil
+			return slices.DeleteFunc(found, func(l feeds.Line) bool { return l.Invoice != q.Invoice }), nil
 		}
 	}
 	if err == nil && q.Invoice != "" {
 		err = fmt.Errorf("Metronome has no usage invoice %s, or it belongs to another customer", q.Invoice)
 	}
-	return lines, denied(err, invoice.ErrPermission)
+	return lines, denied(err, feeds.ErrPermission)
 }
 
 // customers returns the customer with a name, or all for "", also the archived ones.
@@ -90,9 +90,9 @@ func (a *accounts) customers(ctx context.Context, name string) (all []api.Custom
 	return all, nil
 }
 
-// Account implements invoice.Accounts.
-func (a *accounts) Account(ctx context.Context, name string, from time.Time, b *invoice.Budget) (account invoice.Account, err error) {
-	defer func() { err = denied(err, invoice.ErrPermission) }()
+// Account implements feeds.Accounts.
+func (a *accounts) Account(ctx context.Context, name string, from time.Time, b *feeds.Budget) (account feeds.Account, err error) {
+	defer func() { err = denied(err, feeds.ErrPermission) }()
 	ctx = api.Metered(ctx, b.Spend)
 	c, err := a.client.Customer(ctx, name)
 	if c == nil {
@@ -110,11 +110,11 @@ func (a *accounts) Account(ctx context.Context, name string, from time.Time, b *
 	if err != nil {
 		return account, err
 	}
-	account = invoice.Account{ID: c.ID, Aliases: c.Aliases, Drafts: map[string]invoice.Draft{}}
+	account = feeds.Account{ID: c.ID, Aliases: c.Aliases, Drafts: map[string]feeds.Draft{}}
 	account.Lines = a.lines(c, invoices, filtersOf(contracts))
 	for _, in := range invoices {
 		if in.Status == draft {
-			account.Drafts[in.ID] = invoice.Draft{Customer: c.ID, Start: in.Start, Created: in.End, Due: in.End.Add(grace)}
+			account.Drafts[in.ID] = feeds.Draft{Customer: c.ID, Start: in.Start, Created: in.End, Due: in.End.Add(grace)}
 		}
 	}
 	for _, contract := range contracts {
@@ -127,8 +127,8 @@ func (a *accounts) Account(ctx context.Context, name string, from time.Time, b *
 
 // expectations returns what a contract says about the customer's invoices. It goes on for as long as it has a draft. Any usage from
 // a draft's start on may still get a line.
-func (a *accounts) expectations(c contractJSON, invoices []*invoiceJSON) invoice.Subscription {
-	s := invoice.Subscription{ID: c.ID, Started: c.Start, KeepsRemoved: true}
+func (a *accounts) expectations(c contractJSON, invoices []*invoiceJSON) feeds.Subscription {
+	s := feeds.Subscription{ID: c.ID, Started: c.Start, KeepsRemoved: true}
 	invoiced := c.Start
 	for _, in := range invoices {
 		switch {
@@ -138,14 +138,14 @@ func (a *accounts) expectations(c contractJSON, invoices []*invoiceJSON) invoice
 				s.Uncollected = in.unbillable()
 			}
 			for _, meter := range append([]string{""}, slices.Sorted(maps.Values(a.billed(in)))...) {
-				s.Items = append(s.Items, invoice.SubscriptionItem{MeterID: meter, Period: invoice.Span{Start: in.Start, End: in.End}})
+				s.Items = append(s.Items, feeds.SubscriptionItem{MeterID: meter, Period: feeds.Span{Start: in.Start, End: in.End}})
 			}
 		case in.End.After(invoiced):
 			invoiced = in.End
 		}
 	}
 	if s.Items == nil {
-		s.Ended, s.Items = c.End, []invoice.SubscriptionItem{{Period: invoice.Span{Start: invoiced}}}
+		s.Ended, s.Items = c.End, []feeds.SubscriptionItem{{Period: feeds.Span{Start: invoiced}}}
 	}
 	return s
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
@@ -18,7 +18,7 @@ const grace = 24 * time.Hour
 
 // sum adds up the line items of one product and metric whose times touch.
 type sum struct {
-	invoice.Line
+	feeds.Line
 	shown    decimal.Decimal // in the product's unit
 	per      decimal.Decimal // the largest usage that a quantity of 1 stands for
 	up, down decimal.Decimal // what all roundings together may have added or taken
@@ -55,12 +55,12 @@ func (r *reader) metered(in *invoiceJSON) (all []metered) {
 }
 
 // merge returns the metered lines of an invoice, without their customer.
-func (r *reader) merge(in *invoiceJSON) (lines []invoice.Line) {
+func (r *reader) merge(in *invoiceJSON) (lines []feeds.Line) {
 	var sums []*sum
 	for _, it := range r.metered(in) {
 		if n := len(sums); n == 0 || sums[n-1].Price != it.price || sums[n-1].Item != it.item || it.Start.After(sums[n-1].End) {
 			fixed := in.End.Add(grace).UTC() // a draft takes usage until then
-			sums = append(sums, &sum{rounded: map[string]bool{}, Line: invoice.Line{
+			sums = append(sums, &sum{rounded: map[string]bool{}, Line: feeds.Line{
 				Invoice: in.ID, Subscription: in.Contract, Price: it.price, Item: it.item, MeterID: it.Meter, Start: it.Start, End: it.End,
 				InvoiceStart: in.Start.UTC(), Drafted: fixed, Fixed: fixed, Estimated: true, Sharp: true,
 			}})
@@ -112,7 +112,7 @@ func (s *sum) add(it metered) (skip string) {
 }
 
 // line returns the sum as a line of its invoice.
-func (s *sum) line(in *invoiceJSON) invoice.Line {
+func (s *sum) line(in *invoiceJSON) feeds.Line {
 	l := s.Line
 	// Metronome's numbers are floats, and it doesn't say how many decimals it keeps. This trusts 9 of them, and 14 digits.
 	blur := decimal.Max(s.per.Shift(-9), l.Quantity.Abs().Shift(-14), decimal.New(1, -24))
@@ -151,8 +151,8 @@ func (s *sum) line(in *invoiceJSON) invoice.Line {
 
 // lines returns the metered lines of a customer's invoices, but for the drafts. A void line is replaced by any other that bills its
 // metric for some of its time: regenerating does that, and so does a new contract that begins in the past.
-func (r *reader) lines(c *api.Customer, invoices []*invoiceJSON, contracts filters) (all []invoice.Line) {
-	var valid []invoice.Line
+func (r *reader) lines(c *api.Customer, invoices []*invoiceJSON, contracts filters) (all []feeds.Line) {
+	var valid []feeds.Line
 	status, corrected := map[string]string{}, map[string]bool{}
 	for _, in := range invoices {
 		lines := r.merge(in)

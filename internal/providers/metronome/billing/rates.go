@@ -11,7 +11,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
@@ -38,7 +38,7 @@ type rateJSON struct {
 func unclear(why string) error { return fmt.Errorf("%w: %s", settle.ErrUnclear, why) }
 
 // OwnLine tells package invoice how usage of a term was priced.
-func (a *accounts) OwnLine(ctx context.Context, l *invoice.Line, t settle.Term, b *invoice.Budget) (settle.Line, error) {
+func (a *accounts) OwnLine(ctx context.Context, l *feeds.Line, t settle.Term, b *feeds.Budget) (settle.Line, error) {
 	ctx = api.Metered(ctx, b.Spend)
 	invoices, err := a.invoices(ctx, l.Customer, since(t.Start))
 	var own settle.Line
@@ -50,7 +50,7 @@ func (a *accounts) OwnLine(ctx context.Context, l *invoice.Line, t settle.Term, 
 		}
 		own.Balance = cmp.Or(before.Balance, own.Balance)
 	}
-	return own, denied(err, invoice.ErrPermission)
+	return own, denied(err, feeds.ErrPermission)
 }
 
 func sameUnitPrice(a, b settle.Price) bool {
@@ -58,14 +58,14 @@ func sameUnitPrice(a, b settle.Price) bool {
 }
 
 // OpenLine tells package invoice how usage would be priced at t.End. The draft shows the line's quantity.
-func (a *accounts) OpenLine(ctx context.Context, customer string, t *settle.Term, b *invoice.Budget,
+func (a *accounts) OpenLine(ctx context.Context, customer string, t *settle.Term, b *feeds.Budget,
 ) (open settle.Line, err error) {
 	ctx = api.Metered(ctx, b.Spend)
 	invoices, err := a.invoices(ctx, customer, since(t.End))
 	if err == nil {
 		open, _, err = a.priced(ctx, customer, invoices, *t, t.End)
 	}
-	return open, denied(err, invoice.ErrPermission)
+	return open, denied(err, feeds.ErrPermission)
 }
 
 // priced returns the line that has a meter's usage of some time, and when its rate or its period ends.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 // filterJSON is the time in which a contract takes only the usage with certain values of a property.
@@ -36,25 +36,25 @@ func filtersOf(contracts []contractJSON) filters {
 }
 
 // limit reports whether a contract has a filter at some time of a line.
-func (all filters) limit(contract string, l *invoice.Line) bool {
+func (all filters) limit(contract string, l *feeds.Line) bool {
 	return slices.ContainsFunc(all[contract], func(f filterJSON) bool {
 		return f.Start.Before(l.End) && (f.End.IsZero() || f.End.After(l.Start))
 	})
 }
 
 // overlap reports whether two lines bill the same meter for some time.
-func overlap(a, b *invoice.Line) bool {
+func overlap(a, b *feeds.Line) bool {
 	return a.MeterID != "" && a.MeterID == b.MeterID && a.Start.Before(b.End) && b.Start.Before(a.End)
 }
 
 // divide reports whether two lines that overlap have different parts of the usage.
-func (all filters) divide(a, b *invoice.Line) bool {
+func (all filters) divide(a, b *feeds.Line) bool {
 	return a.Subscription != b.Subscription && all.limit(a.Subscription, a) && all.limit(b.Subscription, b)
 }
 
 // join adds up the lines that divide a period's usage, in that of the first contract by id, and skips the others. If
 // their periods differ, or an invoice is missing, a line may lack usage on purpose.
-func (all filters) join(lines []invoice.Line, invoices []*invoiceJSON) {
+func (all filters) join(lines []feeds.Line, invoices []*invoiceJSON) {
 	before := slices.Clone(lines)
 	for i := range lines {
 		l := &lines[i]
@@ -83,8 +83,8 @@ func (all filters) join(lines []invoice.Line, invoices []*invoiceJSON) {
 }
 
 // parts returns the filtered lines that overlap l, with itself, by contract. They are whole if they add up.
-func (all filters) parts(l *invoice.Line, lines []invoice.Line, invoices []*invoiceJSON,
-) (parts []invoice.Line, whole bool) {
+func (all filters) parts(l *feeds.Line, lines []feeds.Line, invoices []*invoiceJSON,
+) (parts []feeds.Line, whole bool) {
 	whole = !slices.ContainsFunc(invoices, func(in *invoiceJSON) bool {
 		return in.Status == draft && in.Start.Before(l.End) && l.Start.Before(in.End) && all.limit(in.Contract, l)
 	})
@@ -97,6 +97,6 @@ func (all filters) parts(l *invoice.Line, lines []invoice.Line, invoices []*invo
 			parts = append(parts, o)
 		}
 	}
-	slices.SortFunc(parts, func(a, b invoice.Line) int { return cmp.Compare(a.Subscription, b.Subscription) })
+	slices.SortFunc(parts, func(a, b feeds.Line) int { return cmp.Compare(a.Subscription, b.Subscription) })
 	return parts, whole
 }

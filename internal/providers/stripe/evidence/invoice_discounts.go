@@ -10,7 +10,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 // A discount can only be read by expanding it, which may need another permission. So that is only done if there is one.
@@ -39,7 +39,7 @@ func (all coupons) add(discounts []*sdk.Discount, used map[string]int64) {
 }
 
 // readCoupons adds those of an invoice.
-func (r *invoices) readCoupons(ctx context.Context, b *invoice.Budget, in *invoiceJSON, all coupons) error {
+func (r *invoices) readCoupons(ctx context.Context, b *feeds.Budget, in *invoiceJSON, all coupons) error {
 	if len(in.Discounts)+len(in.Discounted) == 0 {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (r *invoices) readCoupons(ctx context.Context, b *invoice.Budget, in *invoi
 }
 
 // discounted returns a subscription with its coupons.
-func (r *invoices) discounted(ctx context.Context, b *invoice.Budget, id string) (*sdk.Subscription, error) {
+func (r *invoices) discounted(ctx context.Context, b *feeds.Budget, id string) (*sdk.Subscription, error) {
 	s, err := r.subscription(ctx, b, id)
 	if err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
@@ -27,9 +27,9 @@ const (
 	failuresAtOnce = 10 // after so many, the cause is hardly one invoice's
 )
 
-// News implements invoice.Feed.
-func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget) (lines []invoice.Line, err error) {
-	err = r.Follow(ctx, p, now, b, func(more []invoice.Line) error {
+// News implements feeds.Feed.
+func (r *invoices) News(ctx context.Context, p *feeds.Position, now time.Time, b *feeds.Budget) (lines []feeds.Line, err error) {
+	err = r.Follow(ctx, p, now, b, func(more []feeds.Line) error {
 		lines = append(lines, more...)
 		return nil
 	})
@@ -38,8 +38,8 @@ func (r *invoices) News(ctx context.Context, p *invoice.Position, now time.Time,
 
 // Follow is News, but passes on the lines of each invoice once p has it as done. Stripe lists invoices by their
 // creation only, so drafts are followed by id.
-func (r *invoices) Follow(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget,
-	pass func([]invoice.Line) error) (err error) {
+func (r *invoices) Follow(ctx context.Context, p *feeds.Position, now time.Time, b *feeds.Budget,
+	pass func([]feeds.Line) error) (err error) {
 	if len(p.Prices) < pricesKept {
 		maps.Copy(r.prices, p.Prices)
 	}
@@ -48,14 +48,14 @@ func (r *invoices) Follow(ctx context.Context, p *invoice.Position, now time.Tim
 		p.Done = map[string]time.Time{}
 	}
 	if p.Drafts == nil {
-		p.Drafts = map[string]invoice.Draft{}
+		p.Drafts = map[string]feeds.Draft{}
 	}
 	if p.Paid == nil {
 		p.Paid = map[string]int{}
 	}
 	var failures []error
 	// postpone lets the feed go on if Stripe refuses a read for one invoice, which is then followed by id like a draft.
-	postpone := func(id string, d invoice.Draft, err error) error {
+	postpone := func(id string, d feeds.Draft, err error) error {
 		refused, ok := errors.AsType[*api.RefusedError](err)
 		if !ok || refused.Credentials() || refused.Status == http.StatusTooManyRequests {
 			return err
@@ -120,7 +120,7 @@ func (r *invoices) Follow(ctx context.Context, p *invoice.Position, now time.Tim
 }
 
 // list calls take for the invoices that were created since p, or continues such a listing.
-func (r *invoices) list(ctx context.Context, p *invoice.Position, now time.Time, b *invoice.Budget, take func(*invoiceJSON) error) error {
+func (r *invoices) list(ctx context.Context, p *feeds.Position, now time.Time, b *feeds.Budget, take func(*invoiceJSON) error) error {
 	if p.After == "" {
 		p.Began = now
 		young := slices.DeleteFunc(dueDrafts(p, now), func(id string) bool { return now.Sub(p.Drafts[id].Created) > draftAge })
@@ -163,7 +163,7 @@ func (r *invoices) list(ctx context.Context, p *invoice.Position, now time.Time,
 	return nil
 }
 
-func dueDrafts(p *invoice.Position, now time.Time) []string {
+func dueDrafts(p *feeds.Position, now time.Time) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Drafts)), func(id string) bool { return p.Drafts[id].Due.After(now) })
 }
 
@@ -175,8 +175,8 @@ func (in *invoiceJSON) mayExpire(now time.Time) bool {
 
 // draft says when to look at a draft again: when it finalizes by itself, or the later the older it is, since anybody
 // may finalize it.
-func (in *invoiceJSON) draft(now time.Time) invoice.Draft {
-	d := invoice.Draft{Customer: in.Customer, Start: minute(in.PeriodStart), Created: time.Unix(in.Created, 0)}
+func (in *invoiceJSON) draft(now time.Time) feeds.Draft {
+	d := feeds.Draft{Customer: in.Customer, Start: minute(in.PeriodStart), Created: time.Unix(in.Created, 0)}
 	d.Stalled = in.Status == string(sdk.InvoiceStatusDraft) && !in.Advances && in.Finalizes == 0
 	d.Due = now.Add(min(max(now.Sub(d.Created)/2, time.Second), draftsApart))
 	if at := time.Unix(in.Finalizes, 0); at.After(now) && at.Before(d.Due) {

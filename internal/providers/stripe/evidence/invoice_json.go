@@ -10,7 +10,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 // listJSON is a page of a list.
@@ -99,7 +99,7 @@ func minute(unix int64) time.Time { return time.Unix(unix, 0).UTC().Truncate(tim
 
 // merge returns the invoice's lines that may be metered, with those of one item, price and period added up: tiers and
 // flat fees have a line each.
-func (in *invoiceJSON) merge() (lines []invoice.Line) {
+func (in *invoiceJSON) merge() (lines []feeds.Line) {
 	type key struct {
 		item, price string
 		start, end  int64
@@ -139,8 +139,8 @@ func (in *invoiceJSON) merge() (lines []invoice.Line) {
 }
 
 // line returns a line without its quantity and its meter.
-func (in *invoiceJSON) line(raw *lineJSON) invoice.Line {
-	l := invoice.Line{
+func (in *invoiceJSON) line(raw *lineJSON) feeds.Line {
+	l := feeds.Line{
 		Invoice: in.ID, Customer: in.Customer, Subscription: raw.subscription(), Item: raw.Parent.Item.Item,
 		Price: raw.Pricing.Details.Price, Start: minute(raw.Period.Start), End: minute(raw.Period.End), Quantity: decimal.Zero,
 		Drafted: time.Unix(in.Created, 0), Fixed: time.Unix(in.Created, 0),

@@ -14,7 +14,8 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
@@ -28,7 +29,7 @@ type rated struct {
 }
 
 // OwnLine tells package invoice how usage of a term was priced: on a line, or if that has no invoice, on none.
-func (r *invoices) OwnLine(ctx context.Context, l *invoice.Line, t settle.Term, b *invoice.Budget) (settle.Line, error) {
+func (r *invoices) OwnLine(ctx context.Context, l *feeds.Line, t settle.Term, b *feeds.Budget) (settle.Line, error) {
 	if l.Invoice == "" {
 		return r.missingLine(ctx, t, b)
 	}
@@ -68,7 +69,7 @@ func (r *invoices) OwnLine(ctx context.Context, l *invoice.Line, t settle.Term, 
 }
 
 // explains reports whether a line's amount is what its quantity costs, apart from rounding and a hidden fraction.
-func (p rated) explains(l *invoice.Line, cents int64) bool {
+func (p rated) explains(l *feeds.Line, cents int64) bool {
 	shown := p.Cost(l.Quantity)
 	next := p.Cost(l.Quantity.Add(decimal.NewFromInt(1)))
 	rounding := decimal.NewFromInt(int64(len(p.Tiers)))
@@ -77,7 +78,7 @@ func (p rated) explains(l *invoice.Line, cents int64) bool {
 
 // missingLine prices a term that no invoice has billed. It gets the discounts that it had, and those of the invoices
 // that could have billed it.
-func (r *invoices) missingLine(ctx context.Context, t settle.Term, b *invoice.Budget) (own settle.Line, err error) {
+func (r *invoices) missingLine(ctx context.Context, t settle.Term, b *feeds.Budget) (own settle.Line, err error) {
 	s, err := r.discounted(ctx, b, t.Subscription)
 	if err != nil {
 		return own, err
@@ -118,7 +119,7 @@ func (r *invoices) missingLine(ctx context.Context, t settle.Term, b *invoice.Bu
 }
 
 // OpenLine tells package invoice how usage would be priced now, without the line's quantity. It sets t.Price.
-func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term, b *invoice.Budget,
+func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term, b *feeds.Budget,
 ) (open settle.Line, err error) {
 	s, err := r.discounted(ctx, b, t.Subscription)
 	if err != nil {
@@ -126,7 +127,7 @@ func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term
 	}
 	it := itemOf(s, t.Meter)
 	if it == nil {
-		return open, invoice.ErrChanged
+		return open, store.ErrChanged
 	}
 	t.Price = it.Price.ID
 	price, err := r.rated(ctx, b, *t, string(s.Currency))
@@ -171,7 +172,7 @@ func itemOf(s *sdk.Subscription, meterID string) *sdk.SubscriptionItem {
 }
 
 // rated reads a term's price with its tiers, in one of its currencies.
-func (r *invoices) rated(ctx context.Context, b *invoice.Budget, t settle.Term, currency string) (rated, error) {
+func (r *invoices) rated(ctx context.Context, b *feeds.Budget, t settle.Term, currency string) (rated, error) {
 	key := t.Price + "/" + currency
 	if known, has := r.rates[key]; has {
 		return known, nil
@@ -184,7 +185,7 @@ func (r *invoices) rated(ctx context.Context, b *invoice.Budget, t settle.Term, 
 	path := sdk.FormatURLPath("/v1/prices/%s", t.Price)
 	err := r.get(ctx, b, "plan_read", path, expand("tiers"), p)
 	if api.Unknown(err) || p.Deleted {
-		p, err = r.deletedPrice(ctx, b, &invoice.Line{Subscription: t.Subscription, Price: t.Price})
+		p, err = r.deletedPrice(ctx, b, &feeds.Line{Subscription: t.Subscription, Price: t.Price})
 	} else if err == nil && string(p.Currency) != currency {
 		err = r.get(ctx, b, "plan_read", path, expand("currency_options", "currency_options."+currency+".tiers"), p)
 	}

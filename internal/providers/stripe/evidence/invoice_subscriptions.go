@@ -8,11 +8,11 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
-// Subscriptions implements invoice.Feed.
-func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoice.Budget) (all []invoice.Subscription, err error) {
+// Subscriptions implements feeds.Feed.
+func (r *invoices) Subscriptions(ctx context.Context, customer string, b *feeds.Budget) (all []feeds.Subscription, err error) {
 	query := url.Values{"limit": {"100"}, "status": {"all"}}
 	if customer != "" {
 		query.Set("customer", customer)
@@ -51,7 +51,7 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *invoic
 
 // endedAlone returns when the line's subscription has ended, if that is in the minute of the line's end, and no other
 // subscription of the customer can bill the meter for that minute. Otherwise it returns zero.
-func (r *invoices) endedAlone(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (time.Time, error) {
+func (r *invoices) endedAlone(ctx context.Context, b *feeds.Budget, s *sdk.Subscription, l *feeds.Line) (time.Time, error) {
 	if s.EndedAt == 0 || !minute(s.EndedAt).Equal(l.End) {
 		return time.Time{}, nil
 	}
@@ -59,8 +59,8 @@ func (r *invoices) endedAlone(ctx context.Context, b *invoice.Budget, s *sdk.Sub
 	if err != nil {
 		return time.Time{}, err
 	}
-	hasMeter := func(item invoice.SubscriptionItem) bool { return item.MeterID == l.MeterID }
-	mayBill := func(other invoice.Subscription) bool {
+	hasMeter := func(item feeds.SubscriptionItem) bool { return item.MeterID == l.MeterID }
+	mayBill := func(other feeds.Subscription) bool {
 		hasBegun := other.Started.Before(l.End.Add(time.Minute))
 		wasOver := !other.Ended.IsZero() && other.Ended.Before(l.End)
 		return other.ID != s.ID && hasBegun && !wasOver && slices.ContainsFunc(other.Items, hasMeter)
@@ -72,8 +72,8 @@ func (r *invoices) endedAlone(ctx context.Context, b *invoice.Budget, s *sdk.Sub
 }
 
 // expectations returns what a subscription says about the customer's invoices.
-func expectations(s *sdk.Subscription) invoice.Subscription {
-	out := invoice.Subscription{
+func expectations(s *sdk.Subscription) feeds.Subscription {
+	out := feeds.Subscription{
 		ID: s.ID, Customer: s.Customer.ID, Started: time.Unix(s.StartDate, 0),
 		KeepsRemoved: s.BillingMode != nil && s.BillingMode.Type == sdk.SubscriptionBillingModeTypeFlexible,
 	}
@@ -83,12 +83,12 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		out.Ended = time.Unix(s.EndedAt, 0)
 	}
 	if s.TrialEnd > 0 {
-		out.Trial = invoice.Span{Start: time.Unix(s.TrialStart, 0), End: time.Unix(s.TrialEnd, 0)}
+		out.Trial = feeds.Span{Start: time.Unix(s.TrialStart, 0), End: time.Unix(s.TrialEnd, 0)}
 	}
 	latest := s.TrialEnd
 	out.Items = slices.Grow(out.Items, len(s.Items.Data))
 	for _, it := range s.Items.Data {
-		item := invoice.SubscriptionItem{Period: invoice.Span{Start: time.Unix(it.CurrentPeriodStart, 0), End: time.Unix(it.CurrentPeriodEnd, 0)}}
+		item := feeds.SubscriptionItem{Period: feeds.Span{Start: time.Unix(it.CurrentPeriodStart, 0), End: time.Unix(it.CurrentPeriodEnd, 0)}}
 		if it.Created > 0 {
 			item.Added = time.Unix(it.Created, 0)
 		}
@@ -102,7 +102,7 @@ func expectations(s *sdk.Subscription) invoice.Subscription {
 		out.Items, latest = append(out.Items, item), max(latest, it.CurrentPeriodStart)
 	}
 	if s.Status == sdk.SubscriptionStatusPaused { // only events say since when, and tell of earlier pauses
-		out.Pause = invoice.Span{Start: time.Unix(latest, 0), End: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+		out.Pause = feeds.Span{Start: time.Unix(latest, 0), End: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
 	}
 	return out
 }

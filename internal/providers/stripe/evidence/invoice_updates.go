@@ -11,7 +11,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
@@ -39,7 +39,7 @@ type updateJSON struct {
 }
 
 // Updates tells package invoice which terms have ended and which invoices have changed, a page at a time.
-func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b *invoice.Budget,
+func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b *feeds.Budget,
 ) (all []settle.Update, next string, err error) {
 	query := url.Values{"types[]": {updated, paused, resumed, deleted, voided, credited}, "created[gte]": {unix(since)}}
 	var list listJSON[updateJSON]
@@ -130,7 +130,7 @@ type pendingJSON struct {
 // Pending tells package invoice whether an invoice item with a term's usage waits for an invoice. A term with a price
 // was ended by a change of that price, and any item that may be its own counts. For a term without one, the items must
 // show that they bill its meter and its time.
-func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, b *invoice.Budget) (settle.ItemState, error) {
+func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, b *feeds.Budget) (settle.ItemState, error) {
 	var list listJSON[pendingJSON]
 	query := url.Values{"customer": {customer}, "pending": {"true"}, "limit": {"100"}}
 	err := r.get(ctx, b, "invoice_read", "/v1/invoiceitems", query, &list)
@@ -171,7 +171,7 @@ func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, 
 }
 
 // covering returns the items that bill a term's meter, if their periods together have all of its time.
-func (r *invoices) covering(ctx context.Context, b *invoice.Budget, all []pendingJSON, t settle.Term) ([]pendingJSON, error) {
+func (r *invoices) covering(ctx context.Context, b *feeds.Budget, all []pendingJSON, t settle.Term) ([]pendingJSON, error) {
 	slices.SortFunc(all, func(a, b pendingJSON) int { return cmp.Compare(a.Period.Start, b.Period.Start) })
 	var items []pendingJSON
 	coveredUntil := t.Start
@@ -181,7 +181,7 @@ func (r *invoices) covering(ctx context.Context, b *invoice.Budget, all []pendin
 		if !period.Has(coveredUntil) || !ofSubscription || it.Pricing.Details.Price == "" {
 			continue
 		}
-		price, err := r.price(ctx, b, &invoice.Line{Subscription: t.Subscription, Price: it.Pricing.Details.Price})
+		price, err := r.price(ctx, b, &feeds.Line{Subscription: t.Subscription, Price: it.Pricing.Details.Price})
 		if err != nil && !errors.Is(err, errDeletedPrice) {
 			return nil, err
 		}

@@ -14,25 +14,25 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
 // Invoices returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new
 // one for each comparison. It isn't safe for concurrent use.
-func (r *Records) Invoices() invoice.Provider { return r.InvoiceFeed() }
+func (r *Records) Invoices() feeds.Provider { return r.InvoiceFeed() }
 
 // InvoiceFeed is like Invoices, for those who follow the account's invoices.
-func (r *Records) InvoiceFeed() invoice.Feed {
+func (r *Records) InvoiceFeed() feeds.Feed {
 	return &invoices{
-		Records: r, prices: map[string]invoice.Price{}, subscriptions: map[string]*sdk.Subscription{},
+		Records: r, prices: map[string]feeds.Price{}, subscriptions: map[string]*sdk.Subscription{},
 		denied: map[string]error{}, rates: map[string]rated{}, inheriting: map[string]bool{},
 	}
 }
 
 type invoices struct {
 	*Records
-	prices        map[string]invoice.Price
+	prices        map[string]feeds.Price
 	subscriptions map[string]*sdk.Subscription
 	denied        map[string]error // by permission; such a request isn't made again
 	rates         map[string]rated // by price and currency
@@ -41,7 +41,7 @@ type invoices struct {
 }
 
 // get makes a request that needs a permission.
-func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path string, query url.Values, into sdk.LastResponseSetter) error {
+func (r *invoices) get(ctx context.Context, b *feeds.Budget, permission, path string, query url.Values, into sdk.LastResponseSetter) error {
 	if err := r.denied[permission]; err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (r *invoices) get(ctx context.Context, b *invoice.Budget, permission, path 
 	}
 	err := r.fetch(ctx, "read "+path, path, query, into)
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
-		err = fmt.Errorf("%w %s: %w", invoice.ErrPermission, permission, refused)
+		err = fmt.Errorf("%w %s: %w", feeds.ErrPermission, permission, refused)
 		err = &permissionError{error: err, request: path + "?" + query.Encode()}
 		r.denied[permission] = err
 	}
@@ -78,7 +78,7 @@ func (r *invoices) StillRefuses(ctx context.Context, request string) bool {
 
 // getFor is get for a list that may name a customer. If Stripe no longer knows the customer, it takes that filter out
 // of the query, so the caller must check each object.
-func (r *invoices) getFor(ctx context.Context, b *invoice.Budget, permission, path string, query url.Values,
+func (r *invoices) getFor(ctx context.Context, b *feeds.Budget, permission, path string, query url.Values,
 	into sdk.LastResponseSetter,
 ) error {
 	err := r.get(ctx, b, permission, path, query, into)
@@ -90,7 +90,7 @@ func (r *invoices) getFor(ctx context.Context, b *invoice.Budget, permission, pa
 }
 
 // each calls do for the finalized invoices of a list, newest first.
-func (r *invoices) each(ctx context.Context, b *invoice.Budget, query url.Values, do func(*invoiceJSON) error) error {
+func (r *invoices) each(ctx context.Context, b *feeds.Budget, query url.Values, do func(*invoiceJSON) error) error {
 	query.Set("limit", "100")
 	for {
 		var page listJSON[invoiceJSON]
@@ -112,7 +112,7 @@ func (r *invoices) each(ctx context.Context, b *invoice.Budget, query url.Values
 }
 
 // complete reads the lines that an invoice doesn't embed.
-func (r *invoices) complete(ctx context.Context, b *invoice.Budget, in *invoiceJSON) error {
+func (r *invoices) complete(ctx context.Context, b *feeds.Budget, in *invoiceJSON) error {
 	if err := r.checkMode("an invoice", in.Live); err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (r *invoices) complete(ctx context.Context, b *invoice.Budget, in *invoiceJ
 	return nil
 }
 
-// Lines implements invoice.Provider. A line whose price can't be read may be metered, so it is returned as skipped.
-func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget) (lines []invoice.Line, err error) {
+// Lines implements feeds.Provider. A line whose price can't be read may be metered, so it is returned as skipped.
+func (r *invoices) Lines(ctx context.Context, q feeds.Query, b *feeds.Budget) (lines []feeds.Line, err error) {
 	var unpriced error
 	add := func(in *invoiceJSON) error {
 		if q.Customer != "" && in.Customer != q.Customer {
@@ -170,7 +170,7 @@ func (r *invoices) Lines(ctx context.Context, q invoice.Query, b *invoice.Budget
 }
 
 // invoice returns a complete invoice.
-func (r *invoices) invoice(ctx context.Context, b *invoice.Budget, id string) (*invoiceJSON, error) {
+func (r *invoices) invoice(ctx context.Context, b *feeds.Budget, id string) (*invoiceJSON, error) {
 	if r.latest == nil || r.latest.ID != id {
 		in := &invoiceJSON{}
 		if err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s", id), nil, in); err != nil {
@@ -182,7 +182,7 @@ func (r *invoices) invoice(ctx context.Context, b *invoice.Budget, id string) (*
 }
 
 // metered returns the metered lines of a complete invoice, and as skipped those whose price can't be read.
-func (r *invoices) metered(ctx context.Context, b *invoice.Budget, in *invoiceJSON) (lines []invoice.Line, unpriced error) {
+func (r *invoices) metered(ctx context.Context, b *feeds.Budget, in *invoiceJSON) (lines []feeds.Line, unpriced error) {
 	for _, l := range in.merge() {
 		price, err := r.price(ctx, b, &l)
 		switch {
@@ -212,7 +212,7 @@ func (r *invoices) metered(ctx context.Context, b *invoice.Budget, in *invoiceJS
 }
 
 // bare returns the invoice items of subscriptions that may bill the usage of a removed price, without showing which.
-func (r *invoices) bare(in *invoiceJSON) (lines []invoice.Line) {
+func (r *invoices) bare(in *invoiceJSON) (lines []feeds.Line) {
 	for _, raw := range in.Lines.Data {
 		price, known := r.prices[raw.Pricing.Details.Price]
 		proration := raw.Parent.Item.Proration || raw.Parent.InvoiceItem.Proration
@@ -230,10 +230,10 @@ func (r *invoices) bare(in *invoiceJSON) (lines []invoice.Line) {
 }
 
 // unavailable reports whether reading something again would fail again.
-func unavailable(err error) bool { return api.Unknown(err) || errors.Is(err, invoice.ErrPermission) }
+func unavailable(err error) bool { return api.Unknown(err) || errors.Is(err, feeds.ErrPermission) }
 
 // endsPeriod reports whether the line of a threshold invoice is the last of its period, by a reset of the anchor.
-func (r *invoices) endsPeriod(ctx context.Context, b *invoice.Budget, l *invoice.Line) (bool, error) {
+func (r *invoices) endsPeriod(ctx context.Context, b *feeds.Budget, l *feeds.Line) (bool, error) {
 	s, err := r.subscription(ctx, b, l.Subscription)
 	if err != nil || minute(s.BillingCycleAnchor).Before(l.End) {
 		return false, err
@@ -258,7 +258,7 @@ func (r *invoices) endsPeriod(ctx context.Context, b *invoice.Budget, l *invoice
 	return err == nil && begins && !continues, err
 }
 
-func (r *invoices) subscription(ctx context.Context, b *invoice.Budget, id string) (*sdk.Subscription, error) {
+func (r *invoices) subscription(ctx context.Context, b *feeds.Budget, id string) (*sdk.Subscription, error) {
 	if s := r.subscriptions[id]; s != nil {
 		return s, nil
 	}
@@ -283,7 +283,7 @@ func (r *invoices) keep(id string, s *sdk.Subscription) {
 var errDeletedPrice = errors.New("its price is deleted, and its subscription no longer shows it")
 
 // deletedPrice returns a line's price as its subscription embeds it. Subscribers keep a plan that is deleted.
-func (r *invoices) deletedPrice(ctx context.Context, b *invoice.Budget, l *invoice.Line) (*sdk.Price, error) {
+func (r *invoices) deletedPrice(ctx context.Context, b *feeds.Budget, l *feeds.Line) (*sdk.Price, error) {
 	s, err := r.subscription(ctx, b, l.Subscription)
 	switch {
 	case unavailable(err):
@@ -299,7 +299,7 @@ func (r *invoices) deletedPrice(ctx context.Context, b *invoice.Budget, l *invoi
 	return nil, errDeletedPrice
 }
 
-func (r *invoices) price(ctx context.Context, b *invoice.Budget, l *invoice.Line) (invoice.Price, error) {
+func (r *invoices) price(ctx context.Context, b *feeds.Budget, l *feeds.Line) (feeds.Price, error) {
 	price, known := r.prices[l.Price]
 	if known {
 		return price, nil
@@ -322,8 +322,8 @@ func (r *invoices) price(ctx context.Context, b *invoice.Budget, l *invoice.Line
 	return price, nil
 }
 
-// Terms implements invoice.Provider. It looks for threshold invoices, not for thresholds, which may have been removed.
-func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget) (terms invoice.Terms, err error) {
+// Terms implements feeds.Provider. It looks for threshold invoices, not for thresholds, which may have been removed.
+func (r *invoices) Terms(ctx context.Context, l *feeds.Line, b *feeds.Budget) (terms feeds.Terms, err error) {
 	if l.Subscription == "" {
 		return terms, nil
 	}
@@ -359,38 +359,38 @@ func (r *invoices) Terms(ctx context.Context, l *invoice.Line, b *invoice.Budget
 // trial returns whether a line is a trial. A subscription shows only one start and one end, however many trials it has
 // had. In classic mode those are the first trial's start and the latest one's end, so paid periods may lie between.
 // In flexible mode both are the latest one's, so the subscription may have begun with another.
-func (r *invoices) trial(ctx context.Context, b *invoice.Budget, s *sdk.Subscription, l *invoice.Line) (invoice.Terms, error) {
+func (r *invoices) trial(ctx context.Context, b *feeds.Budget, s *sdk.Subscription, l *feeds.Line) (feeds.Terms, error) {
 	start := minute(s.TrialStart)
 	end := minute(s.TrialEnd)
 	if s.TrialEnd == 0 || !l.Start.Before(end) {
-		return invoice.Terms{}, nil
+		return feeds.Terms{}, nil
 	}
 	inPeriodFrom := func(t time.Time) bool { return !l.Start.After(t) || l.InvoiceStart.Equal(t) }
 	if l.End.After(start) {
 		inLastPeriod := !l.End.Before(end) || l.End.Equal(minute(s.EndedAt))
 		if inPeriodFrom(start) || inLastPeriod {
-			return invoice.Terms{Trial: true}, nil
+			return feeds.Terms{Trial: true}, nil
 		}
 	} else {
 		flexible := s.BillingMode != nil && s.BillingMode.Type == sdk.SubscriptionBillingModeTypeFlexible
 		if !flexible || !inPeriodFrom(minute(s.StartDate)) {
-			return invoice.Terms{}, nil
+			return feeds.Terms{}, nil
 		}
 	}
 	in, err := r.invoice(ctx, b, l.Invoice)
 	if err != nil {
-		return invoice.Terms{}, err
+		return feeds.Terms{}, err
 	}
 	for _, raw := range in.Lines.Data {
 		if raw.Pricing.Details.Price == l.Price && minute(raw.Period.End).Equal(l.End) && raw.Amount > 0 {
-			return invoice.Terms{}, nil // a trial charges nothing
+			return feeds.Terms{}, nil // a trial charges nothing
 		}
 	}
-	return invoice.Terms{MaybeTrial: true}, nil
+	return feeds.Terms{MaybeTrial: true}, nil
 }
 
 // Total tells package invoice what Stripe has counted for a customer's meter between two full minutes.
-func (r *invoices) Total(ctx context.Context, customer, meterID string, in invoice.Span, b *invoice.Budget,
+func (r *invoices) Total(ctx context.Context, customer, meterID string, in feeds.Span, b *feeds.Budget,
 ) (decimal.Decimal, error) {
 	query := url.Values{"customer": {customer}, "start_time": {unix(in.Start)}, "end_time": {unix(in.End)}}
 	path := sdk.FormatURLPath("/v1/billing/meters/%s/event_summaries", meterID)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 )
 
 // assumptions are what weir relies on when it bills usage that an invoice has missed. Each says what weir's own reader
@@ -198,9 +198,9 @@ func (s *story) must(err error) {
 
 // reader is what relays read invoices with.
 type reader interface {
-	invoice.Feed
-	Pending(context.Context, string, settle.Term, *invoice.Budget) (settle.ItemState, error)
-	Updates(context.Context, time.Time, string, *invoice.Budget) ([]settle.Update, string, error)
+	feeds.Feed
+	Pending(context.Context, string, settle.Term, *feeds.Budget) (settle.ItemState, error)
+	Updates(context.Context, time.Time, string, *feeds.Budget) ([]settle.Update, string, error)
 }
 
 func (s *story) reader() reader {
@@ -209,16 +209,16 @@ func (s *story) reader() reader {
 	return e.Records().InvoiceFeed().(reader)
 }
 
-func budget() *invoice.Budget { return &invoice.Budget{Max: 100} }
+func budget() *feeds.Budget { return &feeds.Budget{Max: 100} }
 
 // billed lets some periods end, and describes the lines with a quantity that weir reads.
 func (s *story) billed(periods int) string {
 	for n := 1; n <= periods; n++ {
 		s.advance(time.Duration(n)*day + 6*hour)
 	}
-	lines, err := s.reader().Lines(s.Context(), invoice.Query{Customer: s.customer, Since: s.zero.Add(-hour)}, budget())
+	lines, err := s.reader().Lines(s.Context(), feeds.Query{Customer: s.customer, Since: s.zero.Add(-hour)}, budget())
 	s.must(err)
-	slices.SortStableFunc(lines, func(a, b invoice.Line) int { return a.Start.Compare(b.Start) })
+	slices.SortStableFunc(lines, func(a, b feeds.Line) int { return a.Start.Compare(b.Start) })
 	first := s.zero.Truncate(time.Minute)
 	var all []string
 	for _, l := range lines {
@@ -242,7 +242,7 @@ func (s *story) billed(periods int) string {
 	return cmp.Or(strings.Join(all, "; "), "nothing")
 }
 
-func (s *story) subscribed() invoice.Subscription {
+func (s *story) subscribed() feeds.Subscription {
 	all, err := s.reader().Subscriptions(s.Context(), s.customer, budget())
 	if s.must(err); len(all) != 1 {
 		s.Fatalf("weir reads %d subscriptions", len(all))
