@@ -262,7 +262,7 @@ func TestCarryOnce(t *testing.T) {
 		all.Go(func() { errs[i] = r.apply(plans[i]) })
 	}
 	all.Wait()
-	if left := slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, store.ErrChanged) }); len(left) != 1 || left[0] != nil {
+	if left := slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, feeds.ErrChanged) }); len(left) != 1 || left[0] != nil {
 		t.Fatalf("%v", left)
 	}
 	id := r.carried("7.5")[0]

@@ -36,7 +36,7 @@ func (r *round) settleAccounts(ctx context.Context) error {
 		}
 		if err := r.settleAccount(ctx, a, pass.Waits); err != nil {
 			pass.Failed = append(pass.Failed, a.Customer)
-			if !errors.Is(err, store.ErrChanged) {
+			if !errors.Is(err, feeds.ErrChanged) {
 				r.noteProblem(err)
 			}
 		}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
@@ -127,7 +126,7 @@ func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term
 	}
 	it := itemOf(s, t.Meter)
 	if it == nil {
-		return open, store.ErrChanged
+		return open, feeds.ErrChanged
 	}
 	t.Price = it.Price.ID
 	price, err := r.rated(ctx, b, *t, string(s.Currency))

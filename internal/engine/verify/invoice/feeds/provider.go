@@ -36,6 +36,9 @@ var ErrBudget = errors.New("the maximum number of requests is reached")
 // ErrPermission is returned by a Provider, wrapped, if the credentials may not read something. Test with errors.Is.
 var ErrPermission = errors.New("the key needs the permission")
 
+// ErrChanged means that a line is no longer as it was read, at the provider or in the database. Test with errors.Is.
+var ErrChanged = errors.New("the line has changed in the meantime, so nothing was done: run the preview again")
+
 // Spend takes one request.
 func (b *Budget) Spend() error {
 	if b.Used >= b.Max {

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -12,15 +11,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/machine"
 )
 
 // PolicyActor makes the decisions that need no person.
 const PolicyActor = "weir"
-
-// ErrChanged is returned by Settlement.Apply if the line has another result, or somebody has settled it. Test with errors.Is.
-var ErrChanged = errors.New("the line has changed in the meantime, so nothing was done: run the preview again")
 
 // settleSQL gives each decided gap a number of carries. A relay of an earlier release may give the gap another name, and
 // then refuses to carry its usage.
@@ -52,7 +49,8 @@ INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reaso
 SELECT $5, 'carry', id, 'pending', 'pending', $6 FROM made`
 
 // Apply notes the decision on the line, and enqueues the usage that is carried forward. It does nothing if the
-// settlement is refused. After an error, roll tx back.
+// settlement is refused. It returns feeds.ErrChanged if the line has another result, or somebody has settled it. After
+// an error, roll tx back.
 func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) error {
 	if s.Refused != "" {
 		return nil
@@ -81,7 +79,7 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 	change := func(rows int64, sql string, args ...any) error {
 		tag, err := tx.Exec(ctx, sql, args...)
 		if err == nil && tag.RowsAffected() != rows {
-			return ErrChanged
+			return feeds.ErrChanged
 		}
 		return machine.Wrap("settle an invoice line", err)
 	}
