@@ -109,6 +109,34 @@ var bans = []ban{
 		why:      "a round has the hours that it compares repaired, and package reconcile calls the other jobs",
 	},
 	{
+		packages: "./internal/engine/verify/invoice/feeds ./internal/engine/verify/invoice/verdict",
+		imports: "./... github.com/jackc/... database/sql net/http " +
+			"!./internal/engine/verify/invoice/feeds !./internal/core/settle !./internal/core/ledger " +
+			"!./internal/core/free !./internal/core/provider !./internal/base/payload !./machine",
+		why: "a line and its verdict are plain values, so that tests can show the verdict any invented line",
+	},
+	{
+		packages: "./internal/engine/verify/invoice/internal/... !./internal/engine/verify/invoice/internal/debts",
+		imports: "./internal/engine/verify/invoice/internal/... " +
+			"!./internal/engine/verify/invoice/internal/events !./internal/engine/verify/invoice/internal/progress",
+		why: "each of these jobs can be read without the others",
+	},
+	{
+		packages: "./internal/engine/verify/invoice/store",
+		imports:  "./internal/engine/verify/invoice/internal/... !./internal/engine/verify/invoice/internal/events",
+		why:      "what is stored can be read without the jobs that have found it",
+	},
+	{
+		packages: "./internal/engine/verify/invoice/internal/compare",
+		imports:  "./internal/engine/verify/invoice/store",
+		why:      "a comparison changes nothing",
+	},
+	{
+		packages: "./exporter/... ./internal/providers/...",
+		imports:  "./internal/engine/verify/invoice/... !./internal/engine/verify/invoice/feeds",
+		why:      "a provider says what it has invoiced, and needn't know what becomes of that",
+	},
+	{
 		packages: "./internal/engine/verify/reconcile/internal/proof",
 		imports:  "./... !./internal/core/ledger",
 		why:      "the rules of an hour see only plain values, so that tests can show them any invented hour",
