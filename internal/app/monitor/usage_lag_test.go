@@ -22,6 +22,7 @@ func TestLockedUsageLags(t *testing.T) {
 			pool := relaytest.Pool(t, db)
 			db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, every, early_every) VALUES ('api', 'sum', 'test', '1 min', '1 s')`)
 			at := time.Now()
+			blamed := name == "a window" // behind a locked table, all usage stays uncounted instead
 			useAndCount := func() {
 				db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at) VALUES ('cus_1', 'api', $1)`, at)
 				cutter := pass.Cutter{DB: pool, Items: 1}
@@ -29,15 +30,15 @@ func TestLockedUsageLags(t *testing.T) {
 				if errors.Is(err, store.ErrBusy) { // now it expects locks
 					_, err = cutter.Cut(t.Context())
 				}
-				if err != nil {
-					t.Fatal(err)
+				if blamed && err != nil || !blamed && !errors.Is(err, store.ErrBusy) {
+					t.Fatalf("the pass ended with %v", err)
 				}
 			}
 			lagsSince := func() time.Time {
 				var lags []UsageLag
 				pgtest.Eventually(t, 10*time.Second, func() (err error) {
 					lags, err = ReadUsageLags(t.Context(), pool, time.Time{})
-					if err == nil && (len(lags) != 1 || !lags[0].Locked) {
+					if err == nil && (len(lags) != 1 || lags[0].Locked != blamed) {
 						return errors.New("no usage lags for a lock")
 					}
 					return err
