@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
@@ -27,7 +28,7 @@ func (u Use) needs() string {
 	return "SUM"
 }
 
-var formulas = map[string]reconcile.Formula{"SUM": reconcile.Sum, "LATEST": reconcile.Last, "COUNT": reconcile.Count}
+var formulas = map[string]ledger.Formula{"SUM": ledger.Sum, "LATEST": ledger.Last, "COUNT": ledger.Count}
 
 // fit is what the billable metrics make of weir's events of one type.
 type fit struct {
@@ -133,7 +134,7 @@ func (f *fit) meter() reconcile.Meter {
 	case f.billed(), len(f.sql) > 0, f.uses == nil && len(f.other) > 0:
 		return reconcile.Meter{ID: slices.Concat(f.partial, f.sql, f.other)[0].ID}
 	}
-	return reconcile.Meter{Formula: reconcile.Sum}
+	return reconcile.Meter{Formula: ledger.Sum}
 }
 
 // parts returns metrics that have each event at most once, or none if those that filter overlap.

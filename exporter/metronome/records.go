@@ -9,6 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 	"github.com/weir-relay/weir/machine"
@@ -31,13 +32,13 @@ func (e *Exporter) Records() Records { return Records{e} }
 func (r Records) Mode() string { return r.e.settings.Mode }
 
 // Usage implements reconcile.Records.
-func (r Records) Usage(item *machine.Item) (reconcile.Usage, bool) {
+func (r Records) Usage(item *machine.Item) (ledger.Usage, bool) {
 	ev, p := r.e.read(item)
 	if p != nil {
-		return reconcile.Usage{}, false
+		return ledger.Usage{}, false
 	}
 	value, err := decimal.NewFromString(ev.Properties["value"])
-	return reconcile.Usage{Customer: ev.CustomerID, Meter: ev.EventType, Value: value, At: ev.Timestamp}, err == nil
+	return ledger.Usage{Customer: ev.CustomerID, Meter: ev.EventType, Value: value, At: ev.Timestamp}, err == nil
 }
 
 // MetersByEvent implements reconcile.Records, for the event types that a billable metric or a meter of raw usage names.

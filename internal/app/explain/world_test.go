@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -126,22 +127,22 @@ type provider struct {
 
 func (provider) Mode() string { return "test" }
 
-func (provider) Usage(it *machine.Item) (reconcile.Usage, bool) {
+func (provider) Usage(it *machine.Item) (ledger.Usage, bool) {
 	e, problem := (&payload.Reader{Mode: "test"}).Read(payload.Item{Kind: it.SubjectKind, Mode: it.Mode, Payload: it.Payload})
 	if problem != nil {
-		return reconcile.Usage{}, false
+		return ledger.Usage{}, false
 	}
 	if e.Cancel != nil {
 		target, ours := machine.ParseIdentifier(e.Cancel.Identifier)
-		return reconcile.Usage{Cancels: &target}, ours
+		return ledger.Usage{Cancels: &target}, ours
 	}
-	return reconcile.Usage{Customer: e.Customer, Meter: e.Meter, Value: decimal.RequireFromString(e.Value), At: time.Unix(e.Timestamp, 0)}, true
+	return ledger.Usage{Customer: e.Customer, Meter: e.Meter, Value: decimal.RequireFromString(e.Value), At: time.Unix(e.Timestamp, 0)}, true
 }
 
 func (provider) MetersByEvent(context.Context) (map[string]reconcile.Meter, error) {
-	meters := map[string]reconcile.Meter{"stored": {ID: "stored", Formula: reconcile.Last}, "events": {ID: "events", Formula: reconcile.Count}}
+	meters := map[string]reconcile.Meter{"stored": {ID: "stored", Formula: ledger.Last}, "events": {ID: "events", Formula: ledger.Count}}
 	for _, name := range []string{"tokens", "calls", "seats", "users"} {
-		meters[name] = reconcile.Meter{ID: name, Formula: reconcile.Sum}
+		meters[name] = reconcile.Meter{ID: name, Formula: ledger.Sum}
 	}
 	return meters, nil
 }

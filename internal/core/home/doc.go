@@ -1,4 +1,4 @@
-// Package home, for weir's own use, finds out which history of the database a relay is connected to, and whether the
+// Package home finds out which history of the database a relay is connected to, and whether the
 // relay may send from there.
 //
 //	found, err := home.Looker{DB: pool, Horizon: policy.Horizon}.Look(ctx)

@@ -1,4 +1,4 @@
-// Package count, for weir's own use, adds up raw usage into what is billed, exactly once.
+// Package count adds up raw usage into what is billed, exactly once.
 //
 // Producers insert a row into weir.usage for each thing that happens, in the transaction in which it happens. A cut
 // counts the rows that became visible since the last one into windows, and enqueues an item for each window that is

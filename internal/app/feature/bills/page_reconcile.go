@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -170,13 +171,13 @@ func (d driftRow) Uncertain() bool {
 
 // Lacks reports whether items of the hour can be taken as missing.
 func (d driftRow) Lacks() bool {
-	return (d.Side == "weir" || d.LacksCredit()) && d.Formula != reconcile.Last && !d.Explained
+	return (d.Side == "weir" || d.LacksCredit()) && d.Formula != ledger.Last && !d.Explained
 }
 
 // LacksCredit reports whether the provider's surplus may be a negative item that it has dropped.
 func (d driftRow) LacksCredit() bool {
 	isCredit := func(c reconcile.Candidate) bool { return c.State == machine.Accepted && c.Value.IsNegative() }
-	return d.Side == "provider" && d.Formula == reconcile.Sum && slices.ContainsFunc(d.Candidates, isCredit)
+	return d.Side == "provider" && d.Formula == ledger.Sum && slices.ContainsFunc(d.Candidates, isCredit)
 }
 
 func (c *site) driftsFile(r *http.Request) (*web.View, error) {

@@ -1,4 +1,4 @@
-// Package attach, for weir's own use, makes a table of the application's a source of usage, and ends that again.
+// Package attach makes a table of the application's a source of usage, and ends that again.
 //
 // It writes SQL that a person may read, keep among the application's migrations, and run. Apply runs the same text:
 //

@@ -1,4 +1,4 @@
-// Package ingest, for weir's own use, takes raw usage over HTTP, for services that can't reach the database, as
+// Package ingest takes raw usage over HTTP, for services that can't reach the database, as
 // CloudEvents 1.0, and shows them what is counted.
 //
 // The source and the id of an event identify it. The database is authoritative for which events are recorded; a process

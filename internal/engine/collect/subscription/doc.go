@@ -1,4 +1,4 @@
-// Package subscription, for weir's own use, turns the new rows of an application's table into items of the outbox, each
+// Package subscription turns the new rows of an application's table into items of the outbox, each
 // once, without a change in the code that writes them.
 //
 // A subscription has one of two forms. In a table with a mark, rows stay as they are, and a cursor passes them. An outbox

@@ -1,4 +1,4 @@
-// Package periods, for weir's own use, learns billing periods from a provider's subscriptions, and keeps them in
+// Package periods learns billing periods from a provider's subscriptions, and keeps them in
 // weir.edges.
 //
 // A Learner lists all subscriptions now and then, and follows the provider's events in between. It keeps what they say

@@ -1,4 +1,4 @@
-// Package schedule, for weir's own use, decides how many items a lane may claim and send.
+// Package schedule decides how many items a lane may claim and send.
 //
 //	flow := schedule.NewFlow(limits)
 //	flow.Advance(time.Now())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
@@ -28,7 +29,7 @@ type Keeper struct {
 	// Feed returns a new reader of the account's invoices.
 	Feed func() feeds.Feed
 	// Reads is the lane's allowance of requests.
-	Reads reconcile.Lender
+	Reads allowance.Lender
 	// Reconciler confirms the items that the lines prove. It has the same databases. Nil: none are confirmed.
 	Reconciler *reconcile.Reconciler
 	// Interval is the time between two rounds, by the database's clock.

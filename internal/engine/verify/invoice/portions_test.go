@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
@@ -142,7 +143,7 @@ type countedRecords struct {
 	fetched *atomic.Int64
 }
 
-func (r countedRecords) Usage(it *machine.Item) (reconcile.Usage, bool) {
+func (r countedRecords) Usage(it *machine.Item) (ledger.Usage, bool) {
 	r.fetched.Add(1)
 	return r.Records.Usage(it)
 }

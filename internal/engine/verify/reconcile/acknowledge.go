@@ -161,7 +161,7 @@ func (r *Reconciler) Rest(ctx context.Context, f *Comparison, ids []int64) (deci
 }
 
 func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m missingItems, err error) {
-	if !f.Lacks() && !f.mayLackCredits() || f.Formula == Last {
+	if !f.Lacks() && !f.mayLackCredits() || f.Formula == ledger.Last {
 		return m, fmt.Errorf("missing: the hour's status is %s, by formula %s: items can be missing only if the sums differ, "+
 			"or weir's count is higher", f.Status, f.Formula)
 	}
@@ -203,7 +203,7 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 
 // mayLackCredits reports whether the provider has more, as it does if it has dropped items with negative values.
 func (f *Comparison) mayLackCredits() bool {
-	return f.Status == Differs && f.Formula == Sum && f.Side() == "provider"
+	return f.Status == Differs && f.Formula == ledger.Sum && f.Side() == "provider"
 }
 
 // evenSQL notes what weir expects without the rejected items. The next round compares the hour, and resolves it.

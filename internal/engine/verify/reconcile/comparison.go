@@ -5,6 +5,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
@@ -57,7 +58,7 @@ type Candidate = compare.Candidate
 type Comparison struct {
 	Key
 	Status     Status          `json:"status"`
-	Formula    Formula         `json:"formula"`
+	Formula    ledger.Formula  `json:"formula"`
 	Expected   decimal.Decimal `json:"expected"`
 	Found      decimal.Decimal `json:"found"`
 	Items      int             `json:"items"`         // accepted ones that wait for confirmation

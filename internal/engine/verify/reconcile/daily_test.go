@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -144,7 +145,7 @@ func TestPortionsShareAnEntry(t *testing.T) {
 // renaming reads another customer than the payload names.
 type renaming struct{ reconcile.Records }
 
-func (n renaming) Usage(item *machine.Item) (reconcile.Usage, bool) {
+func (n renaming) Usage(item *machine.Item) (ledger.Usage, bool) {
 	u, ok := n.Records.Usage(item)
 	if u.Customer == "cus_old" {
 		u.Customer = "cus_1"

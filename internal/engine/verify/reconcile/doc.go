@@ -1,4 +1,4 @@
-// Package reconcile, for weir's own use, confirms accepted items (T7) by invoices or the provider's hourly sums, and
+// Package reconcile confirms accepted items (T7) by invoices or the provider's hourly sums, and
 // works out what those sums prove about uncertain items.
 //
 // A bucket is the usage of one customer on one meter in one hour: exporter, mode, meter, customer, hour. The provider

@@ -65,7 +65,7 @@ func confirmInvoiced(ctx context.Context, r *lane.Run, items []*ledger.Entry, le
 	}
 	forgotten := r.Shards[0].Now.Add(-r.Config.Keep)
 	ordered = slices.DeleteFunc(ordered, func(b *compare.Bucket) bool { // weir.buckets keeps the one level that the provider has
-		return levels[b.Meter] && len(b.Expected().Numbers(Last)) != 1 && b.Hour.After(forgotten)
+		return levels[b.Meter] && len(b.Expected().Numbers(ledger.Last)) != 1 && b.Hour.After(forgotten)
 	})
 	_, confirmErr := compare.ConfirmAll(ctx, r.Shards, ordered)
 	err = r.Each(func(d *lane.Shard) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -354,4 +355,4 @@ weir_reconcile_unreadable_items{exporter="stripe"} 1
 // blind reads no item.
 type blind struct{ reconcile.Records }
 
-func (blind) Usage(*machine.Item) (reconcile.Usage, bool) { return reconcile.Usage{}, false }
+func (blind) Usage(*machine.Item) (ledger.Usage, bool) { return ledger.Usage{}, false }

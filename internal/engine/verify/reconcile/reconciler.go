@@ -16,7 +16,6 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/allowance"
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
@@ -44,20 +43,6 @@ type Reconciler struct {
 	mu      sync.Mutex // guards failure
 	failure error      // of the latest RunIfDue in Run
 }
-
-// Formula is how a meter turns an hour's events into one number.
-type Formula = ledger.Formula
-
-// The formulas that can be compared.
-const (
-	Sum   = ledger.Sum
-	Count = ledger.Count
-	Last  = ledger.Last // the value of the latest event
-)
-
-// Usage is what the provider should have counted for an item: a Value for a Customer on a Meter (its event name), At a
-// time. If the item cancels another, only Cancels is set: it points to that item's identity.
-type Usage = ledger.Usage
 
 // Correct bills what the provider's sum lacks, or takes back its surplus, where items from a lost history of the database
 // are the cause: the provider had received them before, perhaps with other values, and keeps those. surplus is what it
@@ -179,9 +164,5 @@ func (c Config) ofLane() lane.Config {
 	}
 }
 
-// Lender lends a lane's allowance of requests to other readers of the same account. Its method Left returns how many
-// they may make, and Spend deducts those that they have made.
-type Lender = allowance.Lender
-
 // Lender returns the lender of the reconciler's allowance. The reconciler needn't run.
-func (r *Reconciler) Lender() Lender { return r.lane.Allowance().Lender() }
+func (r *Reconciler) Lender() allowance.Lender { return r.lane.Allowance().Lender() }

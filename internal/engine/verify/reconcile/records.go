@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
 )
@@ -18,7 +19,7 @@ type Records interface {
 	Mode() string
 	// Usage returns what the item, as it was sent, should count for. It returns false if the item isn't in these
 	// records.
-	Usage(item *machine.Item) (Usage, bool)
+	Usage(item *machine.Item) (ledger.Usage, bool)
 	// MetersByEvent returns the meters by event name. Every round calls it, so it should keep them for a while.
 	MetersByEvent(ctx context.Context) (map[string]Meter, error)
 	// Summaries returns the provider's sums by hour, in Unix seconds. An hour that is missing has no usage.

@@ -3,11 +3,9 @@ package reconcile
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/machine"
@@ -61,10 +59,4 @@ func (s *Shortfall) Bill(ctx context.Context, by machine.Operator) error {
 		return fmt.Errorf("%s: %s", lane.Describe(s.Key), s.Obstacle)
 	}
 	return machine.Wrap(lane.Describe(s.Key), s.billing.Bill(ctx, by))
-}
-
-// Surpluses returns, by item, how much more the provider keeps from a lost history than the item says, for usage from since
-// on. Later items make up for these amounts, so whoever adds up items must add them too.
-func Surpluses(ctx context.Context, db machine.DB, lane, mode string, since time.Time) (map[int64]decimal.Decimal, error) {
-	return ledger.Surpluses(ctx, db, lane, mode, since)
 }

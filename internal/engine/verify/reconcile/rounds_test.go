@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -116,7 +117,7 @@ type counted struct {
 	read int
 }
 
-func (c *counted) Usage(item *machine.Item) (reconcile.Usage, bool) {
+func (c *counted) Usage(item *machine.Item) (ledger.Usage, bool) {
 	c.read++
 	return c.Records.Usage(item)
 }

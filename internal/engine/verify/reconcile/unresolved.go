@@ -19,7 +19,7 @@ import (
 type Drift struct {
 	Exporter string `json:"exporter"`
 	Key
-	Formula    Formula         `json:"formula"`
+	Formula    ledger.Formula  `json:"formula"`
 	Expected   decimal.Decimal `json:"expected"`
 	Found      decimal.Decimal `json:"found"`
 	Side       string          `json:"side"`

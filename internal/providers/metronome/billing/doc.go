@@ -1,4 +1,4 @@
-// Package billing, for weir's own use, reads Metronome's contracts and invoices, for packages periods and invoice.
+// Package billing reads Metronome's contracts and invoices, for packages periods and invoice.
 //
 //	customer ──► contracts ──schedule──► periods
 //	    └──────► usage invoices ──► line items ──product──► one line for each product and stretch of time

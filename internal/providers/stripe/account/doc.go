@@ -1,4 +1,4 @@
-// Package account, for weir's own use, checks a key, its account and the account's meters, so that weir knows before it
+// Package account checks a key, its account and the account's meters, so that weir knows before it
 // sends an item whether Stripe would lose its usage or bill it wrongly.
 //
 //	Watch, every hour ──► Inspect ──► Learn ──► Admit, for each event ──► nil, or the Problem

@@ -1,4 +1,4 @@
-// Package combinations, for weir's own use, counts the combinations of dimensions that each customer has on each of
+// Package combinations counts the combinations of dimensions that each customer has on each of
 // Stripe's meters. Stripe takes a limited number over all events, and drops events with further ones after it has
 // accepted them.
 //

@@ -1,4 +1,4 @@
-// Package evidence, for weir's own use, reads what Stripe says of events after it has accepted them: the sums that it
+// Package evidence reads what Stripe says of events after it has accepted them: the sums that it
 // bills, and reports of events that failed.
 //
 //	event ──► accepted ──► processed ──► summary, an hour of a customer's usage ──► Records.Summaries

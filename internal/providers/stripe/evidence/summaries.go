@@ -16,6 +16,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
@@ -45,20 +46,20 @@ func (r *Records) Mode() string { return string(r.account.Mode()) }
 
 // Usage returns the usage of an item as it was sent. It returns false if the exporter, as it is configured now, would
 // not send the item, and if the item cancels an event that belongs to no item.
-func (r *Records) Usage(item *machine.Item) (reconcile.Usage, bool) {
+func (r *Records) Usage(item *machine.Item) (ledger.Usage, bool) {
 	ev, p := r.read(item)
 	if p != nil {
-		return reconcile.Usage{}, false
+		return ledger.Usage{}, false
 	}
 	if ev.Cancel != nil {
 		target, ours := machine.ParseIdentifier(ev.Cancel.Identifier)
-		return reconcile.Usage{Cancels: &target}, ours
+		return ledger.Usage{Cancels: &target}, ours
 	}
 	value, err := decimal.NewFromString(ev.Value)
 	if err != nil {
-		return reconcile.Usage{}, false
+		return ledger.Usage{}, false
 	}
-	return reconcile.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: value, At: time.Unix(ev.Timestamp, 0).UTC()}, true
+	return ledger.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: value, At: time.Unix(ev.Timestamp, 0).UTC()}, true
 }
 
 // MetersByEvent returns the meters by event name; if several have the same name, the active one. It shares the list
@@ -73,8 +74,8 @@ func (r *Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter
 	}
 	out := make(map[string]reconcile.Meter, len(meters))
 	for event, m := range account.ByEvent(meters) {
-		formula := reconcile.Formula(cmp.Or(r.account.Needs(event), m.Formula))
-		if m.Window != "" || !slices.Contains([]reconcile.Formula{reconcile.Sum, reconcile.Count, reconcile.Last}, formula) {
+		formula := ledger.Formula(cmp.Or(r.account.Needs(event), m.Formula))
+		if m.Window != "" || !slices.Contains([]ledger.Formula{ledger.Sum, ledger.Count, ledger.Last}, formula) {
 			formula = ""
 		}
 		out[event] = reconcile.Meter{ID: m.ID, Formula: formula}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 func request(hours int) reconcile.SummaryRequest {
 	from := time.Unix(1_700_000_000-1_700_000_000%3600, 0)
-	return reconcile.SummaryRequest{Meter: reconcile.Meter{ID: "mtr_1", Formula: reconcile.Sum}, Customer: "cus_1", From: from, To: from.Add(time.Duration(hours) * time.Hour)}
+	return reconcile.SummaryRequest{Meter: reconcile.Meter{ID: "mtr_1", Formula: ledger.Sum}, Customer: "cus_1", From: from, To: from.Add(time.Duration(hours) * time.Hour)}
 }
 
 func summaries(rows ...string) string {

@@ -1,4 +1,4 @@
-// Package reports, for weir's own use, handles Stripe's error reports: Stripe validates events after it has accepted
+// Package reports handles Stripe's error reports: Stripe validates events after it has accepted
 // them, and reports later which of them failed.
 //
 // A report is identified by the id of its event, and is handled once for each lane. The database is authoritative for

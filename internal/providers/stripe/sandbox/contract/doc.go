@@ -1,4 +1,4 @@
-// Package contract, for weir's own use, tests what weir and its sandbox assume of Stripe. It has only tests.
+// Package contract tests what weir and its sandbox assume of Stripe. It has only tests.
 // It takes hours, since it waits for invoices. What weir assumes of sending is checked in minutes by weir test stripe.
 //
 // Each story goes through Stripe's API, and describes what it sees. An assumption is a story that weir's own reader of

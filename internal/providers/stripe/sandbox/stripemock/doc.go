@@ -1,4 +1,4 @@
-// Package stripemock, for weir's own use, compares the sandbox with stripe-mock, which Stripe generates from the
+// Package stripemock compares the sandbox with stripe-mock, which Stripe generates from the
 // OpenAPI description of its own API. It only has tests.
 //
 // stripe-mock is authoritative for the form of requests and responses: paths, parameters, status codes, keys and JSON
