@@ -30,9 +30,9 @@ type AuditResult struct {
 	Drift int64
 }
 
-// ErrNotStreaming reports that the counter didn't reach the audit's position, so there was nothing to compare with.
+// errNotStreaming reports that the counter didn't reach the audit's position, so there was nothing to compare with.
 // Test with errors.Is.
-var ErrNotStreaming = errors.New("checkpoint: audit: the stream didn't reach the audit's position: is this relay the one that streams?")
+var errNotStreaming = errors.New("checkpoint: audit: the stream didn't reach the audit's position: is this relay the one that streams?")
 
 // ErrInterrupted reports that the counter started over during an audit: the stream reconnected, the table was
 // truncated, or the audit took too long. Audit again. Test with errors.Is.
@@ -45,7 +45,7 @@ var ErrInterrupted = errors.New("checkpoint: audit: the counter started over mea
 // the transactions that are running; it is gone when Audit returns. A TRUNCATE that commits during the audit shows as
 // drift, since it empties the table for older snapshots too. The counts are right again once the stream has read it.
 //
-// Errors: ErrNotStreaming, if ctx ends first; ErrInterrupted; errors of the database.
+// Errors: errNotStreaming, if ctx ends first; ErrInterrupted; errors of the database.
 func (c *Counter) Audit(ctx context.Context, url string) (AuditResult, error) {
 	return c.audit(ctx, url, false)
 }
@@ -64,7 +64,7 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 	defer c.auditing.Release(1)
 	stop, ok := c.record()
 	if !ok {
-		return AuditResult{}, ErrNotStreaming
+		return AuditResult{}, errNotStreaming
 	}
 	defer stop()
 	count := Count
@@ -77,7 +77,7 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 	}
 	select {
 	case <-ctx.Done():
-		return AuditResult{}, fmt.Errorf("%w (%w)", ErrNotStreaming, context.Cause(ctx))
+		return AuditResult{}, fmt.Errorf("%w (%w)", errNotStreaming, context.Cause(ctx))
 	case kept, ok := <-r.kept:
 		if !ok {
 			return AuditResult{}, ErrInterrupted

@@ -224,7 +224,7 @@ func TestAuditWaitsForOpenTransactions(t *testing.T) {
 
 func TestAuditWhenNothingStreams(t *testing.T) {
 	r := setUp(t)
-	if _, err := r.idle().Audit(t.Context(), r.url); !errors.Is(err, ErrNotStreaming) {
+	if _, err := r.idle().Audit(t.Context(), r.url); !errors.Is(err, errNotStreaming) {
 		t.Errorf("a counter that never began: %v", err)
 	}
 	r.start().streaming()
@@ -241,7 +241,7 @@ func TestAuditWhenNothingStreams(t *testing.T) {
 	})
 	r.eventually(func() error { return r.temporary(0) })
 	cancel()
-	if err := <-done; !errors.Is(err, ErrNotStreaming) || !errors.Is(err, context.Canceled) {
+	if err := <-done; !errors.Is(err, errNotStreaming) || !errors.Is(err, context.Canceled) {
 		t.Errorf("a counter whose stream has ended: %v", err)
 	}
 }

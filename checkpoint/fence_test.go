@@ -57,7 +57,7 @@ func TestAnOlderCounterDoesNotOverwriteANewerRow(t *testing.T) {
 	if err := newer.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := older.Flush(t.Context()); !errors.Is(err, ErrSuperseded) {
+	if err := older.Flush(t.Context()); !errors.Is(err, errSuperseded) {
 		t.Errorf("flush of the older: %v", err)
 	}
 	if got := older.Confirmed(); got != 100 {
@@ -87,7 +87,7 @@ func TestResumeFollowsAPromotion(t *testing.T) {
 		t.Fatalf("resume on the new timeline: %v, %v; want 100", at, err)
 	}
 	commit(before, 200, insert)
-	if err := before.Flush(t.Context()); !errors.Is(err, ErrSuperseded) {
+	if err := before.Flush(t.Context()); !errors.Is(err, errSuperseded) {
 		t.Errorf("flush on the old timeline: want it refused, got %v", err)
 	}
 	commit(after, 300, insert)
@@ -114,7 +114,7 @@ func TestAnotherLog(t *testing.T) {
 			}
 			r.exec(`UPDATE weir.checkpoints SET system_identifier = $1, timeline = $2`, other.SystemID, other.Timeline)
 			commit(b, 200, insert)
-			if err := b.Flush(t.Context()); !errors.Is(err, ErrSuperseded) {
+			if err := b.Flush(t.Context()); !errors.Is(err, errSuperseded) {
 				t.Errorf("flush: %v", err)
 			}
 			if got := b.Confirmed(); got != 100 {
@@ -242,7 +242,7 @@ func TestNoWriteAfterAPromotion(t *testing.T) {
 	b := r.resumed(left, 100)
 	commit(b, 200, insert)
 	for _, row := range []string{"is there", "is deleted"} {
-		if err := b.Flush(t.Context()); !errors.Is(err, ErrSuperseded) {
+		if err := b.Flush(t.Context()); !errors.Is(err, errSuperseded) {
 			t.Errorf("flush while the row %s: want it refused, got %v", row, err)
 		}
 		r.exec(`DELETE FROM weir.checkpoints`)

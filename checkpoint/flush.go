@@ -46,9 +46,9 @@ func (c *Counter) Flush(ctx context.Context) error {
 	return err
 }
 
-// ErrSuperseded reports that another relay has created a new slot and counted the table again. This counter must not
+// errSuperseded reports that another relay has created a new slot and counted the table again. This counter must not
 // confirm anything, and its stream is about to lose its slot. Test with errors.Is.
-var ErrSuperseded = errors.New("checkpoint: the row belongs to another slot now, or is ahead of this relay")
+var errSuperseded = errors.New("checkpoint: the row belongs to another slot now, or is ahead of this relay")
 
 // rowTimeout limits the time of a statement on one row.
 const rowTimeout = 15 * time.Second
@@ -70,7 +70,7 @@ func (c *Counter) Run(ctx context.Context) error {
 		switch {
 		case err == nil || ctx.Err() != nil:
 			said = ""
-		case errors.Is(err, ErrSuperseded):
+		case errors.Is(err, errSuperseded):
 			// A retry is useless until the stream has moved on.
 			if err.Error() != said {
 				c.log.Warn("checkpoint not written", "error", err)
@@ -142,7 +142,7 @@ SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb, $6::bool
 	}
 	if tag.RowsAffected() == 0 {
 		return fmt.Errorf("%w: if this relay streams and the error stays, run DELETE FROM weir.checkpoints WHERE slot = '%s'; the relay inserts the row again",
-			ErrSuperseded, v.Source.Slot)
+			errSuperseded, v.Source.Slot)
 	}
 	c.log.Warn("deleted row of weir.checkpoints restored", "slot", v.Source.Slot)
 	return nil

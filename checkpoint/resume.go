@@ -85,7 +85,7 @@ UPDATE weir.checkpoints SET timeline = $4 WHERE slot = $1 AND system_identifier 
 		return fmt.Errorf("checkpoint: resume on timeline %d: %w", source.Timeline, err)
 	}
 	if tag.RowsAffected() == 0 {
-		return ErrSuperseded
+		return errSuperseded
 	}
 	return nil
 }

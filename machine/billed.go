@@ -42,11 +42,6 @@ SELECT 'item ' || id || ' waits: ' || last_error
  LIMIT 1`
 
 // Unrecorded describes one of the items that wait since weir.combinations refuses their dimensions, if there are any.
-func Unrecorded(ctx context.Context, db DB) ([]string, error) {
-	return NewStore(db, DefaultPolicy()).Unrecorded(ctx)
-}
-
-// Unrecorded is like the function of that name.
 func (s *Store) Unrecorded(ctx context.Context) ([]string, error) {
 	return fetch.Values[string](ctx, s.db, "find items that wait for weir.combinations", unrecordedSQL, s.startsJSON())
 }

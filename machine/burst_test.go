@@ -226,14 +226,14 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 		probe("unserved", 2000, func(s *Store) error { return some(s.Unserved(ctx, lanes)) }),
 		probe("attention", 0, func(s *Store) error { return errorOf(CountAttention(ctx, s.db)) }),
 		probe("glance", 0, func(s *Store) error { return Glance(ctx, s.db) }),
-		probe("in doubt", 0, func(s *Store) error { return errorOf(InDoubt(ctx, s.db)) }),
+		probe("in doubt", 0, func(s *Store) error { return errorOf(InDoubtExcept(ctx, s.db, nil)) }),
 		probe("refused", 0, func(s *Store) error { return errorOf(Refused(ctx, s.db)) }),
 		probe("inherited", 0, func(s *Store) error { return errorOf(Inherited(ctx, s.db)) }),
 		probe("may have old", 2*wholeBacklog, func(s *Store) error {
 			return errorOf(s.MayHaveOld(ctx, burst.Lane, Age{Memory: 24 * time.Hour}))
 		}),
 		probe("old items", wholeBacklog, func(s *Store) error { return errorOf(s.OldItems(ctx)) }),
-		probe("unrecorded", wholeBacklog, func(s *Store) error { return errorOf(Unrecorded(ctx, s.db)) }),
+		probe("unrecorded", wholeBacklog, func(s *Store) error { return errorOf(NewStore(s.db, DefaultPolicy()).Unrecorded(ctx)) }),
 		probe("audit", 0, func(s *Store) error { return errorOf(s.audit(ctx, time.Minute, true, 50, 0)) }),
 		probe("aged page", 0, func(s *Store) error {
 			_, _, _, err := s.AgedPage(ctx, time.Hour, 1000, 50)

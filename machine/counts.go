@@ -12,17 +12,17 @@ type Counts map[string]*StateCounts
 // gauges to the metrics.
 const countedExporters = 100
 
-// OtherExporters is the name under which all further exporters are counted. No exporter can have this name.
-const OtherExporters = "(other)"
+// otherExporters is the name under which all further exporters are counted. No exporter can have this name.
+const otherExporters = "(other)"
 
 // Name returns the name under which c counts exporter: its own if there was room for it at the first call, otherwise
-// OtherExporters.
+// otherExporters.
 func (c Counts) Name(exporter string) string {
 	if c[exporter] != nil {
 		return exporter
 	}
 	if len(c) >= countedExporters {
-		return OtherExporters
+		return otherExporters
 	}
 	c[exporter] = new(StateCounts)
 	return exporter

@@ -32,8 +32,8 @@ func (s *Store) WithMessageLanes(lanes []string) *Store {
 // perhapsDuplicate begins the provider_ref of an item in doubt, unless it is a duplicate whose first attempt is dated back.
 const perhapsDuplicate = "duplicate?"
 
-// InDoubtSQL is the condition that d, a row of weir.deliveries, is in doubt. The index of DuplicateSQL has these rows.
-const InDoubtSQL = `(` + DuplicateSQL + ` AND d.state = 'accepted'
+// InDoubtSQL is the condition that d, a row of weir.deliveries, is in doubt. The index of duplicateSQL has these rows.
+const InDoubtSQL = `(` + duplicateSQL + ` AND d.state = 'accepted'
         AND (starts_with(d.provider_ref, '` + perhapsDuplicate + `') OR d.first_attempt_at < (SELECT i.inserted_at FROM weir.outbox i WHERE i.id = d.id)))`
 
 // RepeatedSQL is the condition that the destination has said that it had d already.
@@ -46,15 +46,15 @@ type Doubts struct {
 	First []int64 // the ids of a few
 }
 
-// DoubtsMost is how many items InDoubt reads.
+// DoubtsMost is how many items InDoubtExcept reads.
 const DoubtsMost = 10_000
 
 // doubtsSQL steps through the index from lane to lane, so it reads no items of the lanes in $2, which may have many.
 const doubtsSQL = `
 WITH RECURSIVE lanes (name) AS (
-    SELECT min(d.exporter) FROM weir.deliveries d WHERE ` + DuplicateSQL + `
+    SELECT min(d.exporter) FROM weir.deliveries d WHERE ` + duplicateSQL + `
      UNION ALL
-    SELECT (SELECT min(d.exporter) FROM weir.deliveries d WHERE ` + DuplicateSQL + ` AND d.exporter > l.name)
+    SELECT (SELECT min(d.exporter) FROM weir.deliveries d WHERE ` + duplicateSQL + ` AND d.exporter > l.name)
       FROM lanes l
      WHERE l.name IS NOT NULL
 )
@@ -71,10 +71,7 @@ SELECT name, count(*), (array_agg(id ORDER BY id))[:3]
  GROUP BY name
  ORDER BY name`
 
-// InDoubt returns the lanes that have items in doubt.
-func InDoubt(ctx context.Context, db DB) ([]Doubts, error) { return InDoubtExcept(ctx, db, nil) }
-
-// InDoubtExcept is InDoubt without some lanes.
+// InDoubtExcept returns the lanes that have items in doubt, other than some.
 func InDoubtExcept(ctx context.Context, db DB, lanes []string) ([]Doubts, error) {
 	return fetch.Structs[Doubts](ctx, db, "count items in doubt", doubtsSQL, DoubtsMost, lanes)
 }

@@ -64,7 +64,7 @@ func TestInDoubt(t *testing.T) {
 			t.Errorf("%s: confirmed %v, %v", tt.what, confirmed, err)
 		}
 	}
-	if left, err := InDoubt(t.Context(), f.pool); err != nil || len(left) != 0 {
+	if left, err := InDoubtExcept(t.Context(), f.pool, nil); err != nil || len(left) != 0 {
 		t.Errorf("got %v, %v", left, err)
 	}
 }

@@ -121,8 +121,8 @@ func Attempts(ctx context.Context, db DB, id int64) ([]Attempt, error) {
  ORDER BY a.lease_token`, id)
 }
 
-// LaneAttempts returns up to limit of the attempts that a lane has recorded since a time, newest first.
-func LaneAttempts(ctx context.Context, db DB, lane string, since time.Time, limit int) ([]Attempt, error) {
+// laneAttempts returns up to limit of the attempts that a lane has recorded since a time, newest first.
+func laneAttempts(ctx context.Context, db DB, lane string, since time.Time, limit int) ([]Attempt, error) {
 	return readAttempts(ctx, db, `
    AND a.exporter = $1
    AND a.at >= $2

@@ -53,7 +53,7 @@ func TestAttemptsOfDeadRelays(t *testing.T) {
 		t.Errorf("want %q, got %q", want, got)
 	}
 	for lane, want := range map[string][]int{"stripe": {3, 4, 2}, "other": nil} {
-		found, err := LaneAttempts(t.Context(), f.pool, lane, time.Time{}, 3)
+		found, err := laneAttempts(t.Context(), f.pool, lane, time.Time{}, 3)
 		if got := column(found, func(a *Attempt) int { return a.Number }); err != nil || !slices.Equal(got, want) {
 			t.Errorf("lane %s: want %v, got %v, %v", lane, want, got, err)
 		}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // The fence of claims and settles reads the same history as package home.
@@ -20,7 +22,7 @@ func TestQuickHistory(t *testing.T) {
 		other := strings.Split(full, "/")
 		other[i] += "1"
 		rows, err := f.pool.Query(t.Context(), `SELECT `+atHome("$1"), strings.Join(other, "/"))
-		if got, err := Collect("fence", rows, err, pgx.RowTo[bool]); err != nil || got[0] {
+		if got, err := fetch.Collect(fetch.Of("fence", rows, err), pgx.RowTo[bool]); err != nil || got[0] {
 			t.Errorf("history %s passes for %q: %v", full, other, err)
 		}
 	}

@@ -23,9 +23,9 @@ type Acceptance struct {
 	New bool
 }
 
-// DuplicateSQL is the condition that d, a row of weir.deliveries, is an accepted item that the provider already had, or
+// duplicateSQL is the condition that d, a row of weir.deliveries, is an accepted item that the provider already had, or
 // may have had, and that isn't confirmed yet. An index has it.
-const DuplicateSQL = `starts_with(d.provider_ref, 'duplicate') AND d.confirmed_at IS NULL`
+const duplicateSQL = `starts_with(d.provider_ref, 'duplicate') AND d.confirmed_at IS NULL`
 
 func (a *Acceptance) reference() string {
 	ref := a.ProviderRef

@@ -126,8 +126,8 @@ func Next(from State, event Event) (State, error) {
 	return None, &TransitionError{from, event}
 }
 
-// FormatTable returns Table as Markdown, which README.md quotes.
-func FormatTable() string {
+// formatTable returns Table as Markdown, which README.md quotes.
+func formatTable() string {
 	var b strings.Builder
 	line := func(row, from, event, to, predicate, stale string) {
 		fmt.Fprintf(&b, "| %-3s | %-11s | %-14s | %-11s | %-42s | %-21s |\n", row, from, event, to, predicate, stale)

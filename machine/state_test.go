@@ -140,19 +140,19 @@ func TestDocsQuoteTheMachine(t *testing.T) {
 	if !opened || !closed {
 		t.Fatalf("README.md does not quote the machine: put %q and %q on lines of their own, then run go test ./machine -run Quote -update", strings.TrimSpace(begin), end)
 	}
-	if quote == FormatTable() {
+	if quote == formatTable() {
 		return
 	}
 	if !*update {
-		t.Fatalf("README.md quotes another machine: run go test ./machine -run Quote -update. The machine is\n%s", FormatTable())
+		t.Fatalf("README.md quotes another machine: run go test ./machine -run Quote -update. The machine is\n%s", formatTable())
 	}
-	if err := os.WriteFile(path, []byte(before+begin+FormatTable()+end+after), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(before+begin+formatTable()+end+after), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestStringIsATable(t *testing.T) {
-	lines := strings.Split(strings.TrimSuffix(FormatTable(), "\n"), "\n")
+	lines := strings.Split(strings.TrimSuffix(formatTable(), "\n"), "\n")
 	if want := len(Table) + 2; len(lines) != want {
 		t.Fatalf("want %d lines, got %d", want, len(lines))
 	}

@@ -168,18 +168,3 @@ func Wrap(step string, err error) error {
 	}
 	return fmt.Errorf("%s: %w", step, err)
 }
-
-// Collect returns the rows of a query, which may have failed. Like One and Each, it names the step in its error.
-func Collect[T any](step string, rows pgx.Rows, err error, read pgx.RowToFunc[T]) ([]T, error) {
-	return fetch.Collect(fetch.Of(step, rows, err), read)
-}
-
-// One reads the only row of a query into columns.
-func One(step string, rows pgx.Rows, err error, columns ...any) error {
-	return fetch.Of(step, rows, err).One(columns...)
-}
-
-// Each reads the rows of a query into columns, one after the other, and calls do for each.
-func Each(step string, rows pgx.Rows, err error, columns []any, do func() error) error {
-	return fetch.Of(step, rows, err).Each(columns, do)
-}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -330,7 +331,7 @@ SELECT DISTINCT regexp_replace(subject_ref, '\d', '', 'g') || ' ' || split_part(
  ORDER BY 1`)
 	var held []string
 	var one string
-	err = machine.Each("read", rows, err, []any{&one}, func() error {
+	err = fetch.Of("read", rows, err).Each([]any{&one}, func() error {
 		held = append(held, one)
 		return nil
 	})

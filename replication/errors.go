@@ -28,9 +28,9 @@ func (e *PermanentError) Unwrap() error { return e.Err }
 
 func permanent(err error, hint string) error { return &PermanentError{Err: err, Hint: hint} }
 
-// ErrActive reports that somebody else streams from the slot. Drop and Create return it; Run waits instead. Test with
+// errActive reports that somebody else streams from the slot. Drop and Create return it; Run waits instead. Test with
 // errors.Is.
-var ErrActive = errors.New("the slot is in use")
+var errActive = errors.New("the slot is in use")
 
 // Reasons for the end of a session. After each of them a new session begins.
 var (

@@ -76,14 +76,14 @@ func manage(ctx context.Context, config Config, do func(*connection, Source, Slo
 		return err
 	}
 	if !mine {
-		return fmt.Errorf("slot %s: %w: stop the relay first", source.Slot, ErrActive)
+		return fmt.Errorf("slot %s: %w: stop the relay first", source.Slot, errActive)
 	}
 	slot, err := Inspect(ctx, c.pg, config.Slot)
 	if err != nil {
 		return err
 	}
 	if slot.Active {
-		return fmt.Errorf("slot %s: %w by pid %d: end that first", source.Slot, ErrActive, slot.ActivePID)
+		return fmt.Errorf("slot %s: %w by pid %d: end that first", source.Slot, errActive, slot.ActivePID)
 	}
 	return do(c, source, slot)
 }

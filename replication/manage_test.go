@@ -33,8 +33,8 @@ func TestCreateThenRun(t *testing.T) {
 
 func TestDrop(t *testing.T) {
 	r := setUp(t).start().streaming()
-	if err := Drop(t.Context(), r.config); !errors.Is(err, ErrActive) {
-		t.Errorf("drop under a running relay: %v, want ErrActive", err)
+	if err := Drop(t.Context(), r.config); !errors.Is(err, errActive) {
+		t.Errorf("drop under a running relay: %v, want errActive", err)
 	}
 	r.stop()
 	for range 2 { // the second finds nothing, which is what was wanted
@@ -161,8 +161,8 @@ func TestDropWaitsForTheLock(t *testing.T) {
 	r := setUp(t)
 	release := r.openTransaction(`BEGIN; SELECT pg_advisory_xact_lock(hashtextextended('weir slot ` + r.config.Slot + `', 0))`)
 	began := time.Now()
-	if err := Drop(t.Context(), r.config); !errors.Is(err, ErrActive) || time.Since(began) < releaseWait {
-		t.Errorf("got %v after %v, want ErrActive after %v", err, time.Since(began), releaseWait)
+	if err := Drop(t.Context(), r.config); !errors.Is(err, errActive) || time.Since(began) < releaseWait {
+		t.Errorf("got %v after %v, want errActive after %v", err, time.Since(began), releaseWait)
 	}
 	release()
 	if err := Drop(t.Context(), r.config); err != nil {

@@ -126,7 +126,7 @@ func (s *Stream) watchSlot(ctx context.Context) error {
 			if err := checkPublication(ctx, s.config.DB, s.config.Publication); errors.Is(err, errIncomplete) {
 				return false, err
 			}
-			if application := *s.application.Load(); NamesStandby(standbyNames, application) {
+			if application := *s.application.Load(); namesStandby(standbyNames, application) {
 				return false, &standbyError{Setting: standbyNames, Application: application}
 			}
 			if s.missesInserts(ctx) {

@@ -26,8 +26,8 @@ import (
 // standbyToken matches the names and the opening parenthesis of synchronous_standby_names.
 var standbyToken = regexp.MustCompile(`"(?:[^"]|"")*"|\(|[^\s,()"]+`)
 
-// NamesStandby reports whether a value of synchronous_standby_names matches an application_name.
-func NamesStandby(setting, application string) bool {
+// namesStandby reports whether a value of synchronous_standby_names matches an application_name.
+func namesStandby(setting, application string) bool {
 	tokens := standbyToken.FindAllString(setting, -1)
 	names := tokens[slices.Index(tokens, "(")+1:] // FIRST or ANY, and a number, may come before
 	return slices.ContainsFunc(names, func(name string) bool {
@@ -51,7 +51,7 @@ func (e *standbyError) Error() string {
 
 // Fix returns what to do.
 func (e *standbyError) Fix() string {
-	if NamesStandby(e.Setting, "") {
+	if namesStandby(e.Setting, "") {
 		return "to have weir stream, list your standbys by name in place of *"
 	}
 	return "to have weir stream, take that name off the list, or give the replication URL another application_name"
@@ -66,7 +66,7 @@ func checkStandbyNames(ctx context.Context, db DB, application string) error {
 	if err != nil {
 		return fmt.Errorf("read synchronous_standby_names: %w", err)
 	}
-	if NamesStandby(setting, application) {
+	if namesStandby(setting, application) {
 		return &standbyError{Setting: setting, Application: application}
 	}
 	return nil

@@ -24,11 +24,11 @@ func TestNamesStandby(t *testing.T) {
 		`"WEIR/weir"`:               true,
 		"ANY 2 (a,\n\"weir/weir\")": true,
 	} {
-		if got := NamesStandby(setting, "weir/weir"); got != want {
+		if got := namesStandby(setting, "weir/weir"); got != want {
 			t.Errorf("%s: got %t", setting, got)
 		}
 	}
-	if NamesStandby(`ANY 2 (a, b)`, "2") || NamesStandby(`ANY 2 (a, b)`, "any") || !NamesStandby(`"a""b"`, `a"b`) {
+	if namesStandby(`ANY 2 (a, b)`, "2") || namesStandby(`ANY 2 (a, b)`, "any") || !namesStandby(`"a""b"`, `a"b`) {
 		t.Error("a keyword or a number is no name, and two quotes are one")
 	}
 }

@@ -86,7 +86,7 @@ func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 		return payload.Problemf("meter_unknown",
 			"no billable metric takes the events %s: create one, then requeue", event)
 	}
-	return payload.Problemf(WrongFormula, "%s: replace the metric, then requeue", f.miscounts())
+	return payload.Problemf(wrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }
 
 // SendsUsage reports whether the lane has meters of raw usage, against which Inspect checks.

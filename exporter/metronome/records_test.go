@@ -86,7 +86,7 @@ func TestMetricsAgainstMeters(t *testing.T) {
 			items[0].SubjectKind = windowKind
 			o := e.Deliver(t.Context(), items)
 			code := map[string]string{
-				"error meter_formula": WrongFormula, "error meter_unknown": "meter_unknown", "error meter_filters": "meter_unknown",
+				"error meter_formula": wrongFormula, "error meter_unknown": "meter_unknown", "error meter_filters": "meter_unknown",
 			}[tt.issues]
 			if o[0].Code != cmp.Or(code, "http_200") || (code != "") != (s.Len() == 1) || o[1].Kind != exporter.Accepted {
 				t.Errorf("got %+v", o)

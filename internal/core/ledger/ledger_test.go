@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
@@ -61,7 +62,7 @@ func (d database) accept(kind, ref string, payload map[string]string) *machine.I
 	rows, err := d.DB.Query(ctx, `
 		INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
 		VALUES ('t', $1, $2, 'test', '1', $3) RETURNING id`, kind, ref, payload)
-	ids, err := machine.Collect("enqueue", rows, err, pgx.RowTo[int64])
+	ids, err := fetch.Collect(fetch.Of("enqueue", rows, err), pgx.RowTo[int64])
 	must(d.t, err)
 	items, err := d.store.Claim(ctx, machine.Claimer{Exporter: d.Lane, Owner: "relay"}, ids)
 	must(d.t, err)

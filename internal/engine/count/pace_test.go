@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -104,7 +105,7 @@ func (p *paced) pages(db machine.DB, do func()) int {
 		var n int
 		rows, err := db.Query(p.t.Context(), `
 SELECT sum(pg_stat_get_blocks_fetched(oid))::bigint FROM pg_class WHERE relnamespace = 'weir'::regnamespace`)
-		if err := machine.One("pages", rows, err, &n); err != nil {
+		if err := fetch.Of("pages", rows, err).One(&n); err != nil {
 			p.t.Fatal(err)
 		}
 		return n

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	prototype "github.com/weir-relay/weir/internal/lab/floor"
 	"github.com/weir-relay/weir/machine"
@@ -87,7 +88,7 @@ SELECT payload #>> '{}', pg_xact_commit_timestamp(inserted_by::xid), claimed_at
  WHERE id > $1`, warmUp)
 	var identifier string
 	var commit, claimed time.Time
-	err = machine.Each("read commit times", rows, err, []any{&identifier, &commit, &claimed}, func() error {
+	err = fetch.Of("read commit times", rows, err).Each([]any{&identifier, &commit, &claimed}, func() error {
 		entry, _ := m.provider.Entry(identifier)
 		all = append(all, arrival{claimed: claimed.Sub(commit), arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed})
 		return nil

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
@@ -165,7 +166,7 @@ SELECT 'weir_' || encode(o.identity, 'hex'), pg_xact_commit_timestamp(o.xmin), d
 	var identifier, customer string
 	var commit time.Time
 	var claimed, settled *time.Time
-	err = machine.Each("read commit times", rows, err, []any{&identifier, &commit, &claimed, &settled, &customer}, func() error {
+	err = fetch.Of("read commit times", rows, err).Each([]any{&identifier, &commit, &claimed, &settled, &customer}, func() error {
 		entry, _ := p.Entry(identifier)
 		a := arrival{commit: commit, arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed, customer: customer}
 		a.taken = entry.AcceptedAt.Sub(commit)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pglogrepl"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -89,7 +90,7 @@ SELECT data FROM pg_logical_slot_get_binary_changes($1, NULL, NULL, 'proto_versi
 	var begin *pglogrepl.BeginMessage
 	var open []*version
 	var data []byte
-	return machine.Each("history", rows, err, []any{&data}, func() error {
+	return fetch.Of("history", rows, err).Each([]any{&data}, func() error {
 		message, err := pglogrepl.Parse(data)
 		if err != nil {
 			return err

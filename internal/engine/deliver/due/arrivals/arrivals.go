@@ -200,7 +200,7 @@ func (f *Finder) Poll(ctx context.Context, floors []int64) (Polled, error) {
 		Server    int32
 	}
 	rows, err := f.DB.Query(ctx, pollSQL, f.Lanes[:len(floors)], floors, f.Slot)
-	tables, err := machine.Collect("look for open items", rows, err, pgx.RowToStructByName[table])
+	tables, err := fetch.Collect(fetch.Of("look for open items", rows, err), pgx.RowToStructByName[table])
 	if err != nil {
 		return Polled{}, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -24,7 +25,7 @@ func enqueue(t *testing.T, db machine.DB, lane string, n int) []int64 {
 INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload)
 SELECT $1, 't', gen_random_uuid()::text, 'test', '1', '{}' FROM generate_series(1, $2::int)
 RETURNING id`, lane, n)
-	ids, err := machine.Collect("enqueue", rows, err, pgx.RowTo[int64])
+	ids, err := fetch.Collect(fetch.Of("enqueue", rows, err), pgx.RowTo[int64])
 	if err != nil {
 		t.Fatal(err)
 	}
