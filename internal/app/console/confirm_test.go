@@ -52,7 +52,7 @@ func TestConfirmationIsFenced(t *testing.T) {
 	s.stage(2, "a", "meter_inactive")
 	s.post(preview.Path, "reason", "meter\r\nreactivated").lists(2, 3, 4).
 		has("7 items requeued. 3 had moved", "2 abandoned 3 abandoned 4 pending", "Previewed by support", "Confirmed by oncall")
-	s.post(preview.Path, "reason", "once more").has("Nothing more was done", "7 items requeued", "Why meter reactivated")
+	s.post(preview.Path, "reason", "once more").has(confirmedBefore, "oncall confirmed it first", "7 done", "Why meter reactivated")
 	s.get("/queue").lists(12, 11)
 	s.counts(7, `weir.operations WHERE actor = 'oncall'`)
 

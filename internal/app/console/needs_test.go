@@ -15,7 +15,7 @@ func TestRejectedMessagesAreSentAgain(t *testing.T) {
 	p.get("/items/1").has("Item 1 isn't delivered", "Preview: replace")
 	preview := p.site.press(p.get("/queue"), "Preview: replace 3").has("This would replace 3 items.", "Can it arrive twice? Not through weir").lacks("bill")
 	p.post(preview.Path, "reason", "deploy fixed").has("3 items replaced.")
-	p.post(preview.Path, "reason", "deploy fixed").has("Nothing more was done")
+	p.post(preview.Path, "reason", "deploy fixed").has(confirmedBefore)
 	p.get("/items/1").has("Item 1 is replaced", "replaced by item 4")
 	p.get("/items/6").has("replaces item 3")
 	p.get("/items/7").is(404)

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
-const confirmedBefore = "This preview was confirmed before. Nothing more was done."
+const confirmedBefore = "This click changed nothing."
 
 // confirmation previews a decision, and returns the form that confirms it.
 func (s *site) confirmation(path, of string) []any {
@@ -39,6 +39,20 @@ func TestReloadingAPauseChangesNothing(t *testing.T) {
 		s.counts(0, "weir.lane_controls WHERE paused_at IS NOT NULL")
 		s.counts(len(earlier), "weir.acts")
 	}
+}
+
+// Two people have the same preview. The second confirms when the first one's pause has ended.
+func TestLateConfirmationDoesNotSayDone(t *testing.T) {
+	s := newStripeSite(t)
+	first := s.confirmation("/decisions", "do=pause&lane=stripe")
+	second := s.confirmation("/decisions", "do=pause&lane=stripe")
+	s.post("/decisions", first...).has("Done.")
+	s.post("/decisions", s.confirmation("/decisions", "do=resume&lane=stripe")...).has("Done.")
+	s.db.Exec(t, `UPDATE weir.acts SET actor = 'ada'`)
+
+	late := s.post("/decisions", second...).has(confirmedBefore).lacks("is done", "1 done", "Done.")
+	late.find(`(ada confirmed it first, .*\d\d:\d\d)`)
+	s.get(late.find(`href="[^"]*(/controls)">look again`)).has("Nobody has paused a lane.")
 }
 
 func TestTwoConsolesConfirmAtOnce(t *testing.T) {

@@ -72,7 +72,7 @@ func (c *site) operationsFile(r *http.Request) (*web.View, error) {
 // operationPage is what has come of one act.
 type operationPage struct {
 	*action.Act
-	Again   bool  // it was confirmed once more
+	Again   bool  // somebody has just sent its token again, maybe from a preview of their own
 	Running bool  // in this console
 	Err     error // why it has ended there, unless a person stopped it
 	Lapsed  bool  // it can't be taken up any more
@@ -132,10 +132,20 @@ func (p *operationPage) Outcome() string {
 	return ""
 }
 
+// Present returns the page that shows how the act's subject stands now.
+func (p *operationPage) Present() string {
+	if _, onLane := laneButtons[p.Action]; onLane {
+		return "/controls"
+	}
+	return "/queue"
+}
+
 // Title says what was changed.
 func (p *operationPage) Title() string {
 	done := cmp.Or(pastTense[p.Action], "changed")
 	switch {
+	case p.Again: // what the act has done may have been undone since
+		return "This click changed nothing."
 	case p.Action == admin.Acknowledge.Name:
 		return "The difference is acknowledged."
 	case p.Action == admin.MoveAction:
@@ -143,7 +153,7 @@ func (p *operationPage) Title() string {
 	case p.Acknowledgement != 0:
 		return fmt.Sprintf("Acknowledgement %d is taken back.", p.Acknowledgement)
 	case p.Outcome() == "done":
-		return "The action is done."
+		return "The action was confirmed."
 	case p.Outcome() != "":
 		return "This usage is " + p.Outcome() + "."
 	case p.FinishedAt == nil:
