@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -260,6 +261,14 @@ http: {listen: 'off'}
 	c.run("usage", "cutover", "--spread", "--json").json(&preview)
 	c.run("usage", "cutover", "--spread", "--yes", "--token", preview.Token, "--reason", "a failover", "--actor", "ann", "--may-bill-twice").wants(exitOK)
 	c.run("usage", "cutover").wants(exitOK)
+
+	back := cutover("--at", hour(5), "--back", "--reason", "a new job")
+	c.run(cutover("--at", hour(5), "--back", "--json")...).json(&preview)
+	old := append(slices.Clone(back), "--yes", "--token", preview.Token)
+	c.run(old...).wants(exitOK, "The cutover is made")
+	c.yes(cutover("--at", hour(5), "--reason", "called off")...).wants(exitOK, "The cutover is made")
+	c.run(old...).wants(exitFailed, "nothing was done")
+	c.yes(back...).wants(exitOK, "The cutover is made")
 }
 
 // A meter goes from Stripe to Metronome by way of a copy, and then to another job. Metronome's sums show what that job does.

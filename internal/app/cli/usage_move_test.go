@@ -138,6 +138,10 @@ func TestMoveSurvivesKills(t *testing.T) {
 	for _, label := range []string{"a", "b"} {
 		s.run("usage", "audit", "--database", label).wants(exitOK)
 	}
+
+	s.yes("usage", "move", "cus_1", "--database", "b", "--to", "a", "--reason", "back again").wants(exitOK)
+	s.run(move...).wants(exitFailed, "nothing was done")
+	s.yes("usage", "move", "cus_1", "--database", "a", "--to", "b", "--reason", "once more").wants(exitOK, "is moved to b")
 }
 
 // A clone of a used database bills nothing until it is a shard, and then only its own usage.

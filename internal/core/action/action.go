@@ -36,7 +36,7 @@ type Action struct {
 
 	prefix, shown string // what the token is made of
 	renewed       bool   // no record had the token, so the action's record takes it
-	compared      bool   // Stale has judged the token, so it stays
+	compared      bool   // Stale has judged the token, or it continues an action, so it stays
 }
 
 // Effect is what an action has done to usage, for its record.

@@ -22,7 +22,13 @@ func (a *Action) tokenAt(n int) string {
 
 // Renew replaces the token by one that none of the databases has recorded. Commit and Try call it. An action that
 // commits in several databases calls it itself, between Show and Stale.
-func (a *Action) Renew(ctx context.Context, databases ...DB) (err error) {
+func (a *Action) Renew(ctx context.Context, databases ...DB) error {
+	return a.RenewUnless(ctx, false, databases...)
+}
+
+// RenewUnless is Renew for an action in several steps, which a person repeats if it fails. If it has begun, and what it
+// has done still holds, it keeps the token that began it. So a used token can finish its action, but not begin another.
+func (a *Action) RenewUnless(ctx context.Context, begun bool, databases ...DB) (err error) {
 	if a.Token == "" || a.renewed || a.compared {
 		return nil
 	}
@@ -38,7 +44,13 @@ func (a *Action) Renew(ctx context.Context, databases ...DB) (err error) {
 	for used(unused) {
 		unused = 2*unused + 1
 	}
-	a.Token = a.tokenAt(sort.Search(unused, func(n int) bool { return !used(n) }))
+	unused = sort.Search(unused, func(n int) bool { return !used(n) })
+	if begun && unused > 0 {
+		a.Token = a.tokenAt(unused - 1)
+		a.compared = true
+		return err
+	}
+	a.Token = a.tokenAt(unused)
 	a.renewed = true
 	return err
 }

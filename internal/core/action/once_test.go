@@ -52,3 +52,31 @@ func TestConfirmationCountsOnce(t *testing.T) {
 		t.Errorf("got %d changes, want %d (error: %v)", changes, done, err)
 	}
 }
+
+func TestUsedTokenOnlyFinishesItsAction(t *testing.T) {
+	db := pgtest.Migrated(t)
+	run := func(begun bool, answer Answer) (string, error) {
+		a := &Action{Name: "move", Answer: answer}
+		a.Show("from a to b")
+		if err := a.RenewUnless(t.Context(), begun, db.Pool()); err != nil {
+			t.Fatal(err)
+		}
+		err := a.Commit(t.Context(), db.Pool(), "a tenant", func(pgx.Tx) error { return nil })
+		return a.Token, err
+	}
+	var used []string
+	for range 3 {
+		token, _ := run(false, Answer{})
+		for _, begun := range []bool{false, true, true} {
+			if _, err := run(begun, yes(token)); err != nil {
+				t.Fatalf("begun %t: %v", begun, err)
+			}
+		}
+		used = append(used, token)
+		for _, old := range used {
+			if _, err := run(false, yes(old)); err == nil {
+				t.Errorf("token %s begins the action twice", old)
+			}
+		}
+	}
+}

@@ -76,7 +76,8 @@ func read(ctx context.Context, db *admin.Database, meters []string) (*Cutovers, 
 }
 
 // cutOver previews a cutover in all databases. With the preview's token, it makes it in one after the other. The token depends
-// only on the resulting schedules, so a cutover that was interrupted is repeated with the same one.
+// only on the resulting schedules, so a cutover that was interrupted is repeated with the same one. It ends
+// when another cutover replaces them.
 func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Action) (*Cutovers, error) {
 	stored, names, err := schedules(ctx, db, r.Meters)
 	if err != nil {
@@ -111,6 +112,14 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 	}
 	act.Database = ""
 	act.Show(shown)
+	var records []action.DB
+	for _, d := range db.All {
+		records = append(records, d.Pool)
+	}
+	begun := !slices.ContainsFunc(names, func(name string) bool { return fresh[name] })
+	if err := act.RenewUnless(ctx, begun, records...); err != nil {
+		return nil, err
+	}
 	set := func(tx pgx.Tx, i int) (changes []Change, err error) {
 		for _, s := range c.Schedules {
 			var divided []cutover.Divided

@@ -66,7 +66,7 @@ type TenantMove struct {
 }
 
 // moveTenant moves a tenant from this database to another. The token stays valid while usage arrives, so a move that
-// has failed is repeated with the same one.
+// has failed is repeated with the same one. It ends when the tenant comes back.
 func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 	all, from, err := listed(a.DB)
 	if err != nil {
@@ -91,6 +91,9 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 	act := &a.Action
 	act.Database = ""
 	act.Show(words + to)
+	if err := act.RenewUnless(ctx, h.Again, a.DB); err != nil {
+		return err
+	}
 	err = act.Do(func() error {
 		if err := a.DB.CarryHolds(ctx, tenant, a.DB.All.Get(m.To).Pool); err != nil {
 			return err
