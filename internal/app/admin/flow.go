@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -302,13 +303,24 @@ func (l *Lane) Level() health.Level {
 // failure returns the last error of a paused lane that doesn't bill, or "". Such lanes pause for many more causes than the
 // breaker has reasons.
 func (l *Lane) failure() string {
-	pause := deref(l.Paused.Pause)
-	calls := slices.Concat(pause.Causes, pause.Latest)
-	if len(calls) == 0 || provider.Of(l.Settings.Type).Bills() {
+	if provider.Of(l.Settings.Type).Bills() {
 		return ""
 	}
-	return strings.TrimSuffix(calls[len(calls)-1].Cause, ".")
+	return strings.TrimSuffix(l.lastCause(), ".")
 }
+
+// lastCause returns the error of a paused lane's last failed call, or "".
+func (l *Lane) lastCause() string {
+	pause := deref(l.Paused.Pause)
+	calls := slices.Concat(pause.Causes, pause.Latest)
+	if len(calls) == 0 {
+		return ""
+	}
+	return calls[len(calls)-1].Cause
+}
+
+// failedStatus matches the status in the error of a call that was answered.
+var failedStatus = regexp.MustCompile(`(?:^http_|\bHTTP )([3-5]\d\d)\b`)
 
 // Cause says why a paused lane is.
 func (l *Lane) Cause() string {
@@ -326,6 +338,9 @@ func (l *Lane) briefCause() string {
 	if l.keyHidesAccount() {
 		return l.Provider() + " doesn't say whose the new key is"
 	}
+	if status := failedStatus.FindStringSubmatch(l.lastCause()); status != nil && l.Paused.Paused == schedule.Unreachable {
+		return l.Provider() + " answers with HTTP " + status[1]
+	}
 	return l.Provider() + map[string]string{
 		schedule.Unreachable:  " doesn't answer",
 		schedule.Unauthorized: " refuses weir's credentials",
@@ -335,9 +350,7 @@ func (l *Lane) briefCause() string {
 
 // keyHidesAccount reports whether a lane is paused since the provider takes its key, but doesn't name the key's account.
 func (l *Lane) keyHidesAccount() bool {
-	pause := deref(l.Paused.Pause)
-	calls := slices.Concat(pause.Causes, pause.Latest)
-	return len(calls) > 0 && strings.HasPrefix(calls[len(calls)-1].Cause, keyaccount.HiddenCode)
+	return strings.HasPrefix(l.lastCause(), keyaccount.HiddenCode)
 }
 
 // Mend says what a person must do for a paused lane, without a full stop. It is "" if the lane goes on by itself.

@@ -60,8 +60,26 @@ func (o *Overview) interruptions() []interruption {
 			all = append(all, i)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b interruption) int { return cmp.Compare(a.extent, b.extent) })
+	slices.SortStableFunc(all, func(a, b interruption) int {
+		return cmp.Or(cmp.Compare(a.extent, b.extent), cmp.Compare(o.laneOrder(a.lane), o.laneOrder(b.lane)))
+	})
 	return all
+}
+
+// laneOrder ranks interruptions of one extent: those of no single lane, of usage, and of events. Among lanes of one kind,
+// those in which nothing waits come last.
+func (f *Flow) laneOrder(l *Lane) int {
+	if l == nil {
+		return 0
+	}
+	rank := 1
+	if f.types.onlyMessages(l.Lane) {
+		rank += 2
+	}
+	if l.WaitingSince() == nil {
+		rank++
+	}
+	return rank
 }
 
 // relayInterruptions returns what keeps the relays from working in all lanes.

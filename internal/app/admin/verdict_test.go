@@ -98,6 +98,15 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 		"Usage hasn't flowed for 8m0s: Stripe doesn't answer, and weir keeps trying." + now: func(s *situation) {
 			s.outage(schedule.Unreachable, 8*time.Minute)
 		},
+		"Usage hasn't flowed for 8m0s: Stripe answers with HTTP 500, and weir keeps trying." + now: func(s *situation) {
+			s.outage(schedule.Unreachable, 8*time.Minute)
+			s.sends.Pause.Causes = []relay.FailedCall{{Cause: "http_500: HTTP 500 req_1: An unknown error occurred"}}
+		},
+		"Usage hasn't flowed for 9m0s: Stripe doesn't answer, and weir keeps trying." + now: func(s *situation) {
+			s.outage(schedule.Unreachable, 9*time.Minute)
+			s.sends.Pause.Causes = []relay.FailedCall{{Cause: "http_500: HTTP 500 req_1: An unknown error occurred"}}
+			s.sends.Pause.Latest = []relay.FailedCall{{Cause: "timeout: context deadline exceeded"}}
+		},
 		"Usage hasn't flowed for 5s: Stripe refuses weir's credentials." + now: func(s *situation) {
 			s.outage(schedule.Unauthorized, 5*time.Second)
 		},
@@ -176,6 +185,22 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 	} {
 		if got := overviewOf(arrange).Title; got != want {
 			t.Errorf("\n got %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestFirstLineNamesTheWorstLane(t *testing.T) {
+	for _, otherType := range []string{"webhook", "stripe"} {
+		o := overviewOf(func(s *situation) {
+			s.flow.types = laneTypes{"eu": {Types: []string{"stripe"}}, "chat": {Types: []string{otherType}}}
+			s.pause(time.Minute)
+			empty := &Lane{PausedBy: s.lane.PausedBy}
+			empty.Lane = "chat"
+			s.flow.add(empty)
+		})
+		const want = "Usage in lane eu hasn't flowed for 1m0s: ann has paused the lane. 1 more lane has stopped."
+		if !strings.HasPrefix(o.Title, want) {
+			t.Errorf("beside an empty %s lane: %s", otherType, o.Title)
 		}
 	}
 }

@@ -68,8 +68,8 @@ func TestKeyOrOutageIsOneProblem(t *testing.T) {
 		exit                           int
 	}{
 		"a mistyped key":         {"sk_live_typo", "", "Stripe refuses weir's credentials", "unauthorized", exitFindings},
-		"a new key in an outage": {"sk_live_rotated", "/v1", "Stripe doesn't answer", "unreachable", exitOK},
-		"an outage":              {"sk_live_first", "/v1", "Stripe doesn't answer", "unreachable", exitOK},
+		"a new key in an outage": {"sk_live_rotated", "/v1", "Stripe answers with HTTP 5", "unreachable", exitOK},
+		"an outage":              {"sk_live_first", "/v1", "Stripe answers with HTTP 5", "unreachable", exitOK},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -188,11 +188,11 @@ func TestFailingCustomersAreNoOutage(t *testing.T) {
 		})
 	}
 	holds(`lane ->> 'paused' = 'unreachable' AND (lane #>> '{pause,since}')::timestamptz < now() - interval '2 seconds'`)
-	b.run("status").wants(exitOK, "Stripe doesn't answer")
+	b.run("status").wants(exitOK, "Stripe answers with HTTP 5")
 	b.enqueue("cus_good")
 	holds(`lane ->> 'paused' = 'unreachable' AND lane ->> 'last_success' IS NOT NULL`)
 	said := b.run("doctor", "--offline").stdout
-	if strings.Contains(said, "doesn't answer") || strings.Contains(said, "No action needed") || !strings.Contains(said, "cus_bad") {
+	if strings.Contains(said, "Stripe answers with") || strings.Contains(said, "No action needed") || !strings.Contains(said, "cus_bad") {
 		t.Errorf("want a failing customer, and no outage:\n%s", said)
 	}
 }
