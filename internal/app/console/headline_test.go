@@ -44,6 +44,9 @@ func TestFirstPageNamesTheLaneThatHasStopped(t *testing.T) {
 	if _, err := control.BeginPause(t.Context(), us.Pool(), "hooks", machine.Operator{Actor: "ann", Reason: "a move"}); err != nil {
 		t.Fatal(err)
 	}
-	s.comesToShow("/", "Events in lane hooks have stopped in 1 of 2 databases.")
+	first := s.comesToShow("/", "Events in lane hooks have stopped in 1 of 2 databases.", "Usage flows.").find(`<tr[^>]* id="db-(\w+)"`)
+	if first != "us" {
+		t.Errorf("database %s comes before the one that has stopped", first)
+	}
 	s.get("/db/us/").has("weir --database us resume hooks")
 }

@@ -81,7 +81,17 @@ func (p *databasesPage) add() {
 	}
 	p.Usage = unbilled.Add(parts)
 	order := []health.Level{health.Bad, health.Warn, health.Info}
-	slices.SortStableFunc(p.Rows, func(a, b *summary) int { return slices.Index(order, a.Level()) - slices.Index(order, b.Level()) })
+	slices.SortStableFunc(p.Rows, func(a, b *summary) int {
+		return cmp.Or(stoppedFirst(a)-stoppedFirst(b), slices.Index(order, a.Level())-slices.Index(order, b.Level()))
+	})
+}
+
+// stoppedFirst sorts a database that has stopped, or may have, before those that flow.
+func stoppedFirst(s *summary) int {
+	if s.Err != nil || s.Overview != nil && s.Overview.Stopped() {
+		return 0
+	}
+	return 1
 }
 
 // Stoppage says what has stopped in the Stopped databases: in their own words, if they agree.
