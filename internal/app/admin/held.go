@@ -1,6 +1,10 @@
 package admin
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
 
 // heldReasons are the reasons for which usage is held.
 var heldReasons = []Reason{
@@ -53,8 +57,14 @@ func (r Reason) InLane(lane string) Reason {
 func HeldFor(reason string) Reason {
 	for _, r := range heldReasons {
 		if strings.HasPrefix(reason, r.Code) {
+			r.Mend = strings.ReplaceAll(r.Mend, "`weir usage write-off`", writeOffCommand(reason))
 			return r
 		}
 	}
 	return Reason{Code: reason, Words: "Its windows emit nothing", Mend: "See `weir usage status`."}
+}
+
+// writeOffCommand returns the command that previews the write-off of what is held for a reason.
+func writeOffCommand(reason string) string {
+	return "`weir usage write-off --held " + sanitize.Argument(reason) + "`"
 }

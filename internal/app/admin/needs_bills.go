@@ -180,7 +180,7 @@ func heldProblem(s *monitor.Safety, held []monitor.Held) health.Problem {
 	case why.Code == "no_customer" && unread >= 0:
 		n.Fix = "weir can't read the customers, so the tenant may have one: " + s.Problems[unread].Fix + "."
 	case !slices.Contains(heldWithOwnRemedy, why.Code):
-		n.Fix += " To give the usage up, run `weir usage write-off`."
+		n.Fix += " To give the usage up, run " + writeOffCommand(first.Reason) + "."
 	}
 	if slices.ContainsFunc(held, func(h monitor.Held) bool { return h.Partial }) {
 		n.Text = "At least " + n.Text

@@ -2,8 +2,10 @@ package admin
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
@@ -25,6 +27,17 @@ func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
 	for code, advice := range all {
 		if enters.MatchString(advice) && !limits.MatchString(advice) {
 			t.Errorf("%s: whoever follows this twice bills twice: %s", code, advice)
+		}
+	}
+}
+
+// Without a flag, weir usage write-off refuses to run.
+func TestAdvisedWriteOffSelectsItsUsage(t *testing.T) {
+	for _, r := range heldReasons {
+		for _, advice := range []string{HeldFor(r.Code).Mend, heldProblem(&monitor.Safety{}, []monitor.Held{{Reason: r.Code}}).Fix} {
+			if strings.Count(advice, "usage write-off") != strings.Count(advice, "usage write-off --held "+r.Code+"`") {
+				t.Errorf("%s: %s", r.Code, advice)
+			}
 		}
 	}
 }

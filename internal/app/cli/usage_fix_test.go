@@ -47,7 +47,8 @@ func TestUsageIsCorrectedAndWrittenOff(t *testing.T) {
 	happens(t, db, hour, "seets", "3")
 	bills("12")
 
-	c.run("doctor").wants(exitFindings, "held on meter seets: No meter of that name (unknown_meter)", "weir usage write-off")
+	c.run("doctor").wants(exitFindings, "held on meter seets: No meter of that name (unknown_meter)", "weir usage write-off --held unknown_meter")
+	c.run("usage", "write-off", "--held", "unknown_meter").wants(exitOK, "seets", "Nothing was changed")
 	c.run("usage", "write-off").wants(exitUsage, "nothing is selected")
 	c.run("usage", "write-off", "--meter", "seats").wants(exitFailed, "no held usage fits")
 	confirmUsage(c, "usage", "write-off", "--meter", "seets").wants(exitOK, "unknown_meter", "is written off")
