@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"html"
 	"strings"
 	"testing"
@@ -11,6 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+const jobsSettings = `usage: {meters: {units: {}}, tables: {jobs: {tenant: account, at: at, meters: {units: {value: n}}}}}`
+
 // newJobsSite follows the table jobs. The tenants a and b pay, and hobby is free. Row 1 of a was billed twice and taken
 // back, and a row each of b and of hobby waits for a person.
 func newJobsSite(t *testing.T) *site {
@@ -19,7 +22,8 @@ func newJobsSite(t *testing.T) *site {
 		INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('units', 'sum', 'test');
 		INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('a', 'cus_a', true), ('b', 'cus_b', true), ('hobby', NULL, NULL);
 		UPDATE weir.payers SET subscribed = '{"units": "{(,)}"}' WHERE customer IS NOT NULL`)
-	s := siteOn(t, db.URL(), `usage: {meters: {units: {}}, tables: {jobs: {tenant: account, at: at, meters: {units: {value: n}}}}}`)
+	s := siteOn(t, db.URL(), jobsSettings)
+	s.db = db
 	if _, err := s.admin.Settings.Usage.Followed().Apply(t.Context(), s.admin.Pool, true, time.Minute); err != nil {
 		t.Fatal(err)
 	}
@@ -60,6 +64,18 @@ func TestPagesSayEachThingOnce(t *testing.T) {
 		t.Errorf("the bill, with what was taken back, should come before the tables of all tenants:\n%s", customer)
 	}
 	s.get("/customer?q=b").lacks("taken back")
+}
+
+func TestAuditOfACustomersTablesNamesItsDatabase(t *testing.T) {
+	one := newJobsSite(t)
+	for _, path := range []string{"/customer?q=a", "/usage"} {
+		one.get(path).has("weir usage audit")
+	}
+	eu := pgtest.Migrated(t)
+	all := siteOn(t, "", fmt.Sprintf("databases: {eu: {url: %q}, us: {url: %q}}\n", eu.URL(), one.db.URL())+jobsSettings)
+	for _, path := range []string{"/customer?q=a", "/db/eu/customer?q=a", "/db/us/usage"} {
+		all.get(path).has("weir --database us usage audit").lacks("weir usage audit")
+	}
 }
 
 func TestFollowedTablesInABrowser(t *testing.T) {
