@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -144,6 +145,9 @@ func moveLane(ctx context.Context, a *kit.App, name string) error {
 		act.Show(name, m.From, m.To)
 	}
 	err = act.Commit(ctx, a.DB, "lane "+name+" to "+m.To, func(tx pgx.Tx) error { return home.Move(ctx, tx, name, here) })
+	if errors.Is(err, action.ErrChanged) {
+		return fmt.Errorf("token %s: %w: run weir adopt --lane %s without the token", act.Given, action.ErrChanged, name)
+	}
 	if err != nil {
 		return err
 	}

@@ -120,6 +120,7 @@ func TestAdoptMovesALane(t *testing.T) {
 	if r := before.run("adopt", "--lane", "stripe", shown.Token, "--reason", "the wrong file"); r.code == exitOK {
 		t.Errorf("the token of another configuration was taken: %s", r.stdout)
 	}
+	after.run("adopt", "--lane", "stripe", "AAAA-AAAA", "--reason", "an old token").wants(exitFailed, "run weir adopt --lane stripe without the token")
 	to.wantBilled(t, 0)
 	after.run("adopt", "--lane", "stripe", shown.Token, "--reason", "a new account").wants(exitOK, "moved lane stripe")
 	v.has(map[string]int{"accepted": 40})

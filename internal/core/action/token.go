@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -24,10 +25,12 @@ func TokenOfJSON(text []byte) (string, error) {
 	return digest(string(text)), err
 }
 
+// ErrChanged is in the errors of Changed.
+var ErrChanged = errors.New("something has changed since this preview, so nothing was done")
+
 // Changed returns the error for a token whose preview is out of date.
 func Changed(token string) error {
-	return fmt.Errorf("--token %s: something has changed since this preview, so nothing was done: "+
-		"run it again without --yes and --token", token)
+	return fmt.Errorf("--token %s: %w: run it again without --yes and --token", token, ErrChanged)
 }
 
 var form = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)
