@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -22,6 +23,22 @@ func TestWrongValueKeepsTheForm(t *testing.T) {
 	s.get("/reconcile?from=%3Cb%3E").refuses("from", "&lt;b&gt;")
 	s.post("/previews?from=controls", "of", "act=replay", "lane", "events", "since", "1h", "until", "noon").refuses("until", "noon").has("Preview: replay")
 	s.get("/items?since=1h&until=2h").is(http.StatusBadRequest).has("must be before until", "Enqueued since")
+}
+
+// These parameters have no field. The form keeps the others, and doesn't send the wrong one again.
+func TestWrongValueInTheAddressKeepsTheForm(t *testing.T) {
+	s := newStripeSite(t)
+	for path, field := range map[string]string{
+		"/customer?q=cus_1&at=zz": "q", "/customer?q=cus_1&skip=zz": "q",
+		"/usage?tenant=cus_1&from=zz": "tenant", "/usage/tokens?tenant=cus_1&span=zz": "tenant",
+		"/invoices?customer=cus_1&status=zz": "customer", "/invoices?customer=cus_1&before=zz": "customer",
+	} {
+		p := s.get(path).is(http.StatusBadRequest).has("Correct the filter.", `"zz"`)
+		p.find(`name="` + field + `"[^>]* value="(cus_1)"`)
+		if strings.Contains(p.HTML, `value="zz"`) {
+			t.Errorf("%s: the form sends the wrong value again", path)
+		}
+	}
 }
 
 func TestWrongValueInABrowser(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/action"
 )
 
 // customerPage answers why a customer is billed what it is billed.
@@ -46,14 +47,14 @@ func (c *site) explain(r *http.Request) (_ *explain.Report, err error) {
 	var day time.Time
 	for name, into := range map[string]*time.Time{"at": &q.At, "day": &day, "hour": &q.Hour} {
 		if *into, err = explain.ParseTime(given.Get(name)); err != nil {
-			return nil, web.BadRequest("%s: %v.", name, err)
+			return nil, action.Inputf("%s: %v", name, err)
 		}
 	}
 	if q.Skip, err = strconv.Atoi(cmp.Or(given.Get("skip"), "0")); err != nil {
-		return nil, web.BadRequest("skip=%q is no number.", given.Get("skip"))
+		return nil, web.WrongValue("skip", given.Get("skip"), "write a number")
 	}
 	if q.Rows, err = strconv.ParseBool(cmp.Or(given.Get("rows"), "false")); err != nil {
-		return nil, web.BadRequest("rows=%q: write true or false.", given.Get("rows"))
+		return nil, web.WrongValue("rows", given.Get("rows"), "write true or false")
 	}
 	q.Summarize = !given.Has("skip") && path.Ext(r.URL.Path) == "" // a file has the items
 	if q.At = cmp.Or(q.At, q.Hour, day); c.Masks(r) {
@@ -78,9 +79,12 @@ func (c *site) customer(r *http.Request) (*web.View, error) {
 		v.Status = http.StatusNotFound
 		return v, nil
 	}
+	if err != nil {
+		return v.Refuse(err)
+	}
 	p.Day, _ = explain.ParseTime(cmp.Or(p.Query.Get("hour"), p.Query.Get("day"))) // explain has refused what is no time
 	p.Day, v.Title = p.Day.Truncate(24*time.Hour), p.Name
-	return v, err
+	return v, nil
 }
 
 // list reads a page of the tenants. Among several databases, each has its own list.

@@ -22,17 +22,18 @@ type invoicesPage struct {
 
 func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 	p := &invoicesPage{Query: r.URL.Query()}
-	f := store.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
-	switch status := verdict.Status(p.Query.Get("status")); status {
+	v := &web.View{Data: p}
+	f := invoice.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
+	switch status := invoice.Status(p.Query.Get("status")); status {
 	case "unsettled":
 		f.Unsettled = true
 	case "", verdict.Equal, verdict.Differs, verdict.NotCompared:
 		f.Status = status
 	default:
-		return nil, web.BadRequest("status %q: write unsettled, differs, not_compared or equal.", status)
+		return v.Refuse(web.WrongValue("status", string(status), "write unsettled, differs, not_compared or equal"))
 	}
 	if f.Before, err = web.IDIn(p.Query, "before"); err != nil {
-		return nil, err
+		return v.Refuse(err)
 	}
 	p.Query.Del("before")
 	if p.Lanes, err = store.Summarize(r.Context(), c.Read.First()); err != nil {
@@ -45,7 +46,7 @@ func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 	if len(p.Lines) > web.ListLength {
 		p.Lines, p.Next = p.Lines[:web.ListLength], p.Lines[web.ListLength-1].ID
 	}
-	return &web.View{Data: p}, nil
+	return v, nil
 }
 
 // Headline returns the page's answer.

@@ -50,7 +50,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 	ctx := r.Context()
 	p, err := newUsagePage(r)
 	if err != nil {
-		return nil, err
+		return (&web.View{Data: p}).Refuse(err)
 	}
 	p.Provider = c.Config.Provider("")
 	if p.Counting, err = monitor.ReadCounting(ctx, c.Read, c.Read.Settings.Billing("")); err != nil {
@@ -91,7 +91,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 	return &web.View{Data: p, Live: "counted", Partly: p.TenantKey != ""}, nil
 }
 
-// newUsagePage reads the address.
+// newUsagePage reads the address. With an error, the page has enough for its form.
 func newUsagePage(r *http.Request) (*usagePage, error) {
 	q := r.URL.Query()
 	p := &usagePage{Now: web.Now(r), Query: q, Span: cmp.Or(q.Get("span"), "month")}
@@ -100,13 +100,13 @@ func newUsagePage(r *http.Request) (*usagePage, error) {
 	for key := range q {
 		if name, ok := strings.CutPrefix(key, "dim."); ok {
 			if p.Dimensions[name] = q.Get(key); p.TenantKey == "" {
-				return nil, web.BadRequest("%s selects windows of one tenant: add the parameter tenant.", key)
+				return p, web.WrongValue("tenant", "", "name one, since "+key+" selects windows of one tenant")
 			}
 		}
 	}
 	at, err := web.TimeParameter(q, "from")
 	if err != nil {
-		return nil, err
+		return p, err
 	}
 	switch at = cmp.Or(at, p.Now).UTC(); p.Span {
 	case "hour":
@@ -119,7 +119,7 @@ func newUsagePage(r *http.Request) (*usagePage, error) {
 		p.From = time.Date(at.Year(), at.Month(), 1, 0, 0, 0, 0, time.UTC)
 		p.Earlier, p.To = p.From.AddDate(0, -1, 0), p.From.AddDate(0, 1, 0)
 	default:
-		return nil, web.BadRequest("There is no span %q: use hour, day or month.", p.Span)
+		return p, web.WrongValue("span", p.Span, "write hour, day or month")
 	}
 	return p, nil
 }
