@@ -260,7 +260,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the destination refuses the key of the lane {{ $labels.exporter }} on {{ $value }} of the relays'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}the lane {{ $labels.exporter }} can''t send on {{ $value }} of the relays: check its key, its address and its access'
           runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlaneunauthorized
           description: '`weir doctor` shows the destination''s answer.'
 

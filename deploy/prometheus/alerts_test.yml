@@ -199,6 +199,14 @@ tests:
       - {series: 'weir_lane_paused{exporter="eu1",reason="unreachable"}', values: 1x8}
     alert_rule_test:
       - {alertname: WeirLaneUnauthorized, eval_time: 5m}
+      - alertname: WeirLaneUnauthorized
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: page, exporter: stripe}
+            exp_annotations:
+              summary: "the lane stripe can't send on 1 of the relays: check its key, its address and its access"
+              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook/items.md#weirlaneunauthorized
+              description: "`weir doctor` shows the destination's answer."
       - {alertname: WeirLaneUnauthorized, eval_time: 8m}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirLaneUnauthorized",alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
