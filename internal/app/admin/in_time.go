@@ -21,6 +21,9 @@ const (
 	AllLate   Lateness = "all"   // weir has seen each of the invoices finalized
 	SomeLate  Lateness = "some"  // it has seen one
 	MaybeLate Lateness = "maybe" // one should have closed by now
+
+	AllUnsubscribed  Lateness = "unsubscribed"      // it is from after the end of its subscription
+	SomeUnsubscribed Lateness = "some_unsubscribed" // a part is
 )
 
 // billHowLate says how usage that has missed its invoice is billed. Both commands can be repeated.
@@ -40,6 +43,19 @@ func (d *draft) inTime(ctx context.Context) error {
 		return nil
 	} else if err != nil {
 		return err
+	}
+	if i := slices.IndexFunc(closings, func(c monitor.Closing) bool { return c.Unsubscribed }); i >= 0 {
+		ended := closings[i].Ended.UTC().Format(time.RFC3339)
+		if !slices.ContainsFunc(closings, func(c monitor.Closing) bool { return !c.Unsubscribed }) {
+			d.Late = AllUnsubscribed
+			d.warn(question, fmt.Sprintf("No. The subscription had ended by %s, and weir knows of no later one.", ended))
+			return nil
+		}
+		if !slices.ContainsFunc(closings, func(c monitor.Closing) bool { return c.Finalized }) { // else there is more to do
+			d.Late = SomeUnsubscribed
+			d.warn(question, fmt.Sprintf("Not for all. The subscription of %s had ended by %s, before its part.", usage[i].Customer, ended))
+			return nil
+		}
 	}
 	finalized := func(c monitor.Closing) bool { return c.Finalized }
 	isOpen := func(c monitor.Closing) bool { return !c.Finalized }
@@ -85,7 +101,7 @@ func (d *draft) closings(ctx context.Context, usage []monitor.Used) ([]monitor.C
 	// While the first database is down, items must still be settled in the others.
 	invoiced, _ := monitor.ReadClosings(asking, d.db.First(), d.provider(), usage)
 	for i, c := range invoiced {
-		if c.Finalized || c.Known && !own[i].Known {
+		if c.Finalized || !c.Ended.IsZero() || c.Known && !own[i].Known {
 			own[i] = c
 		}
 	}

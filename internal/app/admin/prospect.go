@@ -9,7 +9,10 @@ import (
 // Caveat returns what the checks have found against the action's purpose, as the end of a headline such as "This would
 // requeue 2 items". It is "" if nothing is known to stand in the way. Only then may the headline promise a bill.
 func (p *Preview) Caveat() string {
-	late := map[Lateness]string{AllLate: "the invoice is closed", SomeLate: "an invoice is closed"}[p.Late]
+	late := map[Lateness]string{
+		AllLate: "the invoice is closed", SomeLate: "an invoice is closed",
+		AllUnsubscribed: "the subscription has ended", SomeUnsubscribed: "a subscription has ended",
+	}[p.Late]
 	var again string
 	switch {
 	case p.Again == 0:
@@ -29,6 +32,10 @@ func (p *Preview) Caveat() string {
 		return ", but bill nothing yet: " + late
 	case p.Late == SomeLate:
 		return ", but not bill all of it yet: " + late
+	case p.Late == AllUnsubscribed:
+		return ", but bill nothing: " + late
+	case p.Late == SomeUnsubscribed:
+		return ", but not bill all of it: " + late
 	}
 	return ""
 }

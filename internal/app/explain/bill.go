@@ -39,10 +39,7 @@ func (b *book) bill() *Bill {
 		Aggregate: b.aggregate(), Reading: reading(b.aggregate()), Ledger: t.Ledger, Rows: t.rows,
 		Dimensions: t.dimensions.list(t.Total), Tenants: t.tenants.list(t.Total), CalendarMonth: !b.Known,
 	}
-	if ended := b.subscriptionEnded(); b.line == nil && !ended.IsZero() && !ended.After(b.To) && !ended.After(b.now) {
-		bill.Ended = ended
-		bill.Open = false
-	}
+	b.noteEnding(bill)
 	if len(b.sources) > 1 || b.partial {
 		bill.Databases = t.databases.list(t.Total)
 	}

@@ -20,6 +20,7 @@ type book struct {
 	lines   []*line // all of the account
 	line    *line   // of the span, or nil
 	formula string  // the provider's, if a line has told it
+	ending  ending
 
 	now      time.Time
 	provider string

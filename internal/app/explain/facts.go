@@ -22,11 +22,10 @@ type source struct {
 	err error // once it is set, the database is left out
 
 	surroundings
-	subscribed []subscribed
-	windows    []*window
-	selected   selection
-	items      []*items
-	confirmed  []*items // by the provider's sums, for each hour; only if the selection skips items
+	windows   []*window
+	selected  selection
+	items     []*items
+	confirmed []*items // by the provider's sums, for each hour; only if the selection skips items
 
 	unbilled    unbilled.Usage
 	unbilledErr error

@@ -131,10 +131,7 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 		for _, item := range samples {
 			d.extend(item)
 		}
-		if err != nil {
-			return err
-		}
-		return d.readSubscribed(ctx, r.Customers)
+		return err
 	})
 	if err != nil {
 		return err
@@ -169,10 +166,11 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 			return r.readUsage(ctx, tx, d, bounds, c.fixed())
 		})
 	})
-	if err == nil {
-		r.sort(c)
+	if err != nil {
+		return err
 	}
-	return err
+	r.sort(c)
+	return r.readEndings(ctx)
 }
 
 // readUsage reads a database's items and windows between some bounds. fixed are the times at which invoices were fixed.

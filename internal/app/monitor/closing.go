@@ -5,13 +5,14 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
 // closingSQL says when the invoice closes for the usage u, which has a lane, a customer, a meter, a tenant and the time
 // since. The first three may be NULL. An invoice closes $2 seconds after its period or price ends, unless it is seen to
-// be finalized. This is the only definition of a deadline, with the columns of a Closing.
+// be finalized. This is the only definition of a deadline.
 //
 // The earliest end counts of those that the customer's invoice lines, its subscriptions and the tenant's edges show.
 // Without any, months repeat from the last edge, or else from the last line, or else follow the calendar.
@@ -40,6 +41,13 @@ SELECT coalesce(line.finalized, coalesce(shown.ends, repeated.ends, edges.until)
 // closesSQL is the time of closingSQL alone.
 const closesSQL = `(SELECT closes FROM (` + closingSQL + `) closing)`
 
+// prospectSQL is closingSQL with the end of the subscription, after which no period repeats. It has the columns of a Closing.
+const prospectSQL = `
+SELECT CASE WHEN c.finalized THEN c.closes ELSE least(c.closes, e.ended + $2 * interval '1 second') END AS closes,
+       c.finalized, c.known OR e.ended IS NOT NULL AS known, e.ended,
+       e.ended IS NOT NULL AND u.since >= least(date_trunc('minute', e.ended), e.cut) AS unsubscribed
+  FROM (` + closingSQL + `) c, (` + ledger.EndedSQL + `) e`
+
 // Used says whose usage something is, and of when.
 type Used struct {
 	Lane     string    `json:"lane"`
@@ -56,13 +64,17 @@ type Closing struct {
 	Known bool `json:"known"`
 	// Finalized reports that weir has seen the invoice, which closed at that time.
 	Finalized bool `json:"finalized"`
+	// Ended is by when the customer's last subscription had ended, or zero. Unsubscribed reports that the usage is later,
+	// so that no invoice awaits it.
+	Ended        time.Time `json:"ended"`
+	Unsubscribed bool      `json:"unsubscribed"`
 }
 
 const closingsSQL = `
 SELECT closing.*
   FROM ROWS FROM (json_to_recordset($1::text::json) AS (lane text, customer text, meter text, tenant text, since timestamptz))
        WITH ORDINALITY u (lane, customer, meter, tenant, since, n),
-       LATERAL (` + closingSQL + `) closing
+       LATERAL (` + prospectSQL + `) closing
  ORDER BY u.n`
 
 // ReadClosings returns a Closing for each usage.

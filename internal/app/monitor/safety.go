@@ -137,7 +137,9 @@ SELECT (SELECT at FROM latest) AS audited,
                FROM drifts, jsonb_array_elements(candidates) c
               WHERE side = 'provider' AND formula <> 'last' AND c ->> 'state' = 'accepted' AND (c ->> 'value')::numeric > 0
               ORDER BY 1) AS twice,
-       (SELECT min(` + closesSQL + `) FROM (SELECT lane, customer, meter, tenant, since FROM weir.attention ORDER BY id LIMIT 200) u) AS closes,
+       (SELECT min(closes) FILTER (WHERE NOT unsubscribed)
+          FROM (SELECT lane, customer, meter, tenant, since FROM weir.attention ORDER BY id LIMIT 200) u,
+               LATERAL (` + prospectSQL + `) prospect) AS closes,
        (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + $3 * interval '1 second'
           FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
        (SELECT count(*) FROM drifts) AS differ,
