@@ -22,8 +22,9 @@ const (
 	SomeLate  Lateness = "some"  // it has seen one
 	MaybeLate Lateness = "maybe" // one should have closed by now
 
-	AllUnsubscribed  Lateness = "unsubscribed"      // it is from after the end of its subscription
-	SomeUnsubscribed Lateness = "some_unsubscribed" // a part is
+	AllUnsubscribed   Lateness = "unsubscribed"       // it is from after the end of its subscription
+	SomeUnsubscribed  Lateness = "some_unsubscribed"  // a part is
+	MaybeUnsubscribed Lateness = "maybe_unsubscribed" // a part is from after a period that ended early
 )
 
 // billHowLate says how usage that has missed its invoice is billed. Both commands can be repeated.
@@ -66,6 +67,7 @@ func (d *draft) inTime(ctx context.Context) error {
 	at := first.At.UTC().Format(time.RFC3339)
 	remedy := fmt.Sprintf(billHowLate, onlyCustomer(usage))
 	const guess = "weir doesn't know the billing period. If that is a month,"
+	cut := slices.IndexFunc(closings, func(c monitor.Closing) bool { return !c.Cut.IsZero() })
 	switch left := first.At.Sub(d.sends.now); {
 	case !slices.ContainsFunc(closings, isOpen):
 		d.Late = AllLate
@@ -79,6 +81,10 @@ func (d *draft) inTime(ctx context.Context) error {
 	case left <= 0:
 		d.Late = MaybeLate
 		d.warn(question, fmt.Sprintf("Unknown: %s an invoice closed at %s. %s", guess, at, remedy))
+	case cut >= 0:
+		d.Late = MaybeUnsubscribed
+		d.warn(question, fmt.Sprintf("Unknown: the period of %s ended early, at %s, and weir knows of no later one.",
+			usage[cut].Customer, closings[cut].Cut.UTC().Format(time.RFC3339)))
 	case slices.ContainsFunc(closings, func(c monitor.Closing) bool { return !c.Known }):
 		answer := fmt.Sprintf("Probably: %s the first invoice closes at %s, in %s.", guess, at, units.Age(left))
 		d.Checks = append(d.Checks, Answer{Question: question, Answer: answer})
@@ -101,7 +107,7 @@ func (d *draft) closings(ctx context.Context, usage []monitor.Used) ([]monitor.C
 	// While the first database is down, items must still be settled in the others.
 	invoiced, _ := monitor.ReadClosings(asking, d.db.First(), d.provider(), usage)
 	for i, c := range invoiced {
-		if c.Finalized || !c.Ended.IsZero() || c.Known && !own[i].Known {
+		if c.Finalized || !c.Ended.IsZero() || (c.Known || !c.Cut.IsZero()) && !own[i].Known {
 			own[i] = c
 		}
 	}

@@ -42,13 +42,14 @@ func (p *Preview) Caveat() string {
 
 // Condition returns what the checks couldn't find out, as the end of a promise to bill, or "".
 func (p *Preview) Condition() string {
+	late := map[Lateness]string{MaybeLate: "the invoice is still open", MaybeUnsubscribed: "the subscription goes on"}[p.Late]
 	switch {
-	case p.Unchecked > 0 && p.Late == MaybeLate:
-		return ", if the cause is gone and the invoice is still open"
+	case p.Unchecked > 0 && late != "":
+		return ", if the cause is gone and " + late
 	case p.Unchecked > 0:
 		return ", if the cause is gone"
-	case p.Late == MaybeLate:
-		return ", if the invoice is still open"
+	case late != "":
+		return ", if " + late
 	}
 	return ""
 }

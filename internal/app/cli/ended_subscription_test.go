@@ -42,3 +42,24 @@ func TestNoBillIsPromisedAfterTheSubscription(t *testing.T) {
 		})
 	}
 }
+
+// No relay has a round between the cancellation and the explanation.
+func TestFinalInvoiceEndsThePeriod(t *testing.T) {
+	pgtest.Long(t)
+	for _, mode := range []string{"classic", "flexible"} {
+		for _, began := range []time.Duration{0, recently - 5*time.Second} {
+			t.Run(mode+" "+began.String(), func(t *testing.T) {
+				s := withOutboxOnly(t)
+				sub := s.subscribe(began, "c", mode, "tokens")
+				s.enqueueFor(began+time.Second, "tokens", "10", "")
+				s.workAt(began + 2*time.Second)
+				s.run("explain", "cus_c").wants(exitOK, "10 used so far").omits("ended")
+				s.cancel(sub)
+				s.enqueueFor(recently+2*time.Minute, "tokens", "9", "meter_unknown")
+				s.run("invoices")
+				s.run("explain", "cus_c").wants(exitOK, "The period ended early, at").omits("so far")
+				s.run("requeue", "2").wants(exitOK, "Unknown: the period of cus_c ended early").omits("invoice closes")
+			})
+		}
+	}
+}

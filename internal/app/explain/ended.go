@@ -30,12 +30,16 @@ func (r *reader) readEndings(ctx context.Context) error {
 	return nil
 }
 
-// noteEnding closes a bill that reaches the end of its subscription.
+// noteEnding closes a bill that reaches the end of its subscription, or follows a period that ended early.
 func (b *book) noteEnding(bill *Bill) {
 	if e := b.ending.ended; e != nil {
 		if ended := e.UTC().Truncate(time.Minute); !ended.After(b.To) && !ended.After(b.now) {
 			bill.Ended = ended
 			bill.Open = false
 		}
+	}
+	if cut := b.ending.cut; cut != nil && bill.Open && !cut.After(b.now) {
+		bill.Cut = cut.UTC()
+		bill.Open = false
 	}
 }

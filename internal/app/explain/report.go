@@ -106,6 +106,8 @@ type Bill struct {
 	Open     bool      `json:"open"` // the period hasn't ended, and nor has the subscription
 	// Ended is by when the customer's last subscription had ended, if the bill has no invoice and reaches that time.
 	Ended time.Time `json:"subscription_ended,omitzero"`
+	// Cut is when an invoice has ended the last period early, if weir doesn't know whether the subscription goes on.
+	Cut time.Time `json:"period_ended_early,omitzero"`
 	// CalendarMonth means that weir doesn't know the billing period, and From and To only follow the calendar.
 	CalendarMonth bool `json:"calendar_month,omitempty"`
 	// Aggregate is that of the meter in weir, or the provider's formula for a producer's own items.

@@ -91,12 +91,14 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("%s used, and written off.", total)
 	case !b.Ended.IsZero():
 		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later one.", total, moment(b.Ended))
+	case !b.Cut.IsZero():
+		said = fmt.Sprintf("%s used. The period ended early, at %s, and weir knows of no later one.", total, moment(b.Cut))
 	case b.CalendarMonth && b.Open:
 		said = fmt.Sprintf("%s used so far. weir doesn't know the billing period yet, so the invoice may cover other days.", total)
 	case b.CalendarMonth:
 		said = fmt.Sprintf("%s used. weir doesn't know the billing period, so an invoice may cover other days.", total)
 	case b.Open:
-		said = fmt.Sprintf("%s used so far. The period hasn't ended.", total)
+		said = fmt.Sprintf("%s used so far. weir has seen no invoice.", total)
 	default:
 		said = fmt.Sprintf("%s used. weir has seen no invoice for this period.", total)
 	}
@@ -147,6 +149,8 @@ func (b *Bill) Period() string {
 	switch {
 	case !b.Ended.IsZero() && !b.Ended.After(b.From):
 		return period + " (without a subscription)"
+	case !b.Cut.IsZero() && !b.Cut.After(b.From):
+		return period + " (assumed)"
 	case !b.CalendarMonth:
 		return period
 	case b.To.Equal(b.From.AddDate(0, 1, 0)):

@@ -45,7 +45,8 @@ const closesSQL = `(SELECT closes FROM (` + closingSQL + `) closing)`
 const prospectSQL = `
 SELECT CASE WHEN c.finalized THEN c.closes ELSE least(c.closes, e.ended + $2 * interval '1 second') END AS closes,
        c.finalized, c.known OR e.ended IS NOT NULL AS known, e.ended,
-       e.ended IS NOT NULL AND u.since >= least(date_trunc('minute', e.ended), e.cut) AS unsubscribed
+       e.ended IS NOT NULL AND u.since >= least(date_trunc('minute', e.ended), e.cut) AS unsubscribed,
+       CASE WHEN e.ended IS NULL AND u.since >= e.cut THEN e.cut END AS cut
   FROM (` + closingSQL + `) c, (` + ledger.EndedSQL + `) e`
 
 // Used says whose usage something is, and of when.
@@ -68,6 +69,8 @@ type Closing struct {
 	// so that no invoice awaits it.
 	Ended        time.Time `json:"ended"`
 	Unsubscribed bool      `json:"unsubscribed"`
+	// Cut is when an invoice has ended the period before the usage early, if no later period is known. Otherwise it is zero.
+	Cut time.Time `json:"cut"`
 }
 
 const closingsSQL = `
