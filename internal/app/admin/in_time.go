@@ -19,6 +19,7 @@ type Lateness string
 // The cases, other than being in time.
 const (
 	AllLate   Lateness = "all"   // weir has seen each of the invoices finalized
+	TooLate   Lateness = "final" // likewise, and no later invoice would bill the usage
 	SomeLate  Lateness = "some"  // it has seen one
 	MaybeLate Lateness = "maybe" // one should have closed by now
 
@@ -27,9 +28,27 @@ const (
 	MaybeUnsubscribed Lateness = "maybe_unsubscribed" // a part is from after a period that ended early
 )
 
-// billHowLate says how usage that has missed its invoice is billed. Both commands can be repeated.
-const billHowLate = "Once it is sent, weir invoices%[1]s finds it, and weir invoices carry%[1]s bills it on a later invoice, " +
-	"unless carry_forward has done so."
+// remedyFor says what becomes of usage that has missed its invoice, and whether a later one may bill it. The commands can
+// be repeated.
+func remedyFor(usage []monitor.Used, closings []monitor.Closing, now time.Time) (remedy string, carries bool) {
+	writtenOff := true
+	for _, c := range closings {
+		if c.Finalized || !c.At.After(now) {
+			carries = carries || !c.Stays && !c.WrittenOff
+			writtenOff = writtenOff && c.WrittenOff
+		}
+	}
+	switch {
+	case carries:
+		remedy = "Once it is sent, weir invoices%[1]s finds it, and weir invoices carry%[1]s bills it on a later invoice, " +
+			"unless carry_forward has done so."
+	case writtenOff:
+		remedy = "Its line is written off. Once it is sent, weir invoices%s shows any rest."
+	default:
+		remedy = "Once it is sent, weir invoices%s finds it, but weir knows of no later invoice that could bill it."
+	}
+	return fmt.Sprintf(remedy, onlyCustomer(usage)), carries
+}
 
 // inTime checks whether the usage that would be sent reaches its invoice.
 func (d *draft) inTime(ctx context.Context) error {
@@ -65,12 +84,15 @@ func (d *draft) inTime(ctx context.Context) error {
 		first = closings[i]
 	}
 	at := first.At.UTC().Format(time.RFC3339)
-	remedy := fmt.Sprintf(billHowLate, onlyCustomer(usage))
+	remedy, carries := remedyFor(usage, closings, d.sends.now)
 	const guess = "weir doesn't know the billing period. If that is a month,"
 	cut := slices.IndexFunc(closings, func(c monitor.Closing) bool { return !c.Cut.IsZero() })
 	switch left := first.At.Sub(d.sends.now); {
 	case !slices.ContainsFunc(closings, isOpen):
 		d.Late = AllLate
+		if !carries {
+			d.Late = TooLate
+		}
 		d.warn(question, fmt.Sprintf("No. Its invoice closed at %s. %s", at, remedy))
 	case first.Finalized:
 		d.Late = SomeLate

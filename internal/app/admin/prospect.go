@@ -10,7 +10,7 @@ import (
 // requeue 2 items". It is "" if nothing is known to stand in the way. Only then may the headline promise a bill.
 func (p *Preview) Caveat() string {
 	late := map[Lateness]string{
-		AllLate: "the invoice is closed", SomeLate: "an invoice is closed",
+		AllLate: "the invoice is closed", TooLate: "the invoice is closed", SomeLate: "an invoice is closed",
 		AllUnsubscribed: "the subscription has ended", SomeUnsubscribed: "a subscription has ended",
 	}[p.Late]
 	var again string
@@ -32,7 +32,7 @@ func (p *Preview) Caveat() string {
 		return ", but bill nothing yet: " + late
 	case p.Late == SomeLate:
 		return ", but not bill all of it yet: " + late
-	case p.Late == AllUnsubscribed:
+	case p.Late == TooLate, p.Late == AllUnsubscribed:
 		return ", but bill nothing: " + late
 	case p.Late == SomeUnsubscribed:
 		return ", but not bill all of it: " + late

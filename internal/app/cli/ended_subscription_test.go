@@ -63,3 +63,38 @@ func TestFinalInvoiceEndsThePeriod(t *testing.T) {
 		}
 	}
 }
+
+// withAWaitingItem has billed 3, while item 2 waits with 400.
+func withAWaitingItem(t *testing.T) (*subscribed, stripeObject) {
+	s := withOutboxOnly(t)
+	sub := s.subscribe(0, "c", "classic", "tokens")
+	s.enqueueFor(time.Hour, "tokens", "3", "")
+	s.workAt(2 * time.Hour)
+	s.enqueueFor(time.Hour, "tokens", "400", "meter_unknown")
+	return s, sub
+}
+
+// reset ends a period with a new anchor, and has weir read its invoice.
+func (s *subscribed) reset(sub stripeObject) {
+	s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, "billing_cycle_anchor=now")
+	s.sandbox.SetTime(time.Now())
+	s.run("invoices").wants(exitFindings)
+}
+
+func TestOnlyACarryThatWorksIsOffered(t *testing.T) {
+	pgtest.Long(t)
+	const headline = "Would requeue 1 item, but bill nothing: the invoice is closed."
+	t.Run("cancelled", func(t *testing.T) {
+		s, sub := withAWaitingItem(t)
+		s.cancel(sub)
+		s.run("invoices").wants(exitFindings, "-400")
+		s.run("requeue", "2").wants(exitOK, headline, "no later invoice that could bill it").omits("carry")
+	})
+	t.Run("written off", func(t *testing.T) {
+		s, sub := withAWaitingItem(t)
+		s.reset(sub)
+		s.run("requeue", "2").wants(exitOK, "weir invoices carry")
+		s.yes("invoices", "write-off", "--customer", "cus_c", "--reason", "goodwill").wants(exitOK)
+		s.run("requeue", "2").wants(exitOK, headline, "Its line is written off").omits("carry")
+	})
+}

@@ -18,13 +18,16 @@ import (
 // Without any, months repeat from the last edge, or else from the last line, or else follow the calendar.
 const closingSQL = `
 SELECT coalesce(line.finalized, coalesce(shown.ends, repeated.ends, edges.until) + $2 * interval '1 second') AS closes,
-       line.finalized IS NOT NULL AS finalized, shown.ends IS NOT NULL AS known
+       line.finalized IS NOT NULL AS finalized, shown.ends IS NOT NULL AS known, line.written_off, line.stays
   FROM weir.period(u.tenant COLLATE "C", NULL, u.since) edges, LATERAL (
        SELECT min(period_end) FILTER (WHERE covers) AS ends, max(period_end) FILTER (WHERE period_end <= u.since) AS last_end,
               -- A subscription's first invoice only announces its period.
-              min(fixed) FILTER (WHERE covers AND period_end <= fixed + interval '1 minute' AND fixed <= now()) AS finalized
+              min(fixed) FILTER (WHERE covers AND period_end <= fixed + interval '1 minute' AND fixed <= now()) AS finalized,
+              bool_or(written_off) FILTER (WHERE covers) AS written_off, bool_or(stays) FILTER (WHERE covers) AS stays
          FROM (SELECT period_end, period_start <= u.since AND u.since < period_end AS covers,
-                      (facts #>> '{Line,Fixed}')::timestamptz AS fixed,
+                      (facts #>> '{Line,Fixed}')::timestamptz AS fixed, written_off <> 0 AND NOT unsettled AS written_off,
+                      facts @> '{"Formula": "last"}' OR facts @> '{"Line": {"Credited": true}}' OR facts ? 'Divided'
+                      OR facts -> 'Line' ? 'NoCarry' AS stays,
                       rank() OVER (ORDER BY meter = u.meter COLLATE "C" DESC) AS preference
                  FROM weir.invoice_lines
                 WHERE (exporter, customer) = (u.lane COLLATE "C", u.customer COLLATE "C") AND mode = ANY ('{live,test}')
@@ -45,6 +48,7 @@ const closesSQL = `(SELECT closes FROM (` + closingSQL + `) closing)`
 const prospectSQL = `
 SELECT CASE WHEN c.finalized THEN c.closes ELSE least(c.closes, e.ended + $2 * interval '1 second') END AS closes,
        c.finalized, c.known OR e.ended IS NOT NULL AS known, e.ended,
+       c.written_off IS TRUE AS written_off, c.stays IS TRUE OR e.ended IS NOT NULL AS stays,
        e.ended IS NOT NULL AND u.since >= least(date_trunc('minute', e.ended), e.cut) AS unsubscribed,
        CASE WHEN e.ended IS NULL AND u.since >= e.cut THEN e.cut END AS cut
   FROM (` + closingSQL + `) c, (` + ledger.EndedSQL + `) e`
@@ -65,6 +69,10 @@ type Closing struct {
 	Known bool `json:"known"`
 	// Finalized reports that weir has seen the invoice, which closed at that time.
 	Finalized bool `json:"finalized"`
+	// WrittenOff reports that what the invoice's line lacks is written off. Stays reports that it is known not to be
+	// carried forward: the line allows none, or no subscription is left.
+	WrittenOff bool `json:"written_off"`
+	Stays      bool `json:"stays"`
 	// Ended is by when the customer's last subscription had ended, or zero. Unsubscribed reports that the usage is later,
 	// so that no invoice awaits it.
 	Ended        time.Time `json:"ended"`
