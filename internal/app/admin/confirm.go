@@ -68,6 +68,9 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	if err := db.recheckOrder(ctx, p); err != nil {
 		return nil, err
 	}
+	if err := db.recheckTime(ctx, p); err != nil {
+		return nil, err
+	}
 	var next action.Step
 	switch {
 	case p.Hour != nil:

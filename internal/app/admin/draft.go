@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
@@ -79,10 +78,7 @@ func (d *draft) add(r *machine.Record, result Result) {
 		if promises.Forgetful() && r.State != machine.Uncertain && r.Now.Sub(r.InsertedAt) >= d.db.Settings.Lanes[r.Exporter].Horizon {
 			d.sends.old++
 		}
-		if promises.Bills() && !u.At.IsZero() {
-			meter := cmp.Or(d.db.Settings.Features(r.Exporter)[u.Meter], u.Meter)
-			d.sends.usage.add(monitor.Used{Lane: r.Exporter, Customer: u.Customer, Meter: meter, Tenant: r.TenantKey, At: u.At})
-		}
+		d.addUsage(r, u)
 		if risky := d.sends.add(r, promises.Remembers, late); risky && d.onWord() {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}

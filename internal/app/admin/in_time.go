@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,7 +11,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Lateness says whether the usage that an action sends reaches its invoice.
@@ -115,6 +119,50 @@ func (d *draft) inTime(ctx context.Context) error {
 		d.Checks = append(d.Checks, Answer{Question: question, Answer: answer})
 	}
 	return nil
+}
+
+// addUsage notes the usage of an item that would be sent, for inTime.
+func (d *draft) addUsage(r *machine.Record, u Usage) {
+	if d.db.Settings.Promises(r.Exporter).Bills() && !u.At.IsZero() {
+		meter := cmp.Or(d.db.Settings.Features(r.Exporter)[u.Meter], u.Meter)
+		d.sends.usage.add(monitor.Used{Lane: r.Exporter, Customer: u.Customer, Meter: meter, Tenant: r.TenantKey, At: u.At})
+		d.sends.now = r.Now
+	}
+}
+
+// severity orders the cases by how little they promise.
+func (l Lateness) severity() int {
+	return map[Lateness]int{
+		MaybeLate: 1, MaybeUnsubscribed: 1, SomeLate: 2, SomeUnsubscribed: 2, AllLate: 3, TooLate: 4, AllUnsubscribed: 4,
+	}[l]
+}
+
+// recheckTime refuses a preview whose usage has become later than it has shown. An act that has begun may be finished, and
+// so may one that also settles items without sending them.
+func (db *Database) recheckTime(ctx context.Context, p *Preview) error {
+	keeps := slices.ContainsFunc(p.Moves, func(m Move) bool { return m.To != machine.Pending })
+	if keeps || len(p.Moves) == 0 || p.Messages || p.Act != nil || p.Action == Retry.Name || p.Action == Replay.Name {
+		return nil
+	}
+	d := newDraft(db, Request{Action: &Action{Name: p.Action}})
+	d.Moves = p.Moves
+	rest := inspect.Filter{Preview: p.Token, OldestFirst: true}
+	for _, m := range p.Moves {
+		if !slices.Contains(rest.States, m.From) {
+			rest.States = append(rest.States, m.From)
+		}
+	}
+	err := each(ctx, db, rest, func(r *machine.Record) error {
+		d.addUsage(r, UsageOf(r))
+		return nil
+	})
+	if err == nil {
+		err = d.inTime(ctx)
+	}
+	if err == nil && d.Late.severity() > p.Late.severity() {
+		return action.Inputf("since this preview, a period has closed for its usage, so nothing was done: run the preview again")
+	}
+	return err
 }
 
 // closings returns when the invoice closes for each usage. Of several databases, only the first has invoice lines, and

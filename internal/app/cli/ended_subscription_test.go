@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -97,4 +98,20 @@ func TestOnlyACarryThatWorksIsOffered(t *testing.T) {
 		s.yes("invoices", "write-off", "--customer", "cus_c", "--reason", "goodwill").wants(exitOK)
 		s.run("requeue", "2").wants(exitOK, headline, "Its line is written off").omits("carry")
 	})
+}
+
+func TestConfirmationIsRefusedOnceTheInvoiceIsClosed(t *testing.T) {
+	pgtest.Long(t)
+	s, sub := withAWaitingItem(t)
+	s.confirm("a dispute", "hold", "--tenant", "acme").wants(exitOK)
+	s.enqueueFor(time.Hour, "tokens", "600", "")
+	token := tokenIn(s.run("release", "--tenant", "acme").wants(exitOK, "invoice closes at").stdout)
+	s.reset(sub)
+	refused := s.run("release", "--yes", token, "--reason", "it is settled")
+	if !strings.Contains(refused.stderr, "a period has closed for its usage, so nothing was done") {
+		t.Errorf("got:\n%s%s", refused.stdout, refused.stderr)
+	}
+	s.has("quarantined", `SELECT state FROM weir.deliveries WHERE id = 3`)
+	s.confirm("it is settled", "release", "--tenant", "acme").wants(exitOK)
+	s.has("pending", `SELECT state FROM weir.deliveries WHERE id = 3`)
 }
