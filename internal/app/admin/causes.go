@@ -89,6 +89,27 @@ func (c *causes) check(ctx context.Context, r *machine.Record) string {
 	return ""
 }
 
+// checkCopy looks at the corrected copy of an item, if its lane can look items up.
+func (c *causes) checkCopy(ctx context.Context, r *machine.Record) {
+	l := c.lane(r.Exporter)
+	if l == nil {
+		return
+	}
+	var blind string
+	ev, p := l.Event(r)
+	if p == nil && ev.Cancel == nil {
+		p, blind = l.Meter(ctx, r, ev)
+		if p == nil && blind == "" && reasons[r.Code()].place == inCustomer {
+			p, blind = l.Customer(ctx, ev.Customer)
+		}
+	}
+	if p != nil {
+		c.stays.add(p.Detail)
+	} else if blind != "" {
+		c.unknown.add(blind)
+	}
+}
+
 // try returns what still keeps an item from being sent, or why that is unknown, or neither.
 func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem, blind string) {
 	settings, code := c.db.Settings.Lanes[r.Exporter], r.Code()

@@ -46,6 +46,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filte
 	keyed := keyedItems{}
 	moved := map[machine.State]int{}
 	out := &Replacements{Items: []Successor{}}
+	d := newDraft(db, Request{Action: Replace})
 	missing, err := db.find(ctx, f, func(r *machine.Record) {
 		s := Successor{Old: r.ID, Problem: Replace.consider(r, types.fate(r.Exporter)).Problem}
 		if s.Problem == "" {
@@ -60,6 +61,12 @@ func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filte
 			lanes = append(lanes, s.New.Exporter)
 			moved[r.State]++
 			keyed.add(r)
+			copied := s.record(r)
+			entry(&d.Moves, d.moves, Move{Lane: copied.Exporter}).Items++
+			d.addUsage(copied, UsageOf(copied))
+			if !act.Yes {
+				d.causes.checkCopy(ctx, copied)
+			}
 		}
 		if s.Risky {
 			out.Risky++
@@ -76,7 +83,17 @@ func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filte
 	if out.OutOfOrder, err = db.outOfOrder(ctx, Replace, keyed); err != nil {
 		return nil, err
 	}
-	act.Show(ready, out.OutOfOrder != nil)
+	if d.causes.stays.items+d.causes.unknown.items > 0 {
+		d.Checks = append(d.Checks, d.causes.answer())
+	}
+	if err := d.inTime(ctx); err != nil {
+		return nil, err
+	}
+	d.Ready = len(ready)
+	d.Again = d.causes.stays.items
+	out.Checks = d.Checks
+	out.Caveat = d.Caveat()
+	act.Show(ready, out.OutOfOrder != nil, d.Late)
 	if err := act.Renew(ctx, db); err != nil {
 		return nil, err
 	}
@@ -121,6 +138,21 @@ type Successor struct {
 	original int64 // see originalOf
 }
 
+// record returns the replacement as a lane would read it. It keeps the old item's reason, and the subject_ref by which its
+// window is found.
+func (s *Successor) record(old *machine.Record) *machine.Record {
+	r := *old
+	r.TenantKey = s.New.TenantKey
+	r.SubjectKind = cmp.Or(s.New.SubjectKind, old.SubjectKind)
+	r.Exporter = cmp.Or(s.New.Exporter, provider.Default.Type)
+	r.DestinationAccount = s.New.DestinationAccount
+	r.Mode = s.New.Mode
+	r.MappingVersion = cmp.Or(s.New.MappingVersion, old.MappingVersion)
+	text, _ := s.New.Payload.(json.RawMessage) // as succeed has set it
+	r.Payload = machine.PayloadText(text)
+	return &r
+}
+
 // Replacements are items that were replaced, or would be.
 type Replacements struct {
 	Items     []Successor `json:"items"`
@@ -129,6 +161,8 @@ type Replacements struct {
 	Ready     int         `json:"-"`                        // how many of Items have no problem
 	Risky     int         `json:"may_bill_twice,omitempty"` // how many of those are risky
 	Fate      Fate        `json:"-"`
+	Checks    []Answer    `json:"checks,omitempty"`
+	Caveat    string      `json:"-"` // see Preview.Caveat
 
 	OutOfOrder *OutOfOrder `json:"out_of_order,omitempty"`
 }

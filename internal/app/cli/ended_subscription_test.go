@@ -115,3 +115,19 @@ func TestConfirmationIsRefusedOnceTheInvoiceIsClosed(t *testing.T) {
 	s.confirm("it is settled", "release", "--tenant", "acme").wants(exitOK)
 	s.has("pending", `SELECT state FROM weir.deliveries WHERE id = 3`)
 }
+
+func TestReplaceChecksItsCopy(t *testing.T) {
+	pgtest.Long(t)
+	s, sub := withAWaitingItem(t)
+	s.run("replace", "2", "--payload", `{"meter":"stillno"}`).
+		wants(exitOK, "No. 1 item would be quarantined again", "Would replace 1 item, but it would be quarantined again.")
+	mend := []string{"replace", "2", "--payload", `{"value":"40"}`}
+	token := tokenIn(s.run(mend...).wants(exitOK, "invoice closes at", "Would replace 1 item. ").stdout)
+	s.reset(sub)
+	refused := s.run(append(mend, "--yes", "--token", token, "--reason", "a typo")...)
+	if !strings.Contains(refused.stderr, "something has changed since this preview") {
+		t.Errorf("got:\n%s%s", refused.stdout, refused.stderr)
+	}
+	s.run(mend...).wants(exitOK, "Would replace 1 item, but bill nothing yet: the invoice is closed.")
+	s.yes(append(mend, "--reason", "a typo")...).wants(exitOK, "replaced 1 item")
+}

@@ -114,14 +114,18 @@ func PrintEffects(w kit.Text, p *admin.Preview) {
 		}
 	}
 	printFirst(w, "\n", t)
-	t = w.Table()
-	for _, c := range p.Checks {
-		t.Row(c.Question, c.Answer)
-	}
-	printFirst(w, "\n", t)
+	printChecks(w, p.Checks)
 	t = w.Table("CUSTOMER", "TENANT", "ITEMS", "METER", "VALUE")
 	for _, b := range p.Bills {
 		t.Row(b.Customer, b.Tenant, b.Items, b.Meter, b.Value)
+	}
+	printFirst(w, "\n", t)
+}
+
+func printChecks(w kit.Text, checks []admin.Answer) {
+	t := w.Table()
+	for _, c := range checks {
+		t.Row(c.Question, c.Answer)
 	}
 	printFirst(w, "\n", t)
 }

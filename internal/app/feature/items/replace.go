@@ -150,11 +150,12 @@ func printReplacements(a *kit.App, w kit.Text, found *admin.Replacements) {
 		w.Say("%s replaced %s.", a.Action.By.Actor, units.Plural(found.Ready, "item"))
 		return
 	}
+	printChecks(w, found.Checks)
 	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
 		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, it is %s twice.\n"+
 			"Look at what has arrived first. Add %s, if you accept that risk.",
 			units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why, found.Fate, twiceFlag(found.Fate))
 	}
 	printOutOfOrder(w, found.OutOfOrder)
-	a.Offer(w, "\nWould replace %s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"))
+	a.Offer(w, "\nWould replace %s%s. Nothing was changed. To do exactly this:", units.Plural(found.Ready, "item"), found.Caveat)
 }
