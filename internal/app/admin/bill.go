@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/machine"
 )
@@ -49,7 +50,12 @@ type Move struct {
 	Meter string          `json:"meter"`
 	Items int             `json:"items"`
 	Value decimal.Decimal `json:"value"`
+	// Unread are the items whose value can't be read, and is missing from Value.
+	Unread int `json:"unread,omitempty"`
 }
+
+// Figure returns the value for a table.
+func (m Move) Figure() any { return figure(m.Value, m.Unread) }
 
 // Bill is the usage of one customer on one meter that an action concerns.
 type Bill struct {
@@ -60,6 +66,20 @@ type Bill struct {
 	Value    decimal.Decimal `json:"value"`
 	First    time.Time       `json:"first,omitzero"`
 	Last     time.Time       `json:"last,omitzero"`
+	Unread   int             `json:"unread,omitempty"` // as in Move
+}
+
+// Figure returns the value for a table.
+func (b Bill) Figure() any { return figure(b.Value, b.Unread) }
+
+// figure returns a sum, or words if it lacks the values of some items.
+func figure(sum decimal.Decimal, unread int) any {
+	if unread == 0 {
+		return sum
+	}
+	q := unbilled.QuantityOf(sum.String())
+	q.Unknown = true
+	return q.String()
 }
 
 // Usage is what a payload bills. What it lacks, or what can't be read, is zero.

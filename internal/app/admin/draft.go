@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
@@ -86,9 +87,15 @@ func (d *draft) add(r *machine.Record, result Result) {
 	d.shown = append(d.shown, action.Shown{From: r.State, Recovery: machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why}})
 	m := entry(&d.Moves, d.moves, Move{Lane: r.Exporter, From: r.State, To: result.To, Meter: u.Meter})
 	m.Items, m.Value = m.Items+1, m.Value.Add(u.Value)
+	unread := 0
+	if u.Meter != "" && !u.Valued && r.SubjectKind != payload.Adjustment {
+		unread = 1
+	}
+	m.Unread += unread
 	if u.Customer != "" && (bills || IsUsage(r)) {
 		b := entry(&d.Bills, d.bills, Bill{Customer: u.Customer, Tenant: r.TenantKey, Meter: u.Meter})
 		b.Items, b.Value, b.First = b.Items+1, b.Value.Add(u.Value), earlier(b.First, u.At)
+		b.Unread += unread
 		if u.At.After(b.Last) {
 			b.Last = u.At
 		}

@@ -49,7 +49,7 @@ func ExportActs(w io.Writer, format string, acts []*action.Act) error {
 // ExportBills writes the bills of a preview as CSV.
 func ExportBills(w io.Writer, bills []Bill) error {
 	return export(w, "csv", bills, "customer,tenant,meter,items,value,first,last", func(b Bill) []any {
-		return []any{b.Customer, b.Tenant, b.Meter, b.Items, b.Value, b.First, b.Last}
+		return []any{b.Customer, b.Tenant, b.Meter, b.Items, b.Figure(), b.First, b.Last}
 	})
 }
 

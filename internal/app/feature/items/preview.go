@@ -108,7 +108,7 @@ func PrintEffects(w kit.Text, p *admin.Preview) {
 			then = "due now"
 		}
 		if metered(p) {
-			t.Row(m.Lane, m.From, then, m.Items, m.Meter, m.Value)
+			t.Row(m.Lane, m.From, then, m.Items, m.Meter, m.Figure())
 		} else {
 			t.Row(m.Lane, m.From, then, m.Items)
 		}
@@ -117,7 +117,7 @@ func PrintEffects(w kit.Text, p *admin.Preview) {
 	printChecks(w, p.Checks)
 	t = w.Table("CUSTOMER", "TENANT", "ITEMS", "METER", "VALUE")
 	for _, b := range p.Bills {
-		t.Row(b.Customer, b.Tenant, b.Items, b.Meter, b.Value)
+		t.Row(b.Customer, b.Tenant, b.Items, b.Meter, b.Figure())
 	}
 	printFirst(w, "\n", t)
 }
