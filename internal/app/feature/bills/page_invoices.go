@@ -23,8 +23,8 @@ type invoicesPage struct {
 func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 	p := &invoicesPage{Query: r.URL.Query()}
 	v := &web.View{Data: p}
-	f := invoice.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
-	switch status := invoice.Status(p.Query.Get("status")); status {
+	f := store.Filter{Lane: p.Query.Get("lane"), Customer: p.Query.Get("customer"), Invoice: p.Query.Get("invoice"), Meter: p.Query.Get("meter"), Limit: web.ListLength + 1}
+	switch status := verdict.Status(p.Query.Get("status")); status {
 	case "unsettled":
 		f.Unsettled = true
 	case "", verdict.Equal, verdict.Differs, verdict.NotCompared:
