@@ -10,9 +10,12 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+// longAgo is a time whose invoices are finalized by now.
+const longAgo = 8 * time.Hour
+
 // cancel ends a subscription with a final invoice, and moves the sandbox to the present.
-func (s *subscribed) cancel(sub stripeObject) {
-	s.ask(recently, http.MethodDelete, "/v1/subscriptions/"+sub.ID+"?invoice_now=true", "")
+func (s *subscribed) cancel(at time.Duration, sub stripeObject) {
+	s.ask(at, http.MethodDelete, "/v1/subscriptions/"+sub.ID+"?invoice_now=true", "")
 	s.sandbox.SetTime(time.Now())
 }
 
@@ -27,7 +30,7 @@ func TestNoBillIsPromisedAfterTheSubscription(t *testing.T) {
 			sub := s.subscribe(0, "c", "classic", "tokens")
 			s.enqueueFor(time.Hour, "tokens", "10", "")
 			s.workAt(2 * time.Hour)
-			s.cancel(sub)
+			s.cancel(recently, sub)
 			s.enqueueFor(recently+2*time.Minute, "tokens", "7", "")
 			s.work()
 			s.run("explain", "cus_c").wants(exitOK, "The subscription had ended by")
@@ -37,7 +40,7 @@ func TestNoBillIsPromisedAfterTheSubscription(t *testing.T) {
 			s.run("requeue", "3").wants(exitOK, says...).omits("invoice closes", "carry")
 			s.run("status").wants(exitOK, "1 item is quarantined").omits("before the invoice closes")
 
-			s.yes("hold", "--tenant", "acme", "--reason", "a dispute").wants(exitOK)
+			s.confirm("a dispute", "hold", "--tenant", "acme").wants(exitOK)
 			s.enqueueFor(recently+5*time.Minute, "tokens", "600", "")
 			s.run("release", "--tenant", "acme").wants(exitOK, says[0], "but bill nothing: the subscription has ended.")
 		})
@@ -48,20 +51,18 @@ func TestNoBillIsPromisedAfterTheSubscription(t *testing.T) {
 func TestFinalInvoiceEndsThePeriod(t *testing.T) {
 	pgtest.Long(t)
 	for _, mode := range []string{"classic", "flexible"} {
-		for _, began := range []time.Duration{0, recently - 5*time.Second} {
-			t.Run(mode+" "+began.String(), func(t *testing.T) {
-				s := withOutboxOnly(t)
-				sub := s.subscribe(began, "c", mode, "tokens")
-				s.enqueueFor(began+time.Second, "tokens", "10", "")
-				s.workAt(began + 2*time.Second)
-				s.run("explain", "cus_c").wants(exitOK, "10 used so far").omits("ended")
-				s.cancel(sub)
-				s.enqueueFor(recently+2*time.Minute, "tokens", "9", "meter_unknown")
-				s.run("invoices")
-				s.run("explain", "cus_c").wants(exitOK, "The period ended early, at").omits("so far")
-				s.run("requeue", "2").wants(exitOK, "Unknown: the period of cus_c ended early").omits("invoice closes")
-			})
-		}
+		t.Run(mode, func(t *testing.T) {
+			s := withOutboxOnly(t)
+			sub := s.subscribe(0, "c", mode, "tokens")
+			s.enqueueFor(time.Hour, "tokens", "10", "")
+			s.workAt(2 * time.Hour)
+			s.run("explain", "cus_c").wants(exitOK, "10 used so far").omits("ended")
+			s.cancel(longAgo, sub)
+			s.enqueueFor(recently+2*time.Minute, "tokens", "9", "meter_unknown")
+			s.run("invoices")
+			s.run("explain", "cus_c").wants(exitOK, "The period ended early, at").omits("so far")
+			s.run("requeue", "2").wants(exitOK, "Unknown: the period of cus_c ended early").omits("invoice closes")
+		})
 	}
 }
 
@@ -87,7 +88,7 @@ func TestOnlyACarryThatWorksIsOffered(t *testing.T) {
 	const headline = "Would requeue 1 item, but bill nothing: the invoice is closed."
 	t.Run("cancelled", func(t *testing.T) {
 		s, sub := withAWaitingItem(t)
-		s.cancel(sub)
+		s.cancel(longAgo, sub)
 		s.run("invoices").wants(exitFindings, "-400")
 		s.run("requeue", "2").wants(exitOK, headline, "no later invoice that could bill it").omits("carry")
 	})

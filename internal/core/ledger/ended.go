@@ -32,9 +32,8 @@ SELECT CASE WHEN f.until <= f.seen THEN f.until WHEN f.until IS NULL OR s.ended 
          WHERE l.invoice <> '' AND l.drafted BETWEEN l.period_end AND l.period_end + interval '2 minutes'
            AND NOT l.facts ? 'Terms' -- they tell whether the subscription has ended
            AND NOT l.facts -> 'Line' ?| '{Interim,Bare}'
-           AND (l.period_start = l.period_end OR -- whole periods last whole days
-                extract(epoch FROM l.period_end - l.period_start)::bigint % 86400 <> 0
-                AND extract(epoch FROM l.period_end - (l.facts #>> '{Line,InvoiceStart}')::timestamptz)::bigint % 86400 <> 0)
+           AND extract(epoch FROM l.period_end - l.period_start)::bigint % 86400 <> 0 -- whole periods last whole days
+           AND extract(epoch FROM l.period_end - (l.facts #>> '{Line,InvoiceStart}')::timestamptz)::bigint % 86400 <> 0
            AND (f.began IS NULL OR f.began < l.period_start + interval '1 minute')
            AND NOT EXISTS (SELECT FROM lines n WHERE n.period_end > l.period_end AND n.drafted >= l.drafted)) AS cut
   FROM followed f, shown s`
