@@ -133,7 +133,7 @@ func TestPreviewSaysWhatWouldHappen(t *testing.T) {
 	d.pg.Exec(t, `INSERT INTO weir.edges SELECT 't', date_trunc('second', now()) + days * interval '1 day' FROM unnest('{-3,3}'::int[]) days`) // no month's end counts
 	p, err := Previewed(t.Context(), d, d.look(Requeue).Token)
 	d.must(err)
-	d.is([]any{p.Matched, p.Ready, p.Customers, p.LeftOut()[0].ID, p.Moves}, "[5 4 2 5 [{stripe quarantined pending seats 4 1}]]")
+	d.is([]any{p.Matched, p.Ready, p.Customers, p.LeftOut()[0].ID, p.Moves}, "[5 4 2 5 [{stripe quarantined pending seats 4 1 0}]]")
 	d.is([]any{p.Bills[0].Customer, p.Bills[0].Value, p.Bills[1].Value}, "[cus_0 0.6 0.4]")
 	d.answers(p, "gone? No. 4 items", "twice? No.", "time? Yes.", "no relay runs it")
 

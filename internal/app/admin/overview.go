@@ -129,13 +129,13 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 // addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
 func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.Stored, differing InvoiceLanes) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
-	parts, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
+	parts, heldItems, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {
 		for _, h := range o.Safety.Held {
 			parts = append(parts, heldParts(h)...)
 		}
 	}
-	parts = append(parts, db.invoiceParts(lines, differing, parts)...)
+	parts = append(parts, db.invoiceParts(lines, differing, parts, heldItems...)...)
 	behind, behindErr := db.behindParts(ctx, o.Flow, o.Queue)
 	parts = append(parts, behind...)
 	var problems []health.Problem

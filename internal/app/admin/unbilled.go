@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/machine"
 )
 
 // inspectForRelays returns the problems that leave usage unbilled, while no relay looks for them.
@@ -47,20 +48,21 @@ func (db *Database) backlogs(ctx context.Context, s *monitor.Safety) ([]follow.B
 	return found, err
 }
 
-// itemParts returns the usage of the items that wait for a person, and are meant for a billing provider.
-func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (parts []unbilled.Part, _ error) {
+// itemParts returns the usage of the items that wait for a person, and are meant for a billing provider. That of
+// held items comes apart, since it is unbilled on purpose.
+func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (parts, held []unbilled.Part, _ error) {
 	var lanes []string
 	var queue string
 	owed := map[[2]string]bool{} // by state and reason
 	for _, g := range cmp.Or(waiting, &Waiting{}).Groups {
-		if f.unbilled(g) {
+		if f.unbilled(g) || g.Code == machine.Held && slices.ContainsFunc(g.Lanes, f.types.bills) {
 			lanes = append(lanes, g.Lanes...)
 			queue += fmt.Sprintln(g.State, g.Code, g.Lanes, g.Items, g.Oldest)
 			owed[[2]string{string(g.State), g.Code}] = true
 		}
 	}
 	if len(lanes) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	sums := db.cache.items.Load()
 	if sums == nil || sums.queue != queue {
@@ -69,7 +71,7 @@ func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (p
 		defer done()
 		items, err := unbilled.ReadItems(shared, db, lanes)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		sums = &itemSums{queue: queue, items: items}
 		db.cache.items.Store(sums)
@@ -83,9 +85,13 @@ func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (p
 			i.Amount = ""
 		}
 		p.Share = unbilled.Share{Tenant: i.Tenant, Customer: i.Customer, Quantity: unbilled.QuantityOf(i.Amount), Rows: i.Count}
-		parts = append(parts, p)
+		if i.Reason == machine.Held {
+			held = append(held, p)
+		} else {
+			parts = append(parts, p)
+		}
 	}
-	return parts, nil
+	return parts, held, nil
 }
 
 // behindParts returns the usage that gathers behind the items that wait for a person. Unlike the items' own, it grows

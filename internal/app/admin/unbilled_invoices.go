@@ -8,15 +8,16 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // invoiceParts returns what the lines lack that wait for a person, without the usage that the earlier parts have.
-// If a line lacks 100, of which 70 are a quarantined item's, its part is 30.
-func (db *Database) invoiceParts(lines []store.Stored, lanes InvoiceLanes, earlier []unbilled.Part) (parts []unbilled.Part) {
+// If a line lacks 100, of which 70 are a quarantined item's, its part is 30. What it lacks of held items has a part
+// of its own.
+func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes, earlier []unbilled.Part, heldItems ...unbilled.Part) (parts []unbilled.Part) {
 	const why = "An invoice line differs from the usage"
 	listed := listedIn(earlier)
+	held := listedIn(heldItems)
 	read := 0
 	for i, l := range lines {
 		for _, b := range wrongBills(lines[i : i+1]) {
@@ -26,7 +27,13 @@ func (db *Database) invoiceParts(lines []store.Stored, lanes InvoiceLanes, earli
 			for _, c := range l.Causes {
 				amount := overlap(lacks, c.Quantity.Neg())
 				if !inOtherQueue(c, db.Settings.Label()) {
-					amount = listed.take(meter, c.Code, l.Line, amount)
+					taken := listed.take(meter, c.Code, l.Line, amount)
+					onHold := held.take(meter, c.Code, l.Line, amount.Sub(taken))
+					if !onHold.IsZero() {
+						share := unbilled.Share{Customer: l.Customer, Quantity: unbilled.QuantityOf(onHold.String()), Rows: 1}
+						parts = append(parts, unbilled.Part{Meter: meter, Reason: unbilled.OfHeldItems, Why: "An invoice line lacks held items", Share: share})
+					}
+					amount = taken.Add(onHold)
 				}
 				lacks = lacks.Sub(amount)
 			}

@@ -141,6 +141,14 @@ func (u Usage) BesidesItems() Usage {
 	return u.where(func(s Sum) bool { return s.Kind() != "items" })
 }
 
+// OfHeldItems is the reason for what invoice lines lack of items that a person holds.
+const OfHeldItems = "invoice.held_items"
+
+// BesidesQueue is BesidesItems for a sentence whose number includes the items that a person holds.
+func (u Usage) BesidesQueue() Usage {
+	return u.BesidesItems().where(func(s Sum) bool { return s.Reason != OfHeldItems })
+}
+
 // Uncounted returns the usage that hasn't reached a window, and is therefore missing from every other total of weir.
 func (u Usage) Uncounted() Usage {
 	return u.where(func(s Sum) bool { return s.Kind() == "tables" || s.Kind() == "usage" })

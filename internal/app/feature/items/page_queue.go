@@ -129,7 +129,7 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 	p.Waiting = o.Queue
 	p.Fate = o.Fate()
 	p.Unbilled = o.Usage
-	p.Usage = len(o.Usage.BesidesItems()) > 0
+	p.Usage = len(o.Usage.BesidesQueue()) > 0
 	p.Needs = o.Needy()
 	p.NeedsErr = o.Err()
 	var failed []error

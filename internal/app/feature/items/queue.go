@@ -58,7 +58,7 @@ func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {
 	if q.Items > 0 {
 		waiting = append(waiting, units.Plural(q.Items, "item"))
 	}
-	if usage := q.Usage.BesidesItems(); len(usage) > 0 {
+	if usage := q.Usage.BesidesQueue(); len(usage) > 0 {
 		waiting = append(waiting, usage.Words())
 	}
 	if len(waiting) > 0 {
