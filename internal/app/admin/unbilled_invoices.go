@@ -8,13 +8,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // invoiceParts returns what the lines lack that wait for a person, without the usage that the earlier parts have.
 // If a line lacks 100, of which 70 are a quarantined item's, its part is 30. What it lacks of held items has a part
 // of its own.
-func (db *Database) invoiceParts(lines []invoice.Stored, lanes InvoiceLanes, earlier []unbilled.Part, heldItems ...unbilled.Part) (parts []unbilled.Part) {
+func (db *Database) invoiceParts(lines []store.Stored, lanes InvoiceLanes, earlier []unbilled.Part, heldItems ...unbilled.Part) (parts []unbilled.Part) {
 	const why = "An invoice line differs from the usage"
 	listed := listedIn(earlier)
 	held := listedIn(heldItems)

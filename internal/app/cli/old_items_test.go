@@ -121,6 +121,9 @@ SELECT coalesce(jsonb_object_agg(kind, n), '{}')
 // relay runs a relay until the test ends, or until stop is called.
 func (c *cli) relay() (stop func()) {
 	c.t.Helper()
+	if !slices.ContainsFunc(c.env, func(v string) bool { return strings.HasPrefix(v, "WEIR_HTTP_LISTEN=") }) {
+		c.env = append(c.env, "WEIR_HTTP_LISTEN=off") // another test may have the default port
+	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.t.Context()))
 	log, done := c.runBeside(ctx)
 	stop = sync.OnceFunc(func() { cancel(); (<-done).wants(exitOK) })
