@@ -27,10 +27,13 @@ groups:
           unless on (database) weir_problems{code="paused.deadline", level="fail"}
 
       - record: weir:lane:awaiting_sums
-        # After a failover, a few items wait for Stripe's sums, which may take until their hour is over.
+        # After a failover, a few items wait for Stripe's sums, for up to two hours. The lane's age then says nothing, so
+        # relays tell whether other items are late, the sums can't be read, or an invoice is near.
         expr: |
           max by (database, exporter) (weir_oldest_open_age_seconds) < 3 * 3600
-          and on (database) weir_problems{code="old.awaiting_sums"}
+          and on (database) weir_problems{code="old.awaiting_sums", level="note"}
+          unless on (database) weir_problems{code=~"old.awaiting_sums|delayed[.].*|trouble.lane|subscription.held", level!="note"}
+          unless on (database, exporter) (weir_lane_bills == 0 or weir_lane_paused > 0)
 
   - name: weir-items
     rules:

@@ -16,10 +16,34 @@ tests:
     interval: 1m
     input_series:
       - {series: 'weir_oldest_open_age_seconds{exporter="stripe"}', values: 0+60x200}
-      - {series: 'weir_problems{code="old.awaiting_sums",level="warn"}', values: 1x200}
+      - {series: 'weir_problems{code="old.awaiting_sums",level="note"}', values: 1x200}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname=~"WeirBehind|WeirFallingBehind"})', eval_time: 170m, exp_samples: []}
       - {expr: 'count(ALERTS{alertname="WeirBehind",alertstate="firing"})', eval_time: 195m, exp_samples: [{value: 1}]}
+
+  - name: items that wait for the sums hide nothing else
+    interval: 1m
+    input_series:
+      - {series: 'weir_oldest_open_age_seconds{database="late",exporter="stripe"}', values: 0+60x30}
+      - {series: 'weir_problems{database="late",code="old.awaiting_sums",level="note"}', values: 1x30}
+      - {series: 'weir_oldest_open_age_seconds{database="unread",exporter="stripe"}', values: 0+60x30}
+      - {series: 'weir_problems{database="unread",code="old.awaiting_sums",level="note"}', values: 1x30}
+      - {series: 'weir_oldest_open_age_seconds{database="invoice",exporter="stripe"}', values: 0+60x30}
+      - {series: 'weir_problems{database="invoice",code="old.awaiting_sums",level="warn"}', values: 1x30}
+      - {series: 'weir_oldest_open_age_seconds{database="hooks",exporter="stripe"}', values: 0+60x30}
+      - {series: 'weir_problems{database="hooks",code="old.awaiting_sums",level="note"}', values: 1x30}
+      - {series: 'weir_problems{database="late",code="delayed.behind",level="warn"}', values: 1x30}
+      - {series: 'weir_problems{database="unread",code="trouble.lane",level="fail"}', values: 1x30}
+      - {series: 'weir_oldest_open_age_seconds{database="hooks",exporter="events"}', values: 0+60x30}
+      - {series: 'weir_lane_bills{database="hooks",exporter="events"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (database, exporter) (ALERTS{alertname="WeirBehind",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{database="late",exporter="stripe"}', value: 1}
+          - {labels: '{database="unread",exporter="stripe"}', value: 1}
+          - {labels: '{database="invoice",exporter="stripe"}', value: 1}
+          - {labels: '{database="hooks",exporter="events"}', value: 1}
 
   - name: WeirRetentionFails
     interval: 1m

@@ -19,8 +19,6 @@ const (
 	outageAfter = time.Minute
 	// longPause is how long a paused lane or a failing key is left to recover by itself.
 	longPause = time.Hour
-	// sumsTake is how long an item may wait for the provider's sums after a failover, as in weir:lane:awaiting_sums.
-	sumsTake = 3 * time.Hour
 	// keysOfAPause is how many failing keys open the breaker.
 	keysOfAPause = 5
 )
@@ -123,7 +121,7 @@ func (p progress) delay(now time.Time) *Delay {
 			d.Level = health.Info
 			d.By = nil
 		}
-	case p.failing == 0 && (age <= behindAfter || p.AwaitsSums && age < sumsTake): // the latter has a problem of its own
+	case p.failing == 0 && age <= behindAfter:
 		return nil
 	case age <= behindAfter:
 		d.Level, d.By, d.Text = health.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)

@@ -29,6 +29,8 @@ func (f *Flow) pages(p health.Problem) bool {
 		return p.Level == health.Bad
 	case payers.DoubledCode: // what is held makes its lane fall behind
 		return p.Level == health.Bad
+	case "old.awaiting_sums": // an invoice is near
+		return p.By != nil
 	case "slot.at_risk":
 		return deref(f.Slot).RetainedBytes > mostRetained
 	case "trouble.lane": // it pages once it has delayed the lane
@@ -62,7 +64,9 @@ func explainsWait(p health.Problem, l *Lane) bool {
 func waitsBeforeItems(f *Flow, known []health.Problem) (all []health.Problem) {
 	for _, l := range f.Lanes {
 		explains := func(p health.Problem) bool { return explainsWait(p, l) && p.Level != health.Info }
-		if at := f.behindAt(l); at == nil || at.After(f.Now) || !l.Runs() || slices.ContainsFunc(known, explains) {
+		seconds, _ := l.SecondsBeforeItems()
+		waited := time.Duration(seconds * float64(time.Second))
+		if f.behindAt(l) == nil || waited < behindAfter || !l.Runs() || slices.ContainsFunc(known, explains) {
 			continue
 		}
 		what, fix := "raw usage", "`weir usage status` says how far it is counted."
@@ -70,7 +74,7 @@ func waitsBeforeItems(f *Flow, known []health.Problem) (all []health.Problem) {
 			what, fix = "a row of `"+l.InTable.Table+"`", "`weir subscriptions` says why, and whether the backlog shrinks."
 		}
 		p := health.New("delayed.behind", health.Warn, fix,
-			"Lane `%s` is behind: %s has waited for %s, and isn't an item yet.", l.Lane, what, units.Age(f.Age(*l.WaitingSince())))
+			"Lane `%s` is behind: %s has waited for %s, and isn't an item yet.", l.Lane, what, units.Age(waited))
 		all = append(all, p.In(l.Lane))
 	}
 	return all

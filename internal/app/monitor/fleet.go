@@ -202,6 +202,12 @@ type Backlog struct {
 	Closes *time.Time `json:"closes"`
 	// AwaitsSums reports that First is an old item, which waits for the provider's sums.
 	AwaitsSums bool `json:"awaits_sums,omitempty"`
+	// Next is the first open item that doesn't, if AwaitsSums. Its Since is nil if there is none.
+	Next struct {
+		First         int64
+		Since, Closes *time.Time
+		Source        string
+	} `json:"-"`
 	// Open is counted only for lanes that no relay has, up to MostOpen.
 	Open int64 `json:"open,omitempty"`
 	// HaltedBy is the item behind which the lane stands still until a person has settled it, or 0.
@@ -260,5 +266,11 @@ func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relay
 		}
 	}
 	starts, _ := json.Marshal(OpenFrom(relays)) // names and numbers can't fail
-	return list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
+	all, err := list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
+	for i := range all {
+		if all[i].AwaitsSums && err == nil {
+			err = all[i].readNext(ctx, db, p)
+		}
+	}
+	return all, err
 }

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -87,9 +88,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 		items, recoverAll := units.Plural(o.Items, "old item"), "weir recover --lane "+o.Lane+" --error "+sanitize.Argument(o.Code)
 		switch o.Code {
 		case machine.CodeAwaitingSums:
-			in.Add("old.awaiting_sums", health.Warn, "a running relay asks the provider, and then sends them. After a failover, that takes 15 minutes "+
-				"to two hours; if they stay, raise reconcile.read_allowance",
-				"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them", o.Lane, items)
+			err = errors.Join(err, in.awaitingSums(ctx, o))
 		case machine.CodeAlreadyCounted:
 			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,
 				"this database may be a copy: the provider's sums seem to contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)

@@ -1,0 +1,21 @@
+package admin
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+)
+
+// passOverAwaitingSums leaves the items that wait for the provider's sums out of the lane's backlog, as long as that wait
+// ends by itself. The problem old.awaiting_sums tells of them, and the lane is judged by its other items.
+func (l *Lane) passOverAwaitingSums(now time.Time) {
+	cannotRead := func(r LaneRelay) bool { return !r.Silent && deref(r.Report).OldItems != "" }
+	switch {
+	case !l.AwaitsSums || l.Since == nil || now.Sub(*l.Since) >= monitor.SumsTake:
+	case !l.progress().alive || l.PausedBy != nil || slices.ContainsFunc(l.Relays, cannotRead):
+	default:
+		l.First, l.Since, l.Source, l.Closes = l.Next.First, l.Next.Since, l.Next.Source, l.Next.Closes
+		l.AwaitsSums = false
+	}
+}

@@ -1,0 +1,48 @@
+package monitor
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/relaytest"
+)
+
+func TestWhenAWaitForSumsNeedsAPerson(t *testing.T) {
+	for name, c := range map[string]struct {
+		waited, periodEnded string // of the second customer
+		level               health.Level
+		near                bool
+	}{
+		"in time":            {"50 minutes", "-1 day", health.Info, false},
+		"the invoice waits":  {"50 minutes", "10 minutes", health.Info, false},
+		"an invoice is near": {"50 minutes", "40 minutes", health.Warn, true},
+		"overdue":            {"4 hours", "-1 day", health.Warn, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := pgtest.Migrated(t)
+			db.Exec(t, `
+INSERT INTO weir.edges (tenant_key, at) VALUES ('a', date_trunc('second', now()) - interval '1 day'), ('a', date_trunc('second', now()) + interval '1 day'),
+       ('b', date_trunc('second', now()) - interval '1 day'), ('b', date_trunc('second', now()) - interval '`+c.periodEnded+`');
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, due_at)
+VALUES ('a', '1', 'test', '1', '{}', now()), ('b', '2', 'test', '1', '{}', now() - interval '`+c.waited+`'),
+       ('a', '3', 'test', '1', '{}', now() - interval '7 minutes');
+UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums: why' WHERE id < 3`)
+			pool := relaytest.Pool(t, db)
+			in := Inspection{DB: pool, Settings: &config.Config{}}
+			if err := checkOldItems(t.Context(), &in); err != nil || len(in.found) != 1 {
+				t.Fatalf("got %d problems, %v", len(in.found), err)
+			}
+			if p := in.found[0]; p.Level != c.level || (p.By != nil) != c.near {
+				t.Errorf("got %+v", p)
+			}
+			all, err := ReadBacklogs(t.Context(), pool, provider.Default, nil)
+			if err != nil || len(all) != 1 || all[0].First != 1 || all[0].Next.First != 3 || time.Since(*all[0].Next.Since) < 7*time.Minute {
+				t.Errorf("got %+v, %v", all, err)
+			}
+		})
+	}
+}
