@@ -595,7 +595,7 @@ groups:
         expr: |
           (max by (database) (weir_usage_items_in_doubt)
            or max by (database) (last_over_time(weir_usage_items_in_doubt[30m]))) > 0
-          or max by (database) (last_over_time(weir_problems{code="doubt.items", level="warn"}[5m])) > 0
+          or max by (database) (last_over_time(weir_problems{code="doubt.items", level!="fail"}[5m])) > 0
         for: 1d
         labels: {severity: ticket}
         annotations:

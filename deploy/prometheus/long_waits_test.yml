@@ -68,7 +68,7 @@ tests:
   - name: items in doubt that aren't raw usage, with and without a provider's sums
     interval: 1m
     input_series:
-      - {series: 'weir_problems{database="sums",code="doubt.items",level="warn"}', values: 1x1450}
+      - {series: 'weir_problems{database="sums",code="doubt.items",level="note"}', values: 1x1450}
       - {series: 'weir_problems{database="webhook",code="doubt.items",level="fail"}', values: 1x1450}
       - {series: 'weir_problems{database="messages",code="doubt.lost_commits",level="warn"}', values: 1x1450}
     promql_expr_test:

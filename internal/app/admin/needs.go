@@ -19,6 +19,7 @@ func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []health.Probl
 		troubles(f), announced(f), operatorPauses(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	all = slices.DeleteFunc(all, f.followsFromPause)
 	all = append(all, waitsBeforeItems(f, all)...)
+	f.noteFailoverEffects(all)
 	f.rank(all)
 	return all
 }

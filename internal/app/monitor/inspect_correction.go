@@ -52,37 +52,40 @@ type uncorrected struct {
 	left          int // hours that they don't correct
 }
 
-// correctionForecast says who corrects a lane's windows in doubt. It returns "" if the lane has none.
-func (in *Inspection) correctionForecast(ctx context.Context, lane string) (string, error) {
+// correctionForecast says who corrects a lane's windows in doubt. It returns "" if the lane has none. byRelays
+// reports that nothing is left to a person.
+func (in *Inspection) correctionForecast(ctx context.Context, lane string) (_ string, byRelays bool, _ error) {
 	var hours uncorrected
 	interval := in.Settings.Reconcile.Interval.Seconds()
 	rows := fetch.Rows(ctx, in.DB, "read the hours in doubt", uncorrectedSQL, lane, machine.DoubtsMost, interval)
 	if err := rows.One(&hours.series, &hours.from, &hours.to, &hours.now, &hours.left); err != nil {
-		return "", err
+		return "", false, err
 	}
 	var advice []string
+	byRelays = hours.left == 0
 	if hours.series > 0 {
-		forecast, err := in.relaysForecast(ctx, lane, hours)
+		forecast, inTime, err := in.relaysForecast(ctx, lane, hours)
 		if err != nil {
-			return "", err
+			return "", false, err
 		}
+		byRelays = byRelays && inTime
 		advice = append(advice, forecast)
 	}
 	if hours.left > 0 {
 		advice = append(advice, fmt.Sprintf(leftToPerson, units.Plural(hours.left, "hour")))
 	}
-	return strings.Join(advice, " "), nil
+	return strings.Join(advice, " "), byRelays, nil
 }
 
 // relaysForecast says when relays will have corrected the hours, and how to do it sooner.
-func (in *Inspection) relaysForecast(ctx context.Context, lane string, u uncorrected) (string, error) {
+func (in *Inspection) relaysForecast(ctx context.Context, lane string, u uncorrected) (_ string, inTime bool, _ error) {
 	settings := in.Settings.Reconcile.Config
 	reads := allowance.Allowance{
 		DB: in.DB, Lane: lane, PerHour: settings.RequestsPerHour, Total: settings.Allowance, Daily: in.Settings.ConfirmsDaily(lane),
 	}
 	perHour, err := reads.Pace(ctx)
 	if err != nil {
-		return "", err
+		return "", false, err
 	}
 	requests := u.series * requestsToCorrect
 	if l := in.Settings.Lanes[lane]; l != nil && provider.Of(l.Type).Aliases { // a comparison also reads the customer
@@ -97,10 +100,10 @@ func (in *Inspection) relaysForecast(ctx context.Context, lane string, u uncorre
 	const month = 30 * 24
 	hours := float64(requests) / perHour
 	if hours > month {
-		return "The read allowance doesn't let relays correct these bills within a month, so " + command + ".", nil
+		return "The read allowance doesn't let relays correct these bills within a month, so " + command + ".", false, nil
 	}
 	// A round begins within one interval, and the hour is due again in the second round after it.
 	done := ledger.Later(comparable, u.now).Add(3*settings.Interval + time.Duration(hours*float64(time.Hour)))
 	return fmt.Sprintf("Relays compare the provider's sums, and correct the bills by about %s. To do it sooner, %s.",
-		inUTC(done.Truncate(time.Minute).Add(time.Minute)), command), nil
+		inUTC(done.Truncate(time.Minute).Add(time.Minute)), command), done.Sub(u.now) < doubtTakes, nil
 }

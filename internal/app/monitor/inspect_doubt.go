@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/purpose"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -15,6 +17,12 @@ import (
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
+
+// doubtTakes is how long the provider's sums may take to resolve items in doubt, as in the alert WeirUsageInDoubt.
+const doubtTakes = 24 * time.Hour
+
+const youngDoubtSQL = `
+SELECT (min(accepted_at) > now() - $2::float8 * interval '1 second') IS NOT FALSE FROM weir.deliveries WHERE id = ANY ($1::bigint[])`
 
 // checkInDoubt looks for what a failover may have done.
 func checkInDoubt(ctx context.Context, in *Inspection) error {
@@ -47,13 +55,18 @@ func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) err
 		}
 		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
 		needsPerson := in.lacksSums(d.Lane, relays)
+		level := health.Warn
 		if !needsPerson {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
-			forecast, failure := in.correctionForecast(ctx, d.Lane)
-			err = errors.Join(err, failure)
+			forecast, byRelays, failure := in.correctionForecast(ctx, d.Lane)
+			young, unread := fetch.Value[bool](ctx, in.DB, "read the age of items in doubt", youngDoubtSQL, d.First, doubtTakes.Seconds())
+			err = errors.Join(err, failure, unread)
+			if byRelays && young && in.Settings.Reconcile.Enabled {
+				level = health.Info
+			}
 			fix = cmp.Or(forecast, fix)
 		}
-		found := in.Add("doubt.items", health.Warn, fix, "lane %s has %s in doubt (%s): the destination may have the same identifiers from before a failover, with other content", d.Lane, items, ids)
+		found := in.Add("doubt.items", level, fix, "lane %s has %s in doubt (%s): the destination may have the same identifiers from before a failover, with other content", d.Lane, items, ids)
 		found.Broken = needsPerson
 	}
 	return err

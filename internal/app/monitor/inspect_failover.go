@@ -43,7 +43,7 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 			fix = "Run this on the former primary: `SELECT pg_drop_replication_slot('" + in.Slot + "');` " + fix
 			namesSlot = false
 		}
-		in.Add("doubt.lost_commits", level, fix, "%s", text)
+		in.Add("doubt.lost_commits", level, fix, "%s", text).Since = &lost.To
 	}
 	return err
 }

@@ -30,6 +30,7 @@ func TestTroubleEndsByItself(t *testing.T) {
 	}{
 		{"switchover", false, switchover},
 		{"switchover_pooled", true, switchover},
+		{"sales_during_switchover", false, salesDuringSwitchover},
 		{"read_only_for_a_while", false, readOnlyForAWhile},
 		{"hang", false, hang},
 		{"hang_pooled", true, hang},

@@ -33,6 +33,38 @@ func switchover(s *scene) {
 	s.within(patience, "the relays work", s.relaysWork)
 }
 
+// Outbox rows are committed on both sides of a switchover. They wait for Stripe's sums, which needs nobody.
+func salesDuringSwitchover(s *scene) {
+	s.env = append(s.env, "WEIR_RECONCILE_GRACE=20s")
+	promote := s.startWithStandby()
+	check(s.t, s.primary.Set(s.t.Context(), "default_transaction_read_only", "on"))
+	s.within(patience, "the relays have stopped", func() error {
+		if s.relaysWork() == nil {
+			return errors.New("they work")
+		}
+		return nil
+	})
+	s.sell("cus_steady")
+	s.sell("cus_before")
+	s.within(patience, "the standby has all", func() error { return s.holds(caughtUp) })
+	promote()
+	s.sell("cus_steady")
+	s.sell("cus_during")
+	const awaitsSums = `EXISTS (SELECT FROM weir.deliveries WHERE open AND starts_with(last_error, 'awaiting_sums'))`
+	s.within(patience, "rows wait for the sums", func() error { return s.holds(awaitsSums) })
+	s.sell("cus_steady")
+	s.within(patience, "status has one warning, while rows wait", func() error {
+		s.exec(`DELETE FROM weir.audits WHERE kind = 'problems'`) // status would show what a relay found earlier
+		out, err := s.weir(url("weir_relay", s.primary.front), "status")
+		for _, want := range []string{"Usage flows. One thing needs you, but it can wait", "a standby became the primary", "waiting for the provider's sums"} {
+			if err != nil || !strings.Contains(out, want) {
+				return fmt.Errorf("weir status ends with %v, and says:\n%s", err, out)
+			}
+		}
+		return nil
+	})
+}
+
 // awaitNewPrimary checks that each relay works there within 30 seconds, and that usage is counted and sent by then.
 func (s *scene) awaitNewPrimary() {
 	s.t.Helper()

@@ -1,0 +1,26 @@
+package admin
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/health"
+)
+
+// failoverEchoes is how long after a failover the relays may still report its effects.
+const failoverEchoes = 10 * time.Minute
+
+// noteFailoverEffects makes mere notes of what a recent failover explains. Its own warning says what to do.
+func (f *Flow) noteFailoverEffects(all []health.Problem) {
+	recent := func(p health.Problem) bool {
+		return p.Code == "doubt.lost_commits" && p.Level == health.Warn && p.Since != nil && f.Age(*p.Since) < failoverEchoes
+	}
+	if !slices.ContainsFunc(all, recent) {
+		return
+	}
+	for i, p := range all {
+		if p.Code == "slot.recreated" || p.Code == "stale.outcomes" {
+			all[i].Level = health.Info
+		}
+	}
+}
