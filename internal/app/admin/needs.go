@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -113,7 +114,7 @@ func troubles(f *Flow) (all []health.Problem) {
 		switch i := slices.IndexFunc(all, same); {
 		case i < 0:
 			all = append(all, n)
-		case n.Broken && !all[i].Broken:
+		case n.Broken && !all[i].Broken, n.Level != health.Info && all[i].Level == health.Info:
 			all[i] = n
 		}
 	}
@@ -126,6 +127,11 @@ func troubles(f *Flow) (all []health.Problem) {
 		}
 		for _, t := range r.Report.Troubles {
 			if t.Step == relay.StepPlace && sendsElsewhere(r.Lanes[t.Lane]) { // announced has it
+				continue
+			}
+			if waitsBriefly(t, f.Now) {
+				add(health.New("trouble."+string(t.Step), health.Info, "It tries again by itself. If the lock lasts, this names its holder.",
+					"No action needed: a lock has kept `%s` from %s for a moment.", r.Owner, t.Step.Work()).In(t.Lane))
 				continue
 			}
 			n := health.Problem{Code: "trouble." + string(t.Step), Level: health.Warn, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
@@ -142,6 +148,12 @@ func troubles(f *Flow) (all []health.Problem) {
 		}
 	}
 	return all
+}
+
+// waitsBriefly reports whether a step has met a lock that may be one of seconds, as of a migration. A report has only the
+// error's text.
+func waitsBriefly(t relay.Trouble, now time.Time) bool {
+	return t.Step != relay.StepRow && !t.Lasts(now) && strings.Contains(t.Error, "(SQLSTATE 55P03)")
 }
 
 func standstills(f *Flow) (all []health.Problem) {

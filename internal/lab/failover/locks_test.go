@@ -155,3 +155,24 @@ func lockedOutbox(s *scene) {
 		t.Errorf("weir status ends with %v, and says:\n%s", err, out)
 	}
 }
+
+// A migration keeps even readers from weir.outbox, until a relay has noticed.
+func outboxLockedForReaders(s *scene) {
+	t := s.t
+	s.start(s.primary.front, s.primary.address)
+	s.warmUp()
+	locker := s.connect()
+	defer locker.Close(t.Context())
+	_, err := locker.Exec(t.Context(), `BEGIN; LOCK weir.outbox IN ACCESS EXCLUSIVE MODE`)
+	check(t, err)
+	s.use("cus_a")
+	s.within(patience, "the relay reports the lock", func() error {
+		return s.holds(`EXISTS (SELECT FROM weir.reports r WHERE r::text LIKE '%55P03%')`)
+	})
+	_, err = locker.Exec(t.Context(), `COMMIT`)
+	check(t, err)
+	out, err := s.weir(url("weir_relay", s.primary.front), "status")
+	if err != nil || !strings.Contains(out, "Nothing needs you.") || strings.Contains(out, "pg_terminate_backend") {
+		t.Errorf("weir status ends with %v, and says:\n%s", err, out)
+	}
+}

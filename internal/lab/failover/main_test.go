@@ -37,6 +37,7 @@ func TestTroubleEndsByItself(t *testing.T) {
 		{"half_a_batch", false, halfABatch},
 		{"half_a_batch_pooled", true, halfABatch},
 		{"locked_outbox", false, lockedOutbox},
+		{"outbox_locked_for_readers", false, outboxLockedForReaders},
 	}
 	var all sync.WaitGroup // they mostly wait, and t.Parallel would run only as many as there are cores
 	for _, story := range stories {
