@@ -370,7 +370,7 @@ func (s *settlement) mayWriteOff() bool {
 	case Waive:
 		return true
 	default:
-		return s.withinLimit()
+		return s.debt.Findings.OwedElsewhere || s.withinLimit()
 	}
 }
 

@@ -83,6 +83,7 @@ type Findings struct {
 	DatabasesUncompared bool      // there are several databases, and the line was compared with only one
 	Restored            bool      // a database was restored or has failed over since the usage
 	RivalLine           bool      // another line or gap accounts for some of the same time
+	OwedElsewhere       bool      // the line of a subscription that goes on has the very same debt
 	Surplus             bool      // the provider has counted more than weir has sent, since Debt.SurplusSince
 	Item                ItemState // of an invoice item that may bill the usage, while its subscription goes on
 }
@@ -117,7 +118,14 @@ func (d *Debt) obstacles() []Obstacle {
 				"check with weir reconcile that the provider has no more than weir sent",
 		})
 	}
-	// Two subscriptions overlap, and both lines lack the same 700. Carrying both would bill 1,400.
+	// Two subscriptions overlap, and both lines lack the same 700. Carrying both would bill 1,400. If one of them has
+	// ended since, the other's line owes the 700.
+	if found.OwedElsewhere {
+		all = append(all, Obstacle{
+			Name: "owed_elsewhere", Effect: NoCarry, Refuses: true,
+			Why: "the subscription that goes on lacks the same usage, and owes it: write this off, and don't bill it by hand",
+		})
+	}
 	if found.RivalLine && !d.Void {
 		all = append(all, Obstacle{
 			Name: "rival_line", Effect: NoCarry, Refuses: true,

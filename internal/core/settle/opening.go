@@ -1,6 +1,9 @@
 package settle
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Opening is the line that would bill usage now.
 type Opening struct {
@@ -10,6 +13,16 @@ type Opening struct {
 	Quote      Quote
 	// InvoicedUntil is the end of the account's latest finalized line, or zero.
 	InvoicedUntil time.Time
+
+	running []Term // since when each subscription that goes on has had the meter
+}
+
+// HasRivalOf reports whether another subscription, which goes on, had the meter at the time of the usage that a line
+// lacks. The provider gives that one the usage too, and its line may not be invoiced yet.
+func (o *Opening) HasRivalOf(d *Debt) bool {
+	return d.Lined && d.Amount.IsPositive() && slices.ContainsFunc(o.running, func(t Term) bool {
+		return !MayMatch(t.Subscription, d.Subscription) && minute(t.Start).Before(d.End)
+	})
 }
 
 func (o *Opening) span() Span { return Span{Start: o.Start, End: o.Closes} }
@@ -23,6 +36,9 @@ func (h *History) Opening(now time.Time) (o Opening) {
 		s := &h.Subscriptions[i]
 		if !s.Ended.IsZero() {
 			continue
+		}
+		if len(s.Periods) > 0 {
+			o.running = append(o.running, Term{Subscription: s.ID, Start: later(s.Started, s.Added)})
 		}
 		for _, period := range s.Periods {
 			o.Subscribed = true

@@ -2,12 +2,9 @@ package store
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
@@ -38,39 +35,6 @@ const debtsSQL = `
 // ListDebts returns the lines that a decision about an account depends on, oldest first.
 func ListDebts(ctx context.Context, db machine.DB, lane, mode string, of verdict.Account) ([]Stored, error) {
 	return list(ctx, db, debtsSQL, lane, mode, of.Customer, of.Meter)
-}
-
-// rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced, or a gap
-// that a person has written off. In another database than the first ($8), any write-off counts, and so does this line
-// with a carry that no item shows. It also tells whether another copy of the database may have been at work since.
-const rivalSQL = `
-SELECT EXISTS (
-       SELECT FROM weir.invoice_lines o
-        WHERE (o.exporter, o.mode, o.customer, o.meter) = ($1, $2, $3, $4) AND (o.invoice, o.part) <> ($5, $6) AND tstzrange(o.period_start, o.period_end) && tstzrange($7, $9)
-          AND NOT o.result ? 'replaced_by' AND NOT ` + standsAloneSQL + `
-          AND (o.carried <> 0 OR CASE WHEN $8 THEN o.written_off > 0
-                                      WHEN o.invoice <> '' THEN NOT o.facts ? 'Why'
-                                      ELSE o.written_off > 0 AND (o.decisions @? '$[*] ? (@.actor == "weir"
-                                           && (@.carried != 0 || @.written_off != 0 || @.free != 0))') IS NOT TRUE END))
-       OR $8 AND EXISTS (SELECT FROM weir.invoice_lines
-                          WHERE (exporter, mode, customer, invoice, part) = ($1, $2, $3, $5, $6)
-                            AND carries > $10 AND carried <> 0),
-       EXISTS (SELECT FROM weir.home WHERE gaps && tstzrange($9, NULL))`
-
-// FindRival reports whether another line has some of a line's usage, and whether another copy of a database may have
-// been at work since the line has ended.
-func FindRival(ctx context.Context, c *scope.Config, s *Stored) (rival, restored bool, _ error) {
-	rivals := make([]bool, len(c.Ledger()))
-	copies := make([]bool, len(c.Ledger()))
-	err := c.Ledger().AtOnce(ctx, func(ctx context.Context, i int, part ledger.Part) error {
-		return fetch.Rows(ctx, part.DB, "read invoice lines", rivalSQL,
-			s.Lane, s.Mode, s.Customer, s.Meter, s.Invoice, s.Part(), s.Start, i > 0, s.End, s.carries).
-			One(&rivals[i], &copies[i])
-	})
-	if err != nil {
-		return false, false, err
-	}
-	return slices.Contains(rivals, true), slices.Contains(copies, true), nil
 }
 
 // correctedSQL selects an account's latest line that has ended by $5, and has billed at least $6.

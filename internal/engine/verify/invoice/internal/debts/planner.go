@@ -73,7 +73,7 @@ func (p *Planner) ExamineBooks(ctx context.Context, b *Books, some []*store.Stor
 		}
 		d := &b.Debts[i]
 		d.Credited = credited(s, compared)
-		if err := p.examine(ctx, s, d); err != nil {
+		if err := p.examine(ctx, s, d, b.Open); err != nil {
 			return err
 		}
 		mayCharge := s.Missed().IsPositive() || s.Carried.IsPositive()
@@ -88,11 +88,14 @@ func (p *Planner) ExamineBooks(ctx context.Context, b *Books, some []*store.Stor
 }
 
 // examine gives a debt its own line, and the findings that only the provider and the other lines show.
-func (p *Planner) examine(ctx context.Context, s *store.Stored, d *settle.Debt) (err error) {
-	d.Findings.RivalLine, d.Findings.Restored, err = store.FindRival(ctx, p.Config, s)
+func (p *Planner) examine(ctx context.Context, s *store.Stored, d *settle.Debt, open *settle.Opening) error {
+	found, err := store.FindRival(ctx, p.Config, s, open.Subscription)
 	if err != nil {
 		return err
 	}
+	d.Findings.RivalLine = found.Rival || open.HasRivalOf(d)
+	d.Findings.OwedElsewhere = found.Yields
+	d.Findings.Restored = found.Restored
 	d.Findings.DatabasesUncompared = p.Several() && s.Facts.Shared == nil
 	d.Findings.Item, err = p.pendingItem(ctx, s, d)
 	if err != nil {
