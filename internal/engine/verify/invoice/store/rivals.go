@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // rivalSQL finds another line for some of the same usage that was carried or is in force, and not replaced, or a gap
@@ -51,6 +52,8 @@ func FindRival(ctx context.Context, c *scope.Config, s *Stored, goesOn string) (
 	for i := range others {
 		o := &others[i]
 		switch {
+		case s.dividesWith(o):
+			harmless = append(harmless, o.ID)
 		case !s.lacksTheSame(o):
 		case o.Subscription == goesOn:
 			found.Yields = true
@@ -69,6 +72,14 @@ func FindRival(ctx context.Context, c *scope.Config, s *Stored, goesOn string) (
 	found.Rival = slices.Contains(rivals, true)
 	found.Restored = slices.Contains(copies, true)
 	return found, err
+}
+
+// dividesWith reports whether another line is on a meter that has replaced this line's, or the reverse, and has no more
+// than its own usage. Lines of one invoice are always compared together, which gives each item to only one of them.
+func (s *Stored) dividesWith(o *Stored) bool {
+	mayHaveMore := func(c verdict.Cause) bool { return !c.Code.IsMissed() || c.Possible }
+	return s.Invoice == o.Invoice && !s.Facts.Until.Equal(o.Facts.Until) &&
+		o.Status != verdict.NotCompared && !slices.ContainsFunc(o.Causes, mayHaveMore)
 }
 
 // lacksTheSame reports whether the lines of two subscriptions lack the same late usage, and nothing else. Within a time
