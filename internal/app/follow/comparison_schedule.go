@@ -29,6 +29,9 @@ type lastPass struct {
 	// altered, or the last pass has found it in another unit.
 	Surplus bool
 	Doubled bool // a row's usage has come again, even if that was a false lead before
+	// Refilled means that new usage may be of deleted rows under new ids: the table was truncated since the last pass,
+	// or that has found most of the billed usage deleted.
+	Refilled bool
 }
 
 // lastPassesSQL takes repeated usage for no surplus if it was a false lead within the last day: the application's rows
@@ -52,7 +55,11 @@ SELECT source, meter, began_at, coalesce(now() - began_at, '0'), coalesce(took, 
        OR EXISTS (SELECT FROM pg_attribute a
                    WHERE attrelid = m.relation AND m.columns ? attname
                      AND age(a.xmin) BETWEEN 0 AND age(pg_snapshot_xmax(snapshot)::xid))),
-       new_usage AND EXISTS (SELECT FROM weir.audits a WHERE kind = concat_ws('/', 'surplus', m.source, m.meter) AND a.at > began_at)
+       new_usage AND EXISTS (SELECT FROM weir.audits a WHERE kind = concat_ws('/', 'surplus', m.source, m.meter) AND a.at > began_at),
+       new_usage AND (
+       CAST(result ->> 'deleted' AS numeric) > CAST(result ->> 'total' AS numeric)
+       OR EXISTS (SELECT FROM pg_class c
+                   WHERE c.oid = m.relation AND age(c.xmin) BETWEEN 0 AND age(pg_snapshot_xmax(snapshot)::xid))) IS TRUE
   FROM weir.followed_meters m
   LEFT JOIN weir.comparisons USING (source, meter),
        coalesce((SELECT max(xact) FROM weir.usage) >= pg_snapshot_xmin(snapshot), false) new_usage,
@@ -85,7 +92,7 @@ func (p lastPass) due(budget time.Duration) bool {
 	if p.Age < 5*time.Minute {
 		return false
 	}
-	if p.Unfinished || p.Doubled {
+	if p.Unfinished || p.Doubled || p.Refilled {
 		return true
 	}
 	if p.InvoiceNear && (p.NewUsage || p.Age >= 6*time.Hour) {
