@@ -21,7 +21,7 @@ type Opening struct {
 // lacks. The provider gives that one the usage too, and its line may not be invoiced yet.
 func (o *Opening) HasRivalOf(d *Debt) bool {
 	return d.Lined && d.Amount.IsPositive() && slices.ContainsFunc(o.running, func(t Term) bool {
-		return !MayMatch(t.Subscription, d.Subscription) && minute(t.Start).Before(d.End)
+		return !MayMatch(t.Subscription, d.Subscription) && minute(t.Start).Before(earlier(d.End, d.Closes))
 	})
 }
 
