@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -42,6 +43,9 @@ func (r *Result) StartAt(minute, exact time.Time, follows EarlierLine) {
 	r.exactStart = exact
 	r.Facts.Follows = follows
 }
+
+// BegunBy returns a time at which the line has surely begun: its exact start if that is known.
+func (r *Result) BegunBy() time.Time { return cmp.Or(r.exactStart, r.Start.Add(time.Minute)) }
 
 // ResetAsShown reports whether a line has more than the usage since its price began. It then takes all results back,
 // and gives each such line the period that it shows.

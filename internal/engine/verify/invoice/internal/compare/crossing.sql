@@ -24,6 +24,9 @@ short_windows AS (
                          OR w.revision > 1 AND w.from_at >= date_trunc('minute', b.at, 'UTC') AS may_have_late_item,
                          w.billed_at BETWEEN date_trunc('minute', b.at, 'UTC') AND b.at AS stamped_in_minute,
                          b.sharp AND coalesce(w.first_at, w.from_at) >= b.at AS surely_after,
+                         -- The edge is a later one of the line's first minute, as when the subscription before it ends.
+                         b.opens AND w.aggregate IN ('sum', 'count')
+                         AND least(w.from_at, w.billed_at) >= b.begun_by AS within_the_line,
                          -- Where weir has an edge, levels.sql finds the right level.
                          w.aggregate = 'last' AND b.kind IS NOT NULL AS level_is_known) fact
             WHERE (w.source, w.tenant_key, w.meter) = (s.source, b.tenant_key, b.meter)
@@ -31,7 +34,7 @@ short_windows AS (
               AND w.aggregate NOT IN ('max', 'unique')
               AND (has_usage_on_both_sides AND NOT later_level_holds
                    OR accrues_on_both_sides AND may_have_late_item
-                   OR stamped_in_minute AND NOT surely_after AND NOT level_is_known)
+                   OR stamped_in_minute AND NOT surely_after AND NOT within_the_line AND NOT level_is_known)
            OFFSET 0) found
 
 -- 2. Windows of a maximum or of unique keys, which last for a billing period. They are owed once for the whole period,

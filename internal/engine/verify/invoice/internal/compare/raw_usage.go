@@ -14,12 +14,13 @@ import (
 
 // linesSQL begins a statement about the windows of the lines $3 to $6, which it numbers. It lists each line's tenants and
 // meters, and its two bounds. A bound is the edge in its minute, if weir has one. $7 has the tenants that the customers'
-// items name, and $8 says which lines are Sharp.
+// items name, $8 says which lines are Sharp, and $9 by when each has begun.
 const linesSQL = `
 WITH lines AS MATERIALIZED (
     SELECT l.*, t.tenant_key, m.meter,
            EXISTS (SELECT FROM weir.tenants WHERE tenant_key = t.tenant_key AND state = 'moved') AS moved
-      FROM unnest($3::text[], $4::timestamptz[], $5::timestamptz[], $6::bool[], $8::bool[]) WITH ORDINALITY l (customer, begins, ends, whole, cuts, n),
+      FROM unnest($3::text[], $4::timestamptz[], $5::timestamptz[], $6::bool[], $8::bool[], $9::timestamptz[])
+           WITH ORDINALITY l (customer, begins, ends, whole, cuts, begun_by, n),
            LATERAL (SELECT c.tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(l.customer) AND c.customer = l.customer AND c.exporter = $1
                      UNION
                     SELECT y.tenant_key FROM weir.payers y
@@ -62,6 +63,7 @@ const linesAtOnce = 100
 type extent struct {
 	customer   string
 	start, end time.Time
+	begunBy    time.Time
 	whole      bool // it starts with its invoice's period
 	sharp      bool
 }
@@ -71,12 +73,12 @@ func (c *comparison) findAmong(ctx context.Context, some []*verdict.Tally, sql s
 	var lines [][]*verdict.Tally // by the number of their extent
 	numbers := map[extent]int{}
 	var customers []string
-	var starts, ends []time.Time
+	var starts, ends, begunBy []time.Time
 	var whole, sharp []bool
 	for _, t := range some {
 		for _, name := range t.Names() {
 			tenants[name] = c.sheet.Tenants[name]
-			e := extent{customer: name, start: t.Start, end: t.End, sharp: t.Sharp}
+			e := extent{customer: name, start: t.Start, end: t.End, begunBy: t.BegunBy(), sharp: t.Sharp}
 			e.whole = !cmp.Or(t.InvoiceStart, t.Start).Before(t.Start)
 			if n, known := numbers[e]; known {
 				lines[n] = append(lines[n], t)
@@ -87,6 +89,7 @@ func (c *comparison) findAmong(ctx context.Context, some []*verdict.Tally, sql s
 			customers = append(customers, name)
 			starts = append(starts, t.Start)
 			ends = append(ends, t.End)
+			begunBy = append(begunBy, e.begunBy)
 			whole = append(whole, e.whole)
 			sharp = append(sharp, t.Sharp)
 		}
@@ -98,7 +101,7 @@ func (c *comparison) findAmong(ctx context.Context, some []*verdict.Tally, sql s
 		var f verdict.Finding
 		return d.EachWindow(ctx, ledger.Windows{
 			SQL:     sql,
-			Args:    []any{customers, starts, ends, whole, string(named), sharp},
+			Args:    []any{customers, starts, ends, whole, string(named), sharp, begunBy},
 			Columns: []any{&n, &f.Meter, &f.At, &f.Flag, &f.Amount},
 			Sent:    true,
 		}, func(tenant string, u ledger.Usage) {
