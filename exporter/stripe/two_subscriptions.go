@@ -34,6 +34,6 @@ func (e *Exporter) admitSubscriptions(item *machine.Item, ev *payload.Event) *ex
 		return nil
 	}
 	waited := item.ClaimedAt.Sub(item.InsertedAt)
-	return postpone("two_subscriptions", "two subscriptions of "+ev.Customer+" would each bill it; it is sent once one "+
-		"is cancelled, and no draft invoice of theirs can take it", min(max(waited, shortestHold), longestHold))
+	return postpone("two_subscriptions", "two subscriptions or prices of "+ev.Customer+" would each bill it; it is sent once one "+
+		"is gone, and no draft invoice of theirs can take it", min(max(waited, shortestHold), longestHold))
 }

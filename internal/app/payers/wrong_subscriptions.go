@@ -23,8 +23,8 @@ const (
 	doubledNamed = 20
 )
 
-// Doubled returns a problem for each of the first customers who have two subscriptions on one meter, and one note for
-// all who have two prices in one. It leaves out what somebody has dismissed.
+// Doubled returns a problem for each of the first customers who have got a second subscription or price on one meter,
+// and one note for all whose plan has two prices. It leaves out what somebody has dismissed.
 func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.Problem, _ error) {
 	overlaps, err := s.OpenOverlaps(ctx, db)
 	onePlan := func(o periods.Overlap) bool { return o.OnePlan }
@@ -34,16 +34,20 @@ func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.
 	}
 	if rest := len(doubled) - doubledNamed; rest > 0 {
 		p := health.New(DoubledCode, health.Bad, "settle the customers that are named, and the next ones will be",
-			"%d customers have two subscriptions on one meter, and only %d are named", len(doubled), doubledNamed)
+			"%d customers have two subscriptions or prices on one meter, and only %d are named", len(doubled), doubledNamed)
 		all = append(all, p.In(s.Lane))
 	}
 	if i := slices.IndexFunc(overlaps, onePlan); i >= 0 {
-		all = append(all, DoubledWarning(s.Lane, overlaps[i]))
+		p := DoubledWarning(s.Lane, overlaps[i])
+		if len(overlaps)-len(doubled) > 1 {
+			p.Text += "; other customers have such prices too"
+		}
+		all = append(all, p)
 	}
 	return all, err
 }
 
-// DoubledWarning describes an overlap. It fails weir doctor once there is usage that two subscriptions would bill.
+// DoubledWarning describes an overlap. It fails weir doctor once there is usage that would be billed twice.
 func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 	dismiss := fmt.Sprintf("weir usage settle --why %s --customer %s --dismiss", TwoSubscriptions, sanitize.Argument(o.Customer))
 	subject := health.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
@@ -59,19 +63,43 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 	if slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return !d.None() }) {
 		level = health.Bad
 	}
-	remedy := "end one at the provider, without invoicing the usage that another bills too"
-	if o.Holds {
-		remedy = "cancel the wrong one in Stripe at once, without `invoice_now` or proration, and void any invoice of it " +
-			"that has the same usage; relays then send what waits by themselves"
+	has := "the subscriptions " + strings.Join(o.Subscriptions, " and ")
+	if len(o.Subscriptions) == 1 {
+		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
 	p := health.New(DoubledCode, level,
-		remedy+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
-		"customer %s has the subscriptions %s for %s, so it would pay twice for the same usage%s",
-		o.Customer, strings.Join(o.Subscriptions, " and "), strings.Join(o.Meters, ", "), doubledAmounts(o))
+		DoubledRemedy(o)+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
+		"customer %s has %s for %s, so it would pay twice for the same usage%s",
+		o.Customer, has, strings.Join(o.Meters, ", "), doubledAmounts(o))
 	p.Subject = subject
 	p.Since = &o.Since
 	p.By = &o.Ends
 	return p
+}
+
+// DoubledRemedy says how to end an overlap that is a mistake.
+func DoubledRemedy(o periods.Overlap) string {
+	if !o.Holds {
+		return "end one at the provider, without invoicing the usage that another bills too"
+	}
+	if prices := addedPrices(o); prices != nil {
+		return "remove the newer price, " + strings.Join(prices, " and ") + ", in Stripe at once, without proration; " +
+			"relays then send what waits by themselves; to change the price after that, put the new one on the item that is left"
+	}
+	return "cancel the wrong one in Stripe at once, without `invoice_now` or proration, and void any invoice of it " +
+		"that has the same usage; relays then send what waits by themselves"
+}
+
+// addedPrices returns the prices that were added to a subscription which already billed their meter.
+func addedPrices(o periods.Overlap) (prices []string) {
+	for _, d := range o.Doubled {
+		for _, n := range d.Newer {
+			if n.Price != "" {
+				prices = append(prices, n.Price)
+			}
+		}
+	}
+	return prices
 }
 
 func doubledAmounts(o periods.Overlap) (text string) {

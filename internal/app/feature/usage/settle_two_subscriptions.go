@@ -75,11 +75,11 @@ func overlapsDesk() kit.Desk {
 	dismiss := func() *kit.Command {
 		c := settleCommand()
 		c.Short = "Dismiss the warning of two subscriptions"
-		c.Long = "Relays send what they hold, and both subscriptions bill all of the usage."
+		c.Long = "Relays send what they hold, and each price bills all of the usage."
 		return c
 	}
 	return kit.Desk{
-		Title:    "Customers with two subscriptions on a meter",
+		Title:    "Customers with two subscriptions or prices on a meter",
 		Cases:    overlapCases,
 		Commands: map[string]kit.Button{"dismiss warning": {Verb: "dismiss", New: dismiss}},
 	}
@@ -94,7 +94,7 @@ func overlapCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ er
 		all = append(all, kit.Case{
 			Subject:  health.Subject{Lane: o.lane, Customer: o.Customer, Meter: p.Meter},
 			Why:      "The " + p.Text + ".",
-			Advice:   "Cancel one at the provider, without a last invoice, or dismiss the warning if both are intended.",
+			Advice:   "To bill it once, " + payers.DoubledRemedy(o.Overlap) + ". If both are intended, dismiss the warning.",
 			Choices:  []kit.Choice{{Command: "dismiss warning", Flags: flags}},
 			Replaces: p.Code,
 		})

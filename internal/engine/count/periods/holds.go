@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Stripe bills an event on each subscription that has its meter. So while a customer has two, relays keep that usage
-// back. Cancelling one without an invoice then leaves a right bill, also for what was sent before a round could know.
+// Stripe bills an event at each price that the customer has on its meter. So once a second one joins, relays keep that
+// usage back. Ending the newer one without an invoice leaves a right bill, also for what was sent before a round could know.
 //
 // Metronome's usage isn't held: it also bills on a contract that has ended since, and a round may learn that days later.
 

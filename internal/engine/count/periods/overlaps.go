@@ -25,9 +25,9 @@ type Overlap struct {
 	Since         time.Time `json:"since"`
 	Ends          time.Time `json:"ends"` // the first of the running periods
 
-	// OnePlan means that no meter is in two subscriptions. A plan may well have two prices on one.
+	// OnePlan means that each meter's prices came together, in one subscription. A plan may well have two on a meter.
 	OnePlan bool `json:"one_plan,omitempty"`
-	// Doubled has the meters that are. Only the first overlaps have amounts.
+	// Doubled has the other meters. Only the first overlaps have amounts.
 	Doubled []Doubled `json:"doubled,omitempty"`
 	// Holds means that their usage isn't sent: see holds.go.
 	Holds bool `json:"holds,omitempty"`
@@ -36,12 +36,21 @@ type Overlap struct {
 	Over    bool      `json:"over,omitempty"`
 }
 
-// Doubled is a meter that two subscriptions bill.
+// Doubled is a meter that has got a second subscription, or a second price.
 type Doubled struct {
-	Meter string    `json:"meter"`
-	Event string    `json:"event"` // the provider's name for it
-	Since time.Time `json:"since"`
+	Meter string     `json:"meter"`
+	Event string     `json:"event"` // the provider's name for it
+	Since time.Time  `json:"since"`
+	Newer []Newcomer `json:"newer,omitempty"`
 	Used
+}
+
+// Newcomer is what has begun to bill a meter that was billed already.
+type Newcomer struct {
+	Subscription string `json:"subscription"`
+	// Price is set if it was added to the subscription that has the first one.
+	Price string    `json:"price,omitempty"`
+	Added time.Time `json:"-"`
 }
 
 // dismissal begins the selection of an act that dismisses an Overlap. That record is all that weir keeps of the
@@ -121,6 +130,8 @@ const (
 	maxOverlaps = 20
 	// changeTakes is how long an application may need to cancel a subscription after it has created the next.
 	changeTakes = 5 * time.Minute
+	// together is how long an application may need to give a subscription the prices of one plan.
+	together = time.Minute
 	// handover is how long a subscription with a known end may outlast the start of the one that replaces it.
 	handover = time.Hour
 	// maxIdleQuestions limits the requests of a round about subscriptions that may be idle.
@@ -225,8 +236,8 @@ func overlapOf(items []runningItem, names map[string]Meter) (o Overlap, found bo
 			found = true
 		}
 		o.Meters = append(o.Meters, name)
-		if since, doubled := secondSubscription(same); doubled {
-			o.Doubled = append(o.Doubled, Doubled{Meter: name, Event: names[same[0].Meter].Event, Since: since})
+		if newer := newcomers(same); newer != nil {
+			o.Doubled = append(o.Doubled, Doubled{Meter: name, Event: names[same[0].Meter].Event, Since: newer[0].Added, Newer: newer})
 		}
 		o.Since = earlier(o.Since, same[len(same)-2].Added).UTC()
 		for _, it := range same {
@@ -242,14 +253,18 @@ func overlapOf(items []runningItem, names map[string]Meter) (o Overlap, found bo
 	return o, found
 }
 
-// secondSubscription returns since when the items of a meter, which come the newest first, are of two subscriptions.
-func secondSubscription(items []runningItem) (since time.Time, found bool) {
+// newcomers returns the items of a meter that didn't come with the oldest, in their order. It takes the newest first.
+func newcomers(items []runningItem) (newer []Newcomer) {
+	oldest := items[len(items)-1]
 	for _, it := range slices.Backward(items) {
-		if it.Subscription != items[len(items)-1].Subscription {
-			return it.Added.UTC(), true
+		switch {
+		case it.Subscription != oldest.Subscription:
+			newer = append(newer, Newcomer{Subscription: it.Subscription, Added: it.Added.UTC()})
+		case it.Added.Sub(oldest.Added) > together:
+			newer = append(newer, Newcomer{Subscription: it.Subscription, Price: it.Price, Added: it.Added.UTC()})
 		}
 	}
-	return since, false
+	return newer
 }
 
 // findOverlaps sets State.Overlaps. See doubledItems for all.
