@@ -84,7 +84,7 @@ func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 	}
 	if !f.miscounted() {
 		return payload.Problemf("meter_unknown",
-			"no billable metric takes the events %s: create one, then requeue", event)
+			"no billable metric takes the events %s: correct the name, or create one with a price and requeue", event)
 	}
 	return payload.Problemf(wrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }

@@ -157,6 +157,11 @@ func cure(r *machine.Record) []string {
 		}
 	case reason.Code == timeRefused && reason.Act == Requeue.Name:
 		return []string{says, command("send it", "requeue %d", r.ID), command("or correct its time", "replace %d %s", r.ID, changeFor("timestamp_invalid"))}
+	case reason.Mend == mendMeter:
+		return []string{
+			says, command("for a mistyped name; write the right one for …", "replace %d %s", r.ID, changeFor(reason.Code)),
+			command("checks the account and its meters", "doctor"), command("for a new meter, once it has a price", "requeue %d", r.ID),
+		}
 	case reason.Code == "dimension_limit":
 		return []string{says, command("bill it without its dimensions", `replace %d --payload '{"dimensions":null}'`, r.ID)}
 	case reason.Code == "original_unchecked":

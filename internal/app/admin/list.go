@@ -210,6 +210,11 @@ func (g Group) Commands() []string {
 		return []string{command(ifSetBack, "abandon%s", selection), command(ifNewEvent, "requeue%s", selection)}
 	case g.Mend == mendPayload:
 		return []string{replace}
+	case g.Mend == mendMeter:
+		return []string{
+			replace + "   # for a mistyped name; weir list shows whether all these items have the same",
+			"weir requeue" + selection + "   # for a new meter, once it has a price",
+		}
 	case g.Act == Requeue.Name && strings.Contains(g.Mend, "weir replace"):
 		return []string{
 			"weir requeue" + selection + "   # only after you have fixed the cause",
@@ -228,6 +233,8 @@ func changeFor(code string) string {
 		return "--mode …"
 	case "no_timestamp", "timestamp_invalid":
 		return `--payload '{"timestamp":"…"}'`
+	case "meter_unknown":
+		return `--payload '{"meter":"…"}'`
 	case "dimension_limit":
 		return `--payload '{"dimensions":null}'`
 	}

@@ -36,6 +36,8 @@ const (
 	mendSettings = "Correct the lane's settings and restart the relay"
 	mendPayload  = "Send a corrected item with weir replace"
 	mendEither   = "If the payload is right, correct the lane's settings. Otherwise send a corrected item with weir replace"
+	mendMeter    = "If the name is mistyped, correct it with weir replace. Only if the meter is new, create it at Stripe, or a " +
+		"billable metric at Metronome, and give the subscriptions a price for it: usage without a price isn't billed"
 	mendAllow    = "Allow the lane's user to send there"
 	mendRoom     = "Make room: start or speed up its consumers, or raise its limits"
 	mendOrderKey = "Abandon it. Enqueue it again with another order_key and a new subject_ref, unless somebody has done so"
@@ -80,7 +82,7 @@ var reasons = map[string]struct {
 
 	"no_customer":         {"The meter finds no customer in it", mendEither, inMeter},
 	"no_value":            {"The meter finds no value in it", mendEither, inMeter},
-	"meter_unknown":       {"The provider has no such meter", "Create the meter at Stripe, or a billable metric at Metronome", inMeter},
+	"meter_unknown":       {"The provider has no such meter", mendMeter, inMeter},
 	"meter_inactive":      {"Its meter isn't active", "Create or reactivate the meter at Stripe", inMeter},
 	"meter_preaggregated": {"Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window", inMeter},
 	"meter_formula":       {"Its meter's formula would bill it wrongly", "For a window, replace the provider's meter or billable metric: weir doctor says with which. A negative value only corrects a meter that sums: abandon it, and cancel the original", inMeter},
