@@ -40,7 +40,7 @@ func TestLocksShowAsLag(t *testing.T) {
 		lock     string
 		setAside string // has a row once the relay has got past the lock; "" if the lock keeps readers out too
 	}{
-		"the outbox":  {lock: `LOCK weir.outbox IN SHARE MODE`, setAside: `SELECT FROM weir.windows WHERE held IS NOT NULL`},
+		"the outbox":  {lock: `LOCK weir.outbox IN SHARE MODE`, setAside: `SELECT FROM weir.usage OFFSET 1`}, // it only stays uncounted
 		"a window":    {lock: `SELECT FROM weir.windows FOR UPDATE`, setAside: `SELECT FROM weir.strays`},
 		"all windows": {lock: `LOCK weir.windows`},
 	} {
