@@ -194,6 +194,11 @@ func TestObstaclesInStories(t *testing.T) {
 			r.cancelNow(r.subscribeAgain(30*time.Minute, ""), 2*hour, "invoice_now=true")
 			r.late("700")
 		}},
+		"two lines that lack different usage": {story: func(r *rig, _ object) {
+			r.cancelNow(r.subscribeAgain(30*time.Minute, ""), 2*hour, "invoice_now=true")
+			r.late("700")
+			r.send("5", 3*hour, present)
+		}},
 		"a dearer price": {story: func(r *rig, sub object) {
 			r.reprice(sub, today, twoCents, "")
 			r.late("700")
