@@ -23,6 +23,9 @@ SELECT coalesce(string_agg(customer || ' ' || total, ', ' ORDER BY customer), ''
 
 const retrySQL = `UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() WHERE state = 'pending'`
 
+// relistSQL has the next round list the subscriptions. It misses their events while the sandbox's clock is behind.
+const relistSQL = `UPDATE weir.audits SET result = (result::jsonb - 'listed')::json WHERE kind = 'periods/stripe'`
+
 func (d *invoicedDay) useTokens(at time.Duration, customer string, value int) {
 	d.use(at, customer, "tokens", value)
 }
@@ -70,7 +73,7 @@ func TestDoubleSignUpIsBilledOnce(t *testing.T) {
 			record(d, recently+2*time.Minute, "other", 50)
 			d.work()
 			d.has("cus_other 50, cus_twice 400", sentSQL)
-			if p := d.need("payers.two_subscriptions", "cus_twice", second.ID, "600 of tokens waits"); !p.Urgent {
+			if p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer one, "+second.ID, "600 of tokens waits"); !p.Urgent {
 				t.Errorf("it isn't urgent: %+v", p)
 			}
 
@@ -79,6 +82,35 @@ func TestDoubleSignUpIsBilledOnce(t *testing.T) {
 			d.work()
 			d.asksNothing()
 			d.invoiced("other[{50}] twice[{1000}]")
+		})
+	}
+}
+
+func TestOlderOfTwoSubscriptionsEndsWithItsUsageBilled(t *testing.T) {
+	pgtest.Long(t)
+	for name, record := range waysIn {
+		t.Run(name, func(t *testing.T) {
+			d := newFirstDay(t, readmeMeters)
+			older := d.subscribe(0, "c", "flexible", "tokens")
+			record(d, time.Hour, "c", 1000)
+			d.sendAt(2 * time.Hour)
+			d.subscribe(3*time.Hour, "c", "flexible", "tokens")
+			record(d, 4*time.Hour, "c", 1300)
+			d.db.Exec(t, relistSQL)
+			d.sendAt(5 * time.Hour)
+			d.need("payers.two_subscriptions", "1300 of tokens waits", "if that one has to go instead", "weir invoices carry")
+
+			d.ask(6*time.Hour, http.MethodDelete, "/v1/subscriptions/"+older.ID, "")
+			d.db.Exec(t, relistSQL)
+			d.db.Exec(t, retrySQL)
+			d.sendAt(7 * time.Hour)
+			d.compareNow()
+			d.compareNow()
+			d.need("invoice.uninvoiced", "cus_c")
+			d.yes("invoices", "carry", "--customer", "cus_c", "--reason", "a double sign-up").wants(exitOK, "carried forward")
+			d.compareNow()
+			d.asksNothing()
+			d.invoiced("c[{2300}]")
 		})
 	}
 }

@@ -82,24 +82,29 @@ func DoubledRemedy(o periods.Overlap) string {
 	if !o.Holds {
 		return "end one at the provider, without invoicing the usage that another bills too"
 	}
-	if prices := addedPrices(o); prices != nil {
+	subscriptions, prices := newcomers(o)
+	if prices != nil {
 		return "remove the newer price, " + strings.Join(prices, " and ") + ", in Stripe at once, without proration; " +
 			"relays then send what waits by themselves; to change the price after that, put the new one on the item that is left"
 	}
-	return "cancel the wrong one in Stripe at once, without `invoice_now` or proration, and void any invoice of it " +
-		"that has the same usage; relays then send what waits by themselves"
+	return "cancel the newer one, " + strings.Join(subscriptions, " and ") + ", in Stripe at once, without `invoice_now` or " +
+		"proration, and void any invoice of it that has the same usage; relays then send what waits by themselves; " +
+		"only the older one has the earlier usage, so if that one has to go instead, cancel it in the same way, and " +
+		"bill that usage with `weir invoices carry` once weir names it, within a day or so"
 }
 
-// addedPrices returns the prices that were added to a subscription which already billed their meter.
-func addedPrices(o periods.Overlap) (prices []string) {
+// newcomers returns the later subscriptions, and the prices that were added to one which already billed their meter.
+func newcomers(o periods.Overlap) (subscriptions, prices []string) {
 	for _, d := range o.Doubled {
 		for _, n := range d.Newer {
 			if n.Price != "" {
 				prices = append(prices, n.Price)
+			} else if !slices.Contains(subscriptions, n.Subscription) {
+				subscriptions = append(subscriptions, n.Subscription)
 			}
 		}
 	}
-	return prices
+	return subscriptions, prices
 }
 
 func doubledAmounts(o periods.Overlap) (text string) {
