@@ -223,6 +223,8 @@ func (f *Flow) delayCause(l *Lane) string {
 		return "it waits to become items"
 	case failing > 0:
 		return "sends fail for " + units.Plural(failing, "key")
+	case l.Doubled:
+		return "it is held, so that nobody pays twice"
 	}
 	return l.oldItemsCause()
 }

@@ -212,6 +212,8 @@ type Backlog struct {
 	Open int64 `json:"open,omitempty"`
 	// HaltedBy is the item behind which the lane stands still until a person has settled it, or 0.
 	HaltedBy int64 `json:"halted_by,omitempty"`
+	// Doubled reports that First is held since two subscriptions would bill it, and that relays look at it on time.
+	Doubled bool `json:"doubled,omitempty"`
 }
 
 // MostOpen limits Backlog.Open.
@@ -240,6 +242,8 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
        (SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') FROM weir.deliveries d WHERE d.id = u.id) AS awaits_sums,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
+       (SELECT starts_with(d.last_error, 'two_subscriptions:') AND d.next_attempt_at > now() - interval '5 minutes'
+          FROM weir.deliveries d WHERE d.id = u.id) IS TRUE AS doubled,
        CASE WHEN l.lane = ANY ($4::text[])
             THEN (SELECT a.id FROM weir.attention a
                    WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
