@@ -100,7 +100,21 @@ func decode(in io.Reader, charset string) (io.Reader, error) {
 	if from == unicode.UTF8 {
 		from = encoding.Nop // its decoder would replace bad bytes, and so make two names one
 	}
-	return transform.NewReader(in, unicode.BOMOverride(from.NewDecoder())), nil
+	text, head, err := peek(in)
+	decoder := unicode.BOMOverride(from.NewDecoder())
+	if from != encoding.Nop || len(head) > 0 && head[0] >= 0xfe { // the mark of UTF-16
+		decoder = keepsInvalid{decoder}
+	}
+	return transform.NewReader(text, decoder), err
+}
+
+// keepsInvalid turns the U+FFFD that a decoder writes for bad bytes into invalid UTF-8. Otherwise two ids could become one.
+type keepsInvalid struct{ transform.Transformer }
+
+func (k keepsInvalid) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	nDst, nSrc, err = k.Transformer.Transform(dst, src, atEOF)
+	copy(dst, bytes.ReplaceAll(dst[:nDst], []byte("\ufffd"), []byte("\xff\xff\xff")))
+	return nDst, nSrc, err
 }
 
 // returns reads a text whose lines end in a carriage return alone, as Excel for Mac can save it.

@@ -32,12 +32,14 @@ func TestEncodings(t *testing.T) {
 		"UTF-16 with the flag":        {table, unmarked, "utf-16be", read},
 		"refused lines with the flag": {refused, unicode.UTF8, "windows-1252", read},
 
-		"Excel's CSV":           {table, charmap.Windows1252, "", "line 2: tenant_key " + invalid},
-		"bad bytes after mark":  {"\ufeff" + strings.Replace(table, "ü", "\xfc", 1), encoding.Nop, "", invalid},
-		"bad bytes in a header": {"meter,gr\xf6\xdfe\n", encoding.Nop, "", invalid},
-		"bad bytes in JSON":     {object, charmap.Windows1252, "", invalid},
-		"UTF-16 without a mark": {table, unmarked, "", invalid},
-		"UTF-32":                {table, utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), "", invalid},
+		"Excel's CSV":             {table, charmap.Windows1252, "", "line 2: tenant_key " + invalid},
+		"bad bytes after mark":    {"\ufeff" + strings.Replace(table, "ü", "\xfc", 1), encoding.Nop, "", invalid},
+		"bad bytes with the flag": {strings.Replace(table, "ü", "\x81", 1), encoding.Nop, "windows-1252", "line 2: tenant_key " + invalid},
+		"half a pair in UTF-16":   {"\xff\xfem\x00e\x00t\x00e\x00r\x00,\x00\x00\xd8x\x00\n\x00", encoding.Nop, "", invalid},
+		"bad bytes in a header":   {"meter,gr\xf6\xdfe\n", encoding.Nop, "", invalid},
+		"bad bytes in JSON":       {object, charmap.Windows1252, "", invalid},
+		"UTF-16 without a mark":   {table, unmarked, "", invalid},
+		"UTF-32":                  {table, utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), "", invalid},
 	} {
 		input, err := tt.saved.NewEncoder().String(tt.text)
 		if err != nil {
