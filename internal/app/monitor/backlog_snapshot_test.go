@@ -29,7 +29,6 @@ INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_versio
 SELECT CASE i WHEN 1002 THEN 'a' WHEN 1003 THEN 'z' ELSE 'served' END, 't', i, 'test', '1', '{}' FROM generate_series(1, 1003) i;
 UPDATE weir.deliveries SET state = 'quarantined', from_state = state, quarantine_reason = 'held',
        abandoned_at = now(), abandoned_by = 'ada', abandon_reason = 'test' WHERE id <= 1000;
-UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums' WHERE id > 1000;
 END $$`)
 	if err != nil {
 		t.Fatal(err)
@@ -39,6 +38,15 @@ END $$`)
 	before := pagesRead(t, tx)
 	backlogs, err := ReadBacklogs(ctx, tx, provider.Default, relays)
 	if read := pagesRead(t, tx) - before; err != nil || len(backlogs) != 3 || read > 15 {
+		t.Fatalf("got %+v from %d pages, %v", backlogs, read, err)
+	}
+	const await = `UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums' WHERE id > 1000`
+	if _, err := tx.Exec(ctx, await); err != nil {
+		t.Fatal(err)
+	}
+	before = pagesRead(t, tx)
+	backlogs, err = ReadBacklogs(ctx, tx, provider.Default, relays) // it also looks behind each lane's waiting item
+	if read := pagesRead(t, tx) - before; err != nil || len(backlogs) != 3 || read > 15+3*2 {
 		t.Fatalf("got %+v from %d pages, %v", backlogs, read, err)
 	}
 	before = pagesRead(t, tx)
