@@ -101,10 +101,13 @@ type DB interface {
 	Ping(ctx context.Context) error
 }
 
+// Pool is a pool of connections with the settings that a relay needs. Close it after the relay has stopped.
+type Pool = connect.Pool
+
 // NewPool returns a pool for a relay with so many lanes. It has at most size connections, or as many as such a relay
 // needs, if that is more. They lead to the primary, even if url lists several hosts, and after a failover. url may lead
 // to a pooler. By the end of the pool's sessions, other relays notice within seconds that this one has died.
-func NewPool(ctx context.Context, url string, lanes, size int) (*connect.Pool, error) {
+func NewPool(ctx context.Context, url string, lanes, size int) (*Pool, error) {
 	pool, err := connect.Open(ctx, url, max(size, 2*lanes+2), machine.SessionParameters())
 	if err != nil {
 		return nil, fmt.Errorf("relay: database URL: %w", err)

@@ -18,3 +18,12 @@ type HomeKind = home.Kind
 // IsolatedKey is a Key for which the destination keeps failing. It has the number of Failures, the time Since which they
 // occur, the time of the next Probe, and the latest Code and Detail.
 type IsolatedKey = schedule.Isolated
+
+// PeerTurn is a Peer's offer to be the one that sends a lane: the one with the highest Term does.
+type PeerTurn = home.Turn
+
+// PeerTakeover tells other relays how to take over a lane's items after a Peer has died.
+type PeerTakeover = home.Takeover
+
+// Destinations has where each lane's usage has gone, by the lane's name.
+type Destinations = home.Destinations

@@ -16,11 +16,17 @@ type Feature = payload.Feature
 // MeterConfig has the CustomerKey and the ValueKey of a meter's payloads.
 type MeterConfig = payload.MeterConfig
 
-// MeterUse says how raw usage is sent to a meter.
+// MeterUse says how raw usage is sent to a meter: its Name in usage.meters, its Aggregate, and Stripe's Event name.
 type MeterUse = account.Use
 
 // Event is a meter event as it is sent.
 type Event = payload.Event
+
+// Usage is what an Event bills.
+type Usage = payload.Usage
+
+// Cancel names the event that an Event cancels.
+type Cancel = payload.Cancel
 
 // Format says which values a feature takes.
 type Format = payload.Format
