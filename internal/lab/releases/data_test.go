@@ -61,8 +61,13 @@ func (s *site) renameSettings() {
 	if r.code == 0 || strings.Count(r.stderr, "unknown key") != 2 {
 		s.Errorf("config check: %+v", r)
 	}
+	s.config = s.withNewNames()
+}
+
+// withNewNames returns a copy of the settings that has today's names.
+func (s *site) withNewNames() (path string) {
 	names := strings.NewReplacer("settle_delay", "grace", "reads_per_hour", "requests_per_hour")
-	s.config = write(s.T, "weir.yaml", names.Replace(read(s.T, s.config)))
+	return write(s.T, "weir.yaml", names.Replace(read(s.T, s.config)))
 }
 
 // billedOnce checks that only the items that work has rejected or held back are unbilled, and none is billed twice.

@@ -146,7 +146,7 @@ func (s *site) runRelay(now build) {
 
 	const versionSQL = `SELECT max(version_id) FROM weir.migrations`
 	if version := s.count(versionSQL); slices.Index(commits, s.release) <= slices.Index(commits, LastWithoutRoutes) {
-		refused := now.run(s.T, []string{"WEIR_CONFIG=" + s.config}, "migrate", "up")
+		refused := now.run(s.T, []string{"WEIR_CONFIG=" + s.withNewNames()}, "migrate", "up")
 		if refused.code != 1 || !strings.Contains(refused.stderr, "relays are running") || s.count(versionSQL) != version {
 			s.Fatalf("migrate up beside a relay: %+v", refused)
 		}
