@@ -15,7 +15,10 @@ func (l *Lane) passOverAwaitingSums(now time.Time) {
 	case !l.AwaitsSums || l.Since == nil || now.Sub(*l.Since) >= monitor.SumsTake:
 	case !l.progress().alive || l.PausedBy != nil || slices.ContainsFunc(l.Relays, cannotRead):
 	default:
-		l.First, l.Since, l.Source, l.Closes = l.Next.First, l.Next.Since, l.Next.Source, l.Next.Closes
+		l.First = l.Next.First
+		l.Since = l.Next.Since
+		l.Source = l.Next.Source
+		l.Closes = l.Next.Closes
 		l.AwaitsSums = false
 	}
 }

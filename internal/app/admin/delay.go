@@ -111,7 +111,9 @@ func (p progress) delay(now time.Time) *Delay {
 		}
 		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
 	case p.Doubled && p.failing == 0 && !p.hangs(): // while a person can help, that has a problem of its own
-		d.Code, d.Level, d.By = "delayed.doubled", health.Info, nil
+		d.Code = "delayed.doubled"
+		d.Level = health.Info
+		d.By = nil
 		d.Brief = "holds a customer's usage"
 		d.Text = fmt.Sprintf("Lane `%s` holds usage that two subscriptions or prices would each bill.", p.Lane)
 		d.Fix = "Once only one is left, relays send it by themselves within half an hour. After a period's end, they " +

@@ -132,9 +132,17 @@ func (d *draft) addUsage(r *machine.Record, u Usage) {
 
 // severity orders the cases by how little they promise.
 func (l Lateness) severity() int {
-	return map[Lateness]int{
-		MaybeLate: 1, MaybeUnsubscribed: 1, SomeLate: 2, SomeUnsubscribed: 2, AllLate: 3, TooLate: 4, AllUnsubscribed: 4,
-	}[l]
+	switch l {
+	case MaybeLate, MaybeUnsubscribed:
+		return 1
+	case SomeLate, SomeUnsubscribed:
+		return 2
+	case AllLate:
+		return 3
+	case TooLate, AllUnsubscribed:
+		return 4
+	}
+	return 0
 }
 
 // recheckTime refuses a preview whose usage has become later than it has shown. An act that has begun may be finished, and
