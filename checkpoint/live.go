@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -30,5 +31,5 @@ func Live(ctx context.Context, db DB, slot string) (counts machine.Counts, found
 	if err == nil {
 		counts, err = parseCounts(text)
 	}
-	return counts, err == nil, machine.Wrap("checkpoint: read counts", err)
+	return counts, err == nil, fetch.Wrap("checkpoint: read counts", err)
 }

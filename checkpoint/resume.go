@@ -56,7 +56,7 @@ SELECT system_identifier, timeline, lsn::text, counts::text, inexact, updated_at
 	v.Source.Slot = slot
 	v.Confirmed = v.LSN
 	v.Counts, err = parseCounts(counts)
-	return v, true, machine.Wrap("checkpoint: load", err)
+	return v, true, fetch.Wrap("checkpoint: load", err)
 }
 
 func parseCounts(text string) (machine.Counts, error) {

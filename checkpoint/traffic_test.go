@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -104,7 +105,7 @@ func (a *actor) deed(ctx context.Context, tx pgx.Tx) error {
 	case n < 90:
 		return a.decide(ctx, tx)
 	case n < 99 || !a.wild:
-		_, err := machine.NewStore(tx, policy).Remove(ctx, machine.Retention{Accepted: a.rand.IntN(2) == 0}, 0, 1<<62)
+		_, err := purge.Store{DB: tx}.Remove(ctx, purge.Retention{Accepted: a.rand.IntN(2) == 0}, 0, 1<<62)
 		return err
 	default:
 		_, err := tx.Exec(ctx, "TRUNCATE weir.deliveries, weir.outbox")

@@ -3,6 +3,8 @@ package machine
 import (
 	"context"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 const backdateSQL = `
@@ -21,5 +23,5 @@ func Backdate(ctx context.Context, tx DB, ids []int64, since []time.Time) error 
 		return nil
 	}
 	_, err := tx.Exec(ctx, backdateSQL, ids, since)
-	return Wrap("record the age of new items", err)
+	return fetch.Wrap("record the age of new items", err)
 }

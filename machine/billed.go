@@ -1,10 +1,6 @@
 package machine
 
-import (
-	"context"
-
-	"github.com/weir-relay/weir/internal/base/fetch"
-)
+import "github.com/weir-relay/weir/internal/core/doubt"
 
 // This file reads what the provider may have billed otherwise than the items' states say.
 
@@ -33,15 +29,4 @@ var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending',
        CASE WHEN d.abandoned_at IS NOT NULL
             THEN (SELECT true FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'replace' AND p.to_state = 'quarantined' LIMIT 1) END IS TRUE AS replaced,
-       CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL + ` ELSE ` + InDoubtSQL + ` END IS TRUE AS in_doubt`
-
-const unrecordedSQL = `
-SELECT 'item ' || id || ' waits: ' || last_error
-  FROM (` + openFromSQL + `) o
- WHERE starts_with(last_error, 'combinations_unread')
- LIMIT 1`
-
-// Unrecorded describes one of the items that wait since weir.combinations refuses their dimensions, if there are any.
-func (s *Store) Unrecorded(ctx context.Context) ([]string, error) {
-	return fetch.Values[string](ctx, s.db, "find items that wait for weir.combinations", unrecordedSQL, s.startsJSON())
-}
+       CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL + ` ELSE ` + doubt.SQL + ` END IS TRUE AS in_doubt`

@@ -390,29 +390,6 @@ SELECT 't', i, 'test', '1', '{}', 'k0', 'k0' FROM generate_series(1, $1::int) i`
 	}
 }
 
-// Between two rounds, an audit reads no old rows, but still compares the new ones.
-func TestAuditRoundsRestAfterManyIDs(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
-	want := func(unstaged int) {
-		t.Helper()
-		if got, err := f.Audit(t.Context(), 0, false); err != nil || got.Unstaged != unstaged {
-			t.Fatalf("got %+v, %v, want %d unstaged", got, err, unstaged)
-		}
-	}
-	const unstage = `DELETE FROM weir.deliveries WHERE id = $1`
-	f.db.Exec(t, `SELECT setval('weir.outbox_id_seq', $1)`, manyIDs)
-	old := f.enqueue("old")
-	want(0)
-	f.force(unstage, old)
-	want(0)
-	f.db.Exec(t, `UPDATE weir.audits SET at = at - $1::interval`, roundsApart)
-	want(1)
-	f.db.Exec(t, `SELECT weir.mend($1)`, []int64{old})
-	want(0)
-	f.force(unstage, f.enqueue("new"))
-	want(1)
-}
-
 // pagesRead returns a counter of the pages of weir.deliveries that a transaction has read.
 func (f *fixture) pagesRead(tx pgx.Tx) int {
 	f.Helper()

@@ -13,6 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/burst"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -217,33 +220,39 @@ SELECT 'held', 'item-' || i, 'test', '1', '{"value": 1}' FROM generate_series(1,
 
 func periodicProbes(ctx context.Context) []burst.Probe {
 	lanes := []string{burst.Lane, "idle"}
-	retention := Retention{Accepted: true}
+	retention := purge.Retention{Accepted: true}
 	return []burst.Probe{
 		probe("survey", 0, func(s *Store) error { return errorOf(s.Survey(ctx, lanes)) }),
 		probe("oldest", 0, func(s *Store) error { return errorOf(s.Oldest(ctx, lanes)) }),
 		probe("overdue", 2*overdueMost, func(s *Store) error { return errorOf(s.Overdue(ctx, burst.Lane, time.Minute)) }),
 		probe("halts", 0, func(s *Store) error { return errorOf(s.Halts(ctx, burst.Lane)) }),
 		probe("unserved", 2000, func(s *Store) error { return some(s.Unserved(ctx, lanes)) }),
-		probe("attention", 0, func(s *Store) error { return errorOf(CountAttention(ctx, s.db)) }),
-		probe("glance", 0, func(s *Store) error { return Glance(ctx, s.db) }),
-		probe("in doubt", 0, func(s *Store) error { return errorOf(InDoubtExcept(ctx, s.db, nil)) }),
-		probe("refused", 0, func(s *Store) error { return errorOf(Refused(ctx, s.db)) }),
+		probe("attention", 0, func(s *Store) error { return errorOf(Inspect.CountAttention(ctx, s.db)) }),
+		probe("glance", 0, func(s *Store) error { return Inspect.Glance(ctx, s.db) }),
+		probe("in doubt", 0, func(s *Store) error { return errorOf(doubt.Except(ctx, s.db, nil)) }),
+		probe("refused", 0, func(s *Store) error { return errorOf(apart.Refused(ctx, s.db)) }),
 		probe("inherited", 0, func(s *Store) error { return errorOf(Inherited(ctx, s.db)) }),
 		probe("may have old", 2*wholeBacklog, func(s *Store) error {
 			return errorOf(s.MayHaveOld(ctx, burst.Lane, Age{Memory: 24 * time.Hour}))
 		}),
 		probe("old items", wholeBacklog, func(s *Store) error { return errorOf(s.OldItems(ctx)) }),
 		probe("unrecorded", wholeBacklog, func(s *Store) error { return errorOf(NewStore(s.db, DefaultPolicy()).Unrecorded(ctx)) }),
-		probe("audit", 0, func(s *Store) error { return errorOf(s.audit(ctx, time.Minute, true, 50, 0)) }),
 		probe("aged page", 0, func(s *Store) error {
-			_, _, _, err := s.AgedPage(ctx, time.Hour, 1000, 50)
+			_, _, _, err := purging(s).AgedPage(ctx, time.Hour, 1000, 50)
 			return err
 		}),
-		probe("remove", 0, func(s *Store) error { return errorOf(s.Remove(ctx, retention, 1000, 1005)) }),
-		probe("removable", 0, func(s *Store) error { return some(s.Removable(ctx, retention, 1000, 1005)) }),
-		probe("merge", 0, func(s *Store) error { return errorOf(s.Merge(ctx, burst.Lane, 0, 1000, 1050)) }),
+		probe("remove", 0, func(s *Store) error { return errorOf(purging(s).Remove(ctx, retention, 1000, 1005)) }),
+		probe("removable", 0, func(s *Store) error { return some(purging(s).Removable(ctx, retention, 1000, 1005)) }),
+		probe("merge", 0, func(s *Store) error { return errorOf(purging(s).Merge(ctx, burst.Lane, 0, 1000, 1050)) }),
 	}
 }
 
-// Glance is set by glance_test.go, which may import package inspect.
-var Glance func(context.Context, DB) error
+// Inspect has functions of package inspect. inspect_test.go sets them, since only it may import that package.
+var Inspect struct {
+	Glance         func(context.Context, DB) error
+	CountAttention func(context.Context, fetch.DB) (int64, error)
+	Attempts       func(context.Context, fetch.DB, int64) ([]Attempt, error)
+}
+
+// purging returns the statements of retention for a store's database.
+func purging(s *Store) purge.Store { return purge.Store{DB: s.db} }

@@ -5,7 +5,14 @@
 //	…send them…
 //	accepted, err := store.Accept(ctx, acceptances) // T2
 //
-// A program that embeds a relay needs only Item, Record, State, Policy and Order. The relay calls Store for it.
+// A program that embeds a relay needs only Item, Record, State, Policy and Order. The relay calls Store for it, whose
+// methods are the transitions, and the questions that a relay asks between them:
+//
+//	claiming      Claim, Sweep
+//	settling      Accept, Retry, Doubt, Reject, Quarantine
+//	by evidence   Confirm, Report, Clear, Distrust
+//	by a person   Recover, Requeue, Abandon, HoldAll, Hurry, Vouch
+//	what is due   Due, NextDue, Lookup, Survey
 //
 // The item's id and its lease_token, which rises by a random step at every claim, identify a claim. The database is
 // authoritative for everything: who holds an item (FOR UPDATE SKIP LOCKED), whose write wins (lease_token), what is due

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
-// An item is in doubt if a lost history may have had its identity, unless the destination says that it is new. Retention
+// An item is in doubt if a lost history may have had its identity, unless the destination says that it is new. purge.Retention
 // leaves it until a person has confirmed it.
 func TestInDoubt(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
@@ -50,12 +53,12 @@ func TestInDoubt(t *testing.T) {
 			t.Fatal(err)
 		}
 		var ref string
-		var doubt bool
-		err = f.pool.QueryRow(t.Context(), `SELECT coalesce(provider_ref, ''), `+InDoubtSQL+` IS TRUE FROM weir.deliveries d WHERE id = $1`, id).Scan(&ref, &doubt)
-		if err != nil || ref != tt.want || doubt != tt.doubt {
-			t.Errorf("%s: provider_ref %q, in doubt %t, %v", tt.what, ref, doubt, err)
+		var inDoubt bool
+		err = f.pool.QueryRow(t.Context(), `SELECT coalesce(provider_ref, ''), `+doubt.SQL+` IS TRUE FROM weir.deliveries d WHERE id = $1`, id).Scan(&ref, &inDoubt)
+		if err != nil || ref != tt.want || inDoubt != tt.doubt {
+			t.Errorf("%s: provider_ref %q, in doubt %t, %v", tt.what, ref, inDoubt, err)
 		}
-		removed, err := store.RemoveAll(t.Context(), Retention{Lane: lane, Keep: time.Hour, At: now.Add(48 * time.Hour), Accepted: true}, 1000)
+		removed, err := purging(store).RemoveAll(t.Context(), purge.Retention{Lane: lane, Keep: time.Hour, At: now.Add(48 * time.Hour), Accepted: true}, 1000)
 		if err != nil || (removed == 0) != tt.doubt {
 			t.Errorf("%s: removed %d, %v", tt.what, removed, err)
 		}
@@ -64,7 +67,7 @@ func TestInDoubt(t *testing.T) {
 			t.Errorf("%s: confirmed %v, %v", tt.what, confirmed, err)
 		}
 	}
-	if left, err := InDoubtExcept(t.Context(), f.pool, nil); err != nil || len(left) != 0 {
+	if left, err := doubt.Except(t.Context(), f.pool, nil); err != nil || len(left) != 0 {
 		t.Errorf("got %v, %v", left, err)
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
-	"unicode"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // Cause is the reason why an item wasn't accepted: a code for programs, and a line for people.
@@ -29,7 +29,7 @@ const maxProviderRef = 255
 
 // String returns the cause as last_error holds it: "code: detail", on one line, without control characters.
 func (c Cause) String() string {
-	code, detail := c.code(), cleanText(c.Detail, maxDetail)
+	code, detail := c.code(), sanitize.Printable(c.Detail, maxDetail)
 	if detail == "" {
 		return code
 	}
@@ -37,20 +37,7 @@ func (c Cause) String() string {
 }
 
 // code returns Code as columns hold it, never "".
-func (c Cause) code() string { return cmp.Or(cleanText(c.Code, maxCode), "unknown") }
-
-// cleanText returns s as one line of at most n characters. Characters that don't print become spaces: line ends, NUL,
-// which Postgres refuses, and marks that reverse the text after them on a terminal.
-func cleanText(s string, n int) string {
-	printable := strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(s, "�"))
-	runes := []rune(strings.TrimSpace(printable))
-	return strings.TrimSpace(string(runes[:min(n, len(runes))]))
-}
+func (c Cause) code() string { return cmp.Or(sanitize.Printable(c.Code, maxCode), "unknown") }
 
 var (
 	// ErrMappingChanged reports that the item has another mapping version than expected, so its payload was made by

@@ -2,7 +2,6 @@ package machine
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -37,31 +36,6 @@ SELECT e.name, o.age
 		return nil
 	})
 	return ages, err
-}
-
-// CountAttention returns how many items wait for a person, of all exporters.
-func CountAttention(ctx context.Context, db DB) (n int64, err error) {
-	return fetch.Value[int64](ctx, db, "items that wait for a person",
-		`SELECT count(*) FROM weir.deliveries WHERE attention`)
-}
-
-// ErrUnstaged reports that new items get no row in weir.deliveries, since the trigger that inserts it was dropped or
-// disabled. Test with errors.Is.
-var ErrUnstaged = errors.New("the trigger stage of weir.outbox was dropped or disabled, so new items are never sent: ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER stage, then run weir mend")
-
-// stagedSQL reports whether new items get their row in weir.deliveries.
-const stagedSQL = `
-       EXISTS (SELECT FROM pg_trigger t
-                 JOIN pg_proc p ON p.oid = t.tgfoid
-                WHERE t.tgrelid = 'weir.outbox'::regclass AND p.proname = 'stage' AND t.tgenabled IN ('O', 'A'))`
-
-// Staging returns ErrUnstaged if new items get no row in weir.deliveries.
-func (s *Store) Staging(ctx context.Context) error {
-	there, err := fetch.Value[bool](ctx, s.db, "find the trigger stage", `SELECT `+stagedSQL)
-	if err == nil && !there {
-		return ErrUnstaged
-	}
-	return err
 }
 
 // overdueMost limits how many of the oldest open items Overdue reads.

@@ -4,9 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgtype/zeronull"
-
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // History says which attempts a lane records in weir.attempts. The database records takeovers in any case.
@@ -98,41 +97,10 @@ func (s *Store) Note(ctx context.Context, lane string, attempts []Attempt) error
 		column(attempts, func(a *Attempt) float64 { return a.Seconds }),
 		column(attempts, func(a *Attempt) bool { return a.MayHaveArrived }),
 		column(attempts, func(a *Attempt) string { return a.Outcome }),
-		column(attempts, func(a *Attempt) string { return cleanText(a.Code, maxCode) }),
-		column(attempts, func(a *Attempt) string { return cleanText(a.Detail, maxAnswer) }),
-		column(attempts, func(a *Attempt) string { return cleanText(a.ProviderRef, maxProviderRef) }),
+		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.Code, maxCode) }),
+		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.Detail, maxAnswer) }),
+		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.ProviderRef, maxProviderRef) }),
 		column(attempts, func(a *Attempt) string { return a.Relay }),
 		lane, s.home.History, FirstAttemptsKept, LatestAttemptsKept)
-	return Wrap("record attempts", err)
-}
-
-// attemptsSQL makes one attempt of the two rows that a takeover and an outcome leave.
-const attemptsSQL = `
-SELECT a.item_id, a.lease_token, a.number, a.relay, a.claimed_at, a.at, a.seconds::numeric::float8, a.outcome, a.code, a.detail,
-       a.provider_ref, a.may_have_arrived,
-       (SELECT l.at FROM weir.attempts l WHERE (l.item_id, l.lease_token, l.outcome) = (a.item_id, a.lease_token, 'lost'))
-  FROM weir.attempts a
- WHERE (a.outcome <> 'lost' OR (SELECT count(*) FROM weir.attempts o WHERE (o.item_id, o.lease_token) = (a.item_id, a.lease_token)) = 1)`
-
-// Attempts returns the recorded attempts of an item, oldest first.
-func Attempts(ctx context.Context, db DB, id int64) ([]Attempt, error) {
-	return readAttempts(ctx, db, `
-   AND a.item_id = $1
- ORDER BY a.lease_token`, id)
-}
-
-// laneAttempts returns up to limit of the attempts that a lane has recorded since a time, newest first.
-func laneAttempts(ctx context.Context, db DB, lane string, since time.Time, limit int) ([]Attempt, error) {
-	return readAttempts(ctx, db, `
-   AND a.exporter = $1
-   AND a.at >= $2
- ORDER BY a.at DESC
- LIMIT $3`, lane, since, limit)
-}
-
-func readAttempts(ctx context.Context, db DB, which string, args ...any) ([]Attempt, error) {
-	return fetch.Fields(fetch.Rows(ctx, db, "read attempts", attemptsSQL+which, args...), func(a *Attempt) []any {
-		return []any{&a.ItemID, &a.Token, &a.Number, &a.Relay, (*zeronull.Timestamptz)(&a.ClaimedAt), &a.At, &a.Seconds,
-			&a.Outcome, &a.Code, &a.Detail, &a.ProviderRef, &a.MayHaveArrived, (*zeronull.Timestamptz)(&a.TakenOverAt)}
-	})
+	return fetch.Wrap("record attempts", err)
 }

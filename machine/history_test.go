@@ -27,7 +27,7 @@ func (f *fixture) note(outcome string, claims ...Ref) {
 
 func (f *fixture) history(id int64) []string {
 	f.Helper()
-	found, err := Attempts(f.Context(), f.pool, id)
+	found, err := Inspect.Attempts(f.Context(), f.pool, id)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -51,12 +51,6 @@ func TestAttemptsOfDeadRelays(t *testing.T) {
 	want := []string{"1 lost true", "2 retry true", "3 accepted true", "4 accepted false"}
 	if got := f.history(id); !slices.Equal(got, want) {
 		t.Errorf("want %q, got %q", want, got)
-	}
-	for lane, want := range map[string][]int{"stripe": {3, 4, 2}, "other": nil} {
-		found, err := laneAttempts(t.Context(), f.pool, lane, time.Time{}, 3)
-		if got := column(found, func(a *Attempt) int { return a.Number }); err != nil || !slices.Equal(got, want) {
-			t.Errorf("lane %s: want %v, got %v, %v", lane, want, got, err)
-		}
 	}
 }
 

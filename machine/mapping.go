@@ -70,7 +70,7 @@ func (s *Store) keepMapping(ctx context.Context, exporter string, m *Mapping) er
 		return nil
 	}
 	if _, err := s.db.Exec(ctx, keepMappingSQL, exporter, m.id, m.versions, m.rules); err != nil {
-		return Wrap("store the lane's mapping", err)
+		return fetch.Wrap("store the lane's mapping", err)
 	}
 	if _, mayRollBack := s.db.(pgx.Tx); !mayRollBack {
 		s.mappings.Store(key, true)

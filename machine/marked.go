@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // A claim that the client gives up may commit all the same, and then nobody has its items until their leases expire. If
@@ -41,5 +43,5 @@ SELECT pg_cancel_backend(pid)
 // CancelMarked cancels the statements with this mark that have run for longer than after.
 func (s *Store) CancelMarked(ctx context.Context, mark string, after time.Duration) error {
 	_, err := s.db.Exec(ctx, cancelMarkedSQL, comment(mark), toSeconds(after))
-	return Wrap("cancel a statement that hangs", err)
+	return fetch.Wrap("cancel a statement that hangs", err)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 )
 
 // No fingerprint tells every copy of a database from its original. So a row that says "unsent" only proves that this
@@ -144,7 +145,7 @@ RETURNING d.id`
 
 // Clear records that the provider didn't have the items, and makes them due (T13). It returns the ids that it changed.
 //
-// Errors: RowErrors, after the other items are changed.
+// If the database refuses some rows, the others are changed, and the error names those.
 func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {
 	return s.find(ctx, "clear", clearSQL, f)
 }
@@ -167,14 +168,14 @@ RETURNING d.id`
 
 // Distrust leaves old items that the provider's sums don't clear to a person (T14). It returns the ids that it changed.
 //
-// Errors: RowErrors, after the other items are changed.
+// If the database refuses some rows, the others are changed, and the error names those.
 func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
 	return s.find(ctx, "distrust", distrustSQL, f, f.Exposed, f.Cause.String())
 }
 
 // find writes a finding.
 func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
-	parts, err := Apart(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
+	parts, err := apart.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
 		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History, toSeconds(f.Memory)}, more...)...)
 	})
 	return slices.Concat(parts...), err
@@ -190,25 +191,4 @@ SELECT d.id
    AND d.state IN ('pending', 'leased')
    AND (d.cleared_at > greatest(o.inserted_at, $2::timestamptz - $3 * interval '1 second')) IS NOT TRUE`,
 		f.IDs, f.At, toSeconds(f.Memory))
-}
-
-// OldItems are the old items of a lane that have the same code.
-type OldItems struct {
-	Lane, Code string
-	Items      int64
-	Example    string // the last_error of one of them
-}
-
-const oldItemsSQL = `
-SELECT exporter, split_part(last_error, ':', 1), count(*), min(last_error)
-  FROM (SELECT exporter, last_error FROM (` + openFromSQL + `) o WHERE state = 'pending'
-         UNION ALL
-        SELECT exporter, last_error FROM weir.deliveries WHERE attention AND state = 'uncertain') d
- WHERE split_part(last_error, ':', 1) IN ('` + CodeAwaitingSums + `', '` + CodeUnverified + `', '` + CodeAlreadyCounted + `')
- GROUP BY 1, 2
- ORDER BY 1, 2`
-
-// OldItems counts the old items that wait for the provider's sums, or for a person.
-func (s *Store) OldItems(ctx context.Context) ([]OldItems, error) {
-	return fetch.Structs[OldItems](ctx, s.db, "count old items", oldItemsSQL, s.startsJSON())
 }

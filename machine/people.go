@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/doubt"
 )
 
 // These are the transitions by which people requeue, abandon or hold items that no relay is sending (T9, T11, T12): one
@@ -143,37 +142,23 @@ func (s *Store) operateAll(ctx context.Context, step string, by Operator, sql st
 	return s.changed(ctx, step, sql, append([]any{ids, tokens, identities, by.Actor, by.Reason, nil}, more...)...)
 }
 
-// Replacement is an abandoned item and the item that was enqueued instead.
-type Replacement struct{ Old, New int64 }
-
-// replacedSinceSQL returns the replacements of items that aren't fresh, and since when those items are exposed.
-const replacedSinceSQL = `
-SELECT coalesce(array_agg(added), '{}'), coalesce(array_agg(since), '{}')
-  FROM (SELECT r.added, coalesce(d.cleared_at, o.inserted_at) AS since
-          FROM unnest($1::bigint[], $2::bigint[]) r (gone, added)
-          JOIN weir.outbox o ON o.id = r.gone
-          JOIN weir.deliveries d ON d.id = r.gone) replaced
- WHERE since < now() - interval '15 minutes'`
-
-// Replaced records each replacement in weir.operations, at both of its items. A replacement is as old as the item that it
-// replaces (see Age). The old item's row has the to_state quarantined even if the item stays rejected: every release
-// knows a replaced item by that.
-func Replaced(ctx context.Context, db DB, all []Replacement, by Operator) error {
-	gone, added := column(all, func(r *Replacement) int64 { return r.Old }), column(all, func(r *Replacement) int64 { return r.New })
-	var ids []int64
-	var since []time.Time
-	rows := fetch.Rows(ctx, db, "read the replaced items", replacedSinceSQL, gone, added)
-	if err := rows.One(&ids, &since); err != nil {
-		return err
-	}
-	if err := Backdate(ctx, db, ids, since); err != nil {
-		return err
-	}
-	_, err := db.Exec(ctx, `
+const vouchSQL = seenSQL + `changed AS (
+    UPDATE weir.deliveries d
+       SET state = 'confirmed',
+           from_state = 'accepted',
+           confirmed_at = clock_timestamp()
+      FROM seen s
+     WHERE d.id = ANY (ARRAY[s.id])
+       AND d.lease_token = s.token
+       AND ` + doubt.SQL + `
+    RETURNING d.id
+)
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-SELECT $1, 'replace', l.id, (SELECT state FROM weir.deliveries WHERE id = r.gone), l.state, l.text || ': ' || $4
-  FROM unnest($2::bigint[], $3::bigint[]) WITH ORDINALITY r (gone, added, n)
- CROSS JOIN LATERAL (VALUES (1, r.gone, 'quarantined', 'replaced by item ' || r.added), (2, r.added, 'pending', 'replaces item ' || r.gone)) l (side, id, state, text)
- ORDER BY r.n, l.side`, by.Actor, gone, added, by.Reason)
-	return Wrap("record the replacements", err)
+SELECT $4, 'confirm', id, 'accepted', 'confirmed', $5 FROM changed
+RETURNING item_id`
+
+// Vouch confirms items in doubt on the word of a person who has compared them with the destination's records (T7). It
+// returns the ids that it changed.
+func (s *Store) Vouch(ctx context.Context, items []Version, by Operator) ([]int64, error) {
+	return s.operateAll(ctx, "confirm", by, vouchSQL, items)
 }

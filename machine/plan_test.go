@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -45,7 +46,7 @@ func statements() []planned {
 		{"abandon", abandonSQL, `bigint[], bigint[], bytea[], text, text, text, text[]`, `'{1}', '{1}', '{null}', 'a', 'r', null, '{rejected}'`, true},
 		{"hold", holdSQL, `bigint[], bigint[], bytea[], text, text, text, text`, `'{1}', '{1}', '{null}', 'a', 'r', null, 'held: r'`, true},
 		// The sort is of exporters and states, a handful.
-		{"remove", removeSQL, `bigint, bigint, float8, boolean, timestamptz, text, boolean, text[], float8, boolean`,
+		{"remove", purge.RemoveSQL, `bigint, bigint, float8, boolean, timestamptz, text, boolean, text[], float8, boolean`,
 			`0, 500, 3600, true, null, 'stripe', false, '{events}', 259200, false`, true},
 	}
 	for _, order := range Orders {

@@ -3,7 +3,6 @@ package machine
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"strings"
 	"time"
 )
@@ -119,10 +118,3 @@ SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.d
        d.provider_ref, d.accepted_at, d.confirmed_at, d.last_error, d.quarantine_reason, d.abandoned_at, d.abandoned_by,
        d.abandon_reason, clock_timestamp() AS now, ` + billedSQL + `
 %s%s LIMIT %d`
-
-// NameError reports a text that can't name any item.
-type NameError struct{ Name string }
-
-func (e *NameError) Error() string {
-	return fmt.Sprintf("%q is neither an id nor an identifier: write a number, or weir_ and 64 hex digits", e.Name)
-}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 )
 
 // Reported is an item that a provider's error report names.
@@ -91,7 +92,7 @@ func ParseIdentifier(identifier string) (identity [32]byte, ok bool) {
 // ReportApart rejects the accepted items among those that an error report names, after the report's own transaction has
 // failed. It returns the ids that it changed.
 //
-// Errors: RowErrors, after the other items are rejected.
+// If the database refuses some rows, the others are rejected, and the error names those.
 func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusal) ([]int64, error) {
 	type named struct {
 		Refusal
@@ -113,7 +114,7 @@ func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusa
 	if err != nil {
 		return nil, err
 	}
-	parts, err := Apart(ctx, db, items, func(n named) int64 { return n.id }, func(db DB, items []named) ([]int64, error) {
+	parts, err := apart.Each(ctx, db, items, func(n named) int64 { return n.id }, func(db DB, items []named) ([]int64, error) {
 		found, err := lockReported(ctx, db, from, column(items, func(n *named) [32]byte { return n.Identity }))
 		if err != nil {
 			return nil, err
@@ -121,7 +122,7 @@ func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusa
 		found = slices.DeleteFunc(found, func(r Reported) bool { return r.State != Accepted })
 		ids, err := NewStore(db, DefaultPolicy()).Report(ctx, from, column(items, func(n *named) Refusal { return n.Refusal }))
 		if err == nil && len(ids) != len(found) {
-			err = ErrUnchanged
+			err = apart.ErrUnchanged
 		}
 		return ids, err
 	})

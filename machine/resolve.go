@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/doubt"
 )
 
 // These transitions resolve what a delivery has left open: the provider's records confirm or reject accepted items (T7,
@@ -32,7 +34,7 @@ func (s *Store) Confirm(ctx context.Context, claims []Ref) ([]int64, error) {
 	return s.changed(ctx, "confirm", confirmSQL, ids, tokens)
 }
 
-// ConfirmEach is Confirm, but returns ErrUnchanged if it has skipped an item that is still accepted under its claim.
+// ConfirmEach is Confirm, but returns apart.ErrUnchanged if it has skipped an item that is still accepted under its claim.
 func (s *Store) ConfirmEach(ctx context.Context, claims []Ref) ([]int64, error) {
 	confirmed, err := s.Confirm(ctx, claims)
 	if err != nil || len(confirmed) == len(claims) {
@@ -46,7 +48,7 @@ SELECT d.id
  WHERE d.lease_token = s.token
    AND d.state = 'accepted'`, ids, tokens)
 	if len(skipped) > 0 {
-		err = Wrap("confirm", ErrUnchanged)
+		err = fetch.Wrap("confirm", apart.ErrUnchanged)
 	}
 	return confirmed, err
 }
@@ -134,7 +136,7 @@ WITH named AS MATERIALIZED (
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END,
            provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL + `
-                               THEN '` + perhapsDuplicate + `' END
+                               THEN '` + doubt.PerhapsDuplicate + `' END
       FROM named n
      WHERE d.id = ANY (ARRAY[n.id])
        AND d.lease_token = n.token

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
 // change is one transaction of the log: how many rows it deleted from each place, and what it announced.
@@ -106,14 +108,14 @@ SELECT coalesce(d.state, 'no delivery') || CASE WHEN o.id IS NULL THEN ' without
 func TestRemoveAnnouncesWhatItRemoves(t *testing.T) {
 	type counts = map[string]map[State]int64
 	tests := map[string]struct {
-		retention Retention
+		retention purge.Retention
 		removed   counts
 	}{
-		"confirmed": {Retention{Keep: time.Hour},
+		"confirmed": {purge.Retention{Keep: time.Hour},
 			counts{"stripe": {Confirmed: 1, Rejected: 1, Quarantined: 1}, "webhook": {Confirmed: 1}}},
-		"accepted too": {Retention{Keep: time.Hour, Accepted: true},
+		"accepted too": {purge.Retention{Keep: time.Hour, Accepted: true},
 			counts{"stripe": {Accepted: 1, Confirmed: 1, Rejected: 1, Quarantined: 1}, "webhook": {Confirmed: 1}}},
-		"nothing is old enough": {Retention{Keep: 101 * time.Hour, Accepted: true}, nil},
+		"nothing is old enough": {purge.Retention{Keep: 101 * time.Hour, Accepted: true}, nil},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -121,7 +123,7 @@ func TestRemoveAnnouncesWhatItRemoves(t *testing.T) {
 			f.populate()
 			want := f.left()
 			f.slot()
-			n, err := f.Remove(t.Context(), tt.retention, 0, 1000)
+			n, err := purging(f.Store).Remove(t.Context(), tt.retention, 0, 1000)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -151,7 +153,7 @@ func TestRemoveAnnouncesWhatItRemoves(t *testing.T) {
 			if !reflect.DeepEqual(log, wantLog) {
 				t.Errorf("log: want %+v, got %+v", wantLog, log)
 			}
-			if again, err := f.Remove(t.Context(), tt.retention, 0, 1000); err != nil || again != 0 {
+			if again, err := purging(f.Store).Remove(t.Context(), tt.retention, 0, 1000); err != nil || again != 0 {
 				t.Errorf("again: want nothing, got %d, %v", again, err)
 			}
 		})
@@ -175,7 +177,7 @@ func TestRemoveRolledBackAnnouncesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tx.Rollback(context.WithoutCancel(t.Context()))
-	if n, err := NewStore(tx, DefaultPolicy()).Remove(t.Context(), Retention{}, 0, 1000); err != nil || n == 0 {
+	if n, err := (purge.Store{DB: tx}).Remove(t.Context(), purge.Retention{}, 0, 1000); err != nil || n == 0 {
 		t.Fatalf("remove: %d, %v", n, err)
 	}
 	if err := tx.Rollback(t.Context()); err != nil {
@@ -209,13 +211,13 @@ func TestRemoveSpan(t *testing.T) {
 	if _, err := lock.Exec(t.Context(), `SELECT FROM weir.deliveries WHERE id = 4 FOR UPDATE`); err != nil {
 		t.Fatal(err)
 	}
-	if gone, err := f.Remove(t.Context(), Retention{}, 2, 5); err != nil || gone != 2 {
+	if gone, err := purging(f.Store).Remove(t.Context(), purge.Retention{}, 2, 5); err != nil || gone != 2 {
 		t.Errorf("(2, 5] with 4 locked: want 2 removed, got %d, %v", gone, err)
 	}
 	if err := lock.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if gone, err := f.Remove(t.Context(), Retention{}, 2, 5); err != nil || gone != 1 {
+	if gone, err := purging(f.Store).Remove(t.Context(), purge.Retention{}, 2, 5); err != nil || gone != 1 {
 		t.Errorf("afterwards: want 1 removed, got %d, %v", gone, err)
 	}
 	if got := f.left(); got[Confirmed] != 3 {
@@ -228,7 +230,7 @@ func TestRemoveAll(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	f.populate()
 	before := f.left()
-	n, err := f.RemoveAll(t.Context(), Retention{Keep: time.Hour, Accepted: true}, 2)
+	n, err := purging(f.Store).RemoveAll(t.Context(), purge.Retention{Keep: time.Hour, Accepted: true}, 2)
 	if err != nil || n != 5 {
 		t.Errorf("removed %d, %v, want 5", n, err)
 	}

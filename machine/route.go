@@ -1,11 +1,7 @@
 package machine
 
 import (
-	"context"
 	"encoding/json"
-	"time"
-
-	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Stripe takes events by two routes, single calls and a stream of batches. Nothing says that one recognises the other's
@@ -74,17 +70,4 @@ func (r *Routing) apply(v *variant, home Home, parameters []parameter) []paramet
 		parameters = append(parameters, parameter{"calls", o.Calls}, parameter{"busy", busy}, parameter{"meters", string(meters)})
 	}
 	return parameters
-}
-
-func streamingKind(exporter string) string { return "streaming/" + exporter }
-
-// NoteStreaming records that items of an exporter take the stream now.
-func (s *Store) NoteStreaming(ctx context.Context, exporter string) error {
-	return s.Remember(ctx, streamingKind(exporter), struct{}{})
-}
-
-// StreamedWithin reports whether NoteStreaming was called for an exporter within a time.
-func StreamedWithin(ctx context.Context, db DB, exporter string, within time.Duration) (bool, error) {
-	return fetch.Value[bool](ctx, db, "read when the stream was used",
-		`SELECT EXISTS (SELECT FROM weir.audits WHERE kind = $1 AND at > now() - $2::interval)`, streamingKind(exporter), within)
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
 // script is one transcript being replayed.
@@ -102,7 +104,7 @@ func (s *script) run(command string, words []string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		n, err := s.Remove(ctx, Retention{Keep: keep, Accepted: word(1) == "accepted"}, 0, 1000)
+		n, err := purging(s.Store).Remove(ctx, purge.Retention{Keep: keep, Accepted: word(1) == "accepted"}, 0, 1000)
 		return fmt.Sprintf("%d removed", n), err
 	case "show": // ITEM
 		return s.show(word(0))

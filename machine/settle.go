@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // To settle an item is to write the outcome of its delivery (T2 to T6). All these statements end with the same fence:
@@ -19,20 +20,16 @@ type Acceptance struct {
 	ProviderRef string // the provider's name for it, or ""; cut to one line of 255 characters
 	// Duplicate reports that the provider already had the item. provider_ref then begins with the word duplicate.
 	Duplicate bool
-	// New reports that the provider has said that it didn't. Otherwise the item may be in doubt: see InDoubtSQL.
+	// New reports that the provider has said that it didn't. Otherwise the item may be in doubt: see doubt.SQL.
 	New bool
 }
-
-// duplicateSQL is the condition that d, a row of weir.deliveries, is an accepted item that the provider already had, or
-// may have had, and that isn't confirmed yet. An index has it.
-const duplicateSQL = `starts_with(d.provider_ref, 'duplicate') AND d.confirmed_at IS NULL`
 
 func (a *Acceptance) reference() string {
 	ref := a.ProviderRef
 	if a.Duplicate {
 		ref = strings.TrimSpace("duplicate " + ref)
 	}
-	return cleanText(ref, maxProviderRef)
+	return sanitize.Printable(ref, maxProviderRef)
 }
 
 // Accept records that the provider took the items (T2). It returns the ids that it changed.

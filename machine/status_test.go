@@ -171,3 +171,17 @@ func TestSuccessors(t *testing.T) {
 		}
 	}
 }
+
+// Deliveries with nothing to send neither fill the pages of a sweep nor hide how long others have waited.
+func TestOrphansStarveNobody(t *testing.T) {
+	f := newFixture(t, DefaultPolicy())
+	f.backlog(300)
+	f.force(`DELETE FROM weir.outbox WHERE id <= 250`)
+	items, err := f.Sweep(t.Context(), Claimer{Exporter: "stripe", Owner: "w1"}, 0, 100)
+	if err != nil || len(items) != 50 {
+		t.Errorf("want the 50 that can be sent, got %d, %v", len(items), err)
+	}
+	if ages, err := f.Oldest(t.Context(), []string{"stripe"}); err != nil || ages["stripe"] <= 0 {
+		t.Errorf("want the age of the oldest that can be sent, got %v, %v", ages, err)
+	}
+}

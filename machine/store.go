@@ -5,13 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/internal/base/connect"
@@ -27,19 +24,14 @@ type Store struct {
 	db        DB
 	policy    Policy
 	home      Home
-	step      func() int64 // returns by how much a claim raises lease_token
-	mappings  *sync.Map    // has each keptMapping; the copies of a store share it
-	bookmarks *sync.Map    // has the *bookmarkKeeper of each exporter; likewise
-
-	starts       map[string]int64 // see From
-	messageLanes []string         // see WithMessageLanes
+	step      func() int64     // returns by how much a claim raises lease_token
+	mappings  *sync.Map        // has each keptMapping; the copies of a store share it
+	bookmarks *sync.Map        // has the *bookmarkKeeper of each exporter; likewise
+	starts    map[string]int64 // see From
 }
 
 // DB is a *pgxpool.Pool, a *pgx.Conn or a pgx.Tx.
-type DB interface {
-	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
-}
+type DB = fetch.Writer
 
 // NewStore returns a store that works on db.
 func NewStore(db DB, policy Policy) *Store {
@@ -159,12 +151,4 @@ func SessionParameters() map[string]string {
 		"jit": "off",
 	}
 	return connect.LimitWait(settings, connect.BriefWait)
-}
-
-// Wrap names the step that failed. It returns nil for nil.
-func Wrap(step string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", step, err)
 }

@@ -5,15 +5,16 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/server"
 )
 
 // Survey is what a relay regularly reads from the database, with one statement.
 type Survey struct {
 	Ahead    time.Duration // the database's clock minus this machine's; the error is at most half of the query's duration
-	Waits    time.Duration // see Unacknowledged
+	Waits    time.Duration // for how long commits have waited for a synchronous standby
 	Standbys string
-	Staged   bool // new items get their row in weir.deliveries; if not, see ErrUnstaged
-	// HalfSent names the waits of relays' sessions for the rest of a request: see EndHalfSent.
+	Staged   bool // new items get their row in weir.deliveries
+	// HalfSent names the waits of relays' sessions for the rest of a request.
 	HalfSent []string
 	// Oldest is the age of the oldest open item of each exporter that has any.
 	Oldest map[string]time.Duration
@@ -32,8 +33,8 @@ const attentionMost = 10000
 // surveySQL takes the SQL of lanesFrom.
 func surveySQL(lanes string) string {
 	return `
-SELECT clock_timestamp(), ` + waitsSQL + `, current_setting('synchronous_standby_names'), ` + stagedSQL + `,
-       ARRAY(SELECT wait FROM (` + halfSentSQL + `) h),
+SELECT clock_timestamp(), ` + server.WaitsSQL + `, current_setting('synchronous_standby_names'), ` + server.StagedSQL + `,
+       ARRAY(SELECT wait FROM (` + server.HalfSentSQL + `) h),
        e.name, oldest.age, coalesce(oldest.id, e.start),
        a.uncertain, a.rejected, a.quarantined
   FROM ` + lanes + `

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -202,13 +204,13 @@ func TestDocumentedRoles(t *testing.T) {
 		if err != nil || len(items) != 1 {
 			t.Fatalf("sweep: %v, %v", items, err)
 		}
-		if _, err := store.Remove(t.Context(), machine.Retention{}, 0, 10); err != nil {
+		if _, err := (purge.Store{DB: tx}).Remove(t.Context(), purge.Retention{}, 0, 10); err != nil {
 			t.Error(err)
 		}
-		if _, _, err := store.Compare(t.Context(), 0, 10); err != nil {
+		if _, _, err := audit.Compare(t.Context(), tx, 0, 10); err != nil {
 			t.Error(err)
 		}
-		if _, _, err := store.Mend(t.Context(), []int64{1}); err != nil {
+		if _, _, err := audit.Mend(t.Context(), tx, []int64{1}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
-	"github.com/weir-relay/weir/machine"
 )
 
 // These are the relay's audits of the items. weir.audits says whose turn each is.
@@ -47,7 +47,7 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	found, err := r.store.Audit(ctx, rest, count)
+	found, err := audit.Items(ctx, r.config.Pool, rest, count)
 	defer r.compared.Store(err == nil)
 	switch {
 	case count && err != nil:
@@ -60,7 +60,7 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if found.Incomplete != (machine.Incomplete{}) && r.halves == (HalvesStatus{}) {
+	if found.Incomplete != (audit.Incomplete{}) && r.halves == (HalvesStatus{}) {
 		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
 			"hint", "the triggers of weir.outbox didn't run for them: run weir mend", "problem", "lost.unstaged lost.orphaned")
 	}
@@ -98,7 +98,7 @@ func (r *Relay) auditCounts(ctx context.Context) (checkpoint.AuditResult, error)
 // recount calls auditCounts every AuditInterval, and soon after the counts have become inexact. It checks every so often.
 func (r *Relay) recount(every time.Duration) job.Job {
 	rest := r.config.AuditInterval
-	scan := machine.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
+	scan := audit.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
 		f, err := r.auditCounts(ctx)
 		if f.Drift != 0 {
 			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested(),

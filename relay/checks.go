@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/locks"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -56,11 +57,11 @@ const commitPatience = 5 * time.Second
 func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 	switch {
 	case seen.Waits > commitPatience:
-		r.trouble.failed(r.log, "", StepCommit, "commits don't finish", &machine.UnacknowledgedError{Standbys: seen.Standbys})
+		r.trouble.failed(r.log, "", StepCommit, "commits don't finish", &server.UnacknowledgedError{Standbys: seen.Standbys})
 	case r.trouble.fails("", StepCommit):
 		ctx, cancel := context.WithTimeout(ctx, commitPatience)
 		defer cancel()
-		if machine.TryCommit(ctx, r.config.Pool) == nil {
+		if server.TryCommit(ctx, r.config.Pool) == nil {
 			r.trouble.works(r.log, "", StepCommit)
 		}
 	}
@@ -77,14 +78,14 @@ func (r *Relay) billsPeaks(lane string) bool {
 // compareClocks compares the database's clock with the providers', or with this machine's if none of those is known.
 // ahead is how far it is ahead of this machine's.
 func (r *Relay) compareClocks(ahead time.Duration) {
-	wrong := &machine.ClockError{Ahead: ahead, Of: "this machine's"}
+	wrong := &server.ClockError{Ahead: ahead, Of: "this machine's"}
 	for _, l := range r.lanes {
 		provider, ok := l.sender.exporter.(exporter.Clocked)
 		if !ok {
 			continue
 		}
 		if theirs, known := provider.Ahead(); known {
-			wrong = &machine.ClockError{Ahead: ahead - theirs, Of: "the provider's of lane " + l.name, Peaks: r.billsPeaks(l.name)}
+			wrong = &server.ClockError{Ahead: ahead - theirs, Of: "the provider's of lane " + l.name, Peaks: r.billsPeaks(l.name)}
 			if wrong.Matters() {
 				break
 			}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
@@ -90,14 +92,15 @@ func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sie
 	defer cancel()
 	began := time.Now()
 	got, missing, failure := c.take(part.Rows, func(ids []int64) (items []machine.Item, err error) {
-		err = store.Try(ctx, part.Patience(), func(s *machine.Store) (err error) {
+		patience := part.Patience()
+		err = store.Try(ctx, patience.Statement, patience.Lock, func(s *machine.Store) (err error) {
 			items, err = s.Claim(ctx, c.claimant(), ids)
 			return err
 		})
 		return items, err
 	})
 	if failure == nil {
-		failure = machine.ErrUnchanged
+		failure = apart.ErrUnchanged
 	}
 	var left []due.Wake
 	err := c.due.ReadDue(ctx, store, missing, func(_ *machine.Item, w due.Wake) { left = append(left, w) })
@@ -105,14 +108,14 @@ func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sie
 		left = nil
 	}
 	unclaimed := c.refused.unclaimed
-	unclaimed.Tried(part, left, machine.Wrap("it can't be sent", failure), began, time.Now())
+	unclaimed.Tried(part, left, fetch.Wrap("it can't be sent", failure), began, time.Now())
 	if c.peers != nil && unclaimed.Explain(ctx, c.config.Pool, time.Now()) {
 		c.reportRefused()
 	}
 	if err != nil {
 		return got, err
 	}
-	failedAgain := len(left) > 0 && part.Tries > 1 && !errors.Is(failure, machine.ErrUnchanged)
+	failedAgain := len(left) > 0 && part.Tries > 1 && !errors.Is(failure, apart.ErrUnchanged)
 	switch {
 	case failedAgain && left[0].ID > c.sieving.newestClaimed: // nothing shows that the claim of any other item would work
 		c.sieving.newestIsRefused = true

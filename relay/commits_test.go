@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -58,7 +59,7 @@ func TestNothingIsClaimedWhileCommitsWait(t *testing.T) {
 	r := start(t, db.URL(), newProvider(), func(c *Config) { c.Replication.StatusInterval = time.Hour })
 	r.streams(t)
 	pgtest.Eventually(t, patience, func() bool { return r.lanes[0].checked() != nil }) // that check would end the trouble
-	r.trouble.failed(quiet(), "", StepCommit, "", &machine.UnacknowledgedError{})
+	r.trouble.failed(quiet(), "", StepCommit, "", &server.UnacknowledgedError{})
 	r.due.Sweep(due.Regular) // it may be waiting within a turn that began before
 	enqueue(t, db.Pool(), "a", 1)
 	enqueue(t, db.Pool(), "b", 1)

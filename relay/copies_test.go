@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -180,11 +181,11 @@ func (c copied) test(t *testing.T, provider *forgetful) {
 	case c.half:
 		// Nothing but the new usage and what was reported again, until a person has it mended.
 		eventually(t, pool, map[machine.State]int{machine.Accepted: usages, machine.Uncertain: usages})
-		torn, _, err := r.store.Compare(t.Context(), 0, 1000)
+		torn, _, err := audit.Compare(t.Context(), r.config.Pool, 0, 1000)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := r.store.Mend(t.Context(), torn.Unstaged); err != nil {
+		if _, _, err := audit.Mend(t.Context(), r.config.Pool, torn.Unstaged); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, pool, map[machine.State]int{machine.Accepted: usages, machine.Uncertain: usages, machine.Quarantined: 2 * usages})

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
@@ -43,7 +45,7 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 	beside.Go(func() { r.peers.Run(present, time.Now().Add(home.PresentEvery)) })
 	beside.Go(func() { job.Run(present, r.log, r.homeJob()) })
 
-	errs := []error{r.store.Staging(ctx)}
+	errs := []error{server.Staging(ctx, r.config.Pool)}
 	for _, enqueue := range first {
 		errs = append(errs, enqueue(ctx))
 	}
@@ -62,7 +64,7 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 	var total PassResult
 	for _, d := range drains {
 		total.add(d.result)
-		errs = append(errs, machine.Wrap("relay: lane "+d.name, d.err))
+		errs = append(errs, fetch.Wrap("relay: lane "+d.name, d.err))
 	}
 	return total, errors.Join(errs...)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -49,7 +50,7 @@ func TestFailedCheckIsNoAttempt(t *testing.T) {
 			if !strings.Contains(lastError, "not sent") || !strings.Contains(lastError, tt.quoted) || strings.Contains(lastError, "Post") {
 				t.Errorf("the item's last error is %q", lastError)
 			}
-			if attempts, err := machine.Attempts(t.Context(), db.Pool(), 1); err != nil || len(attempts) > 0 {
+			if attempts, err := inspect.Attempts(t.Context(), db.Pool(), 1); err != nil || len(attempts) > 0 {
 				t.Errorf("the item was never sent, and has the attempts %+v, %v", attempts, err)
 			}
 			lane := r.Status().Lanes[0]

@@ -23,8 +23,7 @@ type hangGuard struct {
 // with short time-outs, since that costs round trips.
 func (g hangGuard) run(ctx context.Context, store *machine.Store, wary bool, do func(context.Context, *machine.Store) error) error {
 	if wary {
-		patience := machine.Patience{Statement: sieve.WaryTimeout, Lock: sieve.LockTimeout}
-		return store.Try(ctx, patience, func(s *machine.Store) error { return do(ctx, s) })
+		return store.Try(ctx, sieve.WaryTimeout, sieve.LockTimeout, func(s *machine.Store) error { return do(ctx, s) })
 	}
 	watching, stop := context.WithCancel(ctx)
 	defer stop()

@@ -20,7 +20,7 @@ func (r *Relay) Parked(ctx context.Context, limit int) ([]*machine.Record, error
 
 // Item returns an item in any state. name is its identifier, or its id in decimal digits: outbox.Receipt has both.
 //
-// Errors: machine.ErrNotFound, *machine.NameError.
+// Errors: machine.ErrNotFound, *inspect.NameError.
 func (r *Relay) Item(ctx context.Context, name string) (*machine.Record, error) {
 	id, err := inspect.FindID(ctx, r.config.Pool, name)
 	if err != nil {

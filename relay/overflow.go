@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
@@ -311,7 +312,7 @@ func (o *overflow) noteStreaming(ctx context.Context) {
 	o.noted.set(time.Now())
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout.Check)
 	defer cancel()
-	if err := o.sender.store.NoteStreaming(ctx, o.sender.name); err != nil {
+	if err := audit.NoteStreaming(ctx, o.sender.config.Pool, o.sender.name); err != nil {
 		o.sender.log.Debug("the use of the stream isn't recorded", "error", err)
 		o.noted.set(time.Time{})
 	}

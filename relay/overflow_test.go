@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -152,7 +153,7 @@ func TestOnlyWhatWouldWaitOverflows(t *testing.T) {
 	if err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.attempts`).Scan(&refused); err != nil || refused != 0 {
 		t.Errorf("%d attempts have failed: %v", refused, err)
 	}
-	if noted, err := machine.StreamedWithin(t.Context(), db.Pool(), "stripe", time.Hour); !noted {
+	if noted, err := audit.StreamedWithin(t.Context(), db.Pool(), "stripe", time.Hour); !noted {
 		t.Errorf("nothing will poll the error reports: %v", err)
 	}
 }

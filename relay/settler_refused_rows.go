@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
@@ -33,7 +35,7 @@ func (s *settler) writeNextPart(ctx context.Context) bool {
 	began := time.Now()
 	store, batch := s.ofThisHistory(part.Rows)
 	left, failure := s.tryPart(ctx, store, batch, part.Patience())
-	unwritten.Tried(part, left, machine.Wrap("its outcome can't be written", failure), began, time.Now())
+	unwritten.Tried(part, left, fetch.Wrap("its outcome can't be written", failure), began, time.Now())
 	s.observers.emit(settleEnded{batch: part.Rows, waiting: left, began: began})
 	if len(left) < len(part.Rows) {
 		for _, one := range part.Rows {
@@ -55,12 +57,12 @@ func (s *settler) writeNextPart(ctx context.Context) bool {
 }
 
 // tryPart writes a part of the sieve once, and returns the outcomes that still wait, and why.
-func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []settlement, patience machine.Patience) (left []settlement, failure error) {
+func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []settlement, patience apart.Patience) (left []settlement, failure error) {
 	if len(batch) == 0 {
 		return nil, nil
 	}
 	left, failure, err := s.tryWrite(ctx, store, batch, false, func(ctx context.Context, do func(context.Context, *machine.Store) error) error {
-		return store.Try(ctx, patience, func(inTransaction *machine.Store) error { return do(ctx, inTransaction) })
+		return store.Try(ctx, patience.Statement, patience.Lock, func(inTransaction *machine.Store) error { return do(ctx, inTransaction) })
 	})
 	if err != nil {
 		wait(ctx, sieve.FirstPause)
@@ -73,9 +75,9 @@ func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []set
 func (s *settler) renewLeases(ctx context.Context, store *machine.Store, refused []settlement) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
-	patience := machine.Patience{Statement: sieve.PartTimeout, Lock: sieve.LockTimeout}
+	patience := apart.Patience{Statement: sieve.PartTimeout, Lock: sieve.LockTimeout}
 	// If this is refused too, so is most likely another relay's claim.
-	_ = store.Try(ctx, patience, func(inTransaction *machine.Store) error {
+	_ = store.Try(ctx, patience.Statement, patience.Lock, func(inTransaction *machine.Store) error {
 		return inTransaction.Renew(ctx, claims(refused), s.store.Policy().Lease+2*sieve.LongestPause)
 	})
 }

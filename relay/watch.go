@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
@@ -62,7 +63,7 @@ type watcher struct {
 }
 
 func newWatcher(r *Relay) *watcher {
-	return &watcher{Relay: r, every: r.checkEvery(), halfSent: takeover.HalfSent{Store: r.store, Log: r.log}}
+	return &watcher{Relay: r, every: r.checkEvery(), halfSent: takeover.HalfSent{DB: r.config.Pool, Log: r.log}}
 }
 
 // check makes the checks that are due, whose failures are troubles. It returns the result of the audit of items.
@@ -82,7 +83,7 @@ func (w *watcher) check(ctx context.Context) error {
 	switch err := w.checkItems(ctx, people); {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case err != nil && !errors.Is(err, machine.ErrUnstaged):
+	case err != nil && !errors.Is(err, server.ErrUnstaged):
 		w.trouble.failed(w.log, "", StepLook, "the relay can't read or claim items", w.named(ctx, err))
 		for _, l := range w.lanes {
 			l.lastCheck.Store(nil)
@@ -193,7 +194,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	}
 	r.compareClocks(seen.Ahead)
 	if !seen.Staged {
-		return machine.ErrUnstaged
+		return server.ErrUnstaged
 	}
 	return nil
 }

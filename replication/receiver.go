@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
@@ -212,7 +212,7 @@ func (r *receiver) finish(ctx context.Context) error {
 	r.wire.writeTimeout = r.config.FlushTimeout
 	var flushed error
 	if store, ok := r.positions.(Flusher); ok {
-		flushed = machine.Wrap("flush the position store", store.Flush(ctx))
+		flushed = fetch.Wrap("flush the position store", store.Flush(ctx))
 	}
 	told := r.tell(time.Now(), false)
 	if told == nil {

@@ -39,7 +39,7 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 	if err != nil {
 		return nil, err
 	}
-	attempts, err := machine.Attempts(ctx, db, id)
+	attempts, err := inspect.Attempts(ctx, db, id)
 	if err != nil {
 		return nil, err
 	}

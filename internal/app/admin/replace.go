@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -111,7 +112,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filte
 			maps.Copy(a.Moved, moved)
 			return replaceAll(ctx, tx, ready, act.By)
 		})
-		return machine.Wrap("replace: nothing was done", err)
+		return fetch.Wrap("replace: nothing was done", err)
 	})
 }
 
@@ -254,7 +255,7 @@ func Sendable(it outbox.Item, now time.Time) error {
 
 // replaceAll abandons the old items and enqueues the new ones.
 func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Operator) error {
-	saw, items, pairs := make([]machine.Version, len(all)), make([]outbox.Item, len(all)), make([]machine.Replacement, len(all))
+	saw, items, pairs := make([]machine.Version, len(all)), make([]outbox.Item, len(all)), make([]action.Replacement, len(all))
 	var counted []int64
 	for i, s := range all {
 		saw[i] = s.saw
@@ -283,7 +284,7 @@ func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Oper
 		if r.Existing {
 			return fmt.Errorf("item %d already has the subject_ref %s: choose another one", r.ID, all[i].New.SubjectRef)
 		}
-		all[i].NewID, pairs[i] = r.ID, machine.Replacement{Old: all[i].Old, New: r.ID}
+		all[i].NewID, pairs[i] = r.ID, action.Replacement{Old: all[i].Old, New: r.ID}
 	}
-	return machine.Replaced(ctx, tx, pairs, by)
+	return action.Replaced(ctx, tx, pairs, by)
 }

@@ -14,9 +14,12 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -66,12 +69,12 @@ type Status struct {
 
 // Status returns an overview. It takes the number of items from the last checkpoint, or with recount, from the table.
 func (db *Database) Status(ctx context.Context, recount bool) (s *Status, err error) {
-	defer func() { err = machine.Wrap("status", err) }()
+	defer func() { err = fetch.Wrap("status", err) }()
 	s = &Status{Counted: "checkpoint", Oldest: map[string]float64{}, Provider: db.Settings.Provider}
-	if s.Now, err = machine.Now(ctx, db); err != nil {
+	if s.Now, err = server.Now(ctx, db); err != nil {
 		return nil, err
 	}
-	if s.Attention, err = machine.CountAttention(ctx, db); err != nil {
+	if s.Attention, err = inspect.CountAttention(ctx, db); err != nil {
 		return nil, err
 	}
 	view, found, err := checkpoint.Load(ctx, db, db.Settings.Replication.Slot)

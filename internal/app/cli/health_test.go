@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -34,7 +35,7 @@ INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, 
 VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs', '{}', '{}', 7)`)
 	stage(t, db, "deleted", machine.Confirmed)
 	db.Exec(t, `SET LOCAL session_replication_role = replica; DELETE FROM weir.outbox WHERE subject_ref = 'deleted'`)
-	if _, err := machine.NewStore(db.Pool(), machine.DefaultPolicy()).Audit(t.Context(), 0, false); err != nil {
+	if _, err := audit.Items(t.Context(), db.Pool(), 0, false); err != nil {
 		t.Fatal(err)
 	}
 	var findings []doctor.Finding

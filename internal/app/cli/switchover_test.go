@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // switched is a database whose standby has just been promoted.
@@ -131,7 +131,7 @@ func TestMessagesInDoubtHideNoUsage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	s := afterSwitchover(t, map[string]string{"events": "remove: never", "usage": "bills: true"})
-	s.enqueue("events", 3, machine.DoubtsMost+2)
+	s.enqueue("events", 3, doubt.Most+2)
 	s.db.Exec(t, `SET LOCAL session_replication_role = replica;
 UPDATE weir.deliveries
    SET state = 'accepted', accepted_at = now(), provider_ref = 'duplicate?'

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,11 +30,11 @@ const (
 const defaultKeep = 400 * 24 * time.Hour
 
 // Removals returns the rules of the lanes that remove items, in the order of their names.
-func (c *Config) Removals() (rules []machine.Retention) {
+func (c *Config) Removals() (rules []purge.Retention) {
 	for name, l := range sorted.Map(c.Lanes) {
 		if l.Remove != "never" {
 			accepted := l.Remove == "accepted"
-			rules = append(rules, machine.Retention{
+			rules = append(rules, purge.Retention{
 				Lane: name, Keep: l.Keep, Accepted: accepted, KeepAbandoned: !accepted, ForgetIdentities: l.ForgetIdentities,
 			})
 		}
@@ -47,7 +48,7 @@ func (l *Lane) IsBroker() bool { return slices.Contains([]string{"kafka", "nats"
 
 // RemovalsIn returns the Removals that apply to a database. Relays of release 77ac999 kept every item, so a database with
 // its items loses none by a default: the lanes that set neither remove nor keep are returned as unasked instead.
-func (c *Config) RemovalsIn(ctx context.Context, db machine.DB) (rules []machine.Retention, unasked []string, err error) {
+func (c *Config) RemovalsIn(ctx context.Context, db machine.DB) (rules []purge.Retention, unasked []string, err error) {
 	isInherited := sync.OnceValues(func() (bool, error) { return machine.Inherited(ctx, db) })
 	for _, rule := range c.Removals() {
 		inherited := false

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -83,7 +84,7 @@ func (p *plant) relay(own ...relay.LaneConfig) (stop func()) {
 
 func (p *plant) audit() {
 	p.t.Helper()
-	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Audit(p.t.Context(), 0, false)
+	_, err := audit.Items(p.t.Context(), p.pool, 0, false)
 	p.ok(err)
 	settings := *p.admin.Settings
 	settings.Usage.Meters = map[string]count.Meter{"tokens": {}}

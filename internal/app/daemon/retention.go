@@ -22,15 +22,15 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/collect/ingest"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
-	"github.com/weir-relay/weir/machine"
 )
 
 // remover removes the rows that the settings say are old enough.
 type remover struct {
 	*work
-	store *machine.Store
+	store purge.Store
 	lanes []*removingLane
 
 	// What the database says of the lanes is read once in each retention.interval.
@@ -54,7 +54,7 @@ type removingLane struct {
 func (w *work) remover() *remover {
 	r := &remover{
 		work:  w,
-		store: machine.NewStore(w.Pool, w.Settings.Policy),
+		store: purge.Store{DB: w.Pool},
 		removed: w.metrics.Counter("retention_removed_total",
 			"Rows that this relay has removed because of their age.",
 			"table"),
@@ -178,7 +178,7 @@ func (r *remover) readLanes(ctx context.Context) error {
 			return err
 		}
 		l.Rule.ForgetIdentities = forgets && purposes[l.Rule.Lane].OnlyMessages()
-		l.Store = r.store.WithMessageLanes(purposes.MessageLanes())
+		l.Store.MessageLanes = purposes.MessageLanes()
 	}
 	r.unasked = unasked
 	r.readAt = time.Now()

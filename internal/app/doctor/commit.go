@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/server"
 )
 
 // commit is the check of weir doctor that a commit completes. If a synchronous standby is gone, everything else works,
@@ -17,7 +17,7 @@ func (d *Doctor) commit(ctx context.Context) {
 	done := make(chan error, 1)
 	trying, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	crash.Go(func() { done <- machine.TryCommit(trying, d.db) })
+	crash.Go(func() { done <- server.TryCommit(trying, d.db) })
 	select {
 	case err := <-done:
 		if err != nil {
@@ -26,11 +26,11 @@ func (d *Doctor) commit(ctx context.Context) {
 		}
 		d.ok(check, "completes")
 	case <-time.After(5 * time.Second):
-		waits, standbys, err := machine.Unacknowledged(ctx, d.db)
+		waits, standbys, err := server.Unacknowledged(ctx, d.db)
 		switch {
 		case d.failed(check, err):
 		case waits > 0:
-			stalled := &machine.UnacknowledgedError{Standbys: standbys}
+			stalled := &server.UnacknowledgedError{Standbys: standbys}
 			d.add(check, Fail, stalled.Fix(), "%v", stalled)
 		default:
 			d.add(check, Fail, "look up the wait_event of weir's sessions in pg_stat_activity", "takes longer than 5 seconds")

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
 // This file estimates the size at which weir's tables will level off.
@@ -41,7 +41,7 @@ type forecast struct {
 }
 
 // disk reports the forecast of each busy lane, of raw usage, and their sum.
-func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
+func (d *Doctor) disk(ctx context.Context, rules []purge.Retention) {
 	const check = "disk"
 	early, err := d.readEarlyInflows(ctx)
 	if d.failed(check, err) {
@@ -56,7 +56,7 @@ func (d *Doctor) disk(ctx context.Context, rules []machine.Retention) {
 		return
 	}
 	removes := func(lane string) bool {
-		return slices.ContainsFunc(rules, func(r machine.Retention) bool {
+		return slices.ContainsFunc(rules, func(r purge.Retention) bool {
 			return r.Lane == lane && (r.Accepted || d.Config.Confirms(lane))
 		})
 	}

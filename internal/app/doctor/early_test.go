@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Doctor says what an every of a second costs. Many events are worth a note, and no more.
@@ -42,7 +42,7 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 			t.Fatal(err)
 		}
 		d := &Doctor{Config: settings, db: db.Pool()}
-		d.disk(t.Context(), []machine.Retention{{Lane: "stripe", Keep: settings.Lanes["stripe"].Keep}})
+		d.disk(t.Context(), []purge.Retention{{Lane: "stripe", Keep: settings.Lanes["stripe"].Keep}})
 		got := map[Level]string{}
 		for _, f := range d.findings {
 			got[f.Level] += f.What + ": " + f.Fix + "\n"

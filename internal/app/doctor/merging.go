@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file finds what keeps merging from saving disk space: too few requests for sums, and indexes that stay large.
@@ -24,7 +24,7 @@ const (
 	largeWaste   = 10 << 30
 )
 
-func (d *Doctor) merging(ctx context.Context, rules []machine.Retention) {
+func (d *Doctor) merging(ctx context.Context, rules []purge.Retention) {
 	if d.Config.Usage.MergeAfter == 0 {
 		return
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -85,7 +85,7 @@ func (d *Doctor) halves(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var unstaged, orphaned int
-	upTo, err := machine.NewStore(d.db, machine.DefaultPolicy()).Mismatches(bounded, func(found machine.Mismatch) {
+	upTo, err := audit.Mismatches(bounded, d.db, func(found audit.Mismatch) {
 		unstaged += len(found.Unstaged)
 		orphaned += len(found.Orphaned)
 	})

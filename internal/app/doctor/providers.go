@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Providers asks the destination of each lane whether it would accept items: once, however many databases are examined.
@@ -146,7 +146,7 @@ func (d *Doctor) providers(ctx context.Context) {
 	for _, l := range d.Providers.lanes() {
 		if c, ok := l.exporter.(exporter.Clocked); ok && d.ahead != nil {
 			theirs, known := c.Ahead()
-			wrong := &machine.ClockError{Ahead: *d.ahead - theirs, Of: "the provider's"}
+			wrong := &server.ClockError{Ahead: *d.ahead - theirs, Of: "the provider's"}
 			for _, m := range d.Config.Usage.Meters {
 				wrong.Peaks = wrong.Peaks || m.Lane == l.lane && (m.Aggregate == "max" || m.Aggregate == "unique")
 			}

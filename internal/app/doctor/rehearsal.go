@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -139,11 +140,11 @@ type rehearsal struct {
 
 // stage enqueues an item if the role may do that. A relay's role need not.
 func (r *rehearsal) stage(ctx context.Context) error {
-	if err := r.store.Staging(ctx); err != nil {
+	if err := server.Staging(ctx, r.tx); err != nil {
 		return err
 	}
 	err := pgx.BeginFunc(ctx, r.tx, func(tx pgx.Tx) (err error) {
-		r.staged, err = machine.StageRehearsal(ctx, tx, r.lane)
+		r.staged, err = stageRehearsal(ctx, tx, r.lane)
 		return err
 	})
 	if pgerr.Missing(err) {
@@ -253,4 +254,14 @@ func (r *rehearsal) join(ctx context.Context) error {
 		_, _, err := home.Present(ctx, tx, home.Relay{Owner: "weir doctor", Version: r.version, StartedAt: time.Now(), Lanes: map[string]home.Lane{}})
 		return err
 	})
+}
+
+// stageRehearsal enqueues an item with which doctor tries claims and settles, and returns its id. It must be
+// rolled back.
+func stageRehearsal(ctx context.Context, tx pgx.Tx, exporter string) (id int64, err error) {
+	err = tx.QueryRow(ctx, `
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, mode, mapping_version, payload)
+VALUES ('weir doctor', 'rehearsal', gen_random_uuid()::text, $1, 'test', '1', '{"attribution": "unresolved"}')
+RETURNING id`, exporter).Scan(&id)
+	return id, fetch.Wrap("enqueue", err)
 }

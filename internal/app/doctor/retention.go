@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
 // oldestChecked is how many of the oldest items the check of retention looks at.
@@ -28,7 +28,7 @@ func (d *Doctor) retention(ctx context.Context) {
 			choose = "run weir reconcile list, and resolve the hours that differ"
 		}
 		rule.Keep += retention.SettledWithin + 2*d.Config.Retention.Interval // by then a relay has come by
-		old, err := retention.Count(ctx, machine.NewStore(d.db, d.Config.Policy), rule, oldestChecked)
+		old, err := retention.Count(ctx, purge.Store{DB: d.db}, rule, oldestChecked)
 		switch {
 		case d.failed(check, err):
 			return

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/server"
 )
 
 // roles says who runs weir doctor, and whose privileges it judges.
@@ -105,7 +105,7 @@ func (d *Doctor) lacksStreamURL() bool {
 // obstacles stands in for the rehearsal if a person runs weir doctor. It reads from the catalogs what would stop a relay.
 func (d *Doctor) obstacles(ctx context.Context) {
 	d.relayLogin(ctx)
-	if err := machine.NewStore(d.db, d.Config.Policy).Staging(ctx); err != nil {
+	if err := server.Staging(ctx, d.db); err != nil {
 		d.add(rehearsalCheck, Fail, Explain(err), "a relay can't stage an item: %s", pgerr.Text(err))
 	}
 	fixes, err := fetch.Values[string](ctx, d.db, "read publications", unpublishable)

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -60,12 +60,12 @@ const (
 )
 
 // clock compares the server's clock with this machine's. The server read its clock between before and after.
-func (d *Doctor) clock(server, before, after time.Time) {
-	offset := server.Sub(before.Add(after.Sub(before) / 2))
+func (d *Doctor) clock(read, before, after time.Time) {
+	offset := read.Sub(before.Add(after.Sub(before) / 2))
 	slack := after.Sub(before) / 2
 	d.ahead = &offset
-	if offset.Abs() > slack+machine.ClockMost {
-		wrong := &machine.ClockError{Ahead: offset, Of: "this machine's"}
+	if offset.Abs() > slack+server.ClockMost {
+		wrong := &server.ClockError{Ahead: offset, Of: "this machine's"}
 		d.add("clock", Fail, wrong.Fix(), "%v", wrong)
 		return
 	}

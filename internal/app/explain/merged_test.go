@@ -12,13 +12,13 @@ import (
 	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // busy gives some meters three confirmed items in each of the first hours of the second day, and two series in the last.
@@ -112,7 +112,7 @@ func TestMergingChangesNoFigure(t *testing.T) {
 
 	const left = `SELECT concat(EXISTS (TABLE weir.merged_items), EXISTS (TABLE weir.removed_items))`
 	same(t, w.text(left), "tf")
-	_, err := machine.NewStore(w.pool, machine.DefaultPolicy()).RemoveAll(t.Context(), machine.Retention{Keep: day}, 1000)
+	_, err := purge.Store{DB: w.pool}.RemoveAll(t.Context(), purge.Retention{Keep: day}, 1000)
 	w.must(err)
 	same(t, w.text(left), "ft")
 }
@@ -139,7 +139,7 @@ func TestItemsOfTheLastDayStayWhole(t *testing.T) {
 	w := newWorld(t)
 	w.exec(`DELETE FROM weir.edges`)
 	w.busy(1, "tokens")
-	store := machine.NewStore(w.pool, machine.DefaultPolicy())
+	store := purge.Store{DB: w.pool}
 	for _, tt := range []struct{ age, merged string }{{"23 hours", "0"}, {"25 hours", "4"}} {
 		w.force(`UPDATE weir.deliveries SET accepted_at = now() - interval '` + tt.age + `', confirmed_at = now()`)
 		merged, err := store.Merge(t.Context(), "stripe", 2*day, 0, 1000)

@@ -161,7 +161,7 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 	err = r.sources.each(ctx, func(ctx context.Context, d *source) error {
 		return pgx.BeginTxFunc(ctx, d.Pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, hashingSQL); err != nil {
-				return machine.Wrap("read usage", err)
+				return fetch.Wrap("read usage", err)
 			}
 			return r.readUsage(ctx, tx, d, bounds, c.fixed())
 		})

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -81,7 +82,7 @@ func ExitHelp() (text string) {
 // Misused reports whether err is a mistake on the command line or in a lane's settings.
 func Misused(err error) bool {
 	var input action.InputError
-	var name *machine.NameError
+	var name *inspect.NameError
 	var lane *lanes.SettingsError
 	return errors.As(err, &input) || errors.As(err, &name) || errors.As(err, &lane)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count/store"
@@ -45,14 +46,14 @@ const (
 	LookIdle = 90 * time.Second
 )
 
-func (a *Auditor) scans() []*machine.Scan {
+func (a *Auditor) scans() []*audit.Scan {
 	in := Inspection{DB: a.DB, Settings: a.Settings, Slot: a.Settings.Replication.Slot, Checks: a.Checks}
-	problems := &machine.Scan{Kind: "problems", Least: LookBusy, Most: alertsRest, Idle: LookIdle}
+	problems := &audit.Scan{Kind: "problems", Least: LookBusy, Most: alertsRest, Idle: LookIdle}
 	problems.Run = func(ctx context.Context) (any, error) { return in.Problems(ctx), ctx.Err() }
 	if !in.Counts() {
-		return []*machine.Scan{problems}
+		return []*audit.Scan{problems}
 	}
-	meters := &machine.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: idleRest}
+	meters := &audit.Scan{Kind: "meters", Least: time.Minute, Most: longestRest, Idle: idleRest}
 	meters.Run = func(ctx context.Context) (any, error) {
 		began := time.Now()
 		found := in.MeterProblems(ctx)
@@ -63,7 +64,7 @@ func (a *Auditor) scans() []*machine.Scan {
 	for name := range a.Settings.Usage.Meters {
 		events[name] = a.Settings.Event(name)
 	}
-	usage := &machine.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: idleRest}
+	usage := &audit.Scan{Kind: "usage", Least: 10 * time.Second, Most: longestRest, Idle: idleRest}
 	usage.Run = func(ctx context.Context) (any, error) {
 		began := time.Now()
 		var result UsageAudit
@@ -74,12 +75,12 @@ func (a *Auditor) scans() []*machine.Scan {
 		paceAudit(usage, result.Rows > result.Placed, time.Since(began))
 		return result, err
 	}
-	return []*machine.Scan{problems, meters, usage}
+	return []*audit.Scan{problems, meters, usage}
 }
 
 // paceAudit repeats a rare audit soon while its result raises an alert, so that the alert ends within minutes of the
 // fix. Even then it rests ten times as long as it took, to spare the database.
-func paceAudit(s *machine.Scan, alerting bool, took time.Duration) {
+func paceAudit(s *audit.Scan, alerting bool, took time.Duration) {
 	s.Idle = idleRest
 	s.Most = longestRest
 	if alerting {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -95,7 +96,7 @@ END $$`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := machine.NewStore(tx, machine.DefaultPolicy()).Remove(ctx, machine.Retention{Accepted: true}, 0, 1000)
+	n, err := purge.Store{DB: tx}.Remove(ctx, purge.Retention{Accepted: true}, 0, 1000)
 	if err != nil || n != 1000 {
 		t.Fatalf("removed %d, %v", n, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
@@ -93,7 +94,7 @@ func ReadClosings(ctx context.Context, db machine.DB, p provider.Provider, usage
 	const step = "read when invoices close"
 	text, err := json.Marshal(usage)
 	if err != nil {
-		return nil, machine.Wrap(step, err)
+		return nil, fetch.Wrap(step, err)
 	}
 	return list[Closing](ctx, db, step, closingsSQL, string(text), p.InvoiceGrace.Seconds())
 }

@@ -9,7 +9,7 @@
 //
 //   - No delivery depends on these tables. The package changes no others, and locks none of their rows.
 //   - A Recorder whose relay is idle runs no statement.
-//   - An audit is a machine.Scan: one relay makes it, and then all rest. It reads what has changed, and a fixed slice of
+//   - An audit is a audit.Scan: one relay makes it, and then all rest. It reads what has changed, and a fixed slice of
 //     the rest: see Progress.
 //   - A read is one statement, and finds items and windows only by index.
 //   - What isn't known is nil: never 0, and never the last value.

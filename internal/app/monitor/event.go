@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/control"
@@ -32,7 +33,7 @@ func Note(ctx context.Context, db machine.DB, e Event) error {
 INSERT INTO weir.events (kind, level, lane, item, text, by)
 VALUES ($1, $2, $3, $4, $5, $6)
     ON CONFLICT DO NOTHING`, e.Kind, string(e.Level), e.Lane, e.Item, sanitize.Line(e.Text), e.By)
-	return machine.Wrap("record an event", err)
+	return fetch.Wrap("record an event", err)
 }
 
 const eventsSQL = `

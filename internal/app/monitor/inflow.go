@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
 // Inflow is an estimate of what was recently enqueued in a lane.
@@ -51,7 +51,7 @@ HAVING min(age) < period
  ORDER BY lane`
 
 // ReadInflows returns the inflow of each lane that has recent items. The rules say how far back its items are complete.
-func ReadInflows(ctx context.Context, db fetch.DB, rules []machine.Retention, earlyMeters ...string) ([]Inflow, error) {
+func ReadInflows(ctx context.Context, db fetch.DB, rules []purge.Retention, earlyMeters ...string) ([]Inflow, error) {
 	var lanes []string
 	var seconds []float64
 	for _, rule := range rules {

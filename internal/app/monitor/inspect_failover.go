@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/machine"
 )
 
 // lostTime is a time of which this database may lack commits.
@@ -29,7 +29,7 @@ SELECT lower(g), upper(g), coalesce(CASE WHEN upper(g) = upper(h.gaps) THEN h.ad
 
 // lostTimes gives one warning for each recent failover or restore.
 func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error {
-	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, machine.LostTimeNotice.Seconds())
+	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, doubt.LostTimeNotice.Seconds())
 	namesSlot := in.Settings.Replication.Enabled
 	for _, lost := range recent {
 		level := health.Warn
@@ -74,7 +74,7 @@ func (l lostTime) advice(lanes purpose.Lanes) string {
 			break
 		}
 	}
-	sentences = append(sentences, "This notice ends by itself at "+inUTC(l.To.Add(machine.LostTimeNotice))+".")
+	sentences = append(sentences, "This notice ends by itself at "+inUTC(l.To.Add(doubt.LostTimeNotice))+".")
 	return strings.Join(sentences, " ")
 }
 

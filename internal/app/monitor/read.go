@@ -16,7 +16,7 @@ func read[T any](ctx context.Context, db machine.DB, step, sql string, args ...a
 		return found, err
 	}
 	err = json.Unmarshal([]byte(text), &found)
-	return found, machine.Wrap(step, err)
+	return found, fetch.Wrap(step, err)
 }
 
 // list is read for a query of any number of rows.

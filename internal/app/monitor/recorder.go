@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
@@ -178,7 +179,7 @@ func (r *Recorder) write(ctx context.Context, s *sample, within time.Duration) e
 	for i, v := range []any{r.report, slices.Collect(maps.Values(r.pending)), r.journal.events} {
 		text, err := json.Marshal(v)
 		if err != nil {
-			return machine.Wrap("record", err)
+			return fetch.Wrap("record", err)
 		}
 		texts[i] = string(text)
 	}
@@ -192,7 +193,7 @@ func (r *Recorder) write(ctx context.Context, s *sample, within time.Duration) e
 		// The report has the relay's problems, and soon this one.
 		_, _ = r.DB.Exec(ctx, writeReportSQL, s.StartedAt, s.Owner, texts[0])
 		r.written = ""
-		return machine.Wrap("record", err)
+		return fetch.Wrap("record", err)
 	}
 	clear(r.pending)
 	r.journal.events, r.written, r.writtenAt = nil, texts[0], s.at

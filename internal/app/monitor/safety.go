@@ -7,6 +7,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -130,7 +131,7 @@ SELECT (SELECT at FROM latest) AS audited,
        ` + firstAcceptedSQL + ` AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
-              WHERE (SELECT d.state = 'accepted' AND ` + machine.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
+              WHERE (SELECT d.state = 'accepted' AND ` + doubt.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
                       WHERE d.id = p.item_id AND d.exporter <> ALL ($4::text[]))
               UNION -- only a second send makes an accepted item a candidate for a surplus
              SELECT (c ->> 'id')::bigint

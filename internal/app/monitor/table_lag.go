@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -42,7 +43,7 @@ func ReadTableLags(ctx context.Context, db machine.DB, overlook time.Duration, e
 	const step = "read the lag of the outbox tables"
 	known, err := json.Marshal(emptiedAgo)
 	if err != nil {
-		return nil, machine.Wrap(step, err)
+		return nil, fetch.Wrap(step, err)
 	}
 	return list[TableLag](ctx, db, step, tableLagSQL, string(known), overlook.Seconds())
 }

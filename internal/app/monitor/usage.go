@@ -88,7 +88,7 @@ SELECT ` + windowSQL + `
 func ReadWindows(ctx context.Context, db machine.DB, f report.Filter, limit int) ([]Window, error) {
 	dimensions, err := json.Marshal(f.Dimensions)
 	if err != nil {
-		return nil, machine.Wrap("read windows", err)
+		return nil, fetch.Wrap("read windows", err)
 	}
 	return list[Window](ctx, db, "read windows", windowsSQL, f.TenantKey, f.Meter, f.From, f.To, string(dimensions), limit)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // UsageAudit is what an audit of usage finds besides the ledger.
@@ -92,7 +92,7 @@ SET LOCAL enable_seqscan = on; SET LOCAL seq_page_cost = 1; SET LOCAL random_pag
 // and before it reports a new difference: that may come from a change that left no note.
 func auditUsage(ctx context.Context, tx pgx.Tx, events map[string]string) (UsageAudit, error) {
 	if _, err := tx.Exec(ctx, plansSQL); err != nil {
-		return UsageAudit{}, machine.Wrap("ledger", err)
+		return UsageAudit{}, fetch.Wrap("ledger", err)
 	}
 	last, err := read[struct{ Result UsageAudit }](ctx, tx, "read the last audit", `SELECT (SELECT result FROM weir.audits WHERE kind = 'usage')`)
 	if err != nil {
@@ -109,7 +109,7 @@ func auditUsage(ctx context.Context, tx pgx.Tx, events map[string]string) (Usage
 		}
 	}
 	if _, err := tx.Exec(ctx, scanSQL); err != nil {
-		return UsageAudit{}, machine.Wrap("ledger", err)
+		return UsageAudit{}, fetch.Wrap("ledger", err)
 	}
 	p.Whole, p.Sliced, p.Began, p.Next = p.At, p.At, time.Time{}, time.Time{}
 	return auditHours(ctx, tx, events, p, nil)
@@ -124,7 +124,7 @@ func auditHours(ctx context.Context, tx pgx.Tx, events map[string]string, p *Pro
 			err = tx.QueryRow(ctx, ledgerSQL, string(names), hours).Scan(&has, &had)
 		}
 		if err != nil {
-			return UsageAudit{}, machine.Wrap("ledger", err)
+			return UsageAudit{}, fetch.Wrap("ledger", err)
 		}
 		if p.Rows += has - had; hours == nil {
 			p.Rows = has

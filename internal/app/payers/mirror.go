@@ -21,6 +21,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
@@ -213,7 +214,7 @@ func (m *Mirror) copyView(ctx context.Context, last *copied, before int64) error
 		if time.Since(now.failing) < longestLock {
 			return job.ErrNotDue
 		}
-		return machine.Wrap("read "+m.View, err)
+		return fetch.Wrap("read "+m.View, err)
 	}
 	if err != nil {
 		found.Error = pgerr.Text(err)
@@ -222,7 +223,7 @@ func (m *Mirror) copyView(ctx context.Context, last *copied, before int64) error
 		found.Grant, _ = fetch.Value[string](ctx, m.DB, "read the role", // the error alone will do
 			`SELECT format('GRANT SELECT ON %s TO %I', $1::text, current_user)`, m.View)
 	}
-	return errors.Join(machine.Wrap("read "+m.View, err), m.record(ctx, found))
+	return errors.Join(fetch.Wrap("read "+m.View, err), m.record(ctx, found))
 }
 
 // copyChanges returns a tenant whose rows can't be used.
@@ -238,9 +239,8 @@ func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusa
 		return "", err
 	}
 	now.said = said
-	store := machine.NewStore(tx, machine.DefaultPolicy())
 	var known digests
-	if err := store.Recall(ctx, digestKind, &known); err != nil {
+	if err := audit.Recall(ctx, tx, digestKind, &known); err != nil {
 		return "", err
 	}
 	next := known
@@ -271,17 +271,16 @@ func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusa
 	if err != nil || reflect.DeepEqual(next, known) {
 		return p.Unusable, err
 	}
-	return p.Unusable, store.Remember(ctx, digestKind, next)
+	return p.Unusable, audit.Remember(ctx, tx, digestKind, next)
 }
 
 // record writes an outcome only if it is new, so that an idle database stays idle.
 func (m *Mirror) record(ctx context.Context, found outcome) error {
-	store := machine.NewStore(m.DB, machine.DefaultPolicy())
 	var known outcome
-	if err := store.Recall(ctx, outcomeKind, &known); err != nil || known == found {
+	if err := audit.Recall(ctx, m.DB, outcomeKind, &known); err != nil || known == found {
 		return err
 	}
-	return store.Remember(ctx, outcomeKind, found)
+	return audit.Remember(ctx, m.DB, outcomeKind, found)
 }
 
 const columnsSQL = `

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
@@ -17,7 +18,7 @@ import (
 // Problems returns what keeps the view from being copied.
 func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem, error) {
 	var found outcome
-	if err := machine.NewStore(db, machine.DefaultPolicy()).Recall(ctx, outcomeKind, &found); err != nil {
+	if err := audit.Recall(ctx, db, outcomeKind, &found); err != nil {
 		return nil, err
 	}
 	if _, err := rowsSQL(ctx, db, view); errors.Is(err, errNoView) { // only a relay has to be allowed to see it

@@ -25,7 +25,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/replication"
 )
@@ -206,7 +205,7 @@ func (r Remover) dropObjects(ctx context.Context, shown *Plan) error {
 	for began := time.Now(); ; {
 		err := pgx.BeginFunc(ctx, r.DB, func(tx pgx.Tx) error { return r.dropLocked(ctx, tx, shown) })
 		if !locks.IsLocked(err) && !pgerr.Is(err, "40P01") {
-			return machine.Wrap("remove weir", err)
+			return fetch.Wrap("remove weir", err)
 		}
 		if time.Since(began) > lockPatience {
 			return fmt.Errorf("remove weir: its tables stay in use: end the long transactions that weir doctor names, and try again: %w", err)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -14,8 +16,8 @@ import (
 // it was enqueued as long ago as the rule keeps it, and a few times later. Each look goes on from where it stopped, so
 // it passes a removed row only once. For what they all miss, a round goes through all old items, a few pages at a time.
 type Lane struct {
-	Store *machine.Store
-	Rule  machine.Retention
+	Store purge.Store
+	Rule  purge.Retention
 	// Interval is the time between two parts of the round, and the longest Pause. With 0, each call does a part.
 	Interval time.Duration
 	// Unconfirmed is Old.Unconfirmed as of the last round, or of the current one if that has found more.
@@ -23,7 +25,6 @@ type Lane struct {
 
 	roundAt time.Time
 	pace    pace
-	db      machine.DB // Store's, for Merge
 }
 
 // SettledWithin is how long after they were enqueued nearly all items are settled.
@@ -50,22 +51,22 @@ func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
 // Pause returns how long to wait before the next call of Remove.
 func (l *Lane) Pause() time.Duration { return l.pace.pause(min(l.Interval, l.Rule.Keep/10)) }
 
-// Merge is machine.Store.Merge for all of a lane's windows that are due.
+// Merge is purge.Store.Merge for all of a lane's windows that are due.
 func Merge(ctx context.Context, db machine.DB, lane string, age time.Duration) (removed int64, err error) {
-	l := Lane{Store: machine.NewStore(db, machine.DefaultPolicy()), Rule: machine.Retention{Lane: lane, Keep: age}, db: db}
+	l := Lane{Store: purge.Store{DB: db}, Rule: purge.Retention{Lane: lane, Keep: age}}
 	return l.sweep(ctx, "merge/", true)
 }
 
 func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int64, err error) {
 	kind += l.Rule.Lane
 	var was place
-	if err := l.Store.Recall(ctx, kind, &was); err != nil {
+	if err := audit.Recall(ctx, l.Store.DB, kind, &was); err != nil {
 		return 0, err
 	}
 	if was.Rule != l.Rule {
 		was = place{Rule: l.Rule}
 	}
-	w := sweep{place: was, store: l.Store, db: l.db, merge: merge, hurry: l.pace.fallsBehind}
+	w := sweep{place: was, store: l.Store, merge: merge, hurry: l.pace.fallsBehind}
 	var lateErr error
 	if merge && l.Rule.Keep < invoicedWithin {
 		lateErr = w.mergeConfirmedLate(ctx)
@@ -87,7 +88,7 @@ func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int6
 		w.First = min(w.First, w.refused[0].ID-1)
 	}
 	if w.place != was {
-		err = errors.Join(err, l.Store.Remember(ctx, kind, w.place))
+		err = errors.Join(err, audit.Remember(ctx, l.Store.DB, kind, w.place))
 	}
 	return w.removed, w.refused.Or(errors.Join(lateErr, err))
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
-// This file finds the windows to merge. machine.Store.Merge decides which of them may be.
+// This file finds the windows to merge. purge.Store.Merge decides which of them may be.
 
 // mergedAtOnce is about how many items one transaction merges. A page at the start of an hour has the first item of each
 // busy window, and so may stand for millions.
 const mergedAtOnce = 5 * page
 
-func (w *sweep) sent() ledger.Part { return ledger.Part{DB: w.db, Lane: w.Rule.Lane} }
+func (w *sweep) sent() ledger.Part { return ledger.Part{DB: w.store.DB, Lane: w.Rule.Lane} }
 
 // mergePage merges the windows that begin on a page.
 func (w *sweep) mergePage(ctx context.Context, after, upTo int64) (removed int64, err error) {
@@ -65,7 +65,7 @@ const (
 // mergeConfirmedLate merges the windows whose items were confirmed too late for their first look. It comes back to them
 // once, since an item that was also accepted late may still be cancelled.
 func (w *sweep) mergeConfirmedLate(ctx context.Context) error {
-	now, err := fetch.Value[time.Time](ctx, w.db, "read the database's time", `SELECT now()`)
+	now, err := fetch.Value[time.Time](ctx, w.store.DB, "read the database's time", `SELECT now()`)
 	if err != nil {
 		return err
 	}

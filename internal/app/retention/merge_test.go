@@ -5,9 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // acceptedWindows adds windows of five days ago, one for each customer, with so many accepted items.
@@ -51,14 +52,14 @@ func TestMergesWhatIsConfirmedLate(t *testing.T) {
 	// passed puts both looks and the round behind the items, as in a table that is too large for one call.
 	passed := func() {
 		var at place
-		if err := store.Recall(t.Context(), "merge/stripe", &at); err != nil {
+		if err := audit.Recall(t.Context(), store.DB, "merge/stripe", &at); err != nil {
 			t.Fatal(err)
 		}
-		at.Rule = machine.Retention{Lane: "stripe", Keep: 48 * time.Hour}
+		at.Rule = purge.Retention{Lane: "stripe", Keep: 48 * time.Hour}
 		at.First = 6
 		at.Second = 6
 		at.Round = 6
-		if err := store.Remember(t.Context(), "merge/stripe", at); err != nil {
+		if err := audit.Remember(t.Context(), store.DB, "merge/stripe", at); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -4,9 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/machine"
 )
 
 // An item that can't be deleted keeps no other, and goes once it can.
@@ -19,7 +20,7 @@ func TestRefusedItemStaysAlone(t *testing.T) {
 			db := pgtest.Migrated(t)
 			db.Exec(t, items(page+100, "a", "confirmed", 50, 50))
 			db.Exec(t, `CREATE TABLE notes (item bigint CONSTRAINT mine REFERENCES weir.deliveries INITIALLY DEFERRED); INSERT INTO notes VALUES (2)`)
-			l := &Lane{Store: storeOn(t, db.URL()), Rule: machine.Retention{Lane: "a", Keep: keep}}
+			l := &Lane{Store: storeOn(t, db.URL()), Rule: purge.Retention{Lane: "a", Keep: keep}}
 			n, err := remove(t, l)
 			if n != page+99 || err == nil || !strings.Contains(err.Error(), "item 2: ") || !strings.Contains(err.Error(), `"mine"`) {
 				t.Fatalf("want all but item 2 removed, and that named, got %d, %v", n, err)
@@ -28,7 +29,7 @@ func TestRefusedItemStaysAlone(t *testing.T) {
 			if n, err := remove(t, l); n != 1 || err != nil {
 				t.Errorf("want item 2 removed, got %d, %v", n, err)
 			}
-			if refused, err := machine.Refused(t.Context(), relaytest.Pool(t, db)); len(refused) > 0 || err != nil {
+			if refused, err := apart.Refused(t.Context(), relaytest.Pool(t, db)); len(refused) > 0 || err != nil {
 				t.Errorf("weir doctor would still find %q, %v", refused, err)
 			}
 		})

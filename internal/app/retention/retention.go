@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -45,7 +47,7 @@ type Old struct {
 // place is how far all relays have come in a lane, so that a start reads nothing again. The ids are those behind which
 // the next pages begin.
 type place struct {
-	Rule        machine.Retention      `json:"rule"` // another rule begins anew
+	Rule        purge.Retention        `json:"rule"` // another rule begins anew
 	First       int64                  `json:"first"`
 	Second      int64                  `json:"second"`
 	Later       [len(laterLooks)]int64 `json:"later,omitzero"`
@@ -58,13 +60,12 @@ type place struct {
 // sweep is one call of Remove, Merge or Count.
 type sweep struct {
 	place
-	store   *machine.Store
-	db      machine.DB // the store's, if it merges
-	dry     bool       // it only counts
-	merge   bool       // it only merges
-	hurry   bool       // it makes no pauses
+	store   purge.Store
+	dry     bool // it only counts
+	merge   bool // it only merges
+	hurry   bool // it makes no pauses
 	removed int64
-	refused machine.RowErrors
+	refused apart.RowErrors
 }
 
 // walk counts the old items behind an id, removes those that are due, and moves the id past them. It ends at the items
@@ -127,14 +128,14 @@ func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed 
 }
 
 // Count counts the old items among the first most items, or among all if that is 0. It changes nothing.
-func Count(ctx context.Context, store *machine.Store, rule machine.Retention, most int) (Old, error) {
+func Count(ctx context.Context, store purge.Store, rule purge.Retention, most int) (Old, error) {
 	w := sweep{place: place{Rule: rule}, store: store, dry: true}
 	old, _, err := w.walk(ctx, rule.Keep, new(int64), most)
 	return old, err
 }
 
 // Attempts removes the attempts of all lanes that are older than keep, and returns how many, also if it fails.
-func Attempts(ctx context.Context, store *machine.Store, keep time.Duration) (removed int64, err error) {
+func Attempts(ctx context.Context, store purge.Store, keep time.Duration) (removed int64, err error) {
 	lanes, err := store.AttemptLanes(ctx)
 	if len(lanes) == 0 {
 		return 0, err

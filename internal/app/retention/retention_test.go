@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/machine"
@@ -33,10 +34,10 @@ SELECT id, exporter, replace(s, 'abandoned', 'rejected'), 'e', at, CASE s WHEN '
 ALTER TABLE weir.outbox ENABLE TRIGGER USER;`, lane, enqueued, n, state, settled)
 }
 
-func storeOn(t *testing.T, url string) *machine.Store {
+func storeOn(t *testing.T, url string) purge.Store {
 	settings := machine.SessionParameters()
 	delete(settings, "lock_timeout")
-	return machine.NewStore(pgtest.Open(t, url, settings), machine.DefaultPolicy())
+	return purge.Store{DB: pgtest.Open(t, url, settings)}
 }
 
 func text(t *testing.T, db *pgtest.DB, sql string) (s string) {
@@ -59,12 +60,12 @@ func TestRemovesByTheRule(t *testing.T) {
 	store := storeOn(t, db.URL())
 	db.Exec(t, everyState()+items(1, "b", "confirmed", 100, 100)+items(1, "a", "confirmed", 100, 39)+items(2500, "a", "confirmed", 50, 50))
 	for _, step := range []struct {
-		rule machine.Retention
+		rule purge.Retention
 		old  Old
 		left string
 	}{
-		{machine.Retention{Lane: "a", Keep: keep, KeepAbandoned: true}, Old{2501, 1}, "{1,2,3,4,5,6,8,9}"},
-		{machine.Retention{Lane: "a", Keep: keep, Accepted: true}, Old{2, 0}, "{1,2,3,4,8,9}"},
+		{purge.Retention{Lane: "a", Keep: keep, KeepAbandoned: true}, Old{2501, 1}, "{1,2,3,4,5,6,8,9}"},
+		{purge.Retention{Lane: "a", Keep: keep, Accepted: true}, Old{2, 0}, "{1,2,3,4,8,9}"},
 	} {
 		if old, err := Count(t.Context(), store, step.rule, 0); err != nil || old != step.old {
 			t.Errorf("count: want %+v, got %+v, %v", step.old, old, err)
@@ -88,7 +89,7 @@ func TestRemovesBehindItemsThatStay(t *testing.T) {
 	db.Exec(t, items(stay, "a", "accepted", 50, 50))
 	removes := func(what string, want Old) {
 		t.Helper()
-		l := Lane{Store: store, Rule: machine.Retention{Lane: "a", Keep: keep}}
+		l := Lane{Store: store, Rule: purge.Retention{Lane: "a", Keep: keep}}
 		if n, err := l.Remove(t.Context()); err != nil || (Old{n, l.Unconfirmed}) != want {
 			t.Fatalf("%s: want %+v, got %d, %d, %v", what, want, n, l.Unconfirmed, err)
 		}
@@ -149,7 +150,7 @@ func TestLogWrittenPerRemoval(t *testing.T) {
 	after(`INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('w', '1', now(), '{"events": {"type": "kafka"}}')`)
 	for lane, most := range map[string]int64{"events": 300, "stripe": 600} {
 		before := after(`DO $$ BEGIN ` + items(n, lane, "confirmed", 50, 50) + ` END $$`)
-		l, began := Lane{Store: storeOn(t, url), Rule: machine.Retention{Keep: keep}}, time.Now()
+		l, began := Lane{Store: storeOn(t, url), Rule: purge.Retention{Keep: keep}}, time.Now()
 		removed, err := l.Remove(t.Context())
 		rate, bytes := n/time.Since(began).Seconds(), (after(`SELECT`)-before)/n
 		t.Logf("%s: %.0f items a second, %d B an item", lane, rate, bytes)

@@ -10,11 +10,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
 
-var tenMinutes = machine.Retention{Lane: "a", Keep: 10 * time.Minute, Accepted: true, ForgetIdentities: true}
+var tenMinutes = purge.Retention{Lane: "a", Keep: 10 * time.Minute, Accepted: true, ForgetIdentities: true}
 
 // messages is like items, with ages in minutes.
 func messages(n int, lane, state string, enqueued, settled int) string {
@@ -82,7 +83,7 @@ func TestRemovalBesideAnOldSnapshot(t *testing.T) {
 			if err := tx.QueryRow(t.Context(), sql).Scan(&before); err != nil {
 				return err
 			}
-			l.Store = machine.NewStore(tx, machine.DefaultPolicy())
+			l.Store = purge.Store{DB: tx}
 			mustRemove(t, l, int64(n))
 			return tx.QueryRow(t.Context(), sql).Scan(&after)
 		})
@@ -138,7 +139,7 @@ func TestInflowIsEstimatedForEachLane(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, items(500, "b", "accepted", 3, 3)+messages(2000, "b", "accepted", 60, 60)+
 		messages(500, "a", "accepted", 11, 11)+messages(1000, "a", "accepted", 5, 5))
-	got, err := monitor.ReadInflows(t.Context(), pgtest.Open(t, db.URL(), nil), []machine.Retention{tenMinutes})
+	got, err := monitor.ReadInflows(t.Context(), pgtest.Open(t, db.URL(), nil), []purge.Retention{tenMinutes})
 	if err != nil || len(got) != 2 {
 		t.Fatalf("got %+v, %v", got, err)
 	}

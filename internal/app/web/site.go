@@ -57,7 +57,7 @@ func (c *Site) Redirect(w http.ResponseWriter, r *http.Request, path string, pai
 // FindItem returns the id of the item with an id or identifier, or 0.
 func (c *Site) FindItem(ctx context.Context, name string) (int64, error) {
 	id, err := inspect.FindID(ctx, c.Read, name)
-	if _, malformed := errors.AsType[*machine.NameError](err); malformed || errors.Is(err, machine.ErrNotFound) {
+	if _, malformed := errors.AsType[*inspect.NameError](err); malformed || errors.Is(err, machine.ErrNotFound) {
 		return 0, nil
 	}
 	if err != nil {

@@ -6,11 +6,18 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // DB is a pool, a connection or a transaction.
 type DB interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+}
+
+// Writer is a DB that also runs statements without rows.
+type Writer interface {
+	DB
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 }
 
 // Result is a query that has been sent, or has failed. It holds its connection until it is read.
@@ -95,4 +102,12 @@ type Digest [32]byte
 func (d *Digest) ScanBytes(column []byte) error {
 	copy(d[:], column)
 	return nil
+}
+
+// Wrap names the step that failed. It returns nil for nil.
+func Wrap(step string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", step, err)
 }

@@ -16,3 +16,16 @@ func Line(s string) string {
 		return r
 	}, s)
 }
+
+// Printable returns s as one line of at most n characters. Characters that don't print become spaces: line ends, NUL,
+// which Postgres refuses, and marks that reverse the text after them on a terminal.
+func Printable(s string, n int) string {
+	printable := strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(s, "�"))
+	runes := []rune(strings.TrimSpace(printable))
+	return strings.TrimSpace(string(runes[:min(n, len(runes))]))
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -102,7 +103,7 @@ func EnterAct(ctx context.Context, tx pgx.Tx, a Act) (*Act, error) {
 		_, err = tx.Exec(ctx, `SELECT set_config('weir.act', $1::bigint::text, true)`, a.ID)
 	}
 	if err != nil {
-		return nil, machine.Wrap("record the act", err)
+		return nil, fetch.Wrap("record the act", err)
 	}
 	found, err := Acts(ctx, tx, ActFilter{ID: a.ID})
 	if err != nil {
@@ -129,7 +130,7 @@ func (a *Act) Save(ctx context.Context, tx pgx.Tx) error {
 	if err == nil {
 		err = tx.QueryRow(ctx, saveActSQL, a.ID, string(text), a.Left, a.Acknowledgement, whole).Scan(&a.FinishedAt)
 	}
-	return machine.Wrap("record the act", err)
+	return fetch.Wrap("record the act", err)
 }
 
 // MoveShown is TakeShown, and calls move for the items that are as they were shown. move returns the ids that it changed.
@@ -144,17 +145,17 @@ func MoveShown(ctx context.Context, tx pgx.Tx, token string, digests []string, m
 		same []machine.Recovery
 		left []LeftItem
 	}
-	parts, err := machine.Apart(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db machine.DB, shown []Shown) (r result, err error) {
+	parts, err := apart.Each(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db machine.DB, shown []Shown) (r result, err error) {
 		if r.same, r.left, err = lockShown(ctx, db, shown); err != nil {
 			return r, err
 		}
 		ids, err := move(db, r.same)
 		if err == nil && len(ids) != len(r.same) {
-			err = machine.ErrUnchanged
+			err = apart.ErrUnchanged
 		}
 		return r, err
 	})
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	if err := refused.Keep(err); err != nil {
 		return nil, nil, err
 	}

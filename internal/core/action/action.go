@@ -20,6 +20,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -71,7 +72,7 @@ func Inputf(format string, args ...any) error { return InputError{fmt.Errorf(for
 // Time returns the time of the preview, for an action on whatever is old enough. Its token then begins with that time.
 func (a *Action) Time(ctx context.Context, db machine.DB) (_ time.Time, err error) {
 	if a.Given == "" {
-		a.at, err = machine.Now(ctx, db)
+		a.at, err = server.Now(ctx, db)
 		return a.at, err
 	}
 	text, rest, _ := strings.Cut(a.Given, "-")

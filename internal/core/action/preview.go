@@ -72,17 +72,17 @@ func KeepPreview(ctx context.Context, tx pgx.Tx, token string, summary any, item
 	const step = "save the preview"
 	text, err := json.Marshal(summary)
 	if err != nil {
-		return at, machine.Wrap(step, err)
+		return at, fetch.Wrap(step, err)
 	}
 	for part := range slices.Chunk(items, 10*Portion) {
 		c := columnsOf(part)
 		_, err := tx.Exec(ctx, keepShownSQL, token, c.ids, c.tokens, c.identities, c.from, c.to, c.why)
 		if err != nil {
-			return at, machine.Wrap(step, err)
+			return at, fetch.Wrap(step, err)
 		}
 	}
 	err = tx.QueryRow(ctx, keepPreviewSQL, token, string(text), ProofLife.Seconds()).Scan(&at)
-	return at, machine.Wrap(step, err)
+	return at, fetch.Wrap(step, err)
 }
 
 // ReadPreview reads what KeepPreview has stored into summary. It returns when that was, and the time now.

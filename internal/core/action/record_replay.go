@@ -3,6 +3,7 @@ package action
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -22,5 +23,5 @@ func RecordReplay(ctx context.Context, db machine.DB, messages []*machine.Record
 		states = append(states, string(r.State))
 	}
 	_, err := db.Exec(ctx, replayedSQL, by.Actor, by.Reason, ids, states, copies)
-	return machine.Wrap("record the replay", err)
+	return fetch.Wrap("record the replay", err)
 }

@@ -75,7 +75,7 @@ func (a Allowance) Spend(ctx context.Context, requests, paced int) error {
 		mark = dailyMark
 	}
 	_, err := a.DB.Exec(context.WithoutCancel(ctx), spendSQL, a.Lane, requests, paced, mark)
-	return machine.Wrap("deduct requests", err)
+	return fetch.Wrap("deduct requests", err)
 }
 
 // limitSQL is how many requests any 30 days may have: $2, or more if it follows the allotment ($3).
@@ -169,7 +169,7 @@ func (l Lender) ForPeriods() Lender { return Lender{of: l.of} }
 // Left returns how many requests may be made. Afterwards the lane has a row in weir.reconcilers.
 func (l Lender) Left(ctx context.Context) (int, error) {
 	if err := (turn.Task{DB: l.of.DB, Column: turn.Sums, Key: l.of.Lane}).Enrol(ctx); err != nil {
-		return 0, machine.Wrap("read the allowance", err)
+		return 0, fetch.Wrap("read the allowance", err)
 	}
 	left, err := l.of.left(ctx, l.reserve)
 	return int(left), err

@@ -1,4 +1,4 @@
-package machine
+package apart
 
 import (
 	"context"
@@ -32,7 +32,7 @@ SELECT id
 
 // LockedRows returns some items whose rows are locked by transactions that last. If there is such a transaction, it may
 // have to read all of weir.deliveries, and gives that up after a few seconds.
-func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
+func LockedRows(ctx context.Context, db fetch.Writer) (locked []LockedRow, err error) {
 	holders, err := locks.Transactions(ctx, db)
 	holders = slices.DeleteFunc(holders, func(t locks.Transaction) bool { return t.Lock == 0 || t.XID == "" })
 	if err != nil || len(holders) == 0 {
@@ -49,7 +49,7 @@ func LockedRows(ctx context.Context, db DB) (locked []LockedRow, err error) {
 		if len(locked) == namedMost || !slices.ContainsFunc(still, func(s locks.Transaction) bool { return s.XID == t.XID }) {
 			continue
 		}
-		_ = Try(ctx, db, Patience{Statement: wholePatience.Statement, Lock: partPatience.Lock}, func(db DB) error {
+		_ = Try(ctx, db, Patience{Statement: Usual.Statement, Lock: partPatience.Lock}, func(db fetch.Writer) error {
 			id, err := fetch.Value[int64](ctx, db, "find locked items", lockedRowSQL, t.XID, t.ID)
 			if err == nil {
 				locked = append(locked, LockedRow{ID: id, By: t})

@@ -1,4 +1,4 @@
-package machine
+package apart
 
 import (
 	"context"
@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
 
 // A long transaction has the items searched only if it may have locked one.
 func TestLockedRowsAreSoughtOnlyForTheirHolders(t *testing.T) {
@@ -17,23 +20,24 @@ func TestLockedRowsAreSoughtOnlyForTheirHolders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f := newFixture(t, DefaultPolicy())
-	id := f.enqueue("a")
-	tx, err := f.db.Pool().Begin(ctx)
+	pool := pgtest.Migrated(t).Pool()
+	id, err := fetch.Value[int64](ctx, pool, "enqueue", `SELECT weir.enqueue('tenant', 'a', 'test', '1', '{"value": 1}')`)
+	must(err)
+	tx, err := pool.Begin(ctx)
 	must(err)
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // the database is dropped
 	var xid, holder string
 	must(tx.QueryRow(ctx, `
 SELECT pg_current_xact_id()::xid::text, virtualtransaction FROM pg_locks, weir.deliveries WHERE pid = pg_backend_pid()`).
 		Scan(&xid, &holder))
-	plan, err := fetch.Values[string](ctx, f.pool, "explain", "EXPLAIN ANALYZE "+lockedRowSQL, xid, holder)
+	plan, err := fetch.Values[string](ctx, pool, "explain", "EXPLAIN ANALYZE "+lockedRowSQL, xid, holder)
 	must(err)
 	if text := strings.Join(plan, "\n"); !strings.Contains(text, "never executed") {
 		t.Errorf("the items were read:\n%s", text)
 	}
 	_, err = tx.Exec(ctx, `SELECT FROM weir.deliveries FOR UPDATE`)
 	must(err)
-	if locked, err := LockedRows(ctx, f.pool); len(locked) != 1 || locked[0].ID != id {
+	if locked, err := LockedRows(ctx, pool); len(locked) != 1 || locked[0].ID != id {
 		t.Errorf("got %v, %v; want item %d", locked, err, id)
 	}
 }

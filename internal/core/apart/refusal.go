@@ -1,4 +1,4 @@
-package machine
+package apart
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // ErrUnchanged reports that a statement ended without an error, but skipped a row that met its conditions. Test with
@@ -30,11 +31,14 @@ type RowError struct {
 func (e *RowError) Error() string { return fmt.Sprintf("item %d: %s", e.ID, e.Why()) }
 func (e *RowError) Unwrap() error { return e.Err }
 
+// whyMost limits each part of Why, in characters.
+const whyMost = 400
+
 // Why returns the error without the item, on one line.
 func (e *RowError) Why() string {
-	why := cleanText(e.Err.Error(), 2*maxDetail)
+	why := sanitize.Printable(e.Err.Error(), whyMost)
 	if e.cause != "" {
-		why += "; " + cleanText(e.cause+": "+e.fix, 2*maxDetail)
+		why += "; " + sanitize.Printable(e.cause+": "+e.fix, whyMost)
 	}
 	return why
 }
@@ -90,11 +94,11 @@ func (all RowErrors) Or(err error) error {
 
 // Explain sorts the errors by item, and adds to the first ones the session or the triggers that may be the cause. It
 // leaves out what it can't read.
-func (all RowErrors) Explain(ctx context.Context, db DB) RowErrors {
+func (all RowErrors) Explain(ctx context.Context, db fetch.Writer) RowErrors {
 	slices.SortFunc(all, func(a, b *RowError) int { return cmp.Compare(a.ID, b.ID) })
 	for _, e := range all[:min(namedMost, len(all))] {
 		if pg, ok := errors.AsType[*pgconn.PgError](e.Err); !ok || pg.ConstraintName == "" {
-			_ = Try(ctx, db, partPatience, func(db DB) error { return e.explain(ctx, db) })
+			_ = Try(ctx, db, partPatience, func(db fetch.Writer) error { return e.explain(ctx, db) })
 		}
 	}
 	return all
@@ -113,7 +117,7 @@ SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE id = d.id FOR UPDATE SKIP L
   FROM weir.deliveries d
  WHERE d.id = $1`
 
-func (e *RowError) explain(ctx context.Context, db DB) error {
+func (e *RowError) explain(ctx context.Context, db fetch.Writer) error {
 	var locked bool
 	var xmax, triggers string
 	rows := fetch.Rows(ctx, db, "find what keeps an item", obstaclesSQL, e.ID)
@@ -145,10 +149,10 @@ SELECT 'refused_' || state, 'warn', exporter, id, $2, current_user
     ON CONFLICT DO NOTHING`
 
 // record adds the first rows to weir.events, if it can. It leaves out locks, which LockedRows finds while they last.
-func (all RowErrors) record(ctx context.Context, db DB) {
+func (all RowErrors) record(ctx context.Context, db fetch.Writer) {
 	for _, e := range all[:min(namedMost, len(all))] {
 		if !locks.IsLocked(e) {
-			_ = Try(ctx, db, partPatience, func(db DB) error {
+			_ = Try(ctx, db, partPatience, func(db fetch.Writer) error {
 				_, err := db.Exec(ctx, recordRefusalSQL, e.ID, "The database refused to change "+e.Error())
 				return err
 			})
@@ -168,7 +172,7 @@ SELECT DISTINCT ON (e.item) e.text
  ORDER BY e.item, e.at DESC
  LIMIT $2`
 
-// Refused describes some items that Apart couldn't change lately, and that haven't changed since.
-func Refused(ctx context.Context, db DB) ([]string, error) {
-	return fetch.Values[string](ctx, db, "read refused items", refusedSQL, toSeconds(refusedFor), namedMost)
+// Refused describes some items that Each couldn't change lately, and that haven't changed since.
+func Refused(ctx context.Context, db fetch.Writer) ([]string, error) {
+	return fetch.Values[string](ctx, db, "read refused items", refusedSQL, refusedFor.Seconds(), namedMost)
 }

@@ -1,4 +1,4 @@
-package machine
+package apart
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Patience limits each statement of a Try.
@@ -13,7 +15,7 @@ type Patience struct{ Statement, Lock time.Duration }
 
 // Try runs do in a transaction of its own, or in a savepoint if db is a transaction. A statement that hangs fails, and
 // deferred constraints and triggers run with their statements. If db can't begin a transaction, do gets db itself.
-func Try(ctx context.Context, db DB, p Patience, do func(DB) error) error {
+func Try(ctx context.Context, db fetch.Writer, p Patience, do func(fetch.Writer) error) error {
 	limits := fmt.Sprintf(`SET LOCAL statement_timeout = %d; SET LOCAL lock_timeout = %d; SET CONSTRAINTS ALL IMMEDIATE`,
 		p.Statement.Milliseconds(), p.Lock.Milliseconds())
 	limited := func(tx pgx.Tx) error {
@@ -47,13 +49,8 @@ func Try(ctx context.Context, db DB, p Patience, do func(DB) error) error {
 	return do(db)
 }
 
-// Try is the function Try, for the transitions of s.
-func (s *Store) Try(ctx context.Context, p Patience, do func(*Store) error) error {
-	return Try(ctx, s.db, p, func(db DB) error { return do(s.on(db)) })
-}
-
-// These are the limits of Apart: for all rows together, and for a part of them after that has failed.
+// These are the limits of Each: for all rows together, and for a part of them after that has failed.
 var (
-	wholePatience = Patience{Statement: 5 * time.Second, Lock: 2 * time.Second}
-	partPatience  = Patience{Statement: time.Second, Lock: 20 * time.Millisecond}
+	Usual        = Patience{Statement: 5 * time.Second, Lock: 2 * time.Second}
+	partPatience = Patience{Statement: time.Second, Lock: 20 * time.Millisecond}
 )

@@ -1,4 +1,4 @@
-package machine
+package audit
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Incomplete counts the items that lack one of their two rows: see Mismatch.
@@ -19,7 +20,7 @@ type Incomplete struct {
 type Audited struct {
 	Incomplete
 	// Counts is nil unless the round has counted. Each item counts once, in the state that it had when its page was read.
-	Counts Counts `json:"counts,omitzero"`
+	Counts machine.Counts `json:"counts,omitzero"`
 	// Age is how long ago the round of Counts began, or 0 if no item has been enqueued or accepted since.
 	Age time.Duration `json:"-"`
 }
@@ -72,16 +73,16 @@ SELECT now(), coalesce((SELECT id FROM weir.outbox ORDER BY id DESC LIMIT 1), 0)
   FROM (VALUES ('items')) AS k (kind)
   LEFT JOIN weir.audits a ON a.kind = k.kind`
 
-// Audit continues the comparison of all items, unless a relay has done so within rest, and returns what is known. With
+// Items continues the comparison of all items, unless a relay has done so within rest, and returns what is known. With
 // count, it also counts them by lane and state.
 //
 // It reads the new items and one page of the others, so it costs the same at any size. While there are incomplete items,
 // no round has ended, or the counts are out of date, it goes on for a hundredth of rest.
-func (s *Store) Audit(ctx context.Context, rest time.Duration, count bool) (Audited, error) {
-	return s.audit(ctx, rest, count, ComparePage, rest/auditShare)
+func Items(ctx context.Context, db fetch.Writer, rest time.Duration, count bool) (Audited, error) {
+	return items(ctx, db, rest, count, ComparePage, rest/auditShare)
 }
 
-func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page int, most time.Duration) (Audited, error) {
+func items(ctx context.Context, db fetch.Writer, rest time.Duration, count bool, page int, most time.Duration) (Audited, error) {
 	const step = "audit the items"
 	var a itemAudit
 	var now time.Time
@@ -89,7 +90,7 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	var is latest
 	var resting bool
 	began := time.Now()
-	rows := fetch.Rows(ctx, s.db, step, readAuditSQL, toSeconds(rest), count)
+	rows := fetch.Rows(ctx, db, step, readAuditSQL, rest.Seconds(), count)
 	if err := rows.One(&now, &is.Newest, &is.Accepted, &a, &at, &resting); err != nil {
 		return a.Audited, err
 	}
@@ -102,7 +103,7 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	was, r := a, &a.Round
 	until := time.Now().Add(most)
 	if a.Fresh = min(max(a.Fresh, a.Newest), is.Newest); at != nil {
-		if err := s.auditNew(ctx, &a, is.Newest, page, until); err != nil {
+		if err := auditNew(ctx, db, &a, is.Newest, page, until); err != nil {
 			return a.Audited, err
 		}
 	}
@@ -111,12 +112,12 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	tooSoon := !hurry && r.After == 0 && is.Newest > manyIDs && now.Sub(*at).Abs() < roundsApart
 	if !tooSoon && (r.After == 0 || count && r.Counts == nil) {
 		if *r = (auditRound{Began: now, latest: is}); count {
-			r.Counts = Counts{}
+			r.Counts = machine.Counts{}
 		}
 	}
 	var took *time.Duration
 	for more := !tooSoon; more; more = took == nil && hurry && time.Now().Before(until) {
-		found, next, err := s.compare(ctx, r.After, page, r.Counts)
+		found, next, err := compare(ctx, db, r.After, page, r.Counts)
 		if err != nil {
 			return a.Audited, err
 		}
@@ -133,14 +134,14 @@ func (s *Store) audit(ctx context.Context, rest time.Duration, count bool, page 
 	if reflect.DeepEqual(a, was) && at != nil && now.Sub(*at).Abs() < auditSameFor {
 		return a.Audited, nil
 	}
-	return a.Audited, Wrap(step, saveAudit(ctx, s.db, "items", took, rest, a))
+	return a.Audited, fetch.Wrap(step, saveAudit(ctx, db, "items", took, rest, a))
 }
 
 // auditNew compares the items up to newest that no audit has seen, until a time. The round finds those that commit after
 // items with higher ids.
-func (s *Store) auditNew(ctx context.Context, a *itemAudit, newest int64, page int, until time.Time) error {
+func auditNew(ctx context.Context, db fetch.Writer, a *itemAudit, newest int64, page int, until time.Time) error {
 	for more := a.Fresh < newest; more; more = a.Fresh < newest && time.Now().Before(until) {
-		found, next, err := s.Compare(ctx, a.Fresh, page)
+		found, next, err := Compare(ctx, db, a.Fresh, page)
 		if err != nil {
 			return err
 		}

@@ -1,16 +1,18 @@
-package machine
+package audit
 
 import (
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/machine"
 )
 
 // Each call stands for another relay: only the database knows how far the round is.
 func TestAuditFindsIncompleteItemsAPageAtATime(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
+	f := newFixture(t)
 	step := func(what string, rest, most time.Duration, want Incomplete) {
 		t.Helper()
-		if got, err := f.audit(t.Context(), rest, false, 10, most); got.Incomplete != want || got.Counts != nil || err != nil {
+		if got, err := items(t.Context(), f.pool, rest, false, 10, most); got.Incomplete != want || got.Counts != nil || err != nil {
 			t.Fatalf("%s: want %+v, got %+v, %v", what, want, got, err)
 		}
 	}
@@ -25,7 +27,7 @@ func TestAuditFindsIncompleteItemsAPageAtATime(t *testing.T) {
 	step("out of time after page 1", 0, 0, Incomplete{1, 1})
 	step("the second round counts nothing twice", 0, time.Hour, Incomplete{1, 1})
 
-	if _, _, err := f.Mend(t.Context(), []int64{15, 34}); err != nil {
+	if _, _, err := Mend(t.Context(), f.pool, []int64{15, 34}); err != nil {
 		t.Fatal(err)
 	}
 	step("repaired", time.Hour, time.Hour, Incomplete{})
@@ -49,15 +51,15 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload
 }
 
 func TestAuditCountsItemsAPageAtATime(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
+	f := newFixture(t)
 	step := func(what string, count bool, most time.Duration, pending, accepted int64) {
 		t.Helper()
-		got, err := f.audit(t.Context(), 0, count, 10, most)
-		if got.Counts.Get("stripe", Pending) != pending || got.Counts.Get("stripe", Accepted) != accepted || err != nil {
+		got, err := items(t.Context(), f.pool, 0, count, 10, most)
+		if got.Counts.Get("stripe", machine.Pending) != pending || got.Counts.Get("stripe", machine.Accepted) != accepted || err != nil {
 			t.Fatalf("%s: want %d pending and %d accepted, got %v, %v", what, pending, accepted, got.Counts.Nested(), err)
 		}
 	}
-	if got, err := f.Audit(t.Context(), 0, true); got.Counts == nil || err != nil {
+	if got, err := Items(t.Context(), f.pool, 0, true); got.Counts == nil || err != nil {
 		t.Fatalf("an empty table has counts too: got %+v, %v", got, err)
 	}
 	f.backlog(25)
@@ -65,12 +67,33 @@ func TestAuditCountsItemsAPageAtATime(t *testing.T) {
 	step("begins again", true, 0, 0, 0)
 	step("and goes on counting in a relay that needs no counts", false, time.Hour, 25, 0)
 
-	if _, err := f.Accept(t.Context(), []Acceptance{{Ref: f.claimed(25).Ref()}}); err != nil {
-		t.Fatal(err)
-	}
+	f.send(25)
 	step("an item was sent", true, time.Hour, 24, 1)
 	f.force(`DELETE FROM weir.deliveries WHERE id = 24; DELETE FROM weir.outbox WHERE id = 24`)
 	step("idle, page 1", true, time.Hour, 24, 1)
 	step("idle, page 2", true, time.Hour, 24, 1)
 	step("idle, page 3", true, time.Hour, 23, 1)
+}
+
+// Between two rounds, an audit reads no old rows, but still compares the new ones.
+func TestAuditRoundsRestAfterManyIDs(t *testing.T) {
+	f := newFixture(t)
+	want := func(unstaged int) {
+		t.Helper()
+		if got, err := Items(t.Context(), f.pool, 0, false); err != nil || got.Unstaged != unstaged {
+			t.Fatalf("got %+v, %v, want %d unstaged", got, err, unstaged)
+		}
+	}
+	const unstage = `DELETE FROM weir.deliveries WHERE id = $1`
+	f.db.Exec(t, `SELECT setval('weir.outbox_id_seq', $1)`, manyIDs)
+	old := f.enqueue("old")
+	want(0)
+	f.force(unstage, old)
+	want(0)
+	f.db.Exec(t, `UPDATE weir.audits SET at = at - $1::interval`, roundsApart)
+	want(1)
+	f.db.Exec(t, `SELECT weir.mend($1)`, []int64{old})
+	want(0)
+	f.force(unstage, f.enqueue("new"))
+	want(1)
 }

@@ -1,9 +1,10 @@
-package machine
+package audit
 
 import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Mismatch has the ids of incomplete items: those that have a row in only one of the two tables.
@@ -36,18 +37,18 @@ SELECT coalesce(upto, 0),
 
 // Compare finds incomplete items among about limit items with ids above after. It returns the id after which to
 // continue, or 0 at the end. It locks nothing.
-func (s *Store) Compare(ctx context.Context, after int64, limit int) (found Mismatch, next int64, err error) {
-	return s.compare(ctx, after, limit, nil)
+func Compare(ctx context.Context, db fetch.Writer, after int64, limit int) (found Mismatch, next int64, err error) {
+	return compare(ctx, db, after, limit, nil)
 }
 
 // compare also adds the items to counts, unless that is nil.
-func (s *Store) compare(ctx context.Context, after int64, limit int, counts Counts) (found Mismatch, next int64, err error) {
+func compare(ctx context.Context, db fetch.Writer, after int64, limit int, counts machine.Counts) (found Mismatch, next int64, err error) {
 	var groups []struct {
 		Exporter string
-		State    State
+		State    machine.State
 		Items    int64
 	}
-	err = fetch.Rows(ctx, s.db, "compare outbox and deliveries", compareSQL, after, limit, counts != nil).
+	err = fetch.Rows(ctx, db, "compare outbox and deliveries", compareSQL, after, limit, counts != nil).
 		One(&next, &found.Unstaged, &found.Orphaned, &groups)
 	for _, g := range groups {
 		counts.Add(counts.Name(g.Exporter), g.State, g.Items)
@@ -60,9 +61,9 @@ const ComparePage = 10_000
 
 // Mismatches compares all items, and calls each with the result of every page. It returns 0 at the end; after an error,
 // the id up to which it has compared.
-func (s *Store) Mismatches(ctx context.Context, each func(Mismatch)) (upTo int64, err error) {
+func Mismatches(ctx context.Context, db fetch.Writer, each func(Mismatch)) (upTo int64, err error) {
 	for {
-		found, next, err := s.Compare(ctx, upTo, ComparePage)
+		found, next, err := Compare(ctx, db, upTo, ComparePage)
 		if err != nil {
 			return upTo, err
 		}
@@ -76,7 +77,7 @@ func (s *Store) Mismatches(ctx context.Context, each func(Mismatch)) (upTo int64
 
 // Mend completes items: it inserts missing rows of weir.deliveries, and deletes those that have none in weir.outbox. If
 // another history may have sent an item, longer ago than the provider remembers, Mend quarantines it as unstaged.
-func (s *Store) Mend(ctx context.Context, ids []int64) (staged, removed int64, err error) {
-	err = fetch.Rows(ctx, s.db, "mend", `SELECT staged, removed FROM weir.mend($1)`, ids).One(&staged, &removed)
+func Mend(ctx context.Context, db fetch.Writer, ids []int64) (staged, removed int64, err error) {
+	err = fetch.Rows(ctx, db, "mend", `SELECT staged, removed FROM weir.mend($1)`, ids).One(&staged, &removed)
 	return staged, removed, err
 }

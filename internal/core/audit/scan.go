@@ -1,4 +1,6 @@
-package machine
+// Package audit has the checks that all relays share through weir.audits: the round through all items, which finds those
+// that lack one of their two rows, and scans at which relays take turns. Other jobs keep their progress there too.
+package audit
 
 import (
 	"context"
@@ -31,7 +33,7 @@ type Scan struct {
 const auditShare = 100
 
 // Try makes the scan if it is due, and this relay's turn. changes rises whenever there is something new to find.
-func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (made bool, err error) {
+func (s *Scan) Try(ctx context.Context, db fetch.Writer, now time.Time, changes int64) (made bool, err error) {
 	if now.Before(s.next) || changes == s.changes && now.Sub(s.made) < s.Idle {
 		return false, nil
 	}
@@ -43,7 +45,7 @@ func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (ma
 	task := turn.Task{DB: db, Column: turn.Scan, Key: s.Kind, Lease: time.Minute, Longest: longest, First: s.First}
 	taken, err := task.Take(ctx, nil)
 	if err != nil {
-		return false, Wrap("audit "+s.Kind, err)
+		return false, fetch.Wrap("audit "+s.Kind, err)
 	}
 	if !taken.Mine {
 		s.next = now.Add(min(max(s.Least, s.Idle), taken.Wait))
@@ -58,7 +60,7 @@ func (s *Scan) Try(ctx context.Context, db DB, now time.Time, changes int64) (ma
 
 // madeElsewhere reports whether another relay has made a recent scan that this one didn't know of. It then counts as this
 // relay's own, so that only one of them scans while nothing changes.
-func (s *Scan) madeElsewhere(ctx context.Context, db DB, now time.Time) bool {
+func (s *Scan) madeElsewhere(ctx context.Context, db fetch.Writer, now time.Time) bool {
 	if s.known.IsZero() { // a relay that has just started may have other settings
 		return false
 	}
@@ -74,7 +76,7 @@ func (s *Scan) madeElsewhere(ctx context.Context, db DB, now time.Time) bool {
 }
 
 // Make makes the scan now, whoever's turn it is.
-func (s *Scan) Make(ctx context.Context, db DB) error {
+func (s *Scan) Make(ctx context.Context, db fetch.Writer) error {
 	began := time.Now()
 	result, err := s.Run(ctx)
 	took := time.Since(began)
@@ -82,7 +84,7 @@ func (s *Scan) Make(ctx context.Context, db DB) error {
 	if s.next = time.Now().Add(rest); err == nil {
 		err = saveAudit(ctx, db, s.Kind, &took, rest, result)
 	}
-	return Wrap("audit "+s.Kind, err)
+	return fetch.Wrap("audit "+s.Kind, err)
 }
 
 // saveAuditSQL needs no fence: whichever relay writes last, the row is complete.
@@ -94,7 +96,7 @@ SELECT $1, now() - $2 * interval '1 second', now() + $3 * interval '1 second', $
    SET at = coalesce(excluded.at, audits.at), next_at = excluded.next_at, result = excluded.result`
 
 // saveAudit keeps a result, and has all relays rest. took is nil unless an audit has ended.
-func saveAudit(ctx context.Context, db DB, kind string, took *time.Duration, rest time.Duration, result any) error {
+func saveAudit(ctx context.Context, db fetch.Writer, kind string, took *time.Duration, rest time.Duration, result any) error {
 	var seconds *float64
 	if took != nil {
 		seconds = new(took.Seconds())
@@ -107,13 +109,13 @@ func saveAudit(ctx context.Context, db DB, kind string, took *time.Duration, res
 }
 
 // Remember keeps in weir.audits how far a job has come that all relays share, as JSON.
-func (s *Store) Remember(ctx context.Context, kind string, place any) error {
-	return Wrap("record the progress of "+kind, saveAudit(ctx, s.db, kind, new(time.Duration), 0, place))
+func Remember(ctx context.Context, db fetch.Writer, kind string, place any) error {
+	return fetch.Wrap("record the progress of "+kind, saveAudit(ctx, db, kind, new(time.Duration), 0, place))
 }
 
 // Recall reads what Remember has kept. If there is nothing, place stays as it is.
-func (s *Store) Recall(ctx context.Context, kind string, place any) error {
-	return fetch.Rows(ctx, s.db, "read the progress of "+kind,
+func Recall(ctx context.Context, db fetch.Writer, kind string, place any) error {
+	return fetch.Rows(ctx, db, "read the progress of "+kind,
 		`SELECT coalesce((SELECT result FROM weir.audits WHERE kind = $1), '{}')`, kind).
 		One(place)
 }

@@ -1,4 +1,4 @@
-package machine
+package audit
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 )
 
 func TestRelaysTakeTurnsToScan(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
+	f := newFixture(t)
 	var changes int64
 	scan := Scan{Kind: "a", Least: 12 * time.Hour, Most: 12 * time.Hour, Idle: 100 * time.Hour, Run: func(context.Context) (any, error) { return nil, nil }}
 	try := func(what string, s *Scan, hours time.Duration, want bool) {
@@ -40,7 +40,7 @@ func TestRelaysTakeTurnsToScan(t *testing.T) {
 
 // While nothing changes, one relay's scan does for both. The other one takes over when it stops.
 func TestOneIdleRelayScans(t *testing.T) {
-	f := newFixture(t, DefaultPolicy())
+	f := newFixture(t)
 	scan := Scan{Kind: "a", Idle: time.Hour, Run: func(context.Context) (any, error) { return nil, nil }}
 	try := func(what string, s *Scan, after time.Duration, changes int64, want bool) {
 		t.Helper()

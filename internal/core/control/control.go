@@ -85,7 +85,7 @@ VALUES ($1, clock_timestamp(), $2, $3)
 // BeginPause pauses a lane. It returns false if the lane is paused already.
 func BeginPause(ctx context.Context, db machine.DB, lane string, by machine.Operator) (bool, error) {
 	done, err := db.Exec(ctx, beginPauseSQL, lane, by.Actor, by.Reason)
-	return done.RowsAffected() == 1, machine.Wrap("pause the lane", err)
+	return done.RowsAffected() == 1, fetch.Wrap("pause the lane", err)
 }
 
 const resumeSQL = `
@@ -100,7 +100,7 @@ UPDATE weir.lane_controls
 // Resume ends a pause, and wakes its lane. It returns false if that pause has ended already.
 func Resume(ctx context.Context, db machine.DB, p Pause) (bool, error) {
 	done, err := db.Exec(ctx, resumeSQL, p.Lane, p.Since)
-	return done.RowsAffected() == 1, machine.Wrap("resume the lane", err)
+	return done.RowsAffected() == 1, fetch.Wrap("resume the lane", err)
 }
 
 const wakeSQL = `
@@ -111,7 +111,7 @@ SELECT lane, clock_timestamp() FROM unnest($1::text[]) lane GROUP BY lane ORDER 
 // Wake asks all relays to stop waiting for the destinations of some lanes, and to look for due items. It ends no pause.
 func Wake(ctx context.Context, db machine.DB, lanes []string) error {
 	_, err := db.Exec(ctx, wakeSQL, lanes)
-	return machine.Wrap("wake the lanes", err)
+	return fetch.Wrap("wake the lanes", err)
 }
 
 const recordBillingSQL = `
@@ -128,7 +128,7 @@ func RecordBilling(ctx context.Context, db machine.DB, r home.Relay) error {
 			continue
 		}
 		if _, err := db.Exec(ctx, recordBillingSQL, name); err != nil {
-			return machine.Wrap("record that a lane bills", err)
+			return fetch.Wrap("record that a lane bills", err)
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -37,5 +38,5 @@ SELECT exporter, mode, account, fact,
 func NoteLaneFacts(ctx context.Context, db machine.DB, facts []LaneFact) error {
 	text, _ := json.Marshal(facts) // texts: it can't fail
 	_, err := db.Exec(ctx, noteFactsSQL, string(text))
-	return machine.Wrap("note where the lanes lead", err)
+	return fetch.Wrap("note where the lanes lead", err)
 }

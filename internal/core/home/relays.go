@@ -144,7 +144,7 @@ func Renew(ctx context.Context, db machine.DB, me Relay) (renewed bool, err erro
 	}
 	const late = PresentEvery + PresentEvery/2
 	done, err := db.Exec(ctx, renewSQL, me.Owner, me.StartedAt, string(lanes), late)
-	return done.RowsAffected() == 1, machine.Wrap("home: relays", err)
+	return done.RowsAffected() == 1, fetch.Wrap("home: relays", err)
 }
 
 // Glance returns what Present would, and records nothing.
@@ -166,7 +166,7 @@ func Others(ctx context.Context, db machine.DB, me Relay) ([]Relay, error) {
 // Leave records that the relay has ended.
 func Leave(ctx context.Context, db machine.DB, me Relay) error {
 	_, err := db.Exec(ctx, `DELETE FROM weir.relays WHERE owner = $1 AND started_at = $2`, me.Owner, me.StartedAt)
-	return machine.Wrap("home: relays", err)
+	return fetch.Wrap("home: relays", err)
 }
 
 // Relays returns the relays that are alive: they have reported lately, and no other relay has found them dead since.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -134,7 +135,7 @@ func (f *Filter) selection() (s selection) {
 		condition{f.IDs != nil, f.IDs, `d.id = ANY ($)`, ``},
 		condition{len(f.States) > 0, f.States, `d.state = ANY ($::text[])`, `a.state = ANY ($::text[])`},
 		condition{f.Expired, true, `$ AND d.state = 'leased' AND d.lease_expires_at < clock_timestamp()`, ``},
-		condition{f.InDoubt, true, `$ AND ` + machine.InDoubtSQL, ``},
+		condition{f.InDoubt, true, `$ AND ` + doubt.SQL, ``},
 		condition{f.After != 0, f.After, `d.id > $ AND o.id > $`, `a.id > $`},
 		condition{f.Before != 0, f.Before, `d.id < $ AND o.id < $`, `a.id < $`},
 	) {

@@ -43,3 +43,9 @@ func ReadGlance(ctx context.Context, db machine.DB) (g Glance, err error) {
 		One(&g.Now, &g.Database, &g.Attention, &g.Drifts, &g.ReadOnly)
 	return g, err
 }
+
+// CountAttention returns how many items wait for a person, of all exporters.
+func CountAttention(ctx context.Context, db fetch.DB) (n int64, err error) {
+	return fetch.Value[int64](ctx, db, "items that wait for a person",
+		`SELECT count(*) FROM weir.deliveries WHERE attention`)
+}

@@ -39,7 +39,7 @@ func EachRecord(ctx context.Context, db machine.DB, f Filter, do func(*machine.R
 			return err
 		}
 	}
-	return machine.Wrap("read items", rows.Err())
+	return fetch.Wrap("read items", rows.Err())
 }
 
 // FindID returns the id of the item that a person names, by its id or by the identifier that the provider has.
@@ -51,7 +51,7 @@ func FindID(ctx context.Context, db machine.DB, name string) (int64, error) {
 	}
 	identity, ok := machine.ParseIdentifier(strings.ToLower(name))
 	if !ok {
-		return 0, &machine.NameError{Name: name}
+		return 0, &NameError{Name: name}
 	}
 	id, err := fetch.Value[int64](ctx, db, "find "+name,
 		`SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])
@@ -59,4 +59,11 @@ func FindID(ctx context.Context, db machine.DB, name string) (int64, error) {
 		return 0, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, machine.ErrNotFound)
 	}
 	return id, err
+}
+
+// NameError reports a text that can't name any item.
+type NameError struct{ Name string }
+
+func (e *NameError) Error() string {
+	return fmt.Sprintf("%q is neither an id nor an identifier: write a number, or weir_ and 64 hex digits", e.Name)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/fanout"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/purge"
 )
 
 // removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
@@ -30,7 +30,7 @@ SELECT least(at,
 
 // itemsRemovedUntil returns the time up to which the lane may have had usage in items that were removed, or zero.
 func (p Part) itemsRemovedUntil(ctx context.Context, keep time.Duration) (time.Time, error) {
-	until, err := machine.RemovedUntil(ctx, p.DB, p.Lane)
+	until, err := purge.RemovedUntil(ctx, p.DB, p.Lane)
 	if err != nil {
 		return until, err
 	}
@@ -57,7 +57,7 @@ func (r Removal) Covers(hour time.Time, differs bool) bool {
 func (l Ledger) Removal(ctx context.Context, keep time.Duration) (r Removal, err error) {
 	for _, p := range l {
 		now, unread := fetch.Value[time.Time](ctx, p.DB, "read the database's time", `SELECT clock_timestamp()`)
-		items, err := machine.RemovedUntil(ctx, p.DB, p.Lane)
+		items, err := purge.RemovedUntil(ctx, p.DB, p.Lane)
 		if err := cmp.Or(unread, err); err != nil {
 			return r, fanout.Wrap(p.Label, err)
 		}

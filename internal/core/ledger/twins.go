@@ -76,7 +76,7 @@ func (l Ledger) FindTwins(ctx context.Context, siblings []*Sibling, local string
 	}
 	confirmed, removed, err := l.settledTwins(ctx, siblings, local)
 	if err != nil {
-		return machine.Wrap("look for the same items in other databases", err)
+		return fetch.Wrap("look for the same items in other databases", err)
 	}
 	for _, s := range siblings {
 		first := waiting[s.Like]

@@ -8,7 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/audit"
 )
 
 // Unclaimed is a period's usage that a running subscription has a price for, and that isn't sent since all of the
@@ -75,7 +75,7 @@ func (l Ledger) NoteUnclaimed(ctx context.Context, costs func(Unclaimed) bool) e
 				noted.Keys = append(noted.Keys, u.Key)
 			}
 		}
-		if err := p.notes().Remember(ctx, unclaimedKind+p.Lane, noted); err != nil {
+		if err := audit.Remember(ctx, p.DB, unclaimedKind+p.Lane, noted); err != nil {
 			return err
 		}
 	}
@@ -85,7 +85,7 @@ func (l Ledger) NoteUnclaimed(ctx context.Context, costs func(Unclaimed) bool) e
 // Unclaimed returns the noted usage that is still so and began over a day ago, by customer and meter.
 func (p Part) Unclaimed(ctx context.Context) ([]Unpriced, error) {
 	var noted struct{ Keys []string }
-	if err := p.notes().Recall(ctx, unclaimedKind+p.Lane, &noted); noted.Keys == nil {
+	if err := audit.Recall(ctx, p.DB, unclaimedKind+p.Lane, &noted); noted.Keys == nil {
 		return nil, err
 	}
 	return fetch.Structs[Unpriced](ctx, p.DB, "look for free subscribers", `
@@ -95,5 +95,3 @@ SELECT customer, name, min(tenant), sum(amount), ''
 HAVING min(since) < now() - interval '1 day'
  ORDER BY 1, 2`, p.Lane, noted.Keys)
 }
-
-func (p Part) notes() *machine.Store { return machine.NewStore(p.DB, machine.DefaultPolicy()) }

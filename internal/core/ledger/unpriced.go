@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/free"
 )
 
@@ -101,7 +102,7 @@ func (p Part) NoteUnpriced(ctx context.Context, customers []string, all bool, pl
 ) error {
 	var before unpricedNote
 	if !all {
-		if err := p.notes().Recall(ctx, unpricedKind+p.Lane, &before); err != nil {
+		if err := audit.Recall(ctx, p.DB, unpricedKind+p.Lane, &before); err != nil {
 			return err
 		}
 	}
@@ -125,7 +126,7 @@ func (p Part) NoteUnpriced(ctx context.Context, customers []string, all bool, pl
 	if all || before.Others == nil {
 		note.Others = addUp(slices.DeleteFunc(found, func(u Unpriced) bool { return named[u.Customer] }))
 	}
-	return p.notes().Remember(ctx, unpricedKind+p.Lane, note)
+	return audit.Remember(ctx, p.DB, unpricedKind+p.Lane, note)
 }
 
 // largest returns the first customers of each answer and meter.
@@ -156,7 +157,7 @@ func addUp(found []Unpriced) (totals []Unpriced) {
 // Unpriced returns what the noted customers still have no price for, and what the others had.
 func (p Part) Unpriced(ctx context.Context) ([]Unpriced, error) {
 	var note unpricedNote
-	if err := p.notes().Recall(ctx, unpricedKind+p.Lane, &note); err != nil {
+	if err := audit.Recall(ctx, p.DB, unpricedKind+p.Lane, &note); err != nil {
 		return nil, err
 	}
 	found, err := p.unpricedOf(ctx, note.Plans, note.Answers)

@@ -1,4 +1,6 @@
-package machine
+// Package purge has the statements that remove and merge finished items. Each decides by itself which rows may go, so
+// several callers may run them at once.
+package purge
 
 import (
 	"context"
@@ -8,25 +10,35 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/doubt"
 )
+
+// Store is a database whose items are removed.
+type Store struct {
+	DB fetch.Writer
+	// MessageLanes are the lanes whose items bill nothing. Those in doubt stay only for doubt.LostTimeNotice, instead of
+	// until they are confirmed.
+	MessageLanes []string
+}
 
 // Remove deletes the rows of finished items with ids in (after, upTo], and announces the deletion to the stream. It
 // returns how many it removed. Keep the span small: one call is one transaction, unless that fails.
 //
-// Errors: RowErrors, after the other items are removed.
-func (s *Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
-	remove := func(db DB, after, upTo int64) (int64, error) {
-		return fetch.Value[int64](ctx, db, "remove", removeSQL, append(s.retentionArgs(r, after, upTo), r.ForgetIdentities)...)
+// Errors: apart.RowErrors, after the other items are removed.
+func (s Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
+	remove := func(db fetch.Writer, after, upTo int64) (int64, error) {
+		return fetch.Value[int64](ctx, db, "remove", RemoveSQL, append(s.retentionArgs(r, after, upTo), r.ForgetIdentities)...)
 	}
-	failure := Try(ctx, s.db, wholePatience, func(db DB) (err error) { removed, err = remove(db, after, upTo); return err })
+	failure := apart.Try(ctx, s.DB, apart.Usual, func(db fetch.Writer) (err error) { removed, err = remove(db, after, upTo); return err })
 	if failure == nil {
 		return removed, nil
 	}
-	ids, err := s.changed(ctx, "remove", finishedIDsSQL, s.retentionArgs(r, after, upTo)...)
+	ids, err := fetch.Values[int64](ctx, s.DB, "remove", finishedIDsSQL, s.retentionArgs(r, after, upTo)...)
 	if err != nil {
 		return 0, failure
 	}
-	parts, err := Apart(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) (int64, error) {
+	parts, err := apart.Each(ctx, s.DB, ids, func(id int64) int64 { return id }, func(db fetch.Writer, ids []int64) (int64, error) {
 		if len(ids) == 0 {
 			return remove(db, 0, 0)
 		}
@@ -44,8 +56,8 @@ var mergeSQL string
 
 // Merge merges the confirmed items of a lane's windows that are older than age, each into the window's last one. It
 // takes the windows whose first item has an id in (after, upTo], and returns how many items it has removed.
-func (s *Store) Merge(ctx context.Context, lane string, age time.Duration, after, upTo int64) (int64, error) {
-	return fetch.Value[int64](ctx, s.db, "merge items", mergeSQL, after, upTo, toSeconds(age), lane)
+func (s Store) Merge(ctx context.Context, lane string, age time.Duration, after, upTo int64) (int64, error) {
+	return fetch.Value[int64](ctx, s.DB, "merge items", mergeSQL, after, upTo, age.Seconds(), lane)
 }
 
 const finishedIDsSQL = `
@@ -65,7 +77,7 @@ const finished = `$6 IN ('', c.exporter)
             OR $4 AND c.state = 'accepted' AND c.accepted_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
                AND CASE WHEN starts_with(c.provider_ref, 'duplicate')
                         THEN ` + doubtLapsed + `
-                             OR (SELECT NOT ` + InDoubtSQL + ` FROM weir.deliveries d WHERE d.id = c.id)
+                             OR (SELECT NOT ` + doubt.SQL + ` FROM weir.deliveries d WHERE d.id = c.id)
                         ELSE true END
                AND (NOT EXISTS (SELECT FROM weir.drifts WHERE resolved_at IS NULL) -- asked once, not for each item
                     OR NOT EXISTS (SELECT FROM weir.drifts f
@@ -86,15 +98,15 @@ const ahead = `interval '1 hour'`
 
 // RemovedUntil returns the time up to which a lane may have had usage in accepted items that were removed without a
 // confirmation. It is zero if none were.
-func RemovedUntil(ctx context.Context, db DB, lane string) (until time.Time, err error) {
+func RemovedUntil(ctx context.Context, db fetch.Writer, lane string) (until time.Time, err error) {
 	return fetch.Value[time.Time](ctx, db, "read what was removed", `
 SELECT coalesce(max((unconfirmed ->> $1::text)::timestamptz) + `+ahead+`, $2) FROM weir.removals`, lane, until)
 }
 
-// removeSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
+// RemoveSQL announces the deletion by a row of weir.removals, in the same transaction, since a DELETE in the log has
 // only the key. The next removal deletes that row, and carries on what RemovedUntil reads. The trigger
 // weir.note_removed runs when the statement ends, and reads the setting that its last line makes.
-const removeSQL = `
+const RemoveSQL = `
 WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
        FOR UPDATE SKIP LOCKED
 ), gone AS (
@@ -150,21 +162,21 @@ type Retention struct {
 }
 
 // retentionArgs returns the parameters of a statement with the condition finished. bound is its highest id, or its limit.
-func (s *Store) retentionArgs(r Retention, after, bound int64) []any {
+func (s Store) retentionArgs(r Retention, after, bound int64) []any {
 	return []any{
-		after, bound, toSeconds(r.Keep), r.Accepted, zeronull.Timestamptz(r.At), r.Lane, r.KeepAbandoned,
-		s.messageLanes, toSeconds(LostTimeNotice),
+		after, bound, r.Keep.Seconds(), r.Accepted, zeronull.Timestamptz(r.At), r.Lane, r.KeepAbandoned,
+		s.MessageLanes, doubt.LostTimeNotice.Seconds(),
 	}
 }
 
 // RemoveAll is Remove for all ids, in steps of span ids. It skips gaps. If it fails, the items that it has removed stay
 // removed.
 //
-// Errors: RowErrors, after the other items are removed.
-func (s *Store) RemoveAll(ctx context.Context, r Retention, span int64) (removed int64, err error) {
-	var refused RowErrors
+// Errors: apart.RowErrors, after the other items are removed.
+func (s Store) RemoveAll(ctx context.Context, r Retention, span int64) (removed int64, err error) {
+	var refused apart.RowErrors
 	for last := int64(0); ; last += span {
-		first, err := s.changed(ctx, "remove", `SELECT id FROM weir.deliveries WHERE id > $1 ORDER BY id LIMIT 1`, last)
+		first, err := fetch.Values[int64](ctx, s.DB, "remove", `SELECT id FROM weir.deliveries WHERE id > $1 ORDER BY id LIMIT 1`, last)
 		if err != nil || len(first) == 0 {
 			return removed, refused.Or(err)
 		}
@@ -194,8 +206,8 @@ SELECT c.exporter, CASE WHEN c.abandoned_at IS NULL THEN c.state ELSE 'abandoned
  ORDER BY 1, 2`
 
 // Removable counts the items that Remove would remove.
-func (s *Store) Removable(ctx context.Context, r Retention, after, upTo int64) ([]Removable, error) {
-	return fetch.Structs[Removable](ctx, s.db, "count finished items",
+func (s Store) Removable(ctx context.Context, r Retention, after, upTo int64) ([]Removable, error) {
+	return fetch.Structs[Removable](ctx, s.DB, "count finished items",
 		removableSQL, s.retentionArgs(r, after, upTo)...)
 }
 
@@ -210,6 +222,6 @@ SELECT c.id
 
 // RemovableIDs returns up to limit of the items that Remove would remove, oldest first, from the one after the item
 // after on.
-func (s *Store) RemovableIDs(ctx context.Context, r Retention, after int64, limit int) ([]int64, error) {
-	return s.changed(ctx, "find finished items", removableIDsSQL, s.retentionArgs(r, after, int64(limit))...)
+func (s Store) RemovableIDs(ctx context.Context, r Retention, after int64, limit int) ([]int64, error) {
+	return fetch.Values[int64](ctx, s.DB, "find finished items", removableIDsSQL, s.retentionArgs(r, after, int64(limit))...)
 }

@@ -1,4 +1,4 @@
-package machine
+package purge
 
 import (
 	"context"
@@ -25,8 +25,8 @@ SELECT coalesce((SELECT id FROM first), 0), coalesce(max(id), 0), count(*)
 
 // AgedPage looks at up to n items behind the id after. It returns the first one's id, the last id of those that were
 // enqueued over age ago, and how many of those there are. An id is 0 if there is no such item.
-func (s *Store) AgedPage(ctx context.Context, age time.Duration, after int64, n int) (first, last int64, aged int, err error) {
-	err = fetch.Rows(ctx, s.db, "find old items", agedPageSQL, after, n, toSeconds(age)).One(&first, &last, &aged)
+func (s Store) AgedPage(ctx context.Context, age time.Duration, after int64, n int) (first, last int64, aged int, err error) {
+	err = fetch.Rows(ctx, s.DB, "find old items", agedPageSQL, after, n, age.Seconds()).One(&first, &last, &aged)
 	return first, last, aged, err
 }
 
@@ -40,8 +40,8 @@ WITH RECURSIVE lanes (name) AS (
 SELECT name FROM lanes WHERE name IS NOT NULL`
 
 // AttemptLanes returns the lanes that have recorded attempts.
-func (s *Store) AttemptLanes(ctx context.Context) ([]string, error) {
-	return fetch.Values[string](ctx, s.db, "find old attempts", attemptLanesSQL)
+func (s Store) AttemptLanes(ctx context.Context) ([]string, error) {
+	return fetch.Values[string](ctx, s.DB, "find old attempts", attemptLanesSQL)
 }
 
 const forgetAttemptsSQL = `
@@ -62,8 +62,8 @@ SELECT count(*), coalesce(max(at), $2) FROM gone`
 
 // ForgetAttempts removes up to n attempts of a lane that are older than keep, from the time from on, and returns where
 // to go on. Items that are open or wait for a person keep theirs.
-func (s *Store) ForgetAttempts(ctx context.Context, lane string, keep time.Duration, from time.Time, n int) (removed int64, next time.Time, err error) {
-	err = fetch.Rows(ctx, s.db, "remove old attempts", forgetAttemptsSQL, lane, from, toSeconds(keep), n).
+func (s Store) ForgetAttempts(ctx context.Context, lane string, keep time.Duration, from time.Time, n int) (removed int64, next time.Time, err error) {
+	err = fetch.Rows(ctx, s.DB, "remove old attempts", forgetAttemptsSQL, lane, from, keep.Seconds(), n).
 		One(&removed, &next)
 	return removed, next, err
 }

@@ -1,4 +1,4 @@
-package machine_test
+package server_test
 
 import (
 	"context"
@@ -9,9 +9,12 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
+
+func TestMain(m *testing.M) { pgtest.Main(m) }
 
 // Of the sessions that wait for the rest of a request, only a relay's is ended, and only if it hasn't gone on. The other
 // one has the same role and name, like an application that embeds a relay.
@@ -70,10 +73,10 @@ func TestOnlyARelaysHalfSentRequestIsEnded(t *testing.T) {
 			sendHalf(relay, pid, "SELECT 1")
 			first := onlyWait()
 			sendHalf(relay, pid, "SELECT 2")
-			if ended, err := store.EndHalfSent(ctx, first); err != nil || len(ended) > 0 {
+			if ended, err := server.EndHalfSent(ctx, db.Pool(), first); err != nil || len(ended) > 0 {
 				t.Errorf("ended %v, which had gone on: %v", ended, err)
 			}
-			if ended, err := store.EndHalfSent(ctx, onlyWait()); err != nil || len(ended) != 1 || ended[0] != pid {
+			if ended, err := server.EndHalfSent(ctx, db.Pool(), onlyWait()); err != nil || len(ended) != 1 || ended[0] != pid {
 				t.Errorf("ended %v, want %d: %v", ended, pid, err)
 			}
 		})

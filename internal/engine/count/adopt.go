@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Adoption is what becomes of the usage in a copy of a database.
@@ -23,7 +23,7 @@ type Adoption struct {
 // Adopt lets a database go on counting that was filled by a dump or a subscription at copiedAt, if agree says yes to
 // what that means. While it asks, producers wait.
 func Adopt(ctx context.Context, db store.DB, copiedAt time.Time, agree func(Adoption) bool) (a Adoption, err error) {
-	defer func() { err = machine.Wrap("adopt usage", err) }()
+	defer func() { err = fetch.Wrap("adopt usage", err) }()
 	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {
 		return a, err

@@ -6,8 +6,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Correct has windows emit the difference between what the provider has billed and what their items say. items are the
@@ -16,7 +16,7 @@ import (
 // which window the surplus belongs to. Package internal/engine/verify/reconcile/internal/repair says when relays call it.
 func Correct(ctx context.Context, tx pgx.Tx, items []int64, surplus decimal.Decimal) (bool, error) {
 	tag, err := tx.Exec(ctx, correctSQL, items, surplus.String())
-	return tag.RowsAffected() > 0, machine.Wrap("correct windows", err)
+	return tag.RowsAffected() > 0, fetch.Wrap("correct windows", err)
 }
 
 // A failover can lose a cut whose items were sent. The cut that follows counts the same rows, and later ones, and gives

@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file holds the levels of a meter that has left the settings.
@@ -72,7 +71,7 @@ func NotePlans(ctx context.Context, db store.DB, plans []Plan, once bool) (held 
 		held, err = fetch.Values[string](ctx, tx, "update weir.meters", notePlansSQL, string(text), once)
 		return err
 	})
-	return held, machine.Wrap("note which meters relays have", store.Busy(err))
+	return held, fetch.Wrap("note which meters relays have", store.Busy(err))
 }
 
 // HeldLevels is a meter whose levels aren't billed, since no relay has it in its settings.

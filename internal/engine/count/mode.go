@@ -8,7 +8,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Moved is a meter that is billed in another mode from now on.
@@ -77,5 +76,5 @@ func SetMode(ctx context.Context, db store.DB, mode string, meters []string, agr
 	if err != nil || !agree(moved) {
 		return moved, err
 	}
-	return moved, machine.Wrap("set the mode of meters", tx.Commit(ctx))
+	return moved, fetch.Wrap("set the mode of meters", tx.Commit(ctx))
 }

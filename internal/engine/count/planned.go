@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 const plannedSQL = `
@@ -19,7 +19,7 @@ func Announce(ctx context.Context, db store.DB, meters map[string]Meter) error {
 	if len(meters) == 0 {
 		return nil
 	}
-	return machine.Wrap("note the meters", store.Writing(ctx, db, func(tx pgx.Tx) error {
+	return fetch.Wrap("note the meters", store.Writing(ctx, db, func(tx pgx.Tx) error {
 		var may bool
 		err := tx.QueryRow(ctx, `SELECT has_table_privilege(to_regclass('weir.planned_meters'), 'DELETE') IS TRUE`).
 			Scan(&may)

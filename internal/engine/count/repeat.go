@@ -3,6 +3,7 @@ package count
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
@@ -15,5 +16,5 @@ var repeatSQL = statement("repeat", store.Variables{"meter": "$1::text"})
 // Any number of relays may call it at any time.
 func RepeatLevels(ctx context.Context, db machine.DB, meter string) error {
 	_, err := db.Exec(ctx, repeatSQL, meter)
-	return machine.Wrap("repeat the levels of "+meter, err)
+	return fetch.Wrap("repeat the levels of "+meter, err)
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 const replacedSQL = `
@@ -22,5 +22,5 @@ UPDATE weir.windows w
 // those of windows are ignored.
 func Replaced(ctx context.Context, tx pgx.Tx, items []int64) error {
 	_, err := tx.Exec(ctx, replacedSQL, items)
-	return machine.Wrap("judge the windows of replaced items again", err)
+	return fetch.Wrap("judge the windows of replaced items again", err)
 }

@@ -7,11 +7,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file makes partitions for later rows, and removes the rows and windows that have been kept long enough.
@@ -111,7 +111,7 @@ func thin(ctx context.Context, db store.DB, keep, pause time.Duration) error {
 		if errors.Is(store.Busy(err), store.ErrBusy) { // a cut has changed one of the series: the next round takes it
 			return true, nil
 		}
-		return series == 0, machine.Wrap("remove old levels", err)
+		return series == 0, fetch.Wrap("remove old levels", err)
 	})
 }
 
@@ -122,7 +122,7 @@ func WaitsForStandby(ctx context.Context, db store.Queryer) (since time.Time, er
 	if errors.Is(err, pgx.ErrNoRows) {
 		return time.Time{}, nil
 	}
-	return since, machine.Wrap("look for a standby's readers", err)
+	return since, fetch.Wrap("look for a standby's readers", err)
 }
 
 // lockStreak remembers whether a task's latest try met a lock. Upkeep waits for locks only a tenth of a second, so it

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/machine"
 )
 
 // CompanyOptions are the options of MeasureCompany.
@@ -163,8 +164,8 @@ const mergeAfter = 36 * 24 * time.Hour
 func (c *business) startRelay(ctx context.Context) error {
 	passed := c.clock.Now().Sub(founded) - mergeAfter - time.Hour
 	id := int(float64(c.items) * passed.Hours() / historyEnd.Sub(founded).Hours())
-	place := map[string]any{"rule": machine.Retention{Lane: "stripe", Keep: mergeAfter}, "first": id, "second": id, "round": id}
-	if err := machine.NewStore(c.pool, machine.DefaultPolicy()).Remember(ctx, "merge/stripe", place); err != nil {
+	place := map[string]any{"rule": purge.Retention{Lane: "stripe", Keep: mergeAfter}, "first": id, "second": id, "round": id}
+	if err := audit.Remember(ctx, c.pool, "merge/stripe", place); err != nil {
 		return err
 	}
 	relay, err := process.Start(process.Options{

@@ -18,9 +18,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
-	"github.com/weir-relay/weir/machine"
 )
 
 // All customers subscribe on January 1, or on February 1 if the company is young.
@@ -299,7 +299,7 @@ func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 	if into.Bytes, err = readBytes(ctx, db, into.Items); err != nil {
 		return err
 	}
-	if _, err := machine.NewStore(db, machine.DefaultPolicy()).Audit(ctx, 1000*time.Hour, false); err != nil {
+	if _, err := audit.Items(ctx, db, 1000*time.Hour, false); err != nil {
 		return err
 	}
 	c.step("telling the sandbox")

@@ -13,7 +13,6 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/machine"
 )
 
 // produce commits n items at a steady rate, so many in a transaction, each transaction at its intended time. It is an
@@ -207,5 +206,5 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_versio
 SELECT 'bulk', $2::text || ':' || c || ':' || g, $1, 'test', '1',
        jsonb_build_object('customer', 'cus_hot' || c, 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)
   FROM generate_series(1, $3::int) c, generate_series(1, $4::int) g`, lane, r.run+name, hot, each)
-	return machine.Wrap("enqueue bulks", err)
+	return fetch.Wrap("enqueue bulks", err)
 }

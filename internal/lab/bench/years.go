@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/audit"
 )
 
 // timers are the relay's timers of one interval. Those of the first fire at every start, so each other run counts
@@ -154,7 +154,7 @@ func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b By
 		return b, err
 	}
 	r.step("letting the relay read it for the first time")
-	if _, err := machine.NewStore(db, machine.DefaultPolicy()).Audit(ctx, 1000*time.Hour, false); err != nil {
+	if _, err := audit.Items(ctx, db, 1000*time.Hour, false); err != nil {
 		return b, err
 	}
 	if _, err := db.Exec(ctx, `INSERT INTO weir.audits (kind, next_at) VALUES ('counts/`+slot+`', now())`); err != nil {

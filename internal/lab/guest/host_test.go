@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/collect/attach"
 	"github.com/weir-relay/weir/internal/engine/collect/ingest"
 	"github.com/weir-relay/weir/internal/engine/count"
@@ -19,7 +20,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -130,7 +130,7 @@ func (h *host) removeItems() error {
 			return err
 		}
 	}
-	n, err := machine.NewStore(h.relay, machine.Policy{}).RemoveAll(h.ctx, machine.Retention{Accepted: true}, 10_000)
+	n, err := purge.Store{DB: h.relay}.RemoveAll(h.ctx, purge.Retention{Accepted: true}, 10_000)
 	h.done.items += n
 	return err
 }

@@ -78,7 +78,7 @@ func newHistory(ctx context.Context, w *world) (*history, error) {
 // follow creates the slot. When a database is copied, its slots stay with the original.
 func (h *history) follow(ctx context.Context) error {
 	_, err := h.world.db().Exec(ctx, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, h.slot)
-	return machine.Wrap("history", err)
+	return fetch.Wrap("history", err)
 }
 
 // read reads what was committed since the last call.

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -89,7 +90,7 @@ func billHours(ctx context.Context, a *kit.App, hours []reconcile.Shortfall) (fa
 		entry.Moved = map[machine.State]int{"billed": billed}
 		return nil
 	})
-	return errors.Join(failure, machine.Wrap("the hours are billed, but the audit log lacks that", err))
+	return errors.Join(failure, fetch.Wrap("the hours are billed, but the audit log lacks that", err))
 }
 
 func (s *shortfalls) print(a *kit.App, provider string) {

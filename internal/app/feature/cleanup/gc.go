@@ -16,17 +16,18 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
-	"github.com/weir-relay/weir/machine"
 )
 
 // gcCommand returns weir gc, which removes items that finished long ago.
 func gcCommand() *kit.Command {
 	var keep string
 	var force, list bool
-	var r machine.Retention
+	var r purge.Retention
 	c := &kit.Command{
 		Use:   "gc",
 		Short: "Remove items that finished long ago",
@@ -79,16 +80,16 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 }
 
 // removingStore returns a store that treats items in doubt as the relays' retention does.
-func removingStore(ctx context.Context, db *admin.Database) (*machine.Store, error) {
+func removingStore(ctx context.Context, db *admin.Database) (purge.Store, error) {
 	lanes, err := purpose.Read(ctx, db, db.Settings)
 	if err != nil {
-		return nil, err
+		return purge.Store{}, err
 	}
-	return db.Store().WithMessageLanes(lanes.MessageLanes()), nil
+	return purge.Store{DB: db, MessageLanes: lanes.MessageLanes()}, nil
 }
 
 // listRemovable lists the items that the rules would remove now, a page at a time, oldest first.
-func listRemovable(ctx context.Context, a *kit.App, rules ...machine.Retention) error {
+func listRemovable(ctx context.Context, a *kit.App, rules ...purge.Retention) error {
 	store, err := removingStore(ctx, a.DB)
 	if err != nil {
 		return err
@@ -134,17 +135,17 @@ type Handled struct {
 
 // Removal says what is old enough to be removed, or what was.
 type Removal struct {
-	Consumers []Handled           `json:"consumers,omitzero"`
-	Detail    []machine.Removable `json:"detail,omitzero"`
-	Items     int64               `json:"items"`
-	Messages  int64               `json:"messages"`
-	Performed bool                `json:"performed"`
-	Token     string              `json:"token,omitempty"`
+	Consumers []Handled         `json:"consumers,omitzero"`
+	Detail    []purge.Removable `json:"detail,omitzero"`
+	Items     int64             `json:"items"`
+	Messages  int64             `json:"messages"`
+	Performed bool              `json:"performed"`
+	Token     string            `json:"token,omitempty"`
 }
 
 // collect removes the items that finished longer than rule.Keep ago, and the old weir.inbox records of weir's own
 // consumers. Because items finish all the time, it counts from the time of the preview.
-func collect(ctx context.Context, a *kit.App, rule machine.Retention, keep string) (err error) {
+func collect(ctx context.Context, a *kit.App, rule purge.Retention, keep string) (err error) {
 	if rule.At, err = a.Action.Time(ctx, a.DB); err != nil {
 		return err
 	}
@@ -168,7 +169,7 @@ func collect(ctx context.Context, a *kit.App, rule machine.Retention, keep strin
 	}
 	r := Removal{
 		Consumers: append([]Handled{}, consumers...),
-		Detail:    append([]machine.Removable{}, detail...),
+		Detail:    append([]purge.Removable{}, detail...),
 		Token:     a.Action.Token,
 	}
 	for _, found := range detail {
@@ -226,10 +227,10 @@ const removedSpan = 5000
 
 // remove removes items and messages in short transactions.
 func remove(
-	ctx context.Context, a *kit.App, store *machine.Store, r machine.Retention, before time.Time, old []Handled,
+	ctx context.Context, a *kit.App, store purge.Store, r purge.Retention, before time.Time, old []Handled,
 ) (err error) {
 	done := Removal{Performed: true}
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	if done.Items, err = store.RemoveAll(ctx, r, removedSpan); refused.Keep(err) != nil {
 		return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(done.Items, "item"), err)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/audit"
 )
 
 // mendCommand returns weir mend, which completes items that have lost one of their two rows.
@@ -42,7 +42,7 @@ type Mending struct {
 func mend(ctx context.Context, a *kit.App) error {
 	var m Mending
 	var torn []int64
-	_, err := a.DB.Store().Mismatches(ctx, func(found machine.Mismatch) {
+	_, err := audit.Mismatches(ctx, a.DB, func(found audit.Mismatch) {
 		m.Unstaged += int64(len(found.Unstaged))
 		m.Orphaned += int64(len(found.Orphaned))
 		torn = append(append(torn, found.Unstaged...), found.Orphaned...)
@@ -53,8 +53,8 @@ func mend(ctx context.Context, a *kit.App) error {
 	a.Action.Show(torn)
 	err = a.Action.Do(func() error {
 		m = Mending{Performed: true}
-		for part := range slices.Chunk(torn, machine.ComparePage) {
-			unstaged, orphaned, err := a.DB.Store().Mend(ctx, part)
+		for part := range slices.Chunk(torn, audit.ComparePage) {
+			unstaged, orphaned, err := audit.Mend(ctx, a.DB, part)
 			if err != nil {
 				return err
 			}

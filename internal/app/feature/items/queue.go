@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -46,7 +47,7 @@ func readTodo(ctx context.Context, db *admin.Database) (*todo, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := machine.Now(ctx, db)
+	now, err := server.Now(ctx, db)
 	if err != nil {
 		return nil, err
 	}

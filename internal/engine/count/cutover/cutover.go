@@ -14,7 +14,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file reads and changes weir.cutovers, which says who bills a meter's usage from which hour on.
@@ -201,7 +200,7 @@ func (s Schedule) Set(ctx context.Context, tx pgx.Tx, was Schedule) (e Effect, e
 	}
 	rows, _ := json.Marshal(s.Cutovers) // texts and times: it can't fail
 	err = tx.QueryRow(ctx, setCutoversSQL, s.Meter, string(rows)).Scan(&e.Changed, &e.Past, &e.Windows, &e.Amount, &e.SentUntil)
-	return e, machine.Wrap("set the cutovers of "+s.Meter, err)
+	return e, fetch.Wrap("set the cutovers of "+s.Meter, err)
 }
 
 const fellowsSQL = `

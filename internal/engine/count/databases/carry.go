@@ -9,7 +9,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file copies a tenant from one database to another. Each statement may be repeated.
@@ -103,7 +102,7 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 		return nil, err
 	}
 	if err := pipe(ctx, from, to, eventsInSQL, eventsOutSQL, tenant); err != nil {
-		return nil, machine.Wrap("event ids", err)
+		return nil, fetch.Wrap("event ids", err)
 	}
 	var b pgx.Batch
 	for _, w := range windows {
@@ -112,7 +111,7 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 			continue
 		}
 		if err := pipe(ctx, from, to, keysInSQL, keysOutSQL, tenant, w.Source, w.Meter, w.From, w.Dimensions, w.NewSource); err != nil {
-			return nil, machine.Wrap("keys", err)
+			return nil, fetch.Wrap("keys", err)
 		}
 	}
 	if err := store.Interrupt(ctx, to, label); err != nil {
@@ -140,17 +139,17 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 			err = pipe(ctx, from, to, payersInSQL, payersOutSQL, tenant)
 		}
 		if err != nil {
-			return nil, machine.Wrap("edges and customer", err)
+			return nil, fetch.Wrap("edges and customer", err)
 		}
 	}
 	if err := divide.Refold(ctx, to, tenant); err != nil {
 		return nil, err
 	}
 	if err := pipe(ctx, from, to, levelsInSQL, levelsOutSQL, tenant); err != nil {
-		return nil, machine.Wrap("levels", err)
+		return nil, fetch.Wrap("levels", err)
 	}
 	b.Queue(levelsArrivedSQL, tenant)
-	return windows, machine.Wrap("windows", to.SendBatch(ctx, &b).Close())
+	return windows, fetch.Wrap("windows", to.SendBatch(ctx, &b).Close())
 }
 
 // pipe gives the JSON objects that a query returns in one database to a statement in another, as arrays of a megabyte.
@@ -202,7 +201,7 @@ func carryLimits(ctx context.Context, from, to pgx.Tx, tenant string, arrives st
 	if err == nil && unsent {
 		err = pipe(ctx, from, to, thresholdsInSQL, thresholdsOutSQL, tenant)
 	}
-	return machine.Wrap("thresholds", err)
+	return fetch.Wrap("thresholds", err)
 }
 
 // These give a tenant that moves the billers that it had. They run after its edges have arrived.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file compares the names and tenants of several databases, and tells each what it may bill.
@@ -198,5 +198,5 @@ func Unchecked(ctx context.Context, db store.DB) (waits bool, err error) {
 	err = store.Reading(ctx, db, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, uncheckedSQL).Scan(&waits)
 	})
-	return waits, machine.Wrap("look for unchecked windows", err)
+	return waits, fetch.Wrap("look for unchecked windows", err)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
@@ -29,7 +30,7 @@ SELECT coalesce(copied OR history <> ` + machine.HistorySQL + `, false),
 
 func readOrigin(ctx context.Context, d Listed) (o origin, err error) {
 	err = d.DB.QueryRow(ctx, originSQL).Scan(&o.away, &o.adopted, &o.since)
-	return o, machine.Wrap("read weir.home of "+d.Label, err)
+	return o, fetch.Wrap("read weir.home of "+d.Label, err)
 }
 
 // checkClone refuses a database whose twins are all younger copies.

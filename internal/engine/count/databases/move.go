@@ -9,10 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Move takes a tenant's meters of max, unique, last and time_weighted to another database. Sums and counts stay where they
@@ -180,11 +180,11 @@ func (h *Handover) askThirds(ctx context.Context) error {
 	}
 	switch {
 	case h.movedBefore():
-		return machine.Wrap("the tenant has moved before, so any database may have its event ids; repeat the command when all can be read", unread)
+		return fetch.Wrap("the tenant has moved before, so any database may have its event ids; repeat the command when all can be read", unread)
 	case h.Again || h.from.State == here || h.to.State == here:
 		return nil
 	}
-	return machine.Wrap("the tenant may be in further databases, which may have its edges; repeat the command when all can be read", unread)
+	return fetch.Wrap("the tenant may be in further databases, which may have its edges; repeat the command when all can be read", unread)
 }
 
 // movedBefore reports whether a move may have brought the tenant to From.
@@ -249,7 +249,7 @@ func (h *Handover) Leave(ctx context.Context, tx pgx.Tx) error {
 	if err := divide.Refold(ctx, tx, h.Tenant); err != nil {
 		return err
 	}
-	return machine.Wrap("hold the tenant's windows", h.stay(ctx, tx, h.from, moved, h.To.Label))
+	return fetch.Wrap("hold the tenant's windows", h.stay(ctx, tx, h.from, moved, h.To.Label))
 }
 
 // carriedSQL lets a window rest that has gained nothing since it was copied. A time-weighted one gives up what it
@@ -294,5 +294,5 @@ func (h *Handover) Carry(ctx context.Context) error {
 		}
 		return tx.SendBatch(ctx, &b).Close()
 	})
-	return machine.Wrap("release the windows in "+h.From.Label, err)
+	return fetch.Wrap("release the windows in "+h.From.Label, err)
 }

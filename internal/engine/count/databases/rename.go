@@ -13,9 +13,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Rename gives a database a name of its own, if another one has the same.
@@ -126,7 +126,7 @@ type sent struct {
 
 const sentSQL = `
 SELECT o.identity, o.id, o.tenant_key, o.payload::text,
-       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN ` + machine.RepeatedSQL + ` THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END
+       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN ` + doubt.RepeatedSQL + ` THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END
   FROM weir.outbox o
   JOIN weir.deliveries d USING (id)
  WHERE o.subject_kind = '` + store.Kind + `' AND `
@@ -201,7 +201,7 @@ func (r *Rename) inherited(ctx context.Context, p *Renamed) error {
 		}
 		p.Rows += n
 	}
-	return machine.Wrap("read the clone's own rows", err)
+	return fetch.Wrap("read the clone's own rows", err)
 }
 
 // Prepare has a clone count the rows that it has inherited uncounted, so that Do can give them up with the others.
@@ -226,7 +226,7 @@ func (r *Rename) Prepare(ctx context.Context) error {
 			})
 		}
 	}
-	return machine.Wrap("count the inherited rows", err)
+	return fetch.Wrap("count the inherited rows", err)
 }
 
 const renameSQL = `UPDATE weir.cursors SET database_name = $1, checked_as = $2, twin = NULL WHERE source = 'usage' AND database_name <> $1`
@@ -260,12 +260,12 @@ func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
 	}
 	tag, err := tx.Exec(ctx, renameSQL, r.Name, r.Database.Label)
 	if err != nil || tag.RowsAffected() == 0 { // somebody else was first
-		return machine.Wrap("rename the database", err)
+		return fetch.Wrap("rename the database", err)
 	}
 	if r.CopiedAt.IsZero() {
 		leap := 10000 * (1 + slices.IndexFunc(r.All, func(d Listed) bool { return d.Label == r.Database.Label }))
 		_, err := tx.Exec(ctx, keepSQL, r.Name, leap)
-		return machine.Wrap("rename the windows", err)
+		return fetch.Wrap("rename the windows", err)
 	}
 	if _, err := tx.Exec(ctx, shedSQL, r.CopiedAt); err != nil {
 		return fmt.Errorf("remove what the clone has inherited: %w", err)
@@ -280,5 +280,5 @@ func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 	_, err = tx.Exec(ctx, recountedSQL)
-	return machine.Wrap("count the clone's own rows", err)
+	return fetch.Wrap("count the clone's own rows", err)
 }

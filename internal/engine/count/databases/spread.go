@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Spread applies thresholds to the tenants whose sums or counts come from several databases. It goes through all gauges, a
@@ -198,6 +198,6 @@ func (s *Spread) each(ctx context.Context, access pgx.TxAccessMode, given [][]ga
 			}
 			return do(ctx, tx, i, string(text))
 		})
-		return machine.Wrap("compare the thresholds of database "+d.Label, err)
+		return fetch.Wrap("compare the thresholds of database "+d.Label, err)
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file divides the windows that a late edge has torn.
@@ -58,7 +57,7 @@ func Recount(ctx context.Context, db store.DB, _ time.Duration) error {
 	if changed {
 		err = store.Interrupting(ctx, db, "", func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, store.Aside{}.In(TearSQL))
-			return machine.Wrap("find torn windows", err)
+			return fetch.Wrap("find torn windows", err)
 		})
 	}
 	if err == nil {
@@ -127,7 +126,7 @@ func (d Divider) round(ctx context.Context) (tenants []string, failed error) {
 	})
 	for source, attached := range sources {
 		windows, err := d.read(ctx, source, attached)
-		failed = cmp.Or(failed, machine.Wrap("read the rows of "+store.Relation(source)+" again", err))
+		failed = cmp.Or(failed, fetch.Wrap("read the rows of "+store.Relation(source)+" again", err))
 		for _, w := range windows {
 			err := store.Interrupting(ctx, d.DB, d.Label, func(tx pgx.Tx) error { return w.divide(ctx, tx, attached) })
 			if err == nil {

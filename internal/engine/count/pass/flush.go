@@ -56,7 +56,7 @@ SELECT tenant_key FROM weir.windows WHERE next_at IS NOT NULL
 SELECT tenant_key FROM weir.accruals WHERE next_at IS NOT NULL
  UNION
 SELECT tenant_key FROM weir.waiting_changes('relay', all_tenants => true) WHERE tenant_key <> ''`)
-	return machine.Wrap("flush all tenants", err)
+	return fetch.Wrap("flush all tenants", err)
 }
 
 // ErrUncounted is returned by Flush if the tenant's usage isn't in the outbox in time. The request stays in force.

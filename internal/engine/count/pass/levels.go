@@ -5,9 +5,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/emit"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file bills level × time.
@@ -49,7 +49,7 @@ func accrue(ctx context.Context, tx *store.Pipeline, a store.Aside, w work) (mor
 	if err := tx.Await(ctx); err != nil || !more {
 		return false, err
 	}
-	defer func() { err = machine.Wrap(step, err) }()
+	defer func() { err = fetch.Wrap(step, err) }()
 	var series string
 	if err := tx.QueryRow(ctx, a.In(stepsSQL)).Scan(&series); err != nil {
 		return false, err
@@ -71,5 +71,5 @@ func rescue(ctx context.Context, tx pgx.Tx, source string, w work) error {
 		return nil
 	}
 	_, err := tx.Exec(ctx, statement("rescue", store.Variables{"source": "$1::text", "rows": store.RowsSQL(source, store.CountedSQL)}), source)
-	return machine.Wrap("read the levels of a new meter", err)
+	return fetch.Wrap("read the levels of a new meter", err)
 }

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/engine/count/emit"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file keeps a window that is locked, or whose item is locked or refused, from stopping the others.
@@ -74,7 +74,7 @@ func (c *Cutter) emitFree(ctx context.Context, tx *store.Pipeline, a store.Aside
 		emitted := found
 		err := tx.Try(ctx, func() error { return emit.Windows(ctx, tx, a, c.modes(), n, &emitted) })
 		done.note(emitted)
-		return machine.Wrap("emit", err)
+		return fetch.Wrap("emit", err)
 	}
 	all := cmp.Or(c.Items, 10000)
 	for n := min(cmp.Or(c.part, all), all); ; n = max(n/2, 1) {
@@ -108,6 +108,6 @@ func (c *Cutter) emitFree(ctx context.Context, tx *store.Pipeline, a store.Aside
 		if err == nil && !locked && tag.RowsAffected() == 0 {
 			err = store.ErrSkipped
 		}
-		return machine.Wrap("hold a window whose item can't be written", err)
+		return fetch.Wrap("hold a window whose item can't be written", err)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/emit"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // work says what the next cut has to do.
@@ -59,7 +59,7 @@ func look(ctx context.Context, tx *store.Pipeline, a store.Aside, source, modes 
 	if source != store.Own { // the cut of weir.usage does it
 		w.due, w.closed, w.gauges = false, false, false
 	}
-	return w, machine.Wrap("look for usage", err)
+	return w, fetch.Wrap("look for usage", err)
 }
 
 func (w work) any() bool {

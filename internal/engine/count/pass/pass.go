@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/cadence"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // pass is one cut, from the beginning of its transaction to the end. The README of package count describes its stops.
@@ -227,7 +227,7 @@ func (p *pass) cross(ctx context.Context) error {
 	if !p.work.limits {
 		return nil
 	}
-	return machine.Wrap("thresholds", cross(ctx, p.tx, &p.done))
+	return fetch.Wrap("thresholds", cross(ctx, p.tx, &p.done))
 }
 
 // move makes the pass's snapshot the cursor, and commits.

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file deals with a server whose transaction ids went backwards, as after pg_resetwal -x. Its new rows get ids that
@@ -28,7 +28,7 @@ func reused(ctx context.Context, tx pgx.Tx, counted cursor.Snapshot) error {
 	if found {
 		return &store.CopiedError{Source: store.Own}
 	}
-	return machine.Wrap("look for reused transaction ids", err)
+	return fetch.Wrap("look for reused transaction ids", err)
 }
 
 // latchSQL has Postgres compute copied again, which makes it true.

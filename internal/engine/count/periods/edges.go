@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
 )
 
 //go:embed edges.sql
@@ -83,7 +82,7 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	if db == r.DB {
 		r.size = d.size
 	}
-	return machine.Wrap("derive the tenants' edges", err)
+	return fetch.Wrap("derive the tenants' edges", err)
 }
 
 // tenantsSQL begins a statement with the tenants that have windows, if a tenant may be its own customer ($2). It steps

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/fanout"
-	"github.com/weir-relay/weir/machine"
 )
 
 const (
@@ -70,7 +71,7 @@ func (r *round) give(ctx context.Context, d Database, mine State) (followed *tim
 	ctx, cancel := context.WithTimeout(ctx, giveWithin)
 	defer cancel()
 	var theirs State
-	if err := machine.NewStore(d.DB, machine.DefaultPolicy()).Recall(ctx, kind+r.Lane, &theirs); err != nil {
+	if err := audit.Recall(ctx, d.DB, kind+r.Lane, &theirs); err != nil {
 		return nil, err
 	}
 	if theirs.Term != mine.Term && !slices.Contains(mine.Gathered, d.Label) {
@@ -108,5 +109,5 @@ func (r *round) give(ctx context.Context, d Database, mine State) (followed *tim
 	if err == nil {
 		_, err = d.DB.Exec(ctx, givenSQL, kind+r.Lane, string(state))
 	}
-	return nil, machine.Wrap("record how far billing periods are learnt", err)
+	return nil, fetch.Wrap("record how far billing periods are learnt", err)
 }

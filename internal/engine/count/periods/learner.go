@@ -8,8 +8,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/turn"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Learner learns the billing periods of one lane's customers. The learners of all relays take turns.
@@ -103,7 +103,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	l.Hurry(ctx)
 	taken, err := task.Take(ctx, r.state)
 	if err != nil {
-		return retry, machine.Wrap("learn billing periods", err)
+		return retry, fetch.Wrap("learn billing periods", err)
 	}
 	if !taken.Mine {
 		return min(taken.Wait, l.Interval), nil
@@ -128,7 +128,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 		defer cancel()
 		_, err = l.DB.Exec(ctx, resultSQL, kind+l.Lane, r.now, r.now.Add(next), string(text))
 	}
-	return next, machine.Wrap("record how far billing periods are learnt", err)
+	return next, fetch.Wrap("record how far billing periods are learnt", err)
 }
 
 // learnAndGive does the work of a round, notes its outcome in the state, and returns the time until the next round.

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/core/audit"
 )
 
 //go:embed parts.sql
@@ -77,7 +77,7 @@ func (d *derivation) findDue(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	var known json.RawMessage
-	if err := machine.NewStore(tx, machine.DefaultPolicy()).Recall(ctx, d.kind, &known); err != nil {
+	if err := audit.Recall(ctx, tx, d.kind, &known); err != nil {
 		return err
 	}
 	parts, err := fetch.Structs[part](ctx, tx, "look for changes", partsSQL,
@@ -111,5 +111,5 @@ func (d *derivation) portion(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 	d.due = d.due[n:]
-	return machine.NewStore(tx, machine.DefaultPolicy()).Remember(ctx, d.kind, d.digests)
+	return audit.Remember(ctx, tx, d.kind, d.digests)
 }

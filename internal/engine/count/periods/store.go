@@ -75,7 +75,7 @@ func (l *Learner) update(ctx context.Context, ids []string, change func(id strin
 	for some := range slices.Chunk(ids, subscriptionsAtOnce) {
 		err := locked(ctx, l.DB, pgx.ReadCommitted, func(tx pgx.Tx) error { return l.updateIn(ctx, tx, some, change) })
 		if err != nil {
-			return machine.Wrap("store billing periods", err)
+			return fetch.Wrap("store billing periods", err)
 		}
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/catalog"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file tells weir.payer() when each payer has a subscription.
@@ -63,7 +62,7 @@ func assumeSubscribed(ctx context.Context, db DB, lane string) error {
 		return tx.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&d.began)
 	}
 	d.derive = func(tx pgx.Tx, tenants []string) ([]string, error) { return d.noteSubscribed(ctx, tx, "[]", tenants) }
-	return machine.Wrap("note who pays", d.run(ctx, db))
+	return fetch.Wrap("note who pays", d.run(ctx, db))
 }
 
 const unlearntSQL = `

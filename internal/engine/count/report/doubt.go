@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Doubt is how many items of a meter's windows are in doubt after a failover, and the first of them.
@@ -20,7 +20,7 @@ SELECT coalesce(named[1], ''), coalesce(named[2], ''), count(*), min(d.id)
  CROSS JOIN LATERAL (SELECT subject_kind, subject_ref FROM weir.outbox WHERE id = d.id LIMIT 1) o,
        regexp_match(o.subject_ref, '^([a-z0-9_]+?)/(.+?)/\d{4}-\d\d-\d\dT') named
  WHERE d.exporter = ANY (ARRAY(SELECT DISTINCT exporter FROM weir.meters)) -- other lanes may have many for good
-   AND ` + machine.InDoubtSQL + `
+   AND ` + doubt.SQL + `
    AND o.subject_kind = '` + store.Kind + `'
  GROUP BY 1, 2`
 

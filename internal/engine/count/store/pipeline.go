@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Pipeline is a transaction that puts statements off until an answer is needed, and then sends them in one round trip.
@@ -90,7 +89,7 @@ func (q *Queued) Check(check func(pgconn.CommandTag) error) {
 		if err == nil {
 			err = check(rows.CommandTag())
 		}
-		return machine.Wrap(q.step, err)
+		return fetch.Wrap(q.step, err)
 	}
 }
 
@@ -141,7 +140,7 @@ func (t *Pipeline) Try(ctx context.Context, do func() error) error {
 		t.queue = nil
 		t.failed = nil
 		_, undoing := t.Exec(ctx, "ROLLBACK TO "+savepoint+"; RELEASE "+savepoint)
-		t.failed = machine.Wrap("return to a savepoint", undoing)
+		t.failed = fetch.Wrap("return to a savepoint", undoing)
 	}
 	return err
 }
@@ -228,7 +227,7 @@ func (t *Pipeline) sendBatch(ctx context.Context, trip []*Queued) (verdict, refu
 		}
 	}
 	refused = results.Close()
-	return machine.Wrap(trip[len(trip)-1].step, refused), refused
+	return fetch.Wrap(trip[len(trip)-1].step, refused), refused
 }
 
 // answer judges a result, and also returns the driver's own error. That counts even if the statement's reader ignores it.
@@ -239,7 +238,7 @@ func (q *Queued) answer(rows pgx.Rows, err error) (verdict, refused error) {
 		err = rows.Err()
 	}
 	if verdict == nil {
-		verdict = machine.Wrap(q.step, err)
+		verdict = fetch.Wrap(q.step, err)
 	}
 	return verdict, err
 }
@@ -290,7 +289,7 @@ func (t *Pipeline) Commit(ctx context.Context) error {
 		return err
 	}
 	defer t.wire.AddSince(time.Now())
-	return machine.Wrap("commit", t.Tx.Commit(ctx))
+	return fetch.Wrap("commit", t.Tx.Commit(ctx))
 }
 
 // Rollback ends the transaction, without sending what is queued.

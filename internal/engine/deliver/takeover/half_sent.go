@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/server"
 )
 
 // HalfSent frees the locks of a relay that has vanished in the middle of a request, which no timeout of Postgres does. A
 // session may wait for its relay as long as between two statements. One goroutine may use it.
 type HalfSent struct {
-	Store *machine.Store
-	Log   *slog.Logger
+	DB  fetch.Writer
+	Log *slog.Logger
 
 	since map[string]time.Time // when each wait was first seen
 }
@@ -36,7 +37,7 @@ func (h *HalfSent) Saw(ctx context.Context, waits []string) {
 }
 
 func (h *HalfSent) end(ctx context.Context, wait string) {
-	ended, err := h.Store.EndHalfSent(ctx, wait)
+	ended, err := server.EndHalfSent(ctx, h.DB, wait)
 	if err != nil {
 		h.Log.Warn("a relay has vanished in the middle of a request, and its session keeps its locks", "session", wait, "error", err,
 			"hint", "let all relays log in as one role, so that they may end each other's sessions")

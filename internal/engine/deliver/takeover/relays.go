@@ -50,5 +50,5 @@ UPDATE weir.relays
 // markTakenOver marks the row of a dead relay. It returns false if another relay was first.
 func markTakenOver(ctx context.Context, db machine.DB, dead Relay) (marked bool, err error) {
 	done, err := db.Exec(ctx, markSQL, dead.Owner, dead.StartedAt)
-	return done.RowsAffected() == 1, machine.Wrap("mark a dead relay", err)
+	return done.RowsAffected() == 1, fetch.Wrap("mark a dead relay", err)
 }

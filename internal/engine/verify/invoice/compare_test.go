@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -154,17 +155,17 @@ func TestDifferences(t *testing.T) {
 			r.insert("usage", fmt.Sprintf(`{"customer": %q, "feature": "unmapped", "value": "1", "timestamp": %d}`, r.customer, r.zero.Add(hour).Unix()))
 		}, want: []string{"but the lane can't read it"}},
 		"retention, accepted": {then: func(r *rig, _ object) {
-			ok(r.store.RemoveAll(r.Context(), machine.Retention{Keep: time.Second, Accepted: true}, 1000))
+			ok(purge.Store{DB: r.relay}.RemoveAll(r.Context(), purge.Retention{Keep: time.Second, Accepted: true}, 1000))
 		}, want: []string{"not_compared 100/0.retention"}},
 		"retention, confirmed": {then: func(r *rig, _ object) {
 			r.sandbox.Advance(2 * hour)
 			c := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: r.exporter.Records()}))
 			ok(c.Apply(r.Context(), ok(c.Examine(r.Context(), reconcile.Query{MaxRequests: 10}))))
-			ok(r.store.RemoveAll(r.Context(), machine.Retention{Keep: time.Second, At: time.Now().Add(hour)}, 1000))
+			ok(purge.Store{DB: r.relay}.RemoveAll(r.Context(), purge.Retention{Keep: time.Second, At: time.Now().Add(hour)}, 1000))
 		}, want: []string{"not_compared 100/0.retention"}},
 		"retention, earlier": {then: func(r *rig, _ object) {
 			r.accept(r.claim(r.enqueue("1", -2*day), -2*day), -2*day)
-			if ok(r.store.RemoveAll(r.Context(), machine.Retention{Keep: 4 * day, Accepted: true}, 1000)) != 1 {
+			if ok(purge.Store{DB: r.relay}.RemoveAll(r.Context(), purge.Retention{Keep: 4 * day, Accepted: true}, 1000)) != 1 {
 				r.Error("nothing was removed")
 			}
 		}, want: []string{"equal 100/100."}},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -97,7 +98,7 @@ func (r *mergeRun) busy(minutes ...int) {
 func (r *mergeRun) merge() {
 	r.Helper()
 	r.db.Exec(r, `UPDATE weir.deliveries SET state = 'confirmed', confirmed_at = accepted_at WHERE state = 'accepted'`)
-	if r.merges && ok(r.store.Merge(r.Context(), "stripe", 2*day, 0, 1000)) == 0 {
+	if r.merges && ok(purge.Store{DB: r.relay}.Merge(r.Context(), "stripe", 2*day, 0, 1000)) == 0 {
 		r.Fatal("nothing was merged")
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -189,7 +190,7 @@ func TestRemovalAfterAnInvoice(t *testing.T) {
 	r.round(confirming(r.keeper("sk_test_weir", 0)))
 	ok(r.store.Confirm(t.Context(), []machine.Ref{old.Ref()}))
 	r.db.Exec(t, `UPDATE weir.deliveries SET confirmed_at = now() - interval '19 days' WHERE id = $1`, old.ID)
-	if n := ok(r.store.RemoveAll(t.Context(), machine.Retention{Keep: 10 * day}, 100)); n != 1 {
+	if n := ok(purge.Store{DB: r.relay}.RemoveAll(t.Context(), purge.Retention{Keep: 10 * day}, 100)); n != 1 {
 		t.Fatalf("removed %d items", n)
 	}
 	r.wants("equal 100/100", "equal", "equal")

@@ -19,7 +19,6 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 // run does a round's work. It first reads, until weir.invoice_lines has every debt. Only then does it decide and
@@ -111,7 +110,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	k.announceAnswers(ctx)
 	taken, err := task.Take(ctx, &r.Progress)
 	if err != nil || !taken.Mine {
-		return Outcome{}, machine.Wrap("compare invoices", err)
+		return Outcome{}, fetch.Wrap("compare invoices", err)
 	}
 	r.budget.Max, err = k.Reads.Left(ctx)
 	if err != nil {
@@ -123,7 +122,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	r.prepare(working, taken)
 	if r.awaitsPermission(working) {
 		pause := min(repeatRefusedEvery, r.NextRound.Sub(r.now))
-		return Outcome{}, machine.Wrap("end the turn to compare invoices", taken.End(ctx, pause, ""))
+		return Outcome{}, fetch.Wrap("end the turn to compare invoices", taken.End(ctx, pause, ""))
 	}
 	r.Refused = ""
 	r.NextRound = time.Time{}
@@ -148,7 +147,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	}
 	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
 	if errors.Is(err, errPaused) {
-		endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
+		endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
 		if spendErr != nil {
 			return out, spendErr
 		}
@@ -160,7 +159,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if err == nil {
 		pause, err = r.saveRefusal(ctx, pause)
 	}
-	endErr := machine.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
+	endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
 	r.tell(ctx, out.Problem)
 	if err != nil {
 		return out, err
@@ -201,7 +200,7 @@ func (r *round) confirmItems(ctx context.Context) (err error) {
 	if pgerr.Missing(err) { // the role need not allow reconciling, and the reconciler says so
 		return nil
 	}
-	return machine.Wrap("confirm invoiced items", err)
+	return fetch.Wrap("confirm invoiced items", err)
 }
 
 // denied reports whether the round has failed to list the new invoices for lack of a permission.

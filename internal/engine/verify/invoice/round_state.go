@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -15,7 +16,6 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
-	"github.com/weir-relay/weir/machine"
 )
 
 // round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
@@ -103,7 +103,7 @@ func (r *round) save(ctx context.Context) error {
 	}
 	p.saved = time.Now()
 	p.cost = time.Duration(len(text)/savedPerSecond) * time.Second
-	return machine.Wrap("save how far invoices are compared", err)
+	return fetch.Wrap("save how far invoices are compared", err)
 }
 
 // errPaused ends a round whose time is up. Its progress is saved, and the next one is due at once.

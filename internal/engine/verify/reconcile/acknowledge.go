@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
@@ -65,7 +66,7 @@ func (r *Reconciler) Acknowledge(ctx context.Context, f *Comparison, by machine.
 		id, err = compare.Acknowledge(ctx, r.lane.Own(), tx, f.unpack(), f.Found.Sub(f.Expected), by, nil)
 		return err
 	})
-	return id, machine.Wrap("acknowledge", err)
+	return id, fetch.Wrap("acknowledge", err)
 }
 
 // Only what the acknowledgement added is subtracted: what was confirmed since stays.
@@ -106,7 +107,7 @@ func Undo(ctx context.Context, db DB, id int64, by machine.Operator) error {
 	if _, err := Acknowledged(ctx, db, id); err != nil {
 		return fmt.Errorf("undo: %w", err)
 	}
-	return machine.Wrap("undo", lane.Fenced(ctx, db, notInForce(id), undoSQL, id, by.Actor, by.Reason))
+	return fetch.Wrap("undo", lane.Fenced(ctx, db, notInForce(id), undoSQL, id, by.Actor, by.Reason))
 }
 
 func notInForce(id int64) error {
@@ -137,7 +138,7 @@ SELECT exporter, mode, meter, customer, hour, actor, reason, `+ledger.CorrectedI
 			"to change the bill, record usage with the opposite amount", id)
 	}
 	k.Hour = k.Hour.UTC()
-	return k, machine.Wrap("read acknowledgement", err)
+	return k, fetch.Wrap("read acknowledgement", err)
 }
 
 // missingItems are accepted items that together make up exactly what the provider lacks.
@@ -246,7 +247,7 @@ SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[])
 	if errors.Is(err, compare.ErrChanged) {
 		return fmt.Errorf("missing: %w: compare it again", err)
 	}
-	return machine.Wrap("missing", err)
+	return fetch.Wrap("missing", err)
 }
 
 // restIsElsewhere reports whether accepted items of the other databases can make up a rest of the hour's difference.

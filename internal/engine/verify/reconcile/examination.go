@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
@@ -54,7 +55,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 // Review is Examine, and with apply also Apply, for any number of items. It works on a portion at a time, and keeps
 // only the items of the hours that differ or are unclear, for a person's decision. So Apply can't use its result.
 func (r *Reconciler) Review(ctx context.Context, q Query, apply bool) (report *Examination, confirmed int, err error) {
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	released := &compare.Bucket{}
 	report, err = r.examineInPortions(ctx, q, func(findings []compare.Comparison) error {
 		if apply {

@@ -76,7 +76,7 @@ func confirmInvoiced(ctx context.Context, r *lane.Run, items []*ledger.Entry, le
 			}
 		}
 		_, err := d.DB.Exec(ctx, unlistFinishedSQL, keys.Args(r.Config.Exporter, confirmed)...)
-		return machine.Wrap("remove finished entries", err)
+		return fetch.Wrap("remove finished entries", err)
 	})
 	if err != nil {
 		return err

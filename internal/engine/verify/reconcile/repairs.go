@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/machine"
@@ -58,5 +59,5 @@ func (s *Shortfall) Bill(ctx context.Context, by machine.Operator) error {
 	if s.Obstacle != "" {
 		return fmt.Errorf("%s: %s", lane.Describe(s.Key), s.Obstacle)
 	}
-	return machine.Wrap(lane.Describe(s.Key), s.billing.Bill(ctx, by))
+	return fetch.Wrap(lane.Describe(s.Key), s.billing.Bill(ctx, by))
 }

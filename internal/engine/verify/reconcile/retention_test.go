@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -31,7 +32,7 @@ UPDATE weir.reconcilers SET passes = 95, next_pass_at = clock_timestamp()`)
 
 func (r *rig) remove(accepted bool, want int64) {
 	r.Helper()
-	n, err := r.store.RemoveAll(r.Context(), machine.Retention{Accepted: accepted}, 1)
+	n, err := purge.Store{DB: r.pool}.RemoveAll(r.Context(), purge.Retention{Accepted: accepted}, 1)
 	if err != nil || n != want {
 		r.Fatalf("removed %d items, want %d: %v", n, want, err)
 	}

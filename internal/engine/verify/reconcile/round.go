@@ -8,12 +8,13 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/cutover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Run compares buckets with the provider's sums every interval (a round), unless another process does, until ctx ends.
@@ -112,7 +113,7 @@ func (l *roundLoop) runRound(ctx context.Context) {
 	switch {
 	case err == nil:
 		l.hurried = false
-	case errors.As(err, new(machine.RowErrors)): // the other items must not wait longer for it
+	case errors.As(err, new(apart.RowErrors)): // the other items must not wait longer for it
 		log.Error("reconcile: the database refuses to change some items", "error", err)
 	case errors.Is(err, ErrNotCompared): // trying again costs no request
 		log.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true,
@@ -169,7 +170,7 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 	}
 	taken, err := r.lane.RoundTurns(r.config.DB).Take(ctx, nil)
 	if err != nil {
-		return r.config.Interval, machine.Wrap("start a round", err)
+		return r.config.Interval, fetch.Wrap("start a round", err)
 	}
 	if taken.Mine {
 		if err = r.round(ctx); err != nil {

@@ -14,10 +14,11 @@ import (
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Poller asks Stripe for the reports of each meter, for installations that webhooks can't reach. Reports of events
@@ -93,7 +94,7 @@ func (p *Poller) wanted(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	for _, d := range orOnly(p.Databases, p.DB) {
-		if streamed, err := machine.StreamedWithin(ctx, d.DB, p.Lane, reportsWithin); streamed || err != nil {
+		if streamed, err := audit.StreamedWithin(ctx, d.DB, p.Lane, reportsWithin); streamed || err != nil {
 			return streamed, d.Wrap(err)
 		}
 	}
@@ -122,7 +123,7 @@ VALUES ($1, $2, $3, clock_timestamp())
     ON CONFLICT (exporter, meter) DO UPDATE
    SET page = excluded.page,
        asked_at = excluded.asked_at`, p.Lane, m.Meter, m.Page)
-	return machine.Wrap("record the poll", err)
+	return fetch.Wrap("record the poll", err)
 }
 
 // ask reads a meter's reports back to a page without new ones, and handles the new ones.
@@ -177,7 +178,7 @@ func (p *Poller) ask(ctx context.Context, m dueMeter, budget int) (made int, err
 // handle applies reports, the oldest first. If a list omits their data, each costs a request. It makes at least one
 // request, so that polling always progresses; all is false if the budget didn't suffice.
 func (p *Poller) handle(ctx context.Context, fresh []*evidence.ErrorReport, budget int) (made int, all bool, err error) {
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	for _, r := range slices.Backward(fresh) {
 		if len(r.Errors) == 0 {
 			if made >= max(budget, 1) {

@@ -8,11 +8,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 // DB reaches the database: a *pgxpool.Pool.
@@ -65,7 +65,7 @@ func InOrder(ctx context.Context, steps ...func(context.Context) error) error {
 // Ago returns the time that lies so far back by the database's clock, for feeds.Query.Since.
 func Ago(ctx context.Context, db reconcile.DB, age time.Duration) (now time.Time, err error) {
 	err = db.QueryRow(ctx, `SELECT now()`).Scan(&now)
-	return now.Add(-age), machine.Wrap("read the database's clock", err)
+	return now.Add(-age), fetch.Wrap("read the database's clock", err)
 }
 
 // CheckWithin is how long a database may take to show that it is there.

@@ -7,7 +7,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
-	"github.com/weir-relay/weir/machine"
 )
 
 const waiversSQL = `
@@ -59,14 +58,14 @@ func TakeOver(ctx context.Context, c *scope.Config) error {
 		}
 		lines, err := fetch.Values[string](ctx, d.DB, "read invoice lines", waitingSQL, c.Lane)
 		if err != nil {
-			return machine.Wrap("take over invoice lines", err)
+			return fetch.Wrap("take over invoice lines", err)
 		}
 		for _, line := range lines {
 			if _, err := c.DB.Exec(ctx, takeSQL, line); err != nil {
-				return machine.Wrap("take over invoice lines", err)
+				return fetch.Wrap("take over invoice lines", err)
 			}
 			if _, err := d.DB.Exec(ctx, leaveSQL, line); err != nil {
-				return machine.Wrap("take over invoice lines", err)
+				return fetch.Wrap("take over invoice lines", err)
 			}
 		}
 		return nil

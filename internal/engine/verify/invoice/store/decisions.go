@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -81,7 +82,7 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 		if err == nil && tag.RowsAffected() != rows {
 			return feeds.ErrChanged
 		}
-		return machine.Wrap("settle an invoice line", err)
+		return fetch.Wrap("settle an invoice line", err)
 	}
 	text, _ := json.Marshal(d) // texts, a time and numbers: it can't fail
 	err := change(1, settleSQL, l.ID, d.Carried, d.WrittenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried,
@@ -156,5 +157,5 @@ UPDATE weir.invoice_lines
 // NoteWhoSettles leaves a line to the policy until a day after a deadline, or else to a person, and notes why it waits.
 func NoteWhoSettles(ctx context.Context, db machine.DB, id int64, policy bool, deadline time.Time, why string) error {
 	_, err := db.Exec(ctx, deadlineSQL, id, policy, deadline, why)
-	return machine.Wrap("note who settles an invoice line", err)
+	return fetch.Wrap("note who settles an invoice line", err)
 }

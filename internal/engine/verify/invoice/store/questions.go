@@ -63,5 +63,5 @@ func EndQuestions(ctx context.Context, db machine.DB, lane string, answers free.
 		return err
 	}
 	_, err = db.Exec(ctx, answerSQL, answered)
-	return machine.Wrap("note usage that is free", err)
+	return fetch.Wrap("note usage that is free", err)
 }

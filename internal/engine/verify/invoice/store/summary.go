@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
 )
@@ -99,11 +100,11 @@ func NoteCounts(ctx context.Context, db machine.DB, anew bool) error {
 	case err != nil:
 		return err
 	case len(notes) > 0:
-		return machine.NewStore(db, machine.DefaultPolicy()).Remember(ctx, countedKind, notes[0])
+		return audit.Remember(ctx, db, countedKind, notes[0])
 	case anew:
 		_, err = db.Exec(ctx, `DELETE FROM weir.audits WHERE kind = $1`, countedKind)
 	}
-	return machine.Wrap("count invoice lines", err)
+	return fetch.Wrap("count invoice lines", err)
 }
 
 // summarySQL takes the lines that wait out of the counts.

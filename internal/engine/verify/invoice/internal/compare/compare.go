@@ -6,13 +6,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Outcome is what a comparison has found.
@@ -34,7 +34,7 @@ func Invoices(ctx context.Context, c *scope.Config, q feeds.Query) (*Outcome, er
 	lines, incomplete := c.Provider.Lines(ctx, q, budget)
 
 	names := c.MeterNames(ctx, meters)
-	all := newComparison(c, verdict.NewResults(lines, names, machine.Wrap("the meters couldn't be read", noMeters), q.Meter), budget)
+	all := newComparison(c, verdict.NewResults(lines, names, fetch.Wrap("the meters couldn't be read", noMeters), q.Meter), budget)
 	if q.Customer == "" && q.Invoice == "" {
 		all.items = ledger.OfAll // so that those without a customer are counted
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/machine"
 )
 
 const (
@@ -72,7 +72,7 @@ type confirmation struct {
 	deadline time.Time
 	mostHeld int // items in memory
 	now      time.Time
-	refused  machine.RowErrors
+	refused  apart.RowErrors
 
 	proofs    []*proof
 	mostWait  bool      // of their items, for confirmation
@@ -193,5 +193,5 @@ func (c *confirmation) apply(ctx context.Context) error {
 		items = nil
 	}
 	_, err := c.DB.Exec(ctx, postponeProofsSQL, ids, due, next)
-	return machine.Wrap("note the lines whose items are confirmed", err)
+	return fetch.Wrap("note the lines whose items are confirmed", err)
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file confirms a line with more waiting items than fit into memory. They are read twice: first for their total,
@@ -58,7 +58,7 @@ func (c *confirmation) applyInParts(ctx context.Context, p *proof) error {
 	}
 	next := p.next(c.now, offered || slices.ContainsFunc(p.disputes, p.Span().Overlaps))
 	_, err := c.DB.Exec(ctx, postponeProofsSQL, []int64{p.id}, []*time.Time{p.due}, []*time.Time{next})
-	return machine.Wrap("note the lines whose items are confirmed", err)
+	return fetch.Wrap("note the lines whose items are confirmed", err)
 }
 
 // applyPart reads the waiting items that were enqueued in a span, and returns how many it has offered for confirmation.

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Stay is how long an event is listed, at least.
@@ -79,7 +78,7 @@ func Follow(ctx context.Context, c *scope.Config, e *Progress, now time.Time, b 
 		}
 		text, _ := json.Marshal(append([]settle.Update{}, updates...)) // texts and times: it can't fail
 		if _, err := c.DB.Exec(ctx, keepTermsSQL, c.Lane, string(text)); err != nil {
-			return news, machine.Wrap("record the terms of subscriptions", err)
+			return news, fetch.Wrap("record the terms of subscriptions", err)
 		}
 		for _, u := range updates {
 			e.Newest = ledger.Later(e.Newest, u.At)

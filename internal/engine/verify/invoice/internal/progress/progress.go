@@ -6,11 +6,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/free"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/events"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Progress is weir.reconcilers.invoices_progress.
@@ -109,5 +109,5 @@ const progressSQL = `SELECT now(), coalesce((SELECT invoices_progress FROM weir.
 func Read(ctx context.Context, c *scope.Config) (_ *Progress, now time.Time, _ error) {
 	var saved Progress
 	err := c.DB.QueryRow(ctx, progressSQL, c.Lane).Scan(&now, &saved)
-	return &saved, now, machine.Wrap("read how far invoices are compared", err)
+	return &saved, now, fetch.Wrap("read how far invoices are compared", err)
 }

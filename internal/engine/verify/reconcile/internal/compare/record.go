@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
 )
@@ -17,7 +19,7 @@ type Corrector func(ctx context.Context, f *Comparison) (confirmed bool, err err
 // Record confirms the buckets that agree, and records the drifts of those that differ. It returns how many items it
 // confirmed.
 func Record(ctx context.Context, l *lane.Lane, findings []Comparison, correct Corrector) (confirmed int, err error) {
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	var first error // a bucket that can't be written costs only itself
 	for i := range findings {
 		n, err := recordOne(ctx, l, &findings[i], correct)
@@ -63,7 +65,7 @@ func Confirm(ctx context.Context, r *lane.Lane, f *Comparison) (confirmed int, e
 	if f.wasCorrected() { // that has confirmed them
 		return f.Items, nil
 	}
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	proven := f.Bucket.withoutHidden()
 	confirmed, err = ConfirmAll(ctx, proven.Shards, []*Bucket{proven})
 	if errors.Is(err, ErrChanged) {
@@ -77,7 +79,7 @@ func Confirm(ctx context.Context, r *lane.Lane, f *Comparison) (confirmed int, e
 		if err == nil && len(refused) == 0 && len(proven.Shares) < len(f.Bucket.Shares) {
 			_, err = d.DB.Exec(ctx, unlistHiddenSQL, r.Args(f.Key, f.Bucket.IDs(d.Label))...)
 		}
-		return machine.Wrap("resolve drift", err)
+		return fetch.Wrap("resolve drift", err)
 	}))
 }
 
@@ -107,10 +109,10 @@ func reportDrift(ctx context.Context, d *lane.Shard, f *Comparison) error {
 	if len(ids) == 0 {
 		return recordDrift(ctx, d, d.DB, f)
 	}
-	_, err := machine.Apart(ctx, d.DB, ids[:1], func(id int64) int64 { return id },
+	_, err := apart.Each(ctx, d.DB, ids[:1], func(id int64) int64 { return id },
 		func(db machine.DB, first []int64) (none struct{}, err error) {
 			if len(first) > 0 {
-				err = machine.Wrap(lane.Describe(f.Key), recordDrift(ctx, d, db, f))
+				err = fetch.Wrap(lane.Describe(f.Key), recordDrift(ctx, d, db, f))
 			}
 			return none, err
 		})
@@ -133,7 +135,7 @@ func recordDrift(ctx context.Context, d *lane.Shard, db machine.DB, f *Compariso
 	}
 	_, err = db.Exec(ctx, RecordDriftSQL, d.Args(f.Key, string(f.Formula),
 		f.Expected, f.Found, f.Side(), why, string(text), d.Config.Interval.Seconds())...)
-	return machine.Wrap("record drift", err)
+	return fetch.Wrap("record drift", err)
 }
 
 // LogRound logs the drifts of a round, and a summary if it made requests.

@@ -143,7 +143,7 @@ func markOvertaken(ctx context.Context, d *lane.Shard, buckets map[lane.Key]*Buc
 		}
 		var overtaken bool
 		if err := d.DB.QueryRow(ctx, overtakenSQL, ids).Scan(&overtaken); err != nil {
-			return machine.Wrap("look for items that were confirmed meanwhile", err)
+			return fetch.Wrap("look for items that were confirmed meanwhile", err)
 		}
 		b.inFlight = b.inFlight || overtaken
 	}

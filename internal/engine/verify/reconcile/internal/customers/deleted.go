@@ -98,7 +98,7 @@ func abandonRefused(ctx context.Context, d *lane.Shard, customer string, deleted
 		}
 		return err
 	})
-	return machine.Wrap("abandon the items of the deleted customer "+customer, err)
+	return fetch.Wrap("abandon the items of the deleted customer "+customer, err)
 }
 
 // closeHours confirms what the provider had accepted for a customer before it was deleted, and resolves the drifts.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // The sums reveal a wrong id only when its turn comes, which can take a day. So each customer is looked up once, soon
@@ -42,10 +42,9 @@ func LookUpNew(ctx context.Context, l *lane.Lane) error {
 		return nil
 	}
 	own := l.Own()
-	notes := machine.NewStore(own.DB, machine.DefaultPolicy())
 	kind := "new_customers/" + l.Config.Exporter
 	var n newcomers
-	if err := notes.Recall(ctx, kind, &n); err != nil {
+	if err := audit.Recall(ctx, own.DB, kind, &n); err != nil {
 		return err
 	}
 	if err := own.ReadClock(ctx); err != nil {
@@ -62,7 +61,7 @@ func LookUpNew(ctx context.Context, l *lane.Lane) error {
 	n.Found = found
 	n.At = own.Now
 	err = n.lookUp(ctx, l, own.Now.Sub(last))
-	return errors.Join(err, notes.Remember(ctx, kind, n))
+	return errors.Join(err, audit.Remember(ctx, own.DB, kind, n))
 }
 
 // lookUp refills the bucket for the time that has passed, and asks about as many waiting customers as it allows.

@@ -272,5 +272,5 @@ func rejectDropped(ctx context.Context, d *lane.Shard, customer string, items *d
 		rejected += len(ids)
 	}
 	_, err = d.DB.Exec(ctx, resolveCustomerSQL, to.Exporter, to.Mode, customer)
-	return rejected, machine.Wrap("resolve drifts", err)
+	return rejected, fetch.Wrap("resolve drifts", err)
 }

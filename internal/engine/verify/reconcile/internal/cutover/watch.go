@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
@@ -104,7 +105,7 @@ func WatchReporters(ctx context.Context, r *lane.Run, round int64) {
 	}
 	var w Watch
 	if err == nil {
-		err = machine.NewStore(r.Config.DB, machine.DefaultPolicy()).Recall(ctx, watchKind+r.Config.Exporter, &w)
+		err = audit.Recall(ctx, r.Config.DB, watchKind+r.Config.Exporter, &w)
 	}
 	if err == nil {
 		w.Lane, w.At, w.Interval, w.Unlike, w.Error = r.Config.Exporter, r.Shards[0].Now, r.Config.Interval, unlike, ""
@@ -117,7 +118,7 @@ func WatchReporters(ctx context.Context, r *lane.Run, round int64) {
 			w.Since = *since
 		}
 		err = r.Each(func(d *lane.Shard) error {
-			return machine.NewStore(d.DB, machine.DefaultPolicy()).Remember(ctx, watchKind+r.Config.Exporter, w)
+			return audit.Remember(ctx, d.DB, watchKind+r.Config.Exporter, w)
 		})
 	}
 	if ctx.Err() == nil && (err != nil || w.Error != "") {
@@ -216,5 +217,5 @@ func watchSeries(ctx context.Context, r *lane.Run, h *cutoverSeries, w *Watch) e
 				d.Weir, d.Provider, "provider", "another job seems to report after the cutover", "[]", r.Config.Interval.Seconds())...)
 		}
 	}
-	return machine.Wrap("record drift", err)
+	return fetch.Wrap("record drift", err)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -95,7 +96,7 @@ func (d *Shard) ReadClock(ctx context.Context) error {
 	err := d.DB.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&d.Now)
 	d.Now = d.Now.UTC()
 	d.Limit = d.Now.Add(-d.Config.Grace)
-	return machine.Wrap("read the database's time", err)
+	return fetch.Wrap("read the database's time", err)
 }
 
 // checkHome refuses a standby, and a copy that no relay has adopted. What they lack would look like the provider's surplus.

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
@@ -161,7 +162,7 @@ func account(ctx context.Context, shard *lane.Shard, age machine.Age, responses 
 	if err == nil {
 		err = shard.All.Ledger().FindTwins(ctx, siblings, shard.Config.Local)
 	}
-	return out, machine.Wrap("read the hours of old items", err)
+	return out, fetch.Wrap("read the hours of old items", err)
 }
 
 // accountItems adds the open and uncertain items to their buckets, and those that were accepted since a time. It returns

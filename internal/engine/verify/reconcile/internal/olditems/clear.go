@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
@@ -54,9 +56,9 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 		Lease: min(20*time.Second, age.Memory), Longest: time.Minute,
 	}.Take(ctx, nil)
 	if err != nil || !burst.Mine {
-		return done, machine.Wrap("read the allowance", err)
+		return done, fetch.Wrap("read the allowance", err)
 	}
-	defer func() { err = errors.Join(err, machine.Wrap("end the turn", burst.End(ctx, 0, ""))) }()
+	defer func() { err = errors.Join(err, fetch.Wrap("end the turn", burst.End(ctx, 0, ""))) }()
 	left, err := r.Allowance().Burst(ctx)
 	if err != nil {
 		return done, err
@@ -87,7 +89,7 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	if err := errors.Join(r.Allowance().Spend(ctx, lane.RequestsFor(responses), 0), c.judge(ctx, responses)); err != nil {
 		return done, r.clearing.waste(err)
 	}
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	if done.Cleared, err = apply(ctx, store, age, store.Clear, c.clear); refused.Keep(err) == nil {
 		done.Uncertain, err = apply(ctx, store, age, store.Distrust, c.distrust)
 	}
@@ -127,10 +129,10 @@ const (
 
 // apply writes findings, and returns how many items it changed.
 //
-// Errors: machine.RowErrors, after all other items are done.
+// Errors: apart.RowErrors, after all other items are done.
 func apply(ctx context.Context, store *machine.Store, age machine.Age,
 	write func(context.Context, machine.Finding) ([]int64, error), findings []machine.Finding) (changed int, err error) {
-	var refused machine.RowErrors
+	var refused apart.RowErrors
 	for try := 0; len(findings) > 0 && try < applyTries; try++ {
 		if try > 0 && wait.For(ctx, applyPause) != nil {
 			return changed, ctx.Err()
@@ -148,7 +150,7 @@ func apply(ctx context.Context, store *machine.Store, age machine.Age,
 					return changed, err
 				}
 				rest := slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
-					return slices.Contains(written, id) || slices.ContainsFunc(refused, func(e *machine.RowError) bool { return e.ID == id })
+					return slices.Contains(written, id) || slices.ContainsFunc(refused, func(e *apart.RowError) bool { return e.ID == id })
 				})
 				if len(rest) == 0 {
 					continue
@@ -165,7 +167,7 @@ func apply(ctx context.Context, store *machine.Store, age machine.Age,
 	}
 	for _, f := range findings {
 		for _, id := range f.IDs {
-			refused = append(refused, &machine.RowError{ID: id, Err: machine.ErrUnchanged})
+			refused = append(refused, &apart.RowError{ID: id, Err: apart.ErrUnchanged})
 		}
 	}
 	return changed, refused.Or(nil)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
@@ -130,7 +131,7 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 const refusedRest = 30 * time.Second
 
 // postpone takes back the decision of the buckets with refused rows. Asking again costs a request, so they rest.
-func (c *clearance) postpone(refused machine.RowErrors) {
+func (c *clearance) postpone(refused apart.RowErrors) {
 	if len(refused) == 0 {
 		return
 	}

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // HoursInDoubt returns the buckets with items in doubt, and the requests that cover them. There are none but for a while
@@ -57,7 +57,7 @@ func HurryInDoubt(ctx context.Context, r *lane.Run, s compare.Scope, candidates 
 const mostHurried = 10_000
 
 const hasDoubtsSQL = `
-SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + machine.InDoubtSQL + `)`
+SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + doubt.SQL + `)`
 
 func hasDoubts(ctx context.Context, d *lane.Shard) (bool, error) {
 	return fetch.Value[bool](ctx, d.DB, "look for items of a lost history", hasDoubtsSQL, d.Config.Exporter)

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // A lost history may have sent usage for an hour of which this one has no item, so nothing waits to be compared there.
@@ -148,7 +147,7 @@ func (r *Repairer) CompareLost(ctx context.Context, all *lane.Run, budget int) (
 	if err = r.RoundTurns(d.DB).Enrol(ctx); err == nil {
 		_, err = d.DB.Exec(ctx, progressSQL, r.Config.Exporter, until, l.After)
 	}
-	return made, errors.Join(asking, machine.Wrap("record what is compared of a lost time", d.Wrap(err)))
+	return made, errors.Join(asking, fetch.Wrap("record what is compared of a lost time", d.Wrap(err)))
 }
 
 // HasWork reports whether a database has items in doubt, or a lost time that is to be compared.

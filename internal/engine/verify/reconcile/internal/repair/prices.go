@@ -31,7 +31,7 @@ func (r *Repairer) billedAlike(ctx context.Context, f *compare.Comparison, windo
 	}
 	ends, err := in.PeriodEnds(ctx, tenants, times)
 	if err != nil || len(slices.CompactFunc(ends, time.Time.Equal)) > 1 {
-		return false, machine.Wrap("read billing periods", in.Wrap(err))
+		return false, fetch.Wrap("read billing periods", in.Wrap(err))
 	}
 	if len(slices.Compact(dimensions)) == 1 {
 		return true, nil

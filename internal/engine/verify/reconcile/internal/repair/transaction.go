@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
@@ -112,5 +113,5 @@ func confirmRepaired(ctx context.Context, d *lane.Shard, tx pgx.Tx, f *compare.C
 		}
 	}
 	_, err := tx.Exec(ctx, compare.ResolveSQL, d.Args(f.Key)...)
-	return machine.Wrap("resolve drift", err)
+	return fetch.Wrap("resolve drift", err)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // weir.awaiting lists the accepted items of a database by bucket. Each item is read once to be listed, and again when its
@@ -88,7 +87,7 @@ func enterAccepted(ctx context.Context, d *lane.Shard, relisted map[string]int64
 	var clockWasSetBack bool
 	err := d.DB.QueryRow(ctx, seenSQL, d.Config.Exporter).Scan(&seen, &clockWasSetBack)
 	if err != nil {
-		return machine.Wrap("list accepted items", err)
+		return fetch.Wrap("list accepted items", err)
 	}
 	if err := relistUnreadable(ctx, d, relisted); err != nil {
 		return err
@@ -111,7 +110,7 @@ func enterAccepted(ctx context.Context, d *lane.Shard, relisted map[string]int64
 		for end = seen; end.Before(d.Limit) && !found.full(&d.Config); {
 			after := end
 			if err := d.DB.QueryRow(ctx, portionEndSQL, after, d.Limit, min(listedAtOnce, d.Config.MaxItems)).Scan(&end); err != nil {
-				return machine.Wrap("list accepted items", err)
+				return fetch.Wrap("list accepted items", err)
 			}
 			if err := d.Changes(ctx, ledger.Awaiting(after.Add(time.Microsecond)).Until(end), found.add); err != nil {
 				return err
@@ -140,7 +139,7 @@ SELECT ARRAY(SELECT virtualtransaction
 func awaitWriters(ctx context.Context, d *lane.Shard) (open []string, err error) {
 	for pause := 5 * time.Millisecond; ; pause *= 2 {
 		if err := d.DB.QueryRow(ctx, writersSQL, open).Scan(&open); err != nil || len(open) == 0 || pause > time.Second {
-			return open, machine.Wrap("look for open transactions", err)
+			return open, fetch.Wrap("look for open transactions", err)
 		}
 		if err := wait.For(ctx, pause); err != nil {
 			return nil, err
@@ -157,7 +156,7 @@ const (
 
 // startOver empties the list.
 func startOver(ctx context.Context, d *lane.Shard, seen time.Time) error {
-	return machine.Wrap("list accepted items", pgx.BeginFunc(ctx, d.DB, func(tx pgx.Tx) error {
+	return fetch.Wrap("list accepted items", pgx.BeginFunc(ctx, d.DB, func(tx pgx.Tx) error {
 		if err := lane.Fenced(ctx, tx, errListing, moveSeenSQL, d.Config.Exporter, seen, time.Time{}); err != nil {
 			return err
 		}
@@ -182,7 +181,7 @@ func writeEntries(ctx context.Context, d *lane.Shard, found unlisted, until time
 		e := rows[i]
 		return []any{d.Config.Exporter, e.Mode, e.Meter, e.Customer, e.Hour, e.oldest, e.items}, nil
 	})
-	return machine.Wrap("list accepted items", pgx.BeginFunc(ctx, d.DB, func(tx pgx.Tx) error {
+	return fetch.Wrap("list accepted items", pgx.BeginFunc(ctx, d.DB, func(tx pgx.Tx) error {
 		if err := lane.Fenced(ctx, tx, errListing, fence, args...); err != nil || len(rows) == 0 {
 			return err
 		}
@@ -201,7 +200,7 @@ func relist(ctx context.Context, d *lane.Shard, entry int64) error {
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	} else if err != nil {
-		return machine.Wrap("read waiting items", err)
+		return fetch.Wrap("read waiting items", err)
 	}
 	var found unlisted
 	err = d.Changes(ctx, ledger.Accepted(items), found.add)
@@ -243,5 +242,5 @@ func removeFinished(ctx context.Context, d *lane.Shard, entries []int64) error {
 		return nil
 	}
 	_, err := d.DB.Exec(ctx, `DELETE FROM weir.awaiting o WHERE o.id = ANY ($1::bigint[]) AND `+FinishedSQL, entries)
-	return machine.Wrap("remove finished entries", err)
+	return fetch.Wrap("remove finished entries", err)
 }

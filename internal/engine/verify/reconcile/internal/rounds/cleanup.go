@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // cleanupInterval is how many rounds lie between two removals of old buckets.
@@ -36,7 +36,7 @@ func removeOld(ctx context.Context, d *lane.Shard, round int64) error {
 	}
 	_, err := d.DB.Exec(ctx, `DELETE FROM weir.awaiting o WHERE id = ANY (ARRAY(SELECT id FROM `+UnreadableSQL+`)) AND `+FinishedSQL,
 		d.Config.Exporter, d.Config.Records.Mode())
-	return machine.Wrap("remove finished entries", err)
+	return fetch.Wrap("remove finished entries", err)
 }
 
 // beforeKeptSQL is the condition that an entry is at the head of weir.awaiting, where those are that no round compares any

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // This file has the rounds of Config.Daily. Each series has a time of day, which follows from its name, so the work is
@@ -31,7 +31,7 @@ type dailyRound struct {
 	deadline   time.Time                    // no portion begins later, so that the round ends before the next one
 	candidates map[lane.Key]*compare.Bucket // has the drifts that are due
 	asked      map[lane.Series]bool
-	refused    machine.RowErrors
+	refused    apart.RowErrors
 }
 
 // UsualRequests returns what a round would get without Config.Daily. Call it before the allowance records the round.

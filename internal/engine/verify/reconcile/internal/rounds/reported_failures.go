@@ -3,8 +3,8 @@ package rounds
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 // A failure with a named item is resolved once the item is finished or gone. One without is resolved once no item from
@@ -34,5 +34,5 @@ UPDATE weir.suspects s
 // its report, the transaction that accepts it rejects it (weir.apply_reports).
 func ResolveReported(ctx context.Context, d *lane.Shard) error {
 	_, err := d.DB.Exec(ctx, resolveReportedSQL, d.Config.Exporter, d.Limit)
-	return machine.Wrap("resolve reported failures", err)
+	return fetch.Wrap("resolve reported failures", err)
 }

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Round is one round, once it has reached all databases.
@@ -45,12 +46,12 @@ func (r *Round) CompareWaiting(ctx context.Context) error {
 	}
 	compared := compareSome(ctx)
 	tidied := r.Each(func(d *lane.Shard) error { return removeOld(ctx, d, r.Number) })
-	if compared != nil && !errors.As(compared, new(machine.RowErrors)) {
+	if compared != nil && !errors.As(compared, new(apart.RowErrors)) {
 		return errors.Join(compared, tidied)
 	}
 	return errors.Join(compared, tidied, r.Shards[1:].Each(func(d *lane.Shard) error {
 		_, err := d.DB.Exec(ctx, noteRoundSQL, r.Config.Exporter, r.Config.Owner, r.Config.Interval.Seconds(), float64(max(r.Budget, 0)))
-		return machine.Wrap("record the round", err)
+		return fetch.Wrap("record the round", err)
 	}))
 }
 

@@ -8,7 +8,9 @@ import (
 )
 
 func init() {
-	machine.Glance = func(ctx context.Context, db machine.DB) error {
+	machine.Inspect.CountAttention = inspect.CountAttention
+	machine.Inspect.Attempts = inspect.Attempts
+	machine.Inspect.Glance = func(ctx context.Context, db machine.DB) error {
 		_, err := inspect.ReadGlance(ctx, db)
 		return err
 	}

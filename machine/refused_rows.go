@@ -1,0 +1,48 @@
+package machine
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/apart"
+)
+
+// This file lets a relay go on past rows that the database refuses to change, or keeps locked.
+
+// Try runs do in a transaction of its own, in which a statement fails if it runs, or waits for a lock, for longer than
+// its limit.
+func (s *Store) Try(ctx context.Context, statement, lock time.Duration, do func(*Store) error) error {
+	return apart.Try(ctx, s.db, apart.Patience{Statement: statement, Lock: lock}, func(db DB) error { return do(s.on(db)) })
+}
+
+// SweepApart is Sweep from the first item on, but passes over items whose claim the database refuses. It returns an
+// error, which may name such items, only if it could claim no item.
+func (s *Store) SweepApart(ctx context.Context, c Claimer, limit int) ([]Item, error) {
+	items, err := s.Sweep(ctx, c, 0, limit)
+	if pgerr.State(err) == "" {
+		return items, err
+	}
+	var refused apart.RowErrors
+	for after := int64(0); len(items) < limit; {
+		var ids []int64
+		err = s.DueAfter(ctx, c, after, limit-len(items), func(it *Item) { ids, after = append(ids, it.ID), it.ID })
+		if err != nil || len(ids) == 0 {
+			break
+		}
+		parts, failure := apart.Each(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]Item, error) {
+			return s.on(db).Claim(ctx, c, ids)
+		})
+		items = append(items, slices.Concat(parts...)...)
+		if err = refused.Keep(failure); err != nil {
+			break
+		}
+	}
+	if len(items) == 0 {
+		return nil, refused.Or(err)
+	}
+	slices.SortFunc(items, func(a, b Item) int { return cmp.Compare(a.ID, b.ID) })
+	return items, nil
+}
