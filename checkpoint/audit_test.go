@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // temporary demands that so many temporary slots are there.
@@ -250,7 +250,7 @@ func TestAuditWhenNothingStreams(t *testing.T) {
 func TestAuditDoesNotVouchForWhatCameAfter(t *testing.T) {
 	r := setUp(t)
 	b := r.resumed(source, 100)
-	commit(b, 200, pgoutput.Change{Kind: pgoutput.Delete})
+	commit(b, 200, replication.Change{Kind: replication.Delete})
 	real := machine.Counts{}
 	f := AuditResult{LSN: 150, Counted: real, Tracked: real}
 	if !b.correct(f, b.generation) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 // Counter counts the items in each state, and remembers the position of the counts. It is the stream's PositionStore,
@@ -154,7 +153,7 @@ func (c *Counter) clearTransaction() {
 }
 
 // Change implements replication.Handler.
-func (c *Counter) Change(change *pgoutput.Change) {
+func (c *Counter) Change(change *replication.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := &c.open
@@ -163,21 +162,21 @@ func (c *Counter) Change(change *pgoutput.Change) {
 		exporter = c.counts.Name(change.Exporter)
 	}
 	switch change.Kind {
-	case pgoutput.Insert:
+	case replication.Insert:
 		t.delta.Add(exporter, change.State, 1)
-	case pgoutput.Update:
+	case replication.Update:
 		if change.From == machine.None {
 			t.unknown++
 			return
 		}
 		t.delta.Add(exporter, change.From, -1)
 		t.delta.Add(exporter, change.State, 1)
-	case pgoutput.Delete:
+	case replication.Delete:
 		t.deleted++
-	case pgoutput.Removed:
+	case replication.Removed:
 		t.delta.Add(exporter, change.State, -change.Count)
 		t.deleted -= change.Count
-	case pgoutput.Truncate:
+	case replication.Truncate:
 		t.reset() // the transaction's earlier changes are gone too
 		t.truncated = true
 	}

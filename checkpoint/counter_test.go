@@ -7,20 +7,19 @@ import (
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 // A counter with 10 pending and 5 leased items reads one transaction.
 func TestTransactions(t *testing.T) {
 	var (
-		truncate = pgoutput.Change{Kind: pgoutput.Truncate}
-		deletion = pgoutput.Change{Kind: pgoutput.Delete}
-		removed  = pgoutput.Change{Kind: pgoutput.Removed, Exporter: "stripe", State: machine.Pending, Count: 2}
-		claim    = pgoutput.Change{Kind: pgoutput.Update, Exporter: "stripe", From: machine.Pending, State: machine.Leased}
-		renew    = pgoutput.Change{Kind: pgoutput.Update, Exporter: "stripe", From: machine.Leased, State: machine.Leased}
-		blind    = pgoutput.Change{Kind: pgoutput.Update, Exporter: "stripe", State: machine.Leased}
+		truncate = replication.Change{Kind: replication.Truncate}
+		deletion = replication.Change{Kind: replication.Delete}
+		removed  = replication.Change{Kind: replication.Removed, Exporter: "stripe", State: machine.Pending, Count: 2}
+		claim    = replication.Change{Kind: replication.Update, Exporter: "stripe", From: machine.Pending, State: machine.Leased}
+		renew    = replication.Change{Kind: replication.Update, Exporter: "stripe", From: machine.Leased, State: machine.Leased}
+		blind    = replication.Change{Kind: replication.Update, Exporter: "stripe", State: machine.Leased}
 	)
-	type changes = []pgoutput.Change
+	type changes = []replication.Change
 	for _, c := range []struct {
 		name            string
 		changes         changes
@@ -68,7 +67,7 @@ func TestTransactions(t *testing.T) {
 func TestHalfATransaction(t *testing.T) {
 	b := begun()
 	b.Begin(time.Time{})
-	b.Change(&pgoutput.Change{Kind: pgoutput.Truncate})
+	b.Change(&replication.Change{Kind: replication.Truncate})
 	b.Change(&insert)
 	if v, _ := b.Checkpoint(); v.LSN != 100 || pending(b) != 10 {
 		t.Errorf("an open transaction counts already: %+v", v)
@@ -113,9 +112,9 @@ func TestIdlePosition(t *testing.T) {
 // A truncation makes right what was wrong before.
 func TestTruncateIsExact(t *testing.T) {
 	b := begun()
-	commit(b, 200, pgoutput.Change{Kind: pgoutput.Delete})
+	commit(b, 200, replication.Change{Kind: replication.Delete})
 	epoch := b.generation
-	commit(b, 300, pgoutput.Change{Kind: pgoutput.Truncate})
+	commit(b, 300, replication.Change{Kind: replication.Truncate})
 	if v, _ := b.Checkpoint(); v.Inexact {
 		t.Error("inexact")
 	}
@@ -140,7 +139,7 @@ func begun() *Counter {
 func TestChangesDoNotAllocate(t *testing.T) {
 	b := begun()
 	end := replication.LSN(200)
-	change := pgoutput.Change{Kind: pgoutput.Update, Exporter: "stripe", From: machine.Leased, State: machine.Leased}
+	change := replication.Change{Kind: replication.Update, Exporter: "stripe", From: machine.Leased, State: machine.Leased}
 	transaction := func() {
 		end++
 		b.Begin(time.Time{})
@@ -162,7 +161,7 @@ func BenchmarkCounter(b *testing.B) {
 	}{{"one change", 1}, {"100 changes", 100}} {
 		b.Run(size.name, func(b *testing.B) {
 			counter := begun()
-			change := pgoutput.Change{Kind: pgoutput.Update, Exporter: "stripe", From: machine.Pending, State: machine.Leased}
+			change := replication.Change{Kind: replication.Update, Exporter: "stripe", From: machine.Pending, State: machine.Leased}
 			end := replication.LSN(200)
 			b.ReportAllocs()
 			for b.Loop() {

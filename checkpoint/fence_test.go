@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 var source = replication.Source{Slot: "weir", SystemID: "7", Timeline: 1}
@@ -32,7 +31,7 @@ VALUES ($1, $2, $3, $4::text::pg_lsn, '{"stripe": {"pending": 1}}') ON CONFLICT 
 func (r *rig) idle() *Counter { return NewCounter(r.relay, r.logger()) }
 
 // commit passes one transaction to a counter.
-func commit(b *Counter, end replication.LSN, changes ...pgoutput.Change) {
+func commit(b *Counter, end replication.LSN, changes ...replication.Change) {
 	b.Begin(time.Time{})
 	for i := range changes {
 		b.Change(&changes[i])
@@ -40,7 +39,7 @@ func commit(b *Counter, end replication.LSN, changes ...pgoutput.Change) {
 	b.Commit(end)
 }
 
-var insert = pgoutput.Change{Kind: pgoutput.Insert, Exporter: "stripe", State: machine.Pending}
+var insert = replication.Change{Kind: replication.Insert, Exporter: "stripe", State: machine.Pending}
 
 func pending(b *Counter) int64 {
 	v, _ := b.Checkpoint()

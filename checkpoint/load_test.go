@@ -6,7 +6,6 @@ import (
 
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 func TestParseCounts(t *testing.T) {
@@ -69,10 +68,10 @@ func TestShapeOfTheRow(t *testing.T) {
 	b := r.resumed(source, 100)
 	for i, s := range machine.States {
 		for range i + 1 {
-			commit(b, b.at+1, pgoutput.Change{Kind: pgoutput.Insert, Exporter: "hook", State: s})
+			commit(b, b.at+1, replication.Change{Kind: replication.Insert, Exporter: "hook", State: s})
 		}
 	}
-	commit(b, 1000, pgoutput.Change{Kind: pgoutput.Update, Exporter: "stripe", From: machine.Pending, State: machine.Leased})
+	commit(b, 1000, replication.Change{Kind: replication.Update, Exporter: "stripe", From: machine.Pending, State: machine.Leased})
 	if err := b.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 // witness reads the same log through a slot of its own, and keeps the state of every single item. So it
@@ -24,7 +23,7 @@ type witness struct {
 	counts  machine.Counts
 	at      replication.LSN
 	history []past
-	open    []pgoutput.Change
+	open    []replication.Change
 }
 
 type place struct {
@@ -68,23 +67,23 @@ func (w *witness) Confirmed() replication.LSN {
 	return w.at
 }
 
-func (w *witness) Started()                  {}
-func (w *witness) Stopped()                  {}
-func (w *witness) Begin(time.Time)           { w.open = w.open[:0] }
-func (w *witness) Change(c *pgoutput.Change) { w.open = append(w.open, *c) }
+func (w *witness) Started()                     {}
+func (w *witness) Stopped()                     {}
+func (w *witness) Begin(time.Time)              { w.open = w.open[:0] }
+func (w *witness) Change(c *replication.Change) { w.open = append(w.open, *c) }
 
 func (w *witness) Commit(end replication.LSN) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.open {
 		switch c.Kind {
-		case pgoutput.Insert, pgoutput.Update:
+		case replication.Insert, replication.Update:
 			w.leave(c.ID)
 			w.items[c.ID] = place{c.Exporter, c.State}
 			w.counts.Add(c.Exporter, c.State, 1)
-		case pgoutput.Delete:
+		case replication.Delete:
 			w.leave(c.ID)
-		case pgoutput.Truncate:
+		case replication.Truncate:
 			clear(w.items)
 			clear(w.counts)
 		}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // The log shows that an item has gone back to pending before the table does. The item must not wait for the end of the
@@ -14,14 +14,14 @@ import (
 func TestReturnedBeforeItIsVisible(t *testing.T) {
 	db := pgtest.Migrated(t)
 	l := overDatabase(t, db)
-	show := func(kind pgoutput.Kind, from machine.State) {
+	show := func(kind replication.ChangeKind, from machine.State) {
 		l.dueLanes.Begin(time.Now())
-		l.dueLanes.Announce(&pgoutput.Change{Kind: kind, ID: 1, Exporter: "stripe", From: from, State: machine.Pending})
+		l.dueLanes.Announce(&replication.Change{Kind: kind, ID: 1, Exporter: "stripe", From: from, State: machine.Pending})
 	}
 	enqueue(t, db.Pool(), "", 1)
-	show(pgoutput.Insert, "")
+	show(replication.Insert, "")
 	claimN(t, l, 1, 1)
-	show(pgoutput.Update, machine.Leased)
+	show(replication.Update, machine.Leased)
 	claimN(t, l, 1, 0)
 	if !l.due.DueBefore(time.Now().Add(hiddenWaits)) {
 		t.Fatalf("want another claim within %v", hiddenWaits)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // follower passes everything from the stream on to the counter, and then to the lanes. Only the counter needs Commit
@@ -21,7 +21,7 @@ func (f follower) WrittenAt() time.Time {
 	return saved.WrittenAt
 }
 
-func (f follower) Started()                  { f.Counter.Started(); f.due.StreamStarted() }
-func (f follower) Stopped()                  { f.Counter.Stopped(); f.due.StreamStopped() }
-func (f follower) Begin(commit time.Time)    { f.Counter.Begin(commit); f.due.Begin(commit) }
-func (f follower) Change(c *pgoutput.Change) { f.Counter.Change(c); f.due.Announce(c) }
+func (f follower) Started()                     { f.Counter.Started(); f.due.StreamStarted() }
+func (f follower) Stopped()                     { f.Counter.Stopped(); f.due.StreamStopped() }
+func (f follower) Begin(commit time.Time)       { f.Counter.Begin(commit); f.due.Begin(commit) }
+func (f follower) Change(c *replication.Change) { f.Counter.Change(c); f.due.Announce(c) }

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/deliver/presence"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // overDatabase is a lane that the test drives by hand.
@@ -78,7 +78,7 @@ func TestLockedRowIsLookedAtAgain(t *testing.T) {
 	}
 	commit := time.Now()
 	l.dueLanes.Begin(commit)
-	l.dueLanes.Announce(&pgoutput.Change{Kind: pgoutput.Insert, ID: 1, Exporter: "stripe", State: machine.Pending})
+	l.dueLanes.Announce(&replication.Change{Kind: replication.Insert, ID: 1, Exporter: "stripe", State: machine.Pending})
 	claimN(t, l, 1, 0)
 	if err := lock.Rollback(t.Context()); err != nil {
 		t.Fatal(err)

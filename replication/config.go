@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 // Config says which slot is read, and how.
@@ -135,7 +134,7 @@ type Handler interface {
 	// Begin opens a transaction. commit is the time of its commit, by the server's clock.
 	Begin(commit time.Time)
 	// Change receives one change of the open transaction. c is valid only during the call.
-	Change(c *pgoutput.Change)
+	Change(c *Change)
 	// Commit closes the transaction, whose record ends at end.
 	Commit(end LSN)
 	// Idle reports that no transaction is open and that the handler has received everything that ended before at.

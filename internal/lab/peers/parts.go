@@ -16,7 +16,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
-	"github.com/weir-relay/weir/replication/pgoutput"
 )
 
 // floorOfWeirsParts returns the floor with the parts that keep weir's promises: the stream of all transitions, the fenced
@@ -98,8 +97,8 @@ func (p *parts) Started() {
 	})
 }
 
-func (p *parts) Change(c *pgoutput.Change) {
-	if c.Kind == pgoutput.Insert && c.ID > p.swept {
+func (p *parts) Change(c *replication.Change) {
+	if c.Kind == replication.Insert && c.ID > p.swept {
 		p.woken = append(p.woken, c.ID)
 	}
 }

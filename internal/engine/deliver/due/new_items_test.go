@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // No wake remains for the insert of an item that a sweep has claimed since. One does for everything else.
@@ -16,16 +16,16 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 		page = append(page, machine.Item{ID: 2 * (sweptLeast - i), ClaimedAt: at})
 	}
 	for name, test := range map[string]struct {
-		kinds  []pgoutput.Kind
+		kinds  []replication.ChangeKind
 		id     int64
 		commit time.Duration // after the claim
 		wakes  int
 	}{
-		"its insert":                {[]pgoutput.Kind{pgoutput.Insert}, 4, -time.Second, 0},
-		"an item the sweep missed":  {[]pgoutput.Kind{pgoutput.Insert}, 5, -time.Second, 1},
-		"another item with its id":  {[]pgoutput.Kind{pgoutput.Insert}, 4, time.Second, 1},
-		"handed back":               {[]pgoutput.Kind{pgoutput.Update}, 4, -time.Second, 1},
-		"inserted, and handed back": {[]pgoutput.Kind{pgoutput.Insert, pgoutput.Update}, 4, -time.Second, 1},
+		"its insert":                {[]replication.ChangeKind{replication.Insert}, 4, -time.Second, 0},
+		"an item the sweep missed":  {[]replication.ChangeKind{replication.Insert}, 5, -time.Second, 1},
+		"another item with its id":  {[]replication.ChangeKind{replication.Insert}, 4, time.Second, 1},
+		"handed back":               {[]replication.ChangeKind{replication.Update}, 4, -time.Second, 1},
+		"inserted, and handed back": {[]replication.ChangeKind{replication.Insert, replication.Update}, 4, -time.Second, 1},
 	} {
 		for _, sweepsFirst := range []bool{true, false} {
 			w, l := newTestLane(nil, machine.BestEffort)
@@ -38,7 +38,7 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 			}
 			w.Begin(at.Add(test.commit))
 			for _, kind := range test.kinds {
-				w.Announce(&pgoutput.Change{Kind: kind, ID: test.id, Exporter: "stripe", State: machine.Pending, From: machine.Leased})
+				w.Announce(&replication.Change{Kind: kind, ID: test.id, Exporter: "stripe", State: machine.Pending, From: machine.Leased})
 			}
 			if !sweepsFirst {
 				l.Claimed(page, sweptLeast)
@@ -52,13 +52,13 @@ func TestSweepsOvertakeInserts(t *testing.T) {
 
 // An id that was deleted may be given to another item.
 func TestReusedIDIsWoken(t *testing.T) {
-	for _, removal := range []pgoutput.Kind{pgoutput.Delete, pgoutput.Truncate} {
+	for _, removal := range []replication.ChangeKind{replication.Delete, replication.Truncate} {
 		w, l := newTestLane(nil, machine.BestEffort)
 		w.StreamStarted()
 		for range 2 {
-			w.Announce(&pgoutput.Change{Kind: pgoutput.Insert, ID: 7, Exporter: "stripe", State: machine.Pending})
+			w.Announce(&replication.Change{Kind: replication.Insert, ID: 7, Exporter: "stripe", State: machine.Pending})
 			wantWakes(t, l, 7)
-			w.Announce(&pgoutput.Change{Kind: removal, ID: 7})
+			w.Announce(&replication.Change{Kind: removal, ID: 7})
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // countedStatements counts the statements that claim, look up or settle items.
@@ -66,7 +66,7 @@ func TestStatementsForEachItem(t *testing.T) {
 					case "stream":
 						lanes.Begin(committed)
 						for _, id := range ids {
-							lanes.Announce(&pgoutput.Change{Kind: pgoutput.Insert, ID: id, Exporter: "stripe", State: machine.Pending})
+							lanes.Announce(&replication.Change{Kind: replication.Insert, ID: id, Exporter: "stripe", State: machine.Pending})
 						}
 					case "enqueued":
 						l.Found(ids)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // This file turns each change in the WAL into a wake, now or at a later time. Only the stream's goroutine tells of those.
@@ -53,20 +53,20 @@ func (ls *Lanes) Begin(commit time.Time) {
 }
 
 // Announce tells of a change of an item.
-func (ls *Lanes) Announce(c *pgoutput.Change) {
+func (ls *Lanes) Announce(c *replication.Change) {
 	l := ls.byName[c.Exporter] // nil for another relay's lane
 	switch {
-	case c.Kind == pgoutput.Insert && l != nil:
+	case c.Kind == replication.Insert && l != nil:
 		ls.news.announced(c.ID, ls.transaction.arrived)
 		l.inserted(c, ls.transaction)
-	case c.Kind == pgoutput.Update && l != nil:
+	case c.Kind == replication.Update && l != nil:
 		l.updated(c, ls.transaction)
-	case c.Kind == pgoutput.Delete: // it names no lane
+	case c.Kind == replication.Delete: // it names no lane
 		for _, l := range ls.all {
 			l.queue.Drop(c.ID)
 			l.known.remove(c.ID)
 		}
-	case c.Kind == pgoutput.Truncate:
+	case c.Kind == replication.Truncate:
 		for _, l := range ls.all {
 			l.queue.Reset()
 			l.known.reset()
@@ -75,7 +75,7 @@ func (ls *Lanes) Announce(c *pgoutput.Change) {
 	}
 }
 
-func (l *Lane) inserted(c *pgoutput.Change, t transaction) {
+func (l *Lane) inserted(c *replication.Change, t transaction) {
 	l.config.Events.Inserted()
 	l.bookmark.hasNew.Store(true)
 	if c.State != machine.Pending {
@@ -86,7 +86,7 @@ func (l *Lane) inserted(c *pgoutput.Change, t transaction) {
 	l.wakeNew(Wake{ID: c.ID, Commit: t.commit, Inserted: true})
 }
 
-func (l *Lane) updated(c *pgoutput.Change, t transaction) {
+func (l *Lane) updated(c *replication.Change, t transaction) {
 	l.queue.Changed(c.ID, c.From == machine.Leased && c.State == machine.Pending)
 	if c.State != machine.Pending {
 		l.notPending(c, t)
@@ -105,7 +105,7 @@ func (l *Lane) updated(c *pgoutput.Change, t transaction) {
 }
 
 // notPending follows an item that is leased or settled.
-func (l *Lane) notPending(c *pgoutput.Change, t transaction) {
+func (l *Lane) notPending(c *replication.Change, t transaction) {
 	if c.State == machine.Leased {
 		l.queue.WakeAt(c.ID, t.local(c.LeaseExpiresAt).Add(queue.LeaseSlack))
 		return

@@ -7,27 +7,27 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/deliver/due/queue"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication"
 )
 
 // The server's clock may be anywhere: a delay counts from the commit, and starts at its arrival.
 func TestAnnounce(t *testing.T) {
 	commit := time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
 	tests := map[string]struct {
-		change pgoutput.Change
+		change replication.Change
 		in     time.Duration // when the item is looked at; below zero: never
 	}{
-		"insert":               {pgoutput.Change{Kind: pgoutput.Insert, State: machine.Pending, NextAttemptAt: commit}, 0},
-		"insert, slow clock":   {pgoutput.Change{Kind: pgoutput.Insert, State: machine.Pending, NextAttemptAt: commit.Add(time.Hour)}, 0},
-		"insert, quarantined":  {pgoutput.Change{Kind: pgoutput.Insert, State: machine.Quarantined}, -1},
-		"retry":                {pgoutput.Change{Kind: pgoutput.Update, State: machine.Pending, From: machine.Leased, NextAttemptAt: commit.Add(5 * time.Second)}, 5 * time.Second},
-		"requeued":             {pgoutput.Change{Kind: pgoutput.Update, State: machine.Pending, From: machine.Quarantined, NextAttemptAt: commit.Add(-time.Hour)}, 0},
-		"leased":               {pgoutput.Change{Kind: pgoutput.Update, State: machine.Leased, From: machine.Pending, LeaseExpiresAt: commit.Add(time.Minute)}, time.Minute + queue.LeaseSlack},
-		"accepted":             {pgoutput.Change{Kind: pgoutput.Update, State: machine.Accepted, From: machine.Leased}, -1},
-		"gone":                 {pgoutput.Change{Kind: pgoutput.Delete}, -1},
-		"truncated":            {pgoutput.Change{Kind: pgoutput.Truncate}, -1},
-		"announced":            {pgoutput.Change{Kind: pgoutput.Removed, Count: 3}, -1},
-		"another relay's lane": {pgoutput.Change{Kind: pgoutput.Insert, Exporter: "y", State: machine.Pending}, -1},
+		"insert":               {replication.Change{Kind: replication.Insert, State: machine.Pending, NextAttemptAt: commit}, 0},
+		"insert, slow clock":   {replication.Change{Kind: replication.Insert, State: machine.Pending, NextAttemptAt: commit.Add(time.Hour)}, 0},
+		"insert, quarantined":  {replication.Change{Kind: replication.Insert, State: machine.Quarantined}, -1},
+		"retry":                {replication.Change{Kind: replication.Update, State: machine.Pending, From: machine.Leased, NextAttemptAt: commit.Add(5 * time.Second)}, 5 * time.Second},
+		"requeued":             {replication.Change{Kind: replication.Update, State: machine.Pending, From: machine.Quarantined, NextAttemptAt: commit.Add(-time.Hour)}, 0},
+		"leased":               {replication.Change{Kind: replication.Update, State: machine.Leased, From: machine.Pending, LeaseExpiresAt: commit.Add(time.Minute)}, time.Minute + queue.LeaseSlack},
+		"accepted":             {replication.Change{Kind: replication.Update, State: machine.Accepted, From: machine.Leased}, -1},
+		"gone":                 {replication.Change{Kind: replication.Delete}, -1},
+		"truncated":            {replication.Change{Kind: replication.Truncate}, -1},
+		"announced":            {replication.Change{Kind: replication.Removed, Count: 3}, -1},
+		"another relay's lane": {replication.Change{Kind: replication.Insert, Exporter: "y", State: machine.Pending}, -1},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -73,11 +73,11 @@ func TestStreamStartsAndStops(t *testing.T) {
 func TestSweepForALineThatAPersonMoved(t *testing.T) {
 	for order, want := range map[machine.Order]bool{machine.BestEffort: false, machine.StopTheLine: true} {
 		d, l := newTestLane(nil, order)
-		d.Announce(&pgoutput.Change{Kind: pgoutput.Update, ID: 1, Exporter: "stripe", From: machine.Leased, State: machine.Uncertain})
+		d.Announce(&replication.Change{Kind: replication.Update, ID: 1, Exporter: "stripe", From: machine.Leased, State: machine.Uncertain})
 		if owed := l.State().Sweeping; owed {
 			t.Errorf("%s: want no sweep after a settle", order)
 		}
-		d.Announce(&pgoutput.Change{Kind: pgoutput.Update, ID: 1, Exporter: "stripe", From: machine.Uncertain, State: machine.Accepted})
+		d.Announce(&replication.Change{Kind: replication.Update, ID: 1, Exporter: "stripe", From: machine.Uncertain, State: machine.Accepted})
 		if owed := l.State().Sweeping; owed != want {
 			t.Errorf("%s: want a sweep %v, got %v", order, want, owed)
 		}
