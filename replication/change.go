@@ -1,6 +1,6 @@
 package replication
 
-import "github.com/weir-relay/weir/replication/pgoutput"
+import "github.com/weir-relay/weir/replication/internal/pgoutput"
 
 // Change is one change of weir.deliveries, as the WAL has it. It decides nothing: it only tells where to look. Its Kind
 // says which other fields are set:

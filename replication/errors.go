@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // PermanentError ends the stream, since a retry can't help: wrong credentials, privileges or configuration, or a

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // receiver reads one stream, passes the changes on to the Handler, and confirms positions to the server. It belongs to

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // counting is a handler that does as little as one can.

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // A read deadline in the middle of a message loses nothing: each byte comes after a pause that is longer

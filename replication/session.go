@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // session acquires the slot, and streams from it until the connection or ctx ends.

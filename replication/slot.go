@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // This file creates, checks and drops the replication slot and its publication.

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/replication/pgoutput"
+	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
 // waking is a handler that says when a change came.
