@@ -21,6 +21,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -58,7 +59,7 @@ func (s *twoRoutes) sender(stream string) exporter.Exporter {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if _, err := e.Account().Inspect(s.t.Context()); err != nil {
+	if _, err := connection.Of(e).Account.Inspect(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
 	return e.Sender()
@@ -388,6 +389,6 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 // waitForSums has the first lane trust its provider's sums after grace.
 func waitForSums(c *Config, grace time.Duration) {
 	lane := c.Lanes[0]
-	sums := reconcile.Config{Records: lane.Exporter.(reconcile.Source).Sums(), Grace: grace}
+	sums := reconcile.Config{Records: connection.Of(lane.Exporter.(connection.Holder)).Records, Grace: grace}
 	c.Host.Lanes = map[string]host.Lane{lane.Name: {Sums: sums}}
 }

@@ -72,7 +72,7 @@ func TestSlowMetersLeaveTimeToSend(t *testing.T) {
 				return handled(r, streamed(responds(200, `{}`))), nil
 			})
 		})
-		stream.e.Account().Learn([]account.Meter{{Event: "seats", Active: true}}, nil, time.Now().Add(-time.Hour))
+		stream.e.account.Learn([]account.Meter{{Event: "seats", Active: true}}, nil, time.Now().Add(-time.Hour))
 		items := newItems(20) // of a meter that wasn't there an hour ago
 		items[19].Payload = payloadOf(map[string]any{"meter": "seats"})
 		var wg sync.WaitGroup

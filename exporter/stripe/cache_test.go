@@ -21,7 +21,7 @@ func inspected(t *testing.T, meters []sandbox.Meter, change func(*Config)) (*san
 	t.Helper()
 	s, base := newSandbox(t, sandbox.Config{Meters: meters})
 	e := newExporter(t, base.cfg.URL, change)
-	if _, err := e.Account().Inspect(t.Context()); err != nil {
+	if _, err := e.account.Inspect(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s, e
@@ -126,7 +126,7 @@ func TestRequeueSeesANewMeter(t *testing.T) {
 	e := newExporter(t, server.URL, nil)
 	now := time.Now()
 	e.now = func() time.Time { return now }
-	e.Account().Learn([]account.Meter{}, nil, now)
+	e.account.Learn([]account.Meter{}, nil, now)
 	requeue := func(after time.Duration, want exporter.Kind) {
 		t.Helper()
 		now = now.Add(after)
@@ -163,7 +163,7 @@ func TestResendAsks(t *testing.T) {
 	if o := deliverOne(t, e, newItem("x")); o.Kind != exporter.Accepted {
 		t.Fatalf("outcome %+v", o)
 	}
-	e.Account().Learn([]account.Meter{}, nil, time.Now())
+	e.account.Learn([]account.Meter{}, nil, time.Now())
 	resent := again(newItem("x"))
 	if o := deliverOne(t, e, resent); o.Kind != exporter.Accepted {
 		t.Errorf("outcome %+v, want accepted", o)
@@ -173,7 +173,7 @@ func TestResendAsks(t *testing.T) {
 	}
 	// The stream's response would settle nothing.
 	stream := newStreamTo(t, e.cfg.URL, nil)
-	stream.e.Account().Learn([]account.Meter{}, nil, time.Now())
+	stream.e.account.Learn([]account.Meter{}, nil, time.Now())
 	if o := stream.Deliver(t.Context(), []machine.Item{again(newItem("streamed"))}); o[0].Kind != exporter.Uncertain || o[0].Code != "meter_unknown" {
 		t.Errorf("outcome %+v, want a doubt", o[0])
 	}
@@ -196,7 +196,7 @@ func TestEvidenceIsShared(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	e := newExporter(t, server.URL, nil)
-	e.Account().Learn([]account.Meter{}, nil, base.now().Add(-time.Hour))
+	e.account.Learn([]account.Meter{}, nil, base.now().Add(-time.Hour))
 	var wg sync.WaitGroup
 	for range 20 {
 		wg.Go(func() {
@@ -221,8 +221,8 @@ func TestInspectWithoutPermission(t *testing.T) {
 		created(w, r, false)
 	})
 	e := newExporter(t, server.URL, nil)
-	e.Account().Learn([]account.Meter{}, nil, time.Now()) // what the key could see before
-	findings, err := e.Account().Inspect(t.Context())
+	e.account.Learn([]account.Meter{}, nil, time.Now()) // what the key could see before
+	findings, err := e.account.Inspect(t.Context())
 	if err != nil || len(findings) != 1 || findings[0].Code != "credentials_refused" {
 		t.Fatalf("findings %v, %v", findings, err)
 	}

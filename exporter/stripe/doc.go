@@ -64,8 +64,8 @@
 //
 // # Meters
 //
-// Package account checks the meters. A problem with a meter quarantines only its own items; a problem with the account
-// pauses the lane, and quarantines nothing.
+// The Exporter checks items against the account's meters. A problem with a meter quarantines only its own items; a
+// problem with the account pauses the lane, and quarantines nothing.
 //
 // # The stream
 //

@@ -11,17 +11,22 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/core/sums"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Exporter sends items to one account of Stripe in one mode. It is safe for concurrent use.
 type Exporter struct {
+	heldConnection
+	heldSums
+
 	cfg         Config
 	account     *account.Account
-	records     *evidence.Records
 	reader      payload.Reader
 	mapping     *machine.Mapping // nil if no feature is sent
 	mode        payload.Mode
@@ -39,6 +44,13 @@ type Exporter struct {
 	doubled func(customer, meter string, at time.Time) bool // see Holding
 }
 
+// What weir's own program and a relay take from an exporter besides delivery. Embedded under these names, neither is
+// exported.
+type (
+	heldConnection = connection.Held
+	heldSums       = sums.Held
+)
+
 var _ interface {
 	exporter.Elastic
 	exporter.Exclusive
@@ -51,7 +63,7 @@ var _ interface {
 	exporter.Checked
 } = (*Exporter)(nil)
 
-// New returns an Exporter. It doesn't call Stripe; Account().Check does.
+// New returns an Exporter. It doesn't call Stripe; Check does.
 func New(cfg Config) (*Exporter, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -84,10 +96,12 @@ func New(cfg Config) (*Exporter, error) {
 		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(), Usage: cfg.Usage,
 		Sparing: cfg.Sparing, Stream: e.checkStream, Now: func() time.Time { return e.now() },
 	})
+	records := evidence.New(e.api, e.account, e.read)
+	e.heldConnection = connection.Hold(&connection.Connection{Account: e.account, Records: records, Reader: &e.reader})
+	e.heldSums = sums.Hold(reconcile.Config{Records: records})
 	e.stream = newStream(e)
 	e.proven = &provenMeters{}
 	e.rotation = &rotation{exporter: e, client: calls}
-	e.records = evidence.New(e.api, e.account, e.read)
 	return e, nil
 }
 
@@ -104,20 +118,6 @@ func (e *Exporter) On(originals Originals, windows Windows, combinations Combina
 // Ahead implements exporter.Clocked.
 func (e *Exporter) Ahead() (ahead time.Duration, known bool) { return e.api.Ahead() }
 
-// Account returns the account, as Stripe knows it.
-func (e *Exporter) Account() *account.Account { return e.account }
-
-// Records returns Stripe's records of the events that it has accepted.
-func (e *Exporter) Records() *evidence.Records { return e.records }
-
-// Destination returns where a lane that sends with e sends its items.
-func (e *Exporter) Destination(lane string) machine.Destination {
-	return machine.Destination{Exporter: lane, Account: e.cfg.Account, Mode: string(e.mode)}
-}
-
-// Mode returns the mode of the key.
-func (e *Exporter) Mode() payload.Mode { return e.mode }
-
 // Limits implements exporter.Exporter.
 func (e *Exporter) Limits() exporter.Limits {
 	return exporter.Limits{Concurrency: e.cfg.Concurrency, Batch: 1, Rate: max(e.cfg.Rate, 0), Timeout: e.cfg.Timeout}
@@ -128,11 +128,6 @@ func (e *Exporter) Stretches() bool { return e.stretches }
 
 // Exclusive implements exporter.Exclusive: Stripe limits the calls of the account, and those for each customer.
 func (*Exporter) Exclusive() bool { return true }
-
-// Read returns the event that the lane's settings make of an item, or why they make none. It doesn't call Stripe.
-func (e *Exporter) Read(item payload.Item) (*payload.Event, *payload.Problem) {
-	return e.reader.Read(item)
-}
 
 func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
 	return readItem(&e.reader, item)

@@ -22,8 +22,8 @@ func TestKeyOfATemporarySandboxIsForTestMode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if issues, err := e.Account().Check(t.Context()); e.Mode() != payload.Test || len(issues) > 0 || err != nil {
-		t.Errorf("mode %q, issues %v, error %v", e.Mode(), issues, err)
+	if issues, err := e.account.Check(t.Context()); e.mode != payload.Test || len(issues) > 0 || err != nil {
+		t.Errorf("mode %q, issues %v, error %v", e.mode, issues, err)
 	}
 }
 

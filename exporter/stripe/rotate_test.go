@@ -39,11 +39,11 @@ func TestKeyOfAnotherAccount(t *testing.T) {
 		key := &rolled{text: began}
 		settings := Type().Settings().(*Settings)
 		settings.Key, settings.URL = exporter.SecretFrom(key), server.URL
-		e, err := settings.Exporter(exporter.Lane{Name: "stripe"})
+		e, err := settings.ExporterWith(exporter.Lane{Name: "stripe"}, func(*Config) {})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := e.Account().Inspect(t.Context()); err != nil {
+		if _, err := e.account.Inspect(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		for _, step := range []struct{ key, want string }{

@@ -216,7 +216,7 @@ func TestCheck(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			_, base := newSandbox(t, sandbox.Config{Meters: tt.meters})
 			e := newExporter(t, base.cfg.URL, tt.config)
-			findings, err := e.Account().Check(t.Context())
+			findings, err := e.account.Check(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -52,7 +52,7 @@ func TestStreamWithoutSession(t *testing.T) {
 func TestCheckStream(t *testing.T) {
 	for liveOnly, want := range map[bool]string{false: "", true: "error stream_refused"} {
 		_, base := newSandbox(t, sandbox.Config{Behaviour: sandbox.Behaviour{StreamLiveOnly: liveOnly}})
-		findings, err := newStreamTo(t, base.cfg.URL, nil).e.Account().Check(t.Context())
+		findings, err := newStreamTo(t, base.cfg.URL, nil).e.account.Check(t.Context())
 		got := ""
 		for _, f := range findings {
 			got += string(f.Severity) + " " + f.Code

@@ -100,19 +100,15 @@ func (*Settings) Remembers() time.Duration { return payload.Remembered }
 
 // New implements exporter.Settings.
 func (s *Settings) New(lane exporter.Lane) (exporter.Exporter, error) {
-	e, err := s.Exporter(lane)
+	e, err := s.ExporterWith(lane, func(*Config) {})
 	if err != nil {
 		return nil, err
 	}
 	return e.Sender(), nil
 }
 
-// Exporter returns the lane's Exporter, which knows more than how to send. A relay sends with its Sender.
-func (s *Settings) Exporter(lane exporter.Lane) (*Exporter, error) {
-	return s.ExporterWith(lane, func(*Config) {})
-}
-
-// ExporterWith is Exporter, but lets complete set the fields of the Config that aren't settings.
+// ExporterWith returns the lane's Exporter, after complete has set the fields of the Config that aren't settings. A relay
+// sends with its Sender.
 func (s *Settings) ExporterWith(lane exporter.Lane, complete func(*Config)) (*Exporter, error) {
 	if !s.Key.IsSet() {
 		return nil, errors.New("no Stripe key: set WEIR_STRIPE_KEY (or WEIR_LANES_<LANE>_KEY), stripe.key_file or stripe.key")

@@ -25,6 +25,9 @@ import (
 //
 // Cancellations are still sent one by one, and so are repeats of single calls.
 type Stream struct {
+	heldConnection
+	heldSums
+
 	e       *Exporter
 	limits  exporter.Limits
 	session sessions
@@ -61,7 +64,14 @@ func newStream(e *Exporter) *Stream {
 	if limits.Rate > 0 {
 		limit = rate.Limit(limits.Rate)
 	}
-	return &Stream{e: e, limits: limits, session: sessions{e: e}, pace: rate.NewLimiter(limit, max(1, int(limits.Rate/20)))}
+	return &Stream{
+		heldConnection: e.heldConnection,
+		heldSums:       e.heldSums,
+		e:              e,
+		limits:         limits,
+		session:        sessions{e: e},
+		pace:           rate.NewLimiter(limit, max(1, int(limits.Rate/20))),
+	}
 }
 
 // maxBatch is the number of events that Stripe takes in one request.

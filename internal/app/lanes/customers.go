@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
 // Presence says whether a billing provider has a customer.
@@ -44,13 +45,13 @@ func CustomerFinder(c *config.Config, lane string, e exporter.Exporter, log *slo
 func findAtStripe(e *stripe.Exporter) FindCustomer {
 	return func(ctx context.Context, id string) (Presence, error) {
 		if payload.IsAccount(id) { // Stripe may bill an Account that it doesn't return as a customer
-			has, err := e.Account().HasCustomer(ctx, id)
+			has, err := connection.Of(e).Account.HasCustomer(ctx, id)
 			if err != nil || has {
 				return Present, err
 			}
 			return Absent, nil
 		}
-		never, err := e.Records().NeverHad(ctx, id)
+		never, err := connection.Of(e).Records.NeverHad(ctx, id)
 		if never {
 			return Dropped, nil
 		}

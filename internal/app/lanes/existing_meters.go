@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
 // Meters are the active meters in a lane's account, by their event names.
@@ -29,11 +30,11 @@ func ExistingMeters(ctx context.Context, c *config.Config, lane string, log *slo
 	if err != nil {
 		return nil, err
 	}
-	meters, err := e.Account().Meters(ctx)
+	meters, err := connection.Of(e).Account.Meters(ctx)
 	active := Meters{}
 	for _, m := range meters {
 		if m.Active {
-			active[m.Event] = &existing{Meter: m, lane: lane, sent: e.Account().Keys(m.Event)}
+			active[m.Event] = &existing{Meter: m, lane: lane, sent: connection.Of(e).Account.Keys(m.Event)}
 		}
 	}
 	return active, err

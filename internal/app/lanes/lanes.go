@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -66,12 +67,12 @@ func periodEnds(db machine.DB) func(context.Context, []string, []time.Time) ([]t
 
 // OldItems returns the settings with which a lane of db, one of all, asks its provider about old items.
 func OldItems(c *config.Config, sender exporter.Exporter, db machine.DB, all shards.Set) sums.Source {
-	source, ok := sender.(reconcile.Source)
+	atStripe, ok := sender.(connection.Holder)
 	if !ok {
 		return nil
 	}
 	r := c.Reconcile.Config
 	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), store.Kind, periodEnds(db)
-	r.Records = source.Sums()
+	r.Records = connection.Of(atStripe).Records
 	return r
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/combinations"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
 )
@@ -33,7 +34,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 	}
 	b := Billing{
 		Exporter: e.Sender(),
-		Records:  e.Records(),
+		Records:  connection.Of(e).Records,
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
 			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})
 			return on.Holding(holds.Of(lane)).Sender()
@@ -52,11 +53,11 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 			return found, err
 		},
 		Inspect: func(ctx context.Context) ([]health.Problem, error) {
-			return stripeProblems(e.Account().Inspect(ctx))
+			return stripeProblems(connection.Of(e).Account.Inspect(ctx))
 		},
 		Uninspected: "delivering anyway, except windows and negative values until they are known",
 		Watch: func(ctx context.Context, report func([]health.Problem, error)) {
-			e.Account().Watch(ctx, func(issues []account.Issue, err error) { report(stripeProblems(issues, err)) })
+			connection.Of(e).Account.Watch(ctx, func(issues []account.Issue, err error) { report(stripeProblems(issues, err)) })
 		},
 	}
 	if s.PollErrorReports || c.PollsWhileStreaming(lane) {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,7 +29,9 @@ const customersMost = 20
 func (l *stripeLookup) Limits() exporter.Limits { return l.Sender().Limits() }
 
 func (l *stripeLookup) Event(r *machine.Record) (*payload.Event, *payload.Problem) {
-	ev, p := l.Read(payload.Item{Kind: r.SubjectKind, Mode: r.Mode, Account: r.DestinationAccount, MappingVersion: r.MappingVersion, Payload: r.Payload})
+	ev, p := connection.Of(l.Exporter).Reader.Read(payload.Item{
+		Kind: r.SubjectKind, Mode: r.Mode, Account: r.DestinationAccount, MappingVersion: r.MappingVersion, Payload: r.Payload,
+	})
 	if p == nil && ev.Cancel == nil {
 		p = payload.Window(time.Unix(ev.Timestamp, 0), r.Now)
 	}
@@ -37,7 +40,7 @@ func (l *stripeLookup) Event(r *machine.Record) (*payload.Event, *payload.Proble
 
 func (l *stripeLookup) Meter(ctx context.Context, r *machine.Record, ev *payload.Event) (*payload.Problem, string) {
 	if l.meters == nil && !l.silent {
-		all, err := l.Account().Meters(ctx)
+		all, err := connection.Of(l.Exporter).Account.Meters(ctx)
 		if l.silent = err != nil; !l.silent {
 			l.meters = account.ByEvent(all)
 		}
@@ -56,7 +59,7 @@ func (l *stripeLookup) Meter(ctx context.Context, r *machine.Record, ev *payload
 
 func (l *stripeLookup) Customer(ctx context.Context, id string) (*payload.Problem, string) {
 	if _, asked := l.customers[id]; !asked && !l.silent && len(l.customers) < customersMost {
-		has, err := l.Account().HasCustomer(ctx, id)
+		has, err := connection.Of(l.Exporter).Account.HasCustomer(ctx, id)
 		if l.silent = err != nil; !l.silent {
 			l.customers[id] = has
 		}

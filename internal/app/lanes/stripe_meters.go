@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
 // StripeMeter is a meter of usage.meters, and the meter at Stripe that gets its windows.
@@ -48,7 +49,7 @@ func StripeMeters(ctx context.Context, c *config.Config, log *slog.Logger, apply
 		if err != nil {
 			return all, err
 		}
-		found, err := metersOf(ctx, e.Account(), lane, uses, apply)
+		found, err := metersOf(ctx, connection.Of(e).Account, lane, uses, apply)
 		if all = append(all, found...); err != nil {
 			return all, fmt.Errorf("lane %s: %w", lane, err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
@@ -305,7 +306,7 @@ func (x *experiment) readSums(ctx context.Context) {
 }
 
 func (x *experiment) readHours(ctx context.Context, oldest, newest hoursAgo, into map[hoursAgo]decimal.Decimal) error {
-	byStart, err := x.single.Records().Summaries(ctx, reconcile.SummaryRequest{
+	byStart, err := connection.Of(x.single).Records.Summaries(ctx, reconcile.SummaryRequest{
 		Meter:    reconcile.Meter{ID: x.seen.meter.ID},
 		Customer: x.customer,
 		From:     x.startOf(oldest),
@@ -323,13 +324,13 @@ func (x *experiment) readReports(ctx context.Context) {
 	if o.reportsFailure.lasting() {
 		return
 	}
-	page, _, err := x.single.Records().ErrorReports(ctx, o.meter.ID, "")
+	page, _, err := connection.Of(x.single).Records.ErrorReports(ctx, o.meter.ID, "")
 	for _, report := range page {
 		if o.reports[report.ID] != nil {
 			continue
 		}
 		if len(report.Errors) == 0 { // a list may omit the data
-			if report, err = x.single.Records().ErrorReport(ctx, report.ID); err != nil {
+			if report, err = connection.Of(x.single).Records.ErrorReport(ctx, report.ID); err != nil {
 				break
 			}
 		}

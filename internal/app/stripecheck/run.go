@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
 // DefaultWait is enough for a Stripe that takes three minutes to count an event. It usually takes about one.
@@ -104,7 +105,7 @@ func (c *Check) create(ctx context.Context) error {
 	x.config.Progress("Creating a customer and a meter, both named " + x.name + ".")
 	uninterrupted := context.WithoutCancel(ctx)
 	err := c.retry(ctx, isPassing, func() error {
-		id, created, err := x.single.Account().CreateCustomer(uninterrupted, x.name)
+		id, created, err := connection.Of(x.single).Account.CreateCustomer(uninterrupted, x.name)
 		if err == nil {
 			x.customer = id
 			x.clockAhead = time.Until(created)
@@ -122,7 +123,7 @@ func (c *Check) create(ctx context.Context) error {
 	}
 	err = c.retry(ctx, isRateLimit, func() (err error) {
 		use := account.Use{Event: x.name, Aggregate: "sum"}
-		x.seen.meter, err = x.single.Account().CreateMeter(uninterrupted, use)
+		x.seen.meter, err = connection.Of(x.single).Account.CreateMeter(uninterrupted, use)
 		return err
 	})
 	if err != nil {
@@ -153,7 +154,7 @@ func (c *Check) cleanUp(ctx context.Context) {
 	if err := c.retry(ctx, isPassing, func() error { return c.deactivateMeter(ctx) }); err != nil {
 		c.leftovers = append(c.leftovers, fmt.Sprintf("the meter %s may still be active: %v", x.name, err))
 	}
-	err := c.retry(ctx, isPassing, func() error { return x.single.Account().DeleteCustomer(ctx, x.customer) })
+	err := c.retry(ctx, isPassing, func() error { return connection.Of(x.single).Account.DeleteCustomer(ctx, x.customer) })
 	if err != nil {
 		c.leftovers = append(c.leftovers, fmt.Sprintf("the customer %s may still exist: %v", x.customer, err))
 	}
@@ -163,7 +164,7 @@ func (c *Check) deactivateMeter(ctx context.Context) error {
 	x := c.experiment
 	id := x.seen.meter.ID
 	if c.meterInDoubt {
-		meters, err := x.single.Account().Meters(ctx)
+		meters, err := connection.Of(x.single).Account.Meters(ctx)
 		if err != nil {
 			return err
 		}
@@ -175,7 +176,7 @@ func (c *Check) deactivateMeter(ctx context.Context) error {
 	if id == "" {
 		return nil
 	}
-	err := x.single.Account().DeactivateMeter(ctx, id)
+	err := connection.Of(x.single).Account.DeactivateMeter(ctx, id)
 	c.meterInDoubt = err != nil
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Source reads a provider's sums. An exporter may be one.
+// Source reads a provider's sums. An exporter may hold one: see Holder.
 type Source interface {
 	Clearer(Lane) (Clearer, error)
 }

@@ -26,7 +26,7 @@ type Lane struct {
 	Log      *slog.Logger
 	// Redact removes secrets from an error. It may be nil.
 	Redact func(string) string
-	// Sums reads the provider's sums, for the relay Owner in DB. Defaults to Exporter, if that is a sums.Source.
+	// Sums reads the provider's sums, for the relay Owner in DB. Defaults to Exporter's, if that is a sums.Holder.
 	Sums  sums.Source
 	DB    sums.DB
 	Owner string
@@ -66,9 +66,11 @@ func New(lane Lane) (*Keeper, error) {
 	}
 	source := lane.Sums
 	if source == nil {
-		if source, ok = lane.Exporter.(sums.Source); !ok {
+		holder, ok := lane.Exporter.(sums.Holder)
+		if !ok {
 			return k, nil
 		}
+		source = sums.Of(holder)
 	}
 	clearer, err := source.Clearer(sums.Lane{Name: lane.Name, DB: lane.DB, Owner: lane.Owner, Logger: lane.Logger})
 	if err != nil {

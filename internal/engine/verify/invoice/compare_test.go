@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -159,7 +160,7 @@ func TestDifferences(t *testing.T) {
 		}, want: []string{"not_compared 100/0.retention"}},
 		"retention, confirmed": {then: func(r *rig, _ object) {
 			r.sandbox.Advance(2 * hour)
-			c := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: r.exporter.Records()}))
+			c := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: connection.Of(r.exporter).Records}))
 			ok(c.Apply(r.Context(), ok(c.Examine(r.Context(), reconcile.Query{MaxRequests: 10}))))
 			ok(purge.Store{DB: r.relay}.RemoveAll(r.Context(), purge.Retention{Keep: time.Second, At: time.Now().Add(hour)}, 1000))
 		}, want: []string{"not_compared 100/0.retention"}},

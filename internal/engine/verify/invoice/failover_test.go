@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
 // A lost history has sent another value under an item's identifier, and weir has billed the difference. The line is right.
@@ -29,7 +30,7 @@ func TestLineAfterAFailoversCorrection(t *testing.T) {
 			var owed decimal.Decimal
 			r.sandbox.Advance(2 * hour)
 			c := ok(reconcile.New(reconcile.Config{
-				DB: r.relay, Exporter: "stripe", Records: r.exporter.Records(), Grace: time.Millisecond,
+				DB: r.relay, Exporter: "stripe", Records: connection.Of(r.exporter).Records, Grace: time.Millisecond,
 				Correct: func(_ context.Context, _ pgx.Tx, _ []int64, surplus decimal.Decimal) (bool, error) {
 					owed = surplus.Neg()
 					return true, nil

@@ -8,12 +8,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Source is an exporter whose provider's sums can be read.
-type Source interface {
-	// Sums returns the provider's records of usage.
-	Sums() Records
-}
-
 // Clearer implements sums.Source. It takes DB, Exporter, Owner and Logger from the lane.
 func (c Config) Clearer(lane sums.Lane) (sums.Clearer, error) {
 	c.DB = lane.DB

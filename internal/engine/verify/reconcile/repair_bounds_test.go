@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -73,7 +74,7 @@ func TestShortfallsWaitForARateLimit(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.config.Records = command.Records()
+			r.config.Records = connection.Of(command).Records
 			limit := fault.Rule{
 				Match:  fault.Match{PathPrefix: "/v1/billing/meters", Skip: skip, First: 1},
 				Action: fault.Action{Kind: fault.RateLimit},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -34,7 +35,7 @@ func (r *rig) replaceMeter(event, formula string, at time.Time) {
 
 func (r *rig) listMeters() {
 	r.Helper()
-	if err := r.exporter.Records().Ping(r.Context()); err != nil {
+	if err := connection.Of(r.exporter).Records.Ping(r.Context()); err != nil {
 		r.Fatal(err)
 	}
 }

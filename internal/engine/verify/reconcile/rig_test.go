@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -66,7 +67,7 @@ func newRig(t *testing.T, cfg sandbox.Config) *rig {
 	return &rig{
 		T: t, db: db, pool: pool, store: store, sandbox: s, exporter: e, registry: registry,
 		config: reconcile.Config{
-			DB: pool, Exporter: "stripe", Records: e.Records(), Owner: "test", Metrics: metrics,
+			DB: pool, Exporter: "stripe", Records: connection.Of(e).Records, Owner: "test", Metrics: metrics,
 			Grace: time.Microsecond, Interval: time.Millisecond, RequestsPerHour: 1_000_000_000,
 			Logger: slog.New(slog.DiscardHandler),
 		},

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -34,7 +35,7 @@ func (r *rig) useAccount(cfg sandbox.Config, key stripe.Key) {
 	if err != nil {
 		r.Fatal(err)
 	}
-	r.config.Records = e.Records()
+	r.config.Records = connection.Of(e).Records
 }
 
 func TestAllItemsOfAnUnknownCustomerWaitForAPerson(t *testing.T) {

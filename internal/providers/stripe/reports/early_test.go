@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
@@ -60,7 +61,7 @@ func TestReportAndAcceptanceAtOnce(t *testing.T) {
 		report := &evidence.ErrorReport{ID: fmt.Sprint("evt_", i), Errors: []evidence.FailureGroup{{Code: "archived_meter", Count: 1, Identities: [][32]byte{item.Identity}}}}
 		var both sync.WaitGroup
 		both.Go(func() {
-			if _, err := Apply(t.Context(), r.pool, r.exporter.Destination("stripe"), report, quiet); err != nil {
+			if _, err := Apply(t.Context(), r.pool, connection.Of(r.exporter).Destination("stripe"), report, quiet); err != nil {
 				t.Error(err)
 			}
 		})
@@ -88,7 +89,7 @@ func TestReportsStayInTheirLane(t *testing.T) {
 		}
 		return out
 	}
-	if out := apply(r.exporter.Destination("stripe")); len(out.Rejected) != 0 || out.Reported != 0 {
+	if out := apply(connection.Of(r.exporter).Destination("stripe")); len(out.Rejected) != 0 || out.Reported != 0 {
 		t.Errorf("another lane's items: %+v", out)
 	}
 	r.accept(early)
@@ -97,7 +98,7 @@ func TestReportsStayInTheirLane(t *testing.T) {
 	if out := apply(machine.Destination{Exporter: "third", Mode: "test"}); len(out.Rejected) != 0 {
 		t.Errorf("got %+v", out)
 	}
-	if out := apply(r.exporter.Destination("other")); len(out.Rejected) != 2 {
+	if out := apply(connection.Of(r.exporter).Destination("other")); len(out.Rejected) != 2 {
 		t.Errorf("its own lane: %+v", out)
 	}
 }

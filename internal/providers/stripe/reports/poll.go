@@ -10,14 +10,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
@@ -30,7 +29,7 @@ type Poller struct {
 	// Databases are all that bill to the account; a report may name items of any. Defaults to DB alone.
 	Databases []reconcile.Database
 	Lane      string
-	Exporter  *stripe.Exporter
+	Exporter  connection.Holder
 	// Every is the time between two requests for a meter. Each counts towards the request budget. Defaults to an hour.
 	Every  time.Duration
 	Logger *slog.Logger
@@ -58,7 +57,7 @@ func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
 	}
 	if p.listed.IsZero() || time.Since(p.listed) >= every {
 		made++
-		meters, err := p.Exporter.Account().Meters(ctx)
+		meters, err := connection.Of(p.Exporter).Account.Meters(ctx)
 		if err != nil {
 			return made, fmt.Errorf("poll error reports: %w", err)
 		}
@@ -138,7 +137,7 @@ func (p *Poller) ask(ctx context.Context, m dueMeter, budget int) (made int, err
 	for made < budget {
 		top := m.Page == ""
 		made++
-		page, next, err := p.Exporter.Records().ErrorReports(ctx, m.Meter, m.Page)
+		page, next, err := connection.Of(p.Exporter).Records.ErrorReports(ctx, m.Meter, m.Page)
 		if api.Unknown(err) && resumed {
 			err = errors.Join(err, p.record(ctx, dueMeter{Meter: m.Meter})) // Stripe has forgotten the page: start from the top next time
 		}
@@ -185,11 +184,11 @@ func (p *Poller) handle(ctx context.Context, fresh []*evidence.ErrorReport, budg
 				return made, false, refused.Or(nil)
 			}
 			made++
-			if r, err = p.Exporter.Records().ErrorReport(ctx, r.ID); err != nil {
+			if r, err = connection.Of(p.Exporter).Records.ErrorReport(ctx, r.ID); err != nil {
 				return made, false, err
 			}
 		}
-		if err := applyEverywhere(ctx, orOnly(p.Databases, p.DB), p.Exporter.Destination(p.Lane), r, p.Logger); refused.Keep(err) != nil {
+		if err := applyEverywhere(ctx, orOnly(p.Databases, p.DB), connection.Of(p.Exporter).Destination(p.Lane), r, p.Logger); refused.Keep(err) != nil {
 			return made, false, err
 		}
 	}
@@ -198,7 +197,7 @@ func (p *Poller) handle(ctx context.Context, fresh []*evidence.ErrorReport, budg
 
 // unknown returns the reports that are of the key's mode and that a database has not handled.
 func (p *Poller) unknown(ctx context.Context, page []*evidence.ErrorReport) ([]*evidence.ErrorReport, error) {
-	page = slices.DeleteFunc(page, func(r *evidence.ErrorReport) bool { return r.Live != (p.Exporter.Mode() == payload.Live) })
+	page = slices.DeleteFunc(page, func(r *evidence.ErrorReport) bool { return r.Live != connection.Of(p.Exporter).Live() })
 	ids := make([]string, len(page))
 	for i, r := range page {
 		ids[i] = r.ID

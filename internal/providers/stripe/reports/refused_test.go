@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
@@ -23,7 +24,7 @@ func TestRefusedItemKeepsBackNoOther(t *testing.T) {
 		if _, err := r.pool.Exec(t.Context(), `ALTER TABLE weir.deliveries `+sql); err != nil {
 			t.Fatal(err)
 		}
-		return Apply(t.Context(), r.pool, r.exporter.Destination("stripe"), &evidence.ErrorReport{ID: "evt_1", Errors: []evidence.FailureGroup{group}}, quiet)
+		return Apply(t.Context(), r.pool, connection.Of(r.exporter).Destination("stripe"), &evidence.ErrorReport{ID: "evt_1", Errors: []evidence.FailureGroup{group}}, quiet)
 	}
 	if _, err := apply(`ADD CONSTRAINT mine CHECK (id <> 2 OR state <> 'rejected')`); err == nil || !strings.Contains(err.Error(), "item 2: ") {
 		t.Errorf("want item 2 named, got %v", err)

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
@@ -376,11 +377,11 @@ func TestNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	report, err := e.Records().ErrorReport(t.Context(), "evt_2")
+	report, err := connection.Of(e).Records.ErrorReport(t.Context(), "evt_2")
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := Apply(t.Context(), r.pool, e.Destination("stripe"), report, quiet)
+	out, err := Apply(t.Context(), r.pool, connection.Of(e).Destination("stripe"), report, quiet)
 	if err != nil || !out.First || len(out.Rejected) != 2 || out.Reported != 0 {
 		t.Errorf("got %+v, %v", out, err)
 	}

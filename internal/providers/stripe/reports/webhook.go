@@ -11,9 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
@@ -37,7 +36,7 @@ func HandlerOf(all []reconcile.Database, lanes []Lane, log *slog.Logger) http.Ha
 // Lane is a lane of type stripe that has an event destination.
 type Lane struct {
 	Name     string
-	Exporter *stripe.Exporter
+	Exporter connection.Holder
 	Secret   func() string // returns the event destination's current secret, whsec_…
 }
 
@@ -97,7 +96,7 @@ func (h *handler) handle(w http.ResponseWriter, r *http.Request) (status int, er
 	if !event.IsReport() {
 		return 0, nil // the destination sends more kinds of events than necessary
 	}
-	if event.Live != (lane.Exporter.Mode() == payload.Live) {
+	if event.Live != connection.Of(lane.Exporter).Live() {
 		h.log.Warn("stripe: error report ignored: its mode isn't the key's", "lane", lane.Name, "event", event.ID)
 		return 0, nil
 	}
@@ -109,11 +108,11 @@ func (h *handler) handle(w http.ResponseWriter, r *http.Request) (status int, er
 	case <-ctx.Done():
 		return http.StatusServiceUnavailable, fmt.Errorf("too many reports at once: %w", context.Cause(ctx))
 	}
-	report, err := lane.Exporter.Records().ErrorReport(ctx, event.ID)
+	report, err := connection.Of(lane.Exporter).Records.ErrorReport(ctx, event.ID)
 	if err != nil {
 		return http.StatusBadGateway, err
 	}
-	if err := applyEverywhere(ctx, h.all, lane.Exporter.Destination(lane.Name), report, h.log); err != nil {
+	if err := applyEverywhere(ctx, h.all, connection.Of(lane.Exporter).Destination(lane.Name), report, h.log); err != nil {
 		return http.StatusServiceUnavailable, err
 	}
 	return 0, nil

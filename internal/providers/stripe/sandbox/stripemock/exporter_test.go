@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -78,7 +79,7 @@ func TestExporter(t *testing.T) {
 				t.Errorf("cancellation: outcome %+v, want %v", o, want)
 			}
 			seen.succeeded(t, "POST /v1/billing/meter_event_adjustments")
-			meters, err := e.Account().Meters(t.Context())
+			meters, err := connection.Of(e).Account.Meters(t.Context())
 			if err != nil || len(meters) == 0 || meters[0].ID == "" || meters[0].Event == "" || meters[0].CustomerKey == "" || meters[0].ValueKey == "" || meters[0].Formula == "" {
 				t.Errorf("meters %+v, %v", meters, err)
 			}
