@@ -7,11 +7,12 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 )
 
 // Check implements exporter.Checked. It tries the token by listing the billable metrics, and checks those.
 func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
-	issues, err := e.Inspect(ctx)
+	issues, err := environment.Of(e).Inspect(ctx)
 	switch status := api.Status(err); {
 	case status == http.StatusUnauthorized:
 		return risk.Failed("correct metronome.token", "Metronome refuses the token")

@@ -16,15 +16,16 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Exporter sends usage to one environment of Metronome. It is safe for concurrent use.
 type Exporter struct {
+	heldEnvironment
+
 	settings  Settings
 	transport *transmit.Pool
-	api       *api.Client // for reads
-	catalog   *catalog
 }
 
 var _ interface {
@@ -52,8 +53,8 @@ func NewFor(s Settings, uses []Use) (*Exporter, error) {
 	}
 	s.URL = strings.ToLower(strings.TrimSuffix(s.URL, "/"))
 	e := &Exporter{settings: s, transport: transmit.NewPool(transmit.NewTransport(transmit.Shared, keepIdle))}
-	e.api = &api.Client{URL: s.URL, Token: e.settings.Token.Reveal, Transport: e.transport, Timeout: s.Timeout, Pause: s.RateLimitDelay}
-	e.catalog = &catalog{api: e.api, uses: uses, reading: make(chan struct{}, 1)}
+	client := &api.Client{URL: s.URL, Token: e.settings.Token.Reveal, Transport: e.transport, Timeout: s.Timeout, Pause: s.RateLimitDelay}
+	e.heldEnvironment = environment.Hold(environment.New(client, s.Mode, uses))
 	return e, nil
 }
 
@@ -82,13 +83,13 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
 	outcomes := make([]exporter.Outcome, len(items))
-	var events []event
+	var events []environment.Event
 	var places []int                                                  // of the events in items
 	admitting, done := context.WithTimeout(ctx, e.settings.Timeout/4) // so that time remains for the call
 	defer done()
 	windows := map[string]*payload.Problem{}
 	for i := range items {
-		v, p := e.prepare(admitting, &items[i], windows)
+		v, p := environment.Of(e).Prepare(admitting, &items[i], windows)
 		if p != nil {
 			outcomes[i] = exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: sanitize.Detail(p.Detail)}
 			continue
@@ -110,7 +111,7 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 
 // ingest sends events, and returns an outcome for each. A refusal doesn't say which event it is for, so ingest halves the
 // call until that event is alone. Any other failure ends the search.
-func (e *Exporter) ingest(ctx context.Context, events []event) (outcomes []exporter.Outcome) {
+func (e *Exporter) ingest(ctx context.Context, events []environment.Event) (outcomes []exporter.Outcome) {
 	searching := false
 	for n := len(events); len(events) > 0; {
 		o := e.classify(e.post(ctx, events[:n]))
@@ -132,7 +133,7 @@ func (e *Exporter) ingest(ctx context.Context, events []event) (outcomes []expor
 }
 
 // post makes one call.
-func (e *Exporter) post(ctx context.Context, events []event) transmit.Response {
+func (e *Exporter) post(ctx context.Context, events []environment.Event) transmit.Response {
 	body, err := json.Marshal(events)
 	if err != nil {
 		return transmit.Response{Err: err}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 )
 
 var _ exporter.Probed = (*Exporter)(nil)
@@ -13,5 +14,5 @@ var _ exporter.Probed = (*Exporter)(nil)
 func (e *Exporter) Probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, e.settings.Timeout)
 	defer cancel()
-	return verdict.OfProbe(e.classify(e.post(ctx, []event{})))
+	return verdict.OfProbe(e.classify(e.post(ctx, []environment.Event{})))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
@@ -74,16 +75,16 @@ func TestMetricsAgainstMeters(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := sandbox.New(sandbox.Config{Metrics: tt.metrics, PageSize: 1})
 			e := sending(t, s, Use{Name: "api", Aggregate: tt.aggregate, Event: "tokens", Dimensions: []string{"model"}})
-			issues, err := e.Inspect(t.Context())
+			issues, err := environment.Of(e).Inspect(t.Context())
 			var got []string
 			for _, issue := range issues {
 				got = append(got, map[exporter.Severity]string{exporter.Error: "error ", exporter.Warning: "warning "}[issue.Severity]+issue.Code)
 			}
-			if meter := fmt.Sprint(e.Records().MeterFor("tokens")); err != nil || strings.Join(got, ", ") != tt.issues || meter != tt.meter {
+			if meter := fmt.Sprint(environment.Of(e).Records().MeterFor("tokens")); err != nil || strings.Join(got, ", ") != tt.issues || meter != tt.meter {
 				t.Errorf("got %+v and the meter %s, %v", issues, meter, err)
 			}
 			items := newItems(2)
-			items[0].SubjectKind = windowKind
+			items[0].SubjectKind = "window"
 			o := e.Deliver(t.Context(), items)
 			code := map[string]string{
 				"error meter_formula": wrongFormula, "error meter_unknown": "meter_unknown", "error meter_filters": "meter_unknown",
@@ -100,7 +101,7 @@ func TestWindowsAreSentIfMetricsCannotBeRead(t *testing.T) {
 		s := sandbox.New(sandbox.Config{Metrics: []sandbox.Metric{metric("count", "COUNT", "")}})
 		s.Refuse(status, sandbox.ListMetrics)
 		e, items := sending(t, s, Use{Name: "tokens", Event: "tokens"}), newItems(1)
-		items[0].SubjectKind = windowKind
+		items[0].SubjectKind = "window"
 		if o := e.Deliver(t.Context(), items)[0]; o.Kind != exporter.Accepted {
 			t.Errorf("%d: got %+v", status, o)
 		}
@@ -119,7 +120,7 @@ func TestSums(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		records := sending(t, s).Records()
+		records := environment.Of(sending(t, s)).Records()
 		meters, err := records.MetersByEvent(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -154,12 +155,12 @@ func TestFind(t *testing.T) {
 	for i := range items {
 		items[i].InsertedAt = time.Now()
 	}
-	items[3].InsertedAt = time.Now().Add(-past)
+	items[3].InsertedAt = time.Now().Add(-(34*24 - 1) * time.Hour) // too old for the search
 	earlier := slices.Clone(items[:2])
 	earlier[1].Payload = []byte(usage("tokens", 80))
 	e.Deliver(t.Context(), earlier)
 	e.Deliver(t.Context(), items[:2])
-	found, err := e.Records().Find(t.Context(), items, time.Now())
+	found, err := environment.Of(e).Records().Find(t.Context(), items, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +175,7 @@ func TestFind(t *testing.T) {
 	// After a 429, Metronome is left alone for a while.
 	s.Refuse(http.StatusTooManyRequests, sandbox.Search)
 	for range 3 {
-		if _, err := e.Records().Find(t.Context(), []machine.Item{items[0]}, time.Now()); err == nil {
+		if _, err := environment.Of(e).Records().Find(t.Context(), []machine.Item{items[0]}, time.Now()); err == nil {
 			t.Error("the search wasn't refused")
 		}
 	}

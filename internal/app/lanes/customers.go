@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
@@ -61,7 +62,7 @@ func findAtStripe(e *stripe.Exporter) FindCustomer {
 
 func findAtMetronome(e *metronome.Exporter) FindCustomer {
 	return func(ctx context.Context, id string) (Presence, error) {
-		has, err := e.Records().HasCustomer(ctx, id)
+		has, err := environment.Of(e).Records().HasCustomer(ctx, id)
 		if err != nil || has {
 			return Present, err
 		}

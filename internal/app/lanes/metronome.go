@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,12 +26,13 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	if err != nil {
 		return Billing{}, err
 	}
+	env := environment.Of(e)
 	b := Billing{
 		Exporter: e,
-		Records:  e.Records(),
+		Records:  env.Records(),
 		On:       func(machine.DB, *periods.Holds) exporter.Exporter { return e },
 		Misfits: func(ctx context.Context) (found []string, _ error) {
-			issues, err := e.Inspect(ctx)
+			issues, err := env.Inspect(ctx)
 			for _, issue := range issues {
 				found = append(found, issue.What+": "+issue.Fix)
 			}
@@ -38,11 +40,11 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 		},
 		Uninspected: "delivering anyway",
 	}
-	if !e.SendsUsage() {
+	if !env.SendsUsage() {
 		return b, nil
 	}
 	b.Inspect = func(ctx context.Context) (found []health.Problem, _ error) {
-		issues, err := e.Inspect(ctx)
+		issues, err := env.Inspect(ctx)
 		if errors.Is(err, reconcile.ErrDenied) { // the token may still send
 			return []health.Problem{health.New("account.meters_unreadable", health.Warn,
 				"correct metronome.token, unless it is meant for ingesting only",

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
@@ -118,7 +119,7 @@ func TestSweepFindsFreeSubscribersAtMetronome(t *testing.T) {
 	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'sum', 'test', '0');
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 900, now() - interval '2 days')`)
 	k := r.keeper(0)
-	r.reportsFree(periods.Learner{Schedules: r.exporter.Records().Schedules(), Allowance: k.Reads}, func() { r.round(k) }, "900")
+	r.reportsFree(periods.Learner{Schedules: environment.Of(r.exporter).Records().Schedules(), Allowance: k.Reads}, func() { r.round(k) }, "900")
 }
 
 // The tenant turns free before its subscription ends. Its level was sent, so nothing is unbilled.

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/metronome"
 	stripe "github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
@@ -37,7 +38,7 @@ func TestYoungerMetric(t *testing.T) {
 	r.lose(usage{customer: "b", meter: "tokens", value: "1"})
 	metric.ID = "new"
 	s.AddMetric(metric)
-	r.config.Records = open().Records()
+	r.config.Records = environment.Of(open()).Records()
 	r.round()
 	r.round()
 	r.states(machine.Confirmed, good)

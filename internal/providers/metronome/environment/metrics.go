@@ -1,4 +1,4 @@
-package metronome
+package environment
 
 import (
 	"context"
@@ -86,14 +86,14 @@ func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 		return payload.Problemf("meter_unknown",
 			"no billable metric takes the events %s: correct the name, or create one with a price and requeue", event)
 	}
-	return payload.Problemf(wrongFormula, "%s: replace the metric, then requeue", f.miscounts())
+	return payload.Problemf(WrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }
 
 // SendsUsage reports whether the lane has meters of raw usage, against which Inspect checks.
-func (e *Exporter) SendsUsage() bool { return len(e.catalog.uses) > 0 }
+func (e *Environment) SendsUsage() bool { return len(e.catalog.uses) > 0 }
 
 // Inspect reads the billable metrics, and returns their issues with the meters of raw usage.
-func (e *Exporter) Inspect(ctx context.Context) (issues []Issue, err error) {
+func (e *Environment) Inspect(ctx context.Context) (issues []Issue, err error) {
 	c := e.catalog
 	if err := c.read(ctx, 0); err != nil {
 		return nil, denied(err)

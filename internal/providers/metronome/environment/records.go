@@ -1,4 +1,4 @@
-package metronome
+package environment
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 )
 
 // Records reads what Metronome has recorded: its sums of usage, and single events. They are safe for concurrent use.
-type Records struct{ e *Exporter }
+type Records struct{ e *Environment }
 
 var _ interface {
 	reconcile.Records
@@ -26,10 +26,10 @@ var _ interface {
 } = Records{}
 
 // Records returns the records of the lane's environment.
-func (e *Exporter) Records() Records { return Records{e} }
+func (e *Environment) Records() Records { return Records{e} }
 
 // Mode implements reconcile.Records.
-func (r Records) Mode() string { return r.e.settings.Mode }
+func (r Records) Mode() string { return r.e.mode }
 
 // Usage implements reconcile.Records.
 func (r Records) Usage(item *machine.Item) (ledger.Usage, bool) {

@@ -1,4 +1,4 @@
-package metronome
+package environment
 
 import (
 	"context"
@@ -9,8 +9,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// event is usage as Metronome takes it. Properties are strings, so that no digit is lost.
-type event struct {
+// Event is usage as Metronome takes it. Properties are strings, so that no digit is lost.
+type Event struct {
 	TransactionID string            `json:"transaction_id"`
 	CustomerID    string            `json:"customer_id"`
 	EventType     string            `json:"event_type"`
@@ -25,32 +25,32 @@ const (
 )
 
 // read returns an item's event, or why the item can't be sent as it is.
-func (e *Exporter) read(item *machine.Item) (event, *payload.Problem) {
+func (e *Environment) read(item *machine.Item) (Event, *payload.Problem) {
 	f, p := payload.Parse(item.Payload)
 	if p != nil {
-		return event{}, p
+		return Event{}, p
 	}
 	if p := e.admit(item, f); p != nil {
-		return event{}, p
+		return Event{}, p
 	}
 	meter, p := f.Text("meter")
 	if p != nil {
-		return event{}, p
+		return Event{}, p
 	}
 	u, p := f.Usage()
 	if p != nil {
-		return event{}, p
+		return Event{}, p
 	}
 	if _, taken := u.Dimensions["value"]; taken {
-		return event{}, payload.Problemf("dimensions_invalid", "dimensions has the key value, which is the property for the usage itself: rename it")
+		return Event{}, payload.Problemf("dimensions_invalid", "dimensions has the key value, which is the property for the usage itself: rename it")
 	}
 	properties := map[string]string{"value": u.Value}
 	maps.Copy(properties, u.Dimensions)
-	return event{item.Identifier(), u.Customer, meter, time.Unix(u.Timestamp, 0).UTC(), properties}, nil
+	return Event{item.Identifier(), u.Customer, meter, time.Unix(u.Timestamp, 0).UTC(), properties}, nil
 }
 
-// prepare returns an item's event, or why it can't be sent now. windows keeps the verdicts on event types during a call.
-func (e *Exporter) prepare(ctx context.Context, item *machine.Item, windows map[string]*payload.Problem) (event, *payload.Problem) {
+// Prepare returns an item's event, or why it can't be sent now. windows keeps the verdicts on event types during a call.
+func (e *Environment) Prepare(ctx context.Context, item *machine.Item, windows map[string]*payload.Problem) (Event, *payload.Problem) {
 	v, p := e.read(item)
 	if p != nil {
 		return v, p
@@ -72,13 +72,13 @@ func (e *Exporter) prepare(ctx context.Context, item *machine.Item, windows map[
 const windowKind = "window"
 
 // admit refuses items that aren't meant for this lane, and those that ask for something that only Stripe lanes do.
-func (e *Exporter) admit(item *machine.Item, f payload.Fields) *payload.Problem {
+func (e *Environment) admit(item *machine.Item, f payload.Fields) *payload.Problem {
 	if p := f.Verdict(); p != nil {
 		return p
 	}
 	switch {
-	case item.Mode != e.settings.Mode:
-		return payload.Problemf("mode_mismatch", "the item is for mode %q, the lane is for %q", item.Mode, e.settings.Mode)
+	case item.Mode != e.mode:
+		return payload.Problemf("mode_mismatch", "the item is for mode %q, the lane is for %q", item.Mode, e.mode)
 	case item.Account != "":
 		return payload.Problemf("account_mismatch", "the item is for %s, and the lane only knows its token's account: replace it with one that names none", item.Account)
 	case item.SubjectKind == payload.Adjustment || f.Get("cancel") != nil:

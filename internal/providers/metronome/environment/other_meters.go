@@ -1,4 +1,4 @@
-package metronome
+package environment
 
 import "github.com/weir-relay/weir/internal/engine/verify/reconcile"
 

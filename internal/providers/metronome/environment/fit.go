@@ -1,4 +1,4 @@
-package metronome
+package environment
 
 import (
 	"cmp"
@@ -169,8 +169,8 @@ type Issue struct {
 	Event string
 }
 
-// wrongFormula is the code of an Issue, and of a quarantined item, if Metronome would bill windows wrongly.
-const wrongFormula = "meter_formula"
+// WrongFormula is the code of an Issue, and of a quarantined item, if Metronome would bill windows wrongly.
+const WrongFormula = "meter_formula"
 
 // issues returns what is wrong or doubtful about the metrics.
 func (f *fit) issues() (all []Issue) {
@@ -181,7 +181,7 @@ func (f *fit) issues() (all []Issue) {
 	const fromThen = ", and counts only the events that arrive after that"
 	switch {
 	case f.miscounted():
-		add(exporter.Error, wrongFormula, "bill "+right+" instead", "%s", f.miscounts())
+		add(exporter.Error, WrongFormula, "bill "+right+" instead", "%s", f.miscounts())
 	case !f.billed() && len(f.sql) > 0:
 		add(exporter.Warning, "meter_sql", "create "+right+": it needs no product"+fromThen,
 			"only SQL may bill the events %s (%s): weir can't check that, nor confirm their items", f.event, names(f.sql))

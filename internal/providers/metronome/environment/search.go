@@ -1,4 +1,4 @@
-package metronome
+package environment
 
 import (
 	"context"
@@ -60,7 +60,7 @@ func (r Records) Find(ctx context.Context, items []machine.Item, now time.Time) 
 }
 
 // compare returns what the event proves about the item whose event is ev.
-func (found result) compare(ev event) reconcile.Found {
+func (found result) compare(ev Event) reconcile.Found {
 	there := found.CustomerID == ev.CustomerID && found.EventType == ev.EventType && found.Timestamp.Truncate(time.Hour).Equal(ev.Timestamp.Truncate(time.Hour))
 	same := found.Timestamp.Equal(ev.Timestamp)
 	var value api.Number
