@@ -33,9 +33,9 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 		return true
 	}
 	var lag time.Duration
-	if r.config.Host.LeaderLag != nil {
+	if r.config.ties().LeaderLag != nil {
 		var err error
-		if lag, err = r.config.Host.LeaderLag(ctx); err != nil {
+		if lag, err = r.config.ties().LeaderLag(ctx); err != nil {
 			return true
 		}
 	}

@@ -20,12 +20,12 @@ import (
 
 // compareSchema checks whether somebody has dropped something that the relay or its producers need.
 func (r *Relay) compareSchema(ctx context.Context) {
-	if r.config.Host.Missing == nil {
+	if r.config.ties().Missing == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	missing, err := r.config.Host.Missing(ctx)
+	missing, err := r.config.ties().Missing(ctx)
 	switch {
 	case err != nil: // unknown
 	case missing == "":
@@ -71,7 +71,7 @@ func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 func (r *Relay) billsPeaks(lane string) bool {
 	type meter struct{ Exporter, Aggregate string }
 	var meters []meter
-	_ = json.Unmarshal(r.config.Host.Meters, &meters) // a relay that counts no usage has none
+	_ = json.Unmarshal(r.config.ties().Meters, &meters) // a relay that counts no usage has none
 	return slices.Contains(meters, meter{lane, "max"}) || slices.Contains(meters, meter{lane, "unique"})
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -55,11 +54,9 @@ func TestClockOfPeaks(t *testing.T) {
 		{"stripe", "sum", time.Minute, false},
 		{"other", "max", time.Minute, false},
 	} {
-		r, err := New(Config{
-			Pool:  db.Pool(),
-			Lanes: []LaneConfig{{Name: "stripe", Exporter: p}},
-			Host:  host.Ties{Meters: count.Describe(map[string]count.Meter{"seats": {Lane: c.lane, Aggregate: c.aggregate}}, nil)},
-		})
+		config := Config{Pool: db.Pool(), Lanes: []LaneConfig{{Name: "stripe", Exporter: p}}}
+		config.ties().Meters = count.Describe(map[string]count.Meter{"seats": {Lane: c.lane, Aggregate: c.aggregate}}, nil)
+		r, err := New(config)
 		if err != nil {
 			t.Fatal(err)
 		}

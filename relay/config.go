@@ -68,9 +68,14 @@ type Config struct {
 	OnShutdown func()
 	// Hooks are called for each item.
 	Hooks Hooks
-	// Host is how weir run ties the relay to its other jobs. Your program leaves it out.
-	Host host.Ties
+
+	heldTies
 }
+
+// heldTies are how weir run ties a relay to its other jobs. Embedded under this name, they aren't exported.
+type heldTies = host.Held
+
+func (c *Config) ties() *host.Ties { return host.Of(c) }
 
 // LaneConfig configures a lane: an exporter, and the order of its items.
 type LaneConfig struct {

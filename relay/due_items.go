@@ -16,9 +16,9 @@ func newDueLanes(r *Relay) *due.Lanes {
 		PollInterval:     r.config.PollInterval,
 		SweepInterval:    r.config.SweepInterval,
 		CheckInterval:    r.checkEvery(),
-		Databases:        r.config.Host.Databases,
-		Servers:          r.config.Host.Servers,
-		OnPoll:           r.config.Host.OnPoll,
+		Databases:        r.config.ties().Databases,
+		Servers:          r.config.ties().Servers,
+		OnPoll:           r.config.ties().OnPoll,
 		OnConnectionLost: r.takeover.ConnectionLost,
 	}
 	if stream := r.config.Replication; stream != nil {

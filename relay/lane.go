@@ -79,7 +79,7 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	if _, keyed := c.Exporter.(exporter.Keyed); keyed {
 		limits.Batch = 1
 	}
-	ties := relay.config.Host.Lanes[c.Name]
+	ties := relay.config.ties().Lanes[c.Name]
 	flow := schedule.NewSharedFlow(limits, cmp.Or(ties.Rate, schedule.NewRate(limits.Rate)))
 	if elastic, ok := c.Exporter.(exporter.Elastic); ok && elastic.Stretches() {
 		flow.Stretch()

@@ -390,5 +390,5 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 func waitForSums(c *Config, grace time.Duration) {
 	lane := c.Lanes[0]
 	sums := reconcile.Config{Records: connection.Of(lane.Exporter.(connection.Holder)).Records, Grace: grace}
-	c.Host.Lanes = map[string]host.Lane{lane.Name: {Sums: sums}}
+	c.ties().Lanes = map[string]host.Lane{lane.Name: {Sums: sums}}
 }

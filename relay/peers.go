@@ -27,7 +27,7 @@ func newPresence(r *Relay) *presence.Presence {
 		Version:   c.Version,
 		StartedAt: time.Now().Truncate(time.Microsecond),
 		Lanes:     map[string]home.Lane{},
-		Meters:    c.Host.Meters,
+		Meters:    c.ties().Meters,
 	}
 	for _, l := range c.Lanes {
 		lane := Describe(l.Type, l.Exporter)

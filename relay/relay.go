@@ -73,7 +73,7 @@ func New(c Config) (*Relay, error) {
 	r.lifeline = newLifeline(c)
 	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}
-	embedded := c.Host.Servers == nil // only weir run can set it
+	embedded := c.ties().Servers == nil // only weir run can set it
 	r.unread = unread.New(c.Pool, c.Logger, embedded)
 	r.due = newDueLanes(r)
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, dueLanes: r.due}

@@ -36,7 +36,7 @@ func newSettler(shared *laneShared, c LaneConfig) *settler {
 	s := &settler{
 		laneShared:  shared,
 		outcomes:    settleQueue{added: make(chan struct{}, 1)},
-		sharedPause: sharedPause(shared.config.Host.Databases, shared.store.Policy().Lease),
+		sharedPause: sharedPause(shared.config.ties().Databases, shared.store.Policy().Lease),
 		attempts:    attemptLog{keeps: c.History},
 		tally:       settleTally{written: map[machine.State]int{}},
 	}

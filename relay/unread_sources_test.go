@@ -45,6 +45,6 @@ func TestUnreadSourcesAreLogged(t *testing.T) {
 	pass(embedded, 0, 3)
 	pass(embedded, 0, 0)
 
-	ofWeirRun := build(t, db.URL(), newProvider(), func(c *Config) { c.Host.Servers = &walend.Servers{} })
+	ofWeirRun := build(t, db.URL(), newProvider(), func(c *Config) { c.ties().Servers = &walend.Servers{} })
 	pass(ofWeirRun, 0, 0)
 }

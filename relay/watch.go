@@ -169,7 +169,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 		for _, l := range r.lanes {
 			// A claim of no items fails if the role may not claim. It takes the connection that the next item will
 			// get, which then has the plan. With several databases, that is the only one.
-			claiming := connect.Patient(ctx, r.config.Host.Databases > 1)
+			claiming := connect.Patient(ctx, r.config.ties().Databases > 1)
 			if _, err := r.store.Claim(claiming, l.claimant(), []int64{}); err != nil {
 				return err
 			}
@@ -199,12 +199,12 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	return nil
 }
 
-// sourceLag calls Config.Host.SourceLag, and leaves most of a check's time to the rest of it.
+// sourceLag calls host.Ties.SourceLag, and leaves most of a check's time to the rest of it.
 func (r *Relay) sourceLag(ctx context.Context) map[string]time.Duration {
-	if r.config.Host.SourceLag == nil {
+	if r.config.ties().SourceLag == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check/3)
 	defer cancel()
-	return r.config.Host.SourceLag(ctx)
+	return r.config.ties().SourceLag(ctx)
 }

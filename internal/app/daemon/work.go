@@ -50,7 +50,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		inWindows.addTo(ctx, lags)
 		return lags
 	}
-	r, err := relay.New(relay.Config{
+	relaying := relay.Config{
 		Pool:          pool,
 		Replication:   stream,
 		Policy:        policy,
@@ -67,17 +67,18 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Hooks:         s.with.hooks,
 		OnReady:       func() { log.Info("delivering", "lanes", len(sending), "version", s.with.Version) },
 		OnShutdown:    func() { log.Info("stopped: all outcomes are saved") },
-		Host: host.Ties{
-			Meters:    describeMeters(c, laneModes(sending)),
-			Missing:   func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
-			Servers:   &s.with.servers,
-			LeaderLag: func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
-			SourceLag: sourceLag,
-			Databases: len(s.with.Settings.Served()),
-			OnPoll:    onPoll,
-			Lanes:     s.ties,
-		},
-	})
+	}
+	*host.Of(&relaying) = host.Ties{
+		Meters:    describeMeters(c, laneModes(sending)),
+		Missing:   func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
+		Servers:   &s.with.servers,
+		LeaderLag: func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
+		SourceLag: sourceLag,
+		Databases: len(s.with.Settings.Served()),
+		OnPoll:    onPoll,
+		Lanes:     s.ties,
+	}
+	r, err := relay.New(relaying)
 	if err != nil {
 		return nil, err
 	}

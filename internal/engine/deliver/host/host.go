@@ -46,3 +46,14 @@ type Lane struct {
 	// LeavesOld has the lane ask nothing about its old items, since the relay of the first database clears them.
 	LeavesOld bool
 }
+
+// Holder is a *relay.Config, which embeds Held.
+type Holder interface{ held() *Ties }
+
+// Of returns the ties of a relay's Config, to read or to set them.
+func Of(c Holder) *Ties { return c.held() }
+
+// Held exports nothing, so a public type that embeds it shows its users no internal type.
+type Held struct{ ties Ties }
+
+func (h *Held) held() *Ties { return &h.ties }
