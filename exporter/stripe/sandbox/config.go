@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
@@ -166,7 +167,7 @@ func (c Config) withDefaults() Config {
 
 // impliesCustomer reports whether a customer exists by AnyCustomer.
 func (c *Config) impliesCustomer(id string) bool {
-	return c.AnyCustomer != "" && fault.Matches(c.AnyCustomer, id) && !strings.HasPrefix(id, "cus_weirMissing")
+	return c.AnyCustomer != "" && faults.Matches(c.AnyCustomer, id) && !strings.HasPrefix(id, "cus_weirMissing")
 }
 
 // Seed adds meters and customers to the accounts and modes that they name. They default to DefaultAccount and both

@@ -7,23 +7,24 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
 )
 
 // faulty applies planned faults to a call of the sandbox: delays, errors, broken connections.
 type faulty struct {
-	fault.Plan
+	faults.Plan
 	call   *wire.Call
 	w      http.ResponseWriter
 	closed <-chan struct{} // closed with the sandbox
 }
 
 // visible returns what fault rules can match of a call.
-func visible(c *wire.Call) fault.Request {
-	return fault.Request{Method: c.Request.Method, Path: c.Request.URL.Path, Now: c.Now(), Events: func(yield func(fault.Event) bool) {
+func visible(c *wire.Call) faults.Request {
+	return faults.Request{Method: c.Request.Method, Path: c.Request.URL.Path, Now: c.Now(), Events: func(yield func(faults.Event) bool) {
 		for i := range c.Events {
 			in := &c.Events[i]
-			if !yield(fault.Event{Meter: in.EventName, Identifier: in.Identifier, Customer: c.World.CustomerOf(in)}) {
+			if !yield(faults.Event{Meter: in.EventName, Identifier: in.Identifier, Customer: c.World.CustomerOf(in)}) {
 				return
 			}
 		}

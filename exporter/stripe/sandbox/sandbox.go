@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
@@ -20,7 +21,7 @@ type Sandbox struct {
 	invalid error // from Config.Validate; every response then contains it
 	keys    map[string]Key
 	clock   clock
-	faults  *fault.Set
+	faults  *faults.Set
 	down    atomic.Bool
 	number  atomic.Uint64 // of the latest request
 

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
@@ -36,7 +36,7 @@ func New(cfg Config) *Sandbox {
 		k.Account = cmp.Or(k.Account, DefaultAccount)
 		s.keys[k.Secret] = k
 	}
-	s.faults = fault.NewSet(s.cfg.Seed)
+	s.faults = faults.NewSet(s.cfg.Seed)
 	s.Reset()
 	s.api, s.stream = s.guard(s.apiRoutes()), s.guard(s.streamRoutes())
 	return s

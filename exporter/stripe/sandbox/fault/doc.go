@@ -1,5 +1,4 @@
-// Package fault, for applications' tests, decides which requests to a sandbox go wrong, and how. It is pure: a Set of
-// rules turns a Request into a Plan, which package sandbox applies to the connection.
+// Package fault, for applications' tests, has the rules that say which requests to a sandbox go wrong, and how.
 //
 //	sandbox.AddFault(fault.Rule{
 //		Match:  fault.Match{Customer: "cus_*", First: 2},

@@ -4,19 +4,18 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 )
 
 // Rule says which requests to the sandbox go wrong, and how.
 type Rule struct {
-	ID     int    `json:"id"`             // set by Set.Add
+	ID     int    `json:"id"`             // set by the sandbox
 	Name   string `json:"name,omitempty"` // for people
 	Match  Match  `json:"match"`
 	Action Action `json:"action"`
 
-	Matched int `json:"matched"` // requests that Match selected, before Skip, First, Every and Probability; set by Set.Rules
-	Fired   int `json:"fired"`   // requests that the action was applied to; set by Set.Rules
+	Matched int `json:"matched"` // requests that Match selected, before Skip, First, Every and Probability; set by the sandbox
+	Fired   int `json:"fired"`   // requests that the action was applied to; set by the sandbox
 }
 
 // Match selects the requests to which all fields that are set apply. The zero value selects all requests. Patterns
@@ -73,19 +72,6 @@ type Action struct {
 	RetryAfter time.Duration `json:"retry_after,omitempty"` // For status and rate_limit. JSON: "2s".
 	Reason     string        `json:"reason,omitempty"`      // For rate_limit: Stripe-Rate-Limited-Reason.
 	Delay      time.Duration `json:"delay,omitempty"`       // For delay. JSON: "250ms".
-}
-
-func (a Action) withDefaults() Action {
-	if a.When == "" {
-		a.When = Before
-		if a.Kind == Truncate || a.Kind == Empty {
-			a.When = After
-		}
-	}
-	if a.Kind == Status && a.Status == 0 {
-		a.Status = 503
-	}
-	return a
 }
 
 // Validate returns what is wrong with a rule.
@@ -165,14 +151,6 @@ func durationText(d time.Duration) string {
 		return ""
 	}
 	return d.String()
-}
-
-// Matches reports whether s matches a pattern: exactly, or by prefix if the pattern ends in an asterisk.
-func Matches(pattern, s string) bool {
-	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
-		return strings.HasPrefix(s, prefix)
-	}
-	return pattern == s
 }
 
 func badOption(option, got, need string) error {

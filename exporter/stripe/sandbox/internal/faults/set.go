@@ -1,4 +1,6 @@
-package fault
+// Package faults decides which requests to a sandbox go wrong. It is pure: a Set of rules turns a Request into a Plan, which
+// package sandbox applies to the connection.
+package faults
 
 import (
 	"iter"
@@ -8,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 )
 
 // Set holds the rules for a sandbox's faults, and selects those that apply to a request. While it is empty, requests
@@ -17,7 +21,7 @@ type Set struct {
 
 	mu    sync.Mutex
 	rng   *rand.Rand
-	rules []*Rule
+	rules []*fault.Rule
 	last  int // latest id
 }
 
@@ -37,7 +41,7 @@ func NewSet(seed uint64) *Set {
 }
 
 // Add adds a rule after the existing ones, and returns its id.
-func (f *Set) Add(r Rule) (int, error) {
+func (f *Set) Add(r fault.Rule) (int, error) {
 	if err := r.Validate(); err != nil {
 		return 0, err
 	}
@@ -45,7 +49,7 @@ func (f *Set) Add(r Rule) (int, error) {
 	defer f.mu.Unlock()
 	f.last++
 	r.ID, r.Matched, r.Fired = f.last, 0, 0
-	r.Action = r.Action.withDefaults()
+	r.Action = withDefaults(r.Action)
 	f.rules = append(f.rules, &r)
 	f.active.Store(true)
 	return r.ID, nil
@@ -56,7 +60,7 @@ func (f *Set) Remove(id int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := len(f.rules)
-	f.rules = slices.DeleteFunc(f.rules, func(r *Rule) bool { return r.ID == id })
+	f.rules = slices.DeleteFunc(f.rules, func(r *fault.Rule) bool { return r.ID == id })
 	f.active.Store(len(f.rules) > 0)
 	return len(f.rules) < before
 }
@@ -70,10 +74,10 @@ func (f *Set) Clear() {
 }
 
 // Rules returns the rules with their counters.
-func (f *Set) Rules() []Rule {
+func (f *Set) Rules() []fault.Rule {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	out := make([]Rule, len(f.rules))
+	out := make([]fault.Rule, len(f.rules))
 	for i, r := range f.rules {
 		out[i] = *r
 	}
@@ -81,11 +85,11 @@ func (f *Set) Rules() []Rule {
 }
 
 // early reports whether a rule refuses requests without their body.
-func (r *Rule) early() bool {
-	return r.Action.Kind == Refuse && !r.Match.needsEvents()
+func early(r *fault.Rule) bool {
+	return r.Action.Kind == fault.Refuse && !needsEvents(&r.Match)
 }
 
-func (m *Match) needsEvents() bool { return m.Customer != "" || m.Meter != "" || m.Identifier != "" }
+func needsEvents(m *fault.Match) bool { return m.Customer != "" || m.Meter != "" || m.Identifier != "" }
 
 // Refuses applies the rules that refuse requests without their body. It reports whether to close the connection.
 func (f *Set) Refuses(r Request) bool {
@@ -95,7 +99,7 @@ func (f *Set) Refuses(r Request) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, rule := range f.rules {
-		if rule.early() && rule.selects(&r) && f.fires(rule) {
+		if early(rule) && selects(rule, &r) && f.fires(rule) {
 			return true
 		}
 	}
@@ -111,12 +115,12 @@ func (f *Set) Plan(r Request) Plan {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, rule := range f.rules {
-		if rule.early() || (rule.Action.Kind != Delay && p.Action != nil) || !rule.selects(&r) || !f.fires(rule) {
+		if early(rule) || (rule.Action.Kind != fault.Delay && p.Action != nil) || !selects(rule, &r) || !f.fires(rule) {
 			continue
 		}
-		if rule.Action.Kind == Delay {
+		if rule.Action.Kind == fault.Delay {
 			if p.delays == nil {
-				p.delays = map[When]time.Duration{}
+				p.delays = map[fault.When]time.Duration{}
 			}
 			p.delays[rule.Action.When] += rule.Action.Delay
 			continue
@@ -128,7 +132,7 @@ func (f *Set) Plan(r Request) Plan {
 }
 
 // selects reports whether the rule matches, before counters and probability.
-func (r *Rule) selects(of *Request) bool {
+func selects(r *fault.Rule, of *Request) bool {
 	m := &r.Match
 	if m.Method != "" && !strings.EqualFold(m.Method, of.Method) ||
 		!strings.HasPrefix(of.Path, m.PathPrefix) ||
@@ -136,7 +140,7 @@ func (r *Rule) selects(of *Request) bool {
 		!m.Until.IsZero() && !of.Now.Before(m.Until) {
 		return false
 	}
-	if !m.needsEvents() {
+	if !needsEvents(m) {
 		return true
 	}
 	for e := range of.Events {
@@ -150,7 +154,7 @@ func (r *Rule) selects(of *Request) bool {
 }
 
 // fires counts a match, and reports whether the rule applies to it. The caller holds mu.
-func (f *Set) fires(r *Rule) bool {
+func (f *Set) fires(r *fault.Rule) bool {
 	m := &r.Match
 	r.Matched++
 	turn := r.Matched - m.Skip
@@ -166,14 +170,35 @@ func (f *Set) fires(r *Rule) bool {
 
 // Plan is what goes wrong with one request. The zero Plan changes nothing.
 type Plan struct {
-	delays map[When]time.Duration
-	Action *Action // the first that isn't a delay
+	delays map[fault.When]time.Duration
+	Action *fault.Action // the first that isn't a delay
 }
 
 // Fails reports whether the request ends in an internal error at that time.
-func (p Plan) Fails(w When) bool {
-	return p.Action != nil && p.Action.Kind == Fail && p.Action.When == w
+func (p Plan) Fails(w fault.When) bool {
+	return p.Action != nil && p.Action.Kind == fault.Fail && p.Action.When == w
 }
 
 // Delay returns how long the request waits at that time.
-func (p Plan) Delay(w When) time.Duration { return p.delays[w] }
+func (p Plan) Delay(w fault.When) time.Duration { return p.delays[w] }
+
+func withDefaults(a fault.Action) fault.Action {
+	if a.When == "" {
+		a.When = fault.Before
+		if a.Kind == fault.Truncate || a.Kind == fault.Empty {
+			a.When = fault.After
+		}
+	}
+	if a.Kind == fault.Status && a.Status == 0 {
+		a.Status = 503
+	}
+	return a
+}
+
+// Matches reports whether s matches a pattern: exactly, or by prefix if the pattern ends in an asterisk.
+func Matches(pattern, s string) bool {
+	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
+		return strings.HasPrefix(s, prefix)
+	}
+	return pattern == s
+}
