@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -28,7 +30,9 @@ var word = regexp.MustCompile(`\w+`)
 
 // LackingGrants returns the GRANT statements that the current role lacks as a relay, for the objects that a message of
 // Postgres names. The message may be in any language.
-func LackingGrants(ctx context.Context, db fetch.DB, message string) ([]string, error) {
+func LackingGrants(ctx context.Context, db interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+}, message string) ([]string, error) {
 	named := word.FindAllString(message, -1)
 	var objects, columns, privileges []string
 	for _, grant := range relayGrant.FindAllStringSubmatch(documented, -1) {

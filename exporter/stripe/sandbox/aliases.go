@@ -5,42 +5,80 @@ import (
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
 )
 
-// These types are those of package ledger, so that most tests need only one import.
-type (
-	Meter            = ledger.Meter
-	Customer         = ledger.Customer
-	Seed             = ledger.Seed
-	Behaviour        = ledger.Behaviour
-	StreamDuplicates = ledger.StreamDuplicates
-	Entry            = ledger.Entry
-	Route            = ledger.Route
-	Totals           = ledger.Totals
-	Usage            = ledger.Usage
-)
+// Meter is a billing meter. Only its EventName is required. It may have a Formula, a CustomerKey and a ValueKey, a Status
+// and an EventTimeWindow, and exist only in one Account or Mode.
+type Meter = ledger.Meter
 
-// These types are those of package invoicing.
-type (
-	Invoicing = invoicing.Rules
-	Readings  = invoicing.Readings
-)
-
-// See package ledger.
+// The values of a Meter's Status, Formula and EventTimeWindow, besides the defaults.
 const (
-	LiveMode = ledger.LiveMode
-	TestMode = ledger.TestMode
-
 	StatusInactive = ledger.StatusInactive
 	FormulaCount   = ledger.FormulaCount
 	FormulaLast    = ledger.FormulaLast
 	WindowHour     = ledger.WindowHour
 	WindowDay      = ledger.WindowDay
+)
 
-	Sync             = ledger.Sync
-	Async            = ledger.Async
+// Customer is a customer that events may be billed to. It has an ID, and may exist only in one Account or Mode.
+type Customer = ledger.Customer
+
+// Seed has Meters and Customers to create.
+type Seed = ledger.Seed
+
+// Mode says in which mode a Meter or a Customer exists. "" is both.
+type Mode = ledger.Mode
+
+// The modes.
+const (
+	LiveMode = ledger.LiveMode
+	TestMode = ledger.TestMode
+)
+
+// Behaviour has a switch for everything about which Stripe's documentation is silent or contradicts itself.
+type Behaviour = ledger.Behaviour
+
+// Phase is when Stripe reports a problem with an event.
+type Phase = ledger.Phase
+
+// The phases.
+const (
+	Sync  = ledger.Sync  // it refuses the request
+	Async = ledger.Async // it accepts the event, and counts it in a later error report
+)
+
+// StreamDuplicates is what happens to an event of the stream whose identifier is taken.
+type StreamDuplicates = ledger.StreamDuplicates
+
+// What the stream may do with a duplicate.
+const (
 	DropSilently     = ledger.DropSilently
 	ReportDuplicates = ledger.ReportDuplicates
 	BillDuplicates   = ledger.BillDuplicates
+)
 
+// Invoicing has the rules by which the sandbox makes invoices.
+type Invoicing = invoicing.Rules
+
+// Readings has a switch for each way in which Stripe's documentation of invoices can be read.
+type Readings = invoicing.Readings
+
+// Scope is an Account in one of its modes: Live or test.
+type Scope = ledger.Scope
+
+// Entry describes an Identifier in one Scope: how often it was Received and Billed, and the Meter, Customer, Value,
+// Timestamp and Route of its newest accepted event.
+type Entry = ledger.Entry
+
+// Route is the way by which an event has come.
+type Route = ledger.Route
+
+// The routes.
+const (
 	RouteSingle = ledger.RouteSingle
 	RouteStream = ledger.RouteStream
 )
+
+// Usage is the total of a Meter in one Scope, over all customers: the number of Events, and their Value.
+type Usage = ledger.Usage
+
+// Totals add up all entries.
+type Totals = ledger.Totals

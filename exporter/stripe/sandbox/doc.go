@@ -14,9 +14,9 @@
 //	        ─► validate, identifier taken?, accept ─► response time ─► faults after ─► response
 //	                                          └─► refused later ─► error report ─► webhook
 //
-// Package fault decides which requests go wrong, and how; package ledger decides what is billed. If Stripe's
-// documentation doesn't specify something, Behaviour has a switch for it, whose default is what users have reported.
-// Package invoicing has prices, subscriptions and invoices, and switches of its own. Nothing is stored on disk.
+// The rules of package fault say which requests go wrong, and how. If Stripe's documentation doesn't specify something,
+// Behaviour has a switch for it, whose default is what users have reported. Readings has those for prices, subscriptions
+// and invoices. Nothing is stored on disk.
 //
 // # Invariants
 //

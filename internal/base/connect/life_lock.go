@@ -50,9 +50,14 @@ var markSQL = fmt.Sprintf("pg_catalog.%s(%d, 0)", markFunction, LifeLockClass)
 // the pool is used.
 func (p *Pool) HoldLifeLock() { p.server.life.key = NewLifeLock() }
 
-// LifeLock returns the lock that all of the pool's sessions hold. It returns 0 before the first session, behind a
+// LockHolder is a *Pool, or a type that embeds one.
+type LockHolder interface{ lifeLock() LifeLock }
+
+// LifeLockOf returns the lock that all of a pool's sessions hold. It returns 0 before the first session, behind a
 // pooler, and if the role may not take advisory locks.
-func (p *Pool) LifeLock() LifeLock {
+func LifeLockOf(pool LockHolder) LifeLock { return pool.lifeLock() }
+
+func (p *Pool) lifeLock() LifeLock {
 	life := &p.server.life
 	if !life.taken.Load() || life.missed.Load() || p.Pooled() {
 		return 0

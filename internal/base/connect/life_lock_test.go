@@ -33,7 +33,7 @@ func TestLifeLock(t *testing.T) {
 	}
 
 	pool := open(nil)
-	lock := pool.LifeLock()
+	lock := connect.LifeLockOf(pool)
 	if lock == 0 || !held(lock) {
 		t.Fatalf("the pool's session doesn't hold its lock %d", lock)
 	}
@@ -41,7 +41,7 @@ func TestLifeLock(t *testing.T) {
 	pgtest.Eventually(t, 30*time.Second, func() bool { return !held(lock) })
 
 	db.Exec(t, `REVOKE EXECUTE ON FUNCTION pg_advisory_lock_shared(int, int) FROM PUBLIC`)
-	if lock := open(map[string]string{"role": "pg_monitor"}).LifeLock(); lock != 0 {
+	if lock := connect.LifeLockOf(open(map[string]string{"role": "pg_monitor"})); lock != 0 {
 		t.Errorf("the pool names the lock %d, which it can't take", lock)
 	}
 }

@@ -18,8 +18,8 @@ func TestGatewayIsNoPooler(t *testing.T) {
 	if err := pool.QueryRow(t.Context(), sql).Scan(&got); err != nil || got != "mine|pg_catalog, pg_temp" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if pool.Pooled() || pool.LifeLock() == 0 {
-		t.Errorf("pooled: %v, with the lock %d", pool.Pooled(), pool.LifeLock())
+	if pool.Pooled() || connect.LifeLockOf(pool) == 0 {
+		t.Errorf("pooled: %v, with the lock %d", pool.Pooled(), connect.LifeLockOf(pool))
 	}
 }
 

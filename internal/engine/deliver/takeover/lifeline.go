@@ -18,7 +18,7 @@ import (
 // Pool is a relay's pool that can show that the relay lives, such as a *connect.Pool.
 type Pool interface {
 	machine.DB
-	LifeLock() connect.LifeLock
+	connect.LockHolder
 	Pooled() bool
 }
 
@@ -48,7 +48,7 @@ func (l *Lifeline) Lock(ctx context.Context) connect.LifeLock {
 	case l.pool == nil:
 		return 0
 	case !l.pool.Pooled():
-		return l.pool.LifeLock()
+		return connect.LifeLockOf(l.pool)
 	case !l.connected.Load():
 		return 0
 	}
