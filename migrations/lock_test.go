@@ -52,16 +52,17 @@ func TestWaitNamesTheHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, giveUp := context.WithCancel(t.Context())
-	err = migrations.UpTelling(ctx, pgtest.Pooled(t, db.URL()), func(holder string) {
+	err = migrations.UpWith(ctx, pgtest.Pooled(t, db.URL()), migrations.Options{Waiting: func(holder string) {
 		if !strings.Contains(holder, "deploy-7") || !strings.Contains(holder, "role postgres") || !strings.Contains(holder, "since 20") {
 			t.Errorf("told %q", holder)
 		}
 		giveUp()
-	})
+	}})
 	if err == nil || !strings.Contains(err.Error(), "deploy-7") || !strings.Contains(err.Error(), "pg_terminate_backend") {
 		t.Errorf("want an error that names the holder, got %v", err)
 	}
-	err = migrations.UpTelling(t.Context(), pgtest.Pooled(t, db.URL()), func(string) { _ = tx.Rollback(t.Context()) })
+	release := migrations.Options{Waiting: func(string) { _ = tx.Rollback(t.Context()) }}
+	err = migrations.UpWith(t.Context(), pgtest.Pooled(t, db.URL()), release)
 	if err != nil {
 		t.Errorf("after the holder has gone: %v", err)
 	}

@@ -54,11 +54,6 @@ type Version struct {
 // While a relay runs on a schema of release 0.11.0 or earlier, Up changes nothing and returns [ErrRelaysRun].
 func Up(ctx context.Context, url string) error { return UpWith(ctx, url, Options{}) }
 
-// UpTelling is Up, and calls waiting with a description of each session that it waits for.
-func UpTelling(ctx context.Context, url string, waiting func(holder string)) error {
-	return UpWith(ctx, url, Options{Waiting: waiting})
-}
-
 // UpWith is Up with options.
 func UpWith(ctx context.Context, url string, o Options) error {
 	var known string // objects, whose privileges are what people gave

@@ -52,8 +52,8 @@ SELECT concat(h.kind, ' ', h.name) COLLATE "C" AS object, CASE h.grantee WHEN 0 
   FROM held h
  ORDER BY object, 2`
 
-// Privileges returns who may do what with each object of the schema.
-func Privileges(ctx context.Context, db Queryer) ([]Privilege, error) {
+// readPrivileges returns who may do what with each object of the schema.
+func readPrivileges(ctx context.Context, db Queryer) ([]Privilege, error) {
 	return fetch.Structs[Privilege](ctx, db, "read the privileges", privilegesSQL)
 }
 
@@ -73,7 +73,7 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 			granted[object+":"+role] = strings.Split(may, "+")
 		}
 	}
-	all, err := Privileges(ctx, db)
+	all, err := readPrivileges(ctx, db)
 	for _, p := range all {
 		if p.Role != "PUBLIC" && p.Object == "function mark_final" {
 			continue // weir.guard grants it to the owner of a partitioned table

@@ -95,9 +95,12 @@ func (r *Relay) auditCounts(ctx context.Context) (checkpoint.AuditResult, error)
 	return r.Audit(ctx)
 }
 
-// recount calls auditCounts every AuditInterval, and soon after the counts have become inexact. It checks every so often.
+// auditInterval is the time between audits of the state counts, each of which reads the open items.
+const auditInterval = 6 * time.Hour
+
+// recount calls auditCounts every auditInterval, and soon after the counts have become inexact. It checks every so often.
 func (r *Relay) recount(every time.Duration) job.Job {
-	rest := r.config.AuditInterval
+	rest := auditInterval
 	scan := audit.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {
 		f, err := r.auditCounts(ctx)
 		if f.Drift != 0 {

@@ -49,9 +49,6 @@ type Config struct {
 	// SweepInterval is the time between sweeps of the whole table, in case a wake is lost all the same. Defaults to 10
 	// minutes.
 	SweepInterval time.Duration
-	// AuditInterval is the time between audits of the state counts, each of which reads the open items. Defaults to
-	// 6 hours.
-	AuditInterval time.Duration
 	// Grace limits the wait for calls in flight at shutdown. Defaults to 30 seconds.
 	Grace time.Duration
 	// Registerer takes the metrics, so that your program can serve them. Defaults to a registry of the relay's own.
@@ -129,7 +126,6 @@ func (c Config) withDefaults() Config {
 	}
 	c.PollInterval = cmp.Or(c.PollInterval, time.Second)
 	c.SweepInterval = cmp.Or(c.SweepInterval, 10*time.Minute)
-	c.AuditInterval = cmp.Or(c.AuditInterval, 6*time.Hour)
 	c.Grace = cmp.Or(c.Grace, 30*time.Second)
 	if c.Registerer == nil {
 		c.Registerer = prometheus.NewRegistry()
@@ -166,8 +162,8 @@ func (c Config) validate() error {
 	if err := c.Policy.Validate(); err != nil {
 		return err
 	}
-	if c.PollInterval < 0 || c.SweepInterval < 0 || c.AuditInterval < 0 || c.Grace < 0 {
-		return errors.New("relay: PollInterval, SweepInterval, AuditInterval and Grace must be above zero")
+	if c.PollInterval < 0 || c.SweepInterval < 0 || c.Grace < 0 {
+		return errors.New("relay: PollInterval, SweepInterval and Grace must be above zero")
 	}
 	seen := map[string]bool{}
 	for _, l := range c.Lanes {

@@ -43,12 +43,10 @@ type Config struct {
 	BackoffMin, BackoffMax time.Duration
 	// FlushTimeout bounds the last checkpoint and status update at shutdown. Defaults to 5 seconds.
 	FlushTimeout time.Duration
-	// OnForeign, if set, is called for each row that is inserted into a table of the publication that isn't weir's. It must
-	// return at once.
-	OnForeign func()
-	// OnInsert, if set, is called like OnForeign, with the table's OID. The stream then also reads the publication
-	// weir_inserts once the slot can, which it notices through DB. While the stream is late, a relay calls OnInsert from
-	// another goroutine with 0, which stands for any table.
+	// OnInsert, if set, is called for each row that is inserted into a table of the publication that isn't weir's, with the
+	// table's OID. It must return at once. The stream then also reads the publication weir_inserts once the slot can, which
+	// it notices through DB. While the stream is late, a relay calls OnInsert from another goroutine with 0, which stands
+	// for any table.
 	OnInsert func(table uint32)
 	// OnMessage, if set, is called with each pgoutput message that the stream has accepted, and with nil before the first
 	// of each session. It must return at once, and not keep the bytes.

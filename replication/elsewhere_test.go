@@ -36,7 +36,7 @@ func TestBusyDatabaseBesideAnIdleOne(t *testing.T) {
 func TestForeignInserts(t *testing.T) {
 	r := setUp(t)
 	var announced atomic.Int32
-	r.config.OnForeign = func() { announced.Add(1) }
+	r.config.OnInsert = func(uint32) { announced.Add(1) }
 	r.start().streaming()
 	r.exec(`CREATE TABLE public.orders (id int PRIMARY KEY, note text); INSERT INTO public.orders VALUES (0)`)
 	r.exec(`ALTER PUBLICATION weir ADD TABLE public.orders (id)`)

@@ -154,9 +154,6 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 	case pgoutput.NoEvent:
 		return nil
 	case pgoutput.ForeignEvent:
-		if r.config.OnForeign != nil {
-			r.config.OnForeign()
-		}
 		if r.config.OnInsert != nil {
 			r.config.OnInsert(e.Table)
 		}

@@ -1,0 +1,4 @@
+package migrations
+
+// Privileges returns who may do what with each object of the schema.
+var Privileges = readPrivileges
