@@ -20,12 +20,13 @@
 //   - [github.com/weir-relay/weir/relay] delivers the items, to a function of yours or any other exporter.
 //   - [github.com/weir-relay/weir/machine] has the types Item, Policy and Order.
 //   - [github.com/weir-relay/weir/replication] has the Config with which a relay reads the WAL.
+//   - [github.com/weir-relay/weir/checkpoint] has how far a relay has read it, and the counts of items there.
 //   - [github.com/weir-relay/weir/exporter] is the contract with a destination. Kafka, Stripe and the others are below it.
 //   - [github.com/weir-relay/weir/tracing] records attempts as OpenTelemetry spans.
 //   - [Main] runs all of weir's commands instead of only a relay.
 //
-// Most programs can skip the packages "for weir's own use". A program that follows the manual of the latest release
-// keeps working with the next one, unless the changelog has a step for it.
+// A program that follows the manual of the latest release keeps working with the next one, unless the changelog has a
+// step for it.
 //
 // # A whole program
 //

@@ -45,7 +45,7 @@ var ErrInterrupted = errors.New("checkpoint: audit: the counter started over mea
 // the transactions that are running; it is gone when Audit returns. A TRUNCATE that commits during the audit shows as
 // drift, since it empties the table for older snapshots too. The counts are right again once the stream has read it.
 //
-// Errors: errNotStreaming, if ctx ends first; ErrInterrupted; errors of the database.
+// It fails if ctx ends first, with ErrInterrupted, or with an error of the database.
 func (c *Counter) Audit(ctx context.Context, url string) (AuditResult, error) {
 	return c.audit(ctx, url, false)
 }

@@ -1,5 +1,9 @@
-// Package checkpoint, for weir's own use, remembers how far the stream has been read: a position in the log, and the
-// number of items in each state at exactly that position.
+// Package checkpoint, for embedding, remembers how far a relay has read the WAL, and how many items were in each state
+// at exactly that position. So a relay continues where the last one has stopped, and knows its backlog without counting
+// the table.
+//
+// A relay keeps its checkpoint by itself, and your program can read it with [Load]. The relay joins a [Counter] to its
+// stream like this:
 //
 //	counter := checkpoint.NewCounter(pool, log)
 //	go counter.Run(ctx)                                       // writes the row

@@ -1,5 +1,5 @@
-// Package model, for weir's own use, holds a formal model of the machine and its delivery protocol, in Promela, and the
-// test that keeps it running. README.md explains it.
+// Package model has nothing to import: it holds a formal model of the machine and its delivery protocol, in Promela, and
+// the test that keeps it running. README.md explains it.
 //
 // # What is modelled
 //

@@ -1,6 +1,6 @@
-// Package schema, for weir's own use, is the source of weir's schema: one file for each table (with its constraints and
-// indexes), view, function and trigger. weir runs only the migrations in ../history, which hold a copy of each version
-// of a function. So read and edit these files and ../grants.txt, and generate a migration:
+// Package schema has no Go code: its folder is the source of weir's schema. It has one file for each table (with its
+// constraints and indexes), view, function and trigger. weir runs only the migrations in ../history, which hold a copy
+// of each version of a function. So read and edit these files and ../grants.txt, and generate a migration:
 //
 //	go run ./internal/lab/migration NAME
 //

@@ -2,17 +2,19 @@ package archtest
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-var audience = regexp.MustCompile(`^Package \w+, for (applications|applications' tests|embedding|weir's own use), `)
+var audience = regexp.MustCompile(`^Package \w+, for (applications|applications' tests|embedding), `)
 
 // An index of packages shows only the first sentence of each, and a reader must know from it which ones to skip.
 func TestPublicPackagesNameTheirAudience(t *testing.T) {
 	checked := 0
 	for _, p := range packages(t, "./...") {
-		if p.Name == "main" || len(p.GoFiles) == 0 || strings.Contains(p.ImportPath+"/", "/internal/") {
+		hasCode := slices.ContainsFunc(p.GoFiles, func(file string) bool { return file != "doc.go" })
+		if p.Name == "main" || !hasCode || strings.Contains(p.ImportPath+"/", "/internal/") {
 			continue
 		}
 		checked++

@@ -1,5 +1,4 @@
-// Package pgoutput, for weir's own use, decodes the messages of Postgres' output plugin pgoutput for weir's tables:
-// bytes in, changes out.
+// Package pgoutput decodes the messages of Postgres' output plugin pgoutput for weir's tables: bytes in, changes out.
 //
 //	decoder := pgoutput.NewDecoder() // one for each START_REPLICATION
 //	event, err := decoder.Decode(data.WALData)
