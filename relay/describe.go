@@ -2,13 +2,12 @@ package relay
 
 import (
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/home"
 )
 
 // Describe returns a lane as other relays and people see it: which items its exporter sends, and where to. kind is
 // LaneConfig.Type.
-func Describe(kind string, e exporter.Exporter) home.Lane {
-	lane := home.Lane{Type: kind}
+func Describe(kind string, e exporter.Exporter) PeerLane {
+	lane := PeerLane{Type: kind}
 	if scoped, ok := e.(exporter.Scoped); ok {
 		lane.Scope = scoped.Scope()
 	}
