@@ -17,7 +17,29 @@ func TestOldFlagsAreRefused(t *testing.T) {
 		"bench soak --together", "doctor --no-stripe", "gc --accepted", "gc --span", "list --abandoned", "list --oldest",
 		"reconcile --reads", "recover --apply", "sandbox --uniqueness", "status --exact",
 	} {
-		c.run(strings.Fields(line)...).wants(exitUsage, "unknown flag")
+		flag := line[strings.Index(line, "--"):]
+		c.run(strings.Fields(line)...).wants(exitUsage, "unknown flag: "+flag+". If it was renamed, CHANGELOG.md")
+	}
+}
+
+func TestUnknownNamesOnTheCommandLine(t *testing.T) {
+	t.Parallel()
+	c := newCLI(t, "WEIR_STRIPE_URL=http://127.0.0.1:1")
+	for line, want := range map[string]string{
+		"status --jsno":                 "unknown flag: --jsno; did you mean --json?",
+		"list --oldest_first":           "did you mean --oldest-first?",
+		"list --password=swordfish":     "unknown flag: --password.",
+		"list --hunter2hunter2":         "unknown flag: --(redacted: 14 characters).",
+		"list -swordfish":               "(redacted: 9 characters)",
+		"list --filter buyer=swordfish": `there is no filter "buyer"`,
+		"list --filter purchaser=a":     `there is no filter "purchaser"`,
+		"swordfish":                     "has no command (redacted: 9 characters)\n",
+		"stop":                          "has no command \"stop\"\n", // not top
+		"slot stop":                     "has no command \"stop\"\n", // not drop
+	} {
+		r := c.run(strings.Fields(line)...)
+		r.wants(exitUsage, want)
+		r.keeps("password", "swordfish", "hunter2")
 	}
 }
 

@@ -35,9 +35,6 @@ func ignored(name string) bool {
 // serviceLink matches the variables that Kubernetes sets in every container for a Service called weir or weir-….
 var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT(_\d+_(TCP|UDP|SCTP).*)?$`)
 
-// variableName matches the names of variables that may be shown.
-var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]*$`)
-
 // variables returns the names of the variables that set a path: WEIR_ and the path in capitals. Those of a lane omit its type,
 // and those of the lane stripe may also omit LANES_. Settings below meters and consumers have none, because their names may
 // contain any character; nor have those of subscriptions, which only a file can name.

@@ -7,7 +7,8 @@ import (
 )
 
 // A setting of release 0.1.0 that has another name is refused in a file, as a variable and with --set. If weir ignored
-// it, a lane would lose its cutover, and bill what the old job has billed.
+// it, a lane would lose its cutover, and bill what the old job has billed. The refusal shows the name, and where to look
+// it up, instead of a guess.
 func TestOldSettingsAreRefused(t *testing.T) {
 	for _, path := range []string{
 		"policy.attempts",
@@ -29,14 +30,14 @@ func TestOldSettingsAreRefused(t *testing.T) {
 			s.Types = types
 			_, err := Load(s)
 			for line := range strings.Lines(fmt.Sprint(err)) {
-				if strings.Contains(line, place) && strings.Contains(line, problem) {
+				if strings.Contains(line, place) && strings.Contains(line, problem) && strings.Contains(line, "CHANGELOG.md") {
 					return
 				}
 			}
 			t.Errorf("%s: want an %s at %s, got %v", path, problem, place, err)
 		}
-		refused(Sources{File: file(key + ": 7")}, group, "unknown key")
-		refused(Sources{File: file(""), Flags: []Flag{{"--set", path, "7"}}}, "--set", "unknown setting")
+		refused(Sources{File: file(key + ": 7")}, path, "unknown key")
+		refused(Sources{File: file(""), Flags: []Flag{{"--set", path, "7"}}}, "--set: "+path, "unknown setting")
 		for _, name := range variables(path) {
 			refused(Sources{File: file(""), Env: []string{name + "=7"}}, name, "unknown variable")
 		}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,7 +28,7 @@ type overlay struct {
 	reader
 	env   map[string]string // the variables that no setting has used yet
 	flags []Flag
-	known []string // the names of all variables
+	known []string // the names of the variables that have an effect
 }
 
 // Flag is a setting from the command line.
@@ -41,49 +42,7 @@ type Flag struct {
 func (o *overlay) all(text []byte) {
 	o.unknown = map[string]*Error{}
 	o.group(reflect.ValueOf(o.Config).Elem(), o.parse(text), "")
-	for name := range sorted.Map(o.env) {
-		from := Origin{"env", name}
-		if !variableName.MatchString(name) {
-			from.Place = prefix + redact.Quote(name)
-		}
-		hint := setting.DidYouMean(name, append(o.known, fileVariable))
-		lane := provider.Default.Type // only its variables have short names
-		if _, exists := o.Lanes[lane]; !exists && strings.HasPrefix(name, variable(lane)+"_") {
-			hint = ", since no lane is named " + lane + ": unset it"
-		}
-		o.refuse(from, "", "unknown variable"+hint)
-	}
-	var paths []string
-	for _, l := range o.settings {
-		paths = append(paths, l.path)
-	}
-	for path, refusal := range o.unknown {
-		if meant := deeper(path, paths); meant != "" {
-			refusal.Path = path
-			refusal.Problem = "unknown key; did you mean " + meant + "?"
-		}
-	}
-	for _, f := range o.flags {
-		switch meant := deeper(f.Path, paths); {
-		case slices.Contains(paths, f.Path):
-		case meant != "":
-			o.refuse(Origin{"flag", f.Name}, f.Path, "unknown setting; did you mean "+meant+"?")
-		default:
-			o.refuse(Origin{"flag", f.Name}, setting.Shown(f.Path, paths), "unknown setting"+setting.DidYouMean(f.Path, paths))
-		}
-	}
-}
-
-// deeper returns the settings that have a path's last key further down in its section, or "".
-func deeper(path string, paths []string) string {
-	dot := strings.LastIndex(path, ".")
-	var found []string
-	for _, p := range paths {
-		if dot > 0 && strings.HasPrefix(p, path[:dot+1]) && strings.HasSuffix(p, path[dot:]) {
-			found = append(found, p)
-		}
-	}
-	return strings.Join(found, " or ")
+	o.refuseUnknown()
 }
 
 // group sets the fields of the struct v. n is its node in the file, which may also have the keys more. It returns the entries
@@ -136,7 +95,11 @@ func (o *overlay) names(m reflect.Value, n *yaml.Node, path string) {
 	what := map[string]string{"lanes": "lane name", "databases": "label"}[path]
 	for name := range sorted.Map(given) {
 		if what != "" && !laneName.MatchString(name) {
-			o.refuse(o.place(given[name]), path, redact.Quote(name)+" is not a valid "+what+": use up to 63 characters from a to z, 0 to 9 and _, and begin with a letter")
+			shown := redact.Quote(name)
+			if setting.ShownName(name, nil) == name {
+				shown = strconv.Quote(name)
+			}
+			o.refuse(o.place(given[name]), path, shown+" is not a valid "+what+": use up to 63 characters from a to z, 0 to 9 and _, and begin with a letter")
 			continue
 		}
 		if m.IsNil() {
@@ -179,9 +142,11 @@ func (o *overlay) lane(n *yaml.Node, path string) *Lane {
 		l.Order = machine.PerKey
 	}
 	own := len(o.settings)
+	known := o.known
 	for _, t := range others {
 		o.section(t.Settings(), given[t.Name], path+"."+t.Name)
 	}
+	o.known = known
 	set := slices.DeleteFunc(o.settings[own:], func(s leaf) bool { return s.from.Kind == "" })
 	o.settings = o.settings[:own+len(set)]
 	return l

@@ -79,7 +79,7 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 	given, lines := map[string]*yaml.Node{}, map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
-		at := strings.TrimPrefix(path+"."+setting.Shown(key.Value, known), ".")
+		at := strings.TrimPrefix(path+"."+shownKey(n, i, known), ".")
 		switch first, twice := lines[key.Value]; {
 		case twice:
 			r.refuse(r.place(key), at, fmt.Sprintf("is already set in line %d: keep one of them", first))
@@ -87,7 +87,7 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 		case known != nil && !slices.Contains(known, key.Value):
 			hint := setting.DidYouMean(key.Value, known)
 			if hint == "" {
-				hint = "; must be one of " + strings.Join(known, ", ")
+				hint = "; must be one of " + strings.Join(known, ", ") + lookUp
 			}
 			refusal := &Error{r.place(key), at, "unknown key" + hint}
 			r.errs = append(r.errs, refusal)
@@ -96,6 +96,16 @@ func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*
 		given[key.Value], lines[key.Value] = n.Content[i+1], key.Line
 	}
 	return given
+}
+
+// shownKey returns the key at n.Content[i] for a message. Between braces a key needs no colon, and one without a value
+// may be the rest of a secret that has a comma.
+func shownKey(n *yaml.Node, i int, known []string) string {
+	key, value := n.Content[i], n.Content[i+1]
+	if n.Style&yaml.FlowStyle != 0 && value.Tag == "!!null" {
+		return setting.Shown(key.Value, known)
+	}
+	return setting.ShownName(key.Value, known)
 }
 
 // plain returns a value as it is written, so that in 'type: null' it is the word null. If list is true, a list is allowed too, and

@@ -32,7 +32,11 @@ func (a *App) complain(called *cobra.Command, err error) {
 		a.Load() //nolint:errcheck // only log.format matters here
 	}
 	text, hint := err.Error(), cmp.Or(a.holders(err), doctor.Explain(err))
-	if !a.began || Misused(err) {
+	flag := unknownFlag(err)
+	switch {
+	case flag != "":
+		text = refuseFlag(called, flag)
+	case !a.began || Misused(err):
 		text = a.withoutArguments(called.Root(), text)
 	}
 	text, hint = a.Settings.Advise(text), a.Settings.Advise(hint)
@@ -53,6 +57,28 @@ func (a *App) complain(called *cobra.Command, err error) {
 	case hint != "":
 		fmt.Fprintf(a.Stderr, "→ %s\n", hint)
 	}
+}
+
+// unknownFlag returns the name behind -- that err says no flag has, or "" for another error.
+func unknownFlag(err error) string {
+	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) || unknown.GetSpecifiedShortnames() != "" {
+		return ""
+	}
+	return unknown.GetSpecifiedName()
+}
+
+// refuseFlag says that a command has no such flag, and which one was meant or where to look it up.
+func refuseFlag(c *cobra.Command, name string) string {
+	var names, flags []string
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+			flags = append(flags, "--"+f.Name)
+		}
+	})
+	hint := cmp.Or(setting.DidYouMean(name, flags), ". If it was renamed, CHANGELOG.md has its new name.")
+	return "unknown flag: --" + setting.ShownName(name, names) + hint
 }
 
 // The exit codes.
@@ -117,7 +143,11 @@ func (a *App) withoutArguments(root *cobra.Command, text string) string {
 	for _, arg := range a.args {
 		whole := strings.TrimLeft(arg, "-")
 		name, value, _ := strings.Cut(whole, "=")
-		for _, part := range []string{whole, value, name} {
+		parts := []string{whole, value}
+		if setting.ShownName(name, known) != name { // without a value, whole is the name
+			parts = append(parts, name)
+		}
+		for _, part := range parts {
 			if part != "" && !dateAndTime.MatchString(part) && !config.Recognised(part, known) {
 				text = strings.ReplaceAll(text, strconv.Quote(part), redact.Quote(part))
 				text = strings.ReplaceAll(text, part, redact.Quote(part))

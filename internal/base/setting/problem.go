@@ -22,63 +22,11 @@ func Known(got string, known []string) error {
 	return fmt.Errorf("%s: must be one of %s%s", quote(got, known), strings.Join(known, ", "), DidYouMean(got, known))
 }
 
-// DidYouMean returns a question that names the candidate most similar to got, or "" if none is similar.
-func DidYouMean(got string, candidates []string) string {
-	if near := Nearest(got, candidates); near != "" {
-		return fmt.Sprintf("; did you mean %s?", near)
-	}
-	return ""
-}
-
-// Shown returns got if it is a misspelt candidate. Anything else may be a secret, so Shown redacts it.
-func Shown(got string, candidates []string) string {
-	near := Nearest(got, candidates)
-	if near != "" && 3*distance(strings.ToLower(got), strings.ToLower(near)) <= len(near) {
-		return got
-	}
-	return strings.Trim(redact.Quote(got), `"`)
-}
-
 func quote(got string, candidates []string) string {
 	if shown := Shown(got, candidates); shown == got {
 		return strconv.Quote(got)
 	}
 	return redact.Quote(got)
-}
-
-// Nearest returns the candidate that got most probably misspells, or "" if none is similar.
-func Nearest(got string, candidates []string) string {
-	best, least := "", len(got)/3+2
-	for _, c := range candidates {
-		if d := distance(strings.ToLower(got), strings.ToLower(c)); d < least && d < max(len(got), len(c)) {
-			best, least = c, d
-		}
-	}
-	return best
-}
-
-// distance returns how many characters have to be changed, inserted, removed or swapped with their neighbour to turn a into b.
-func distance(a, b string) int {
-	s, t := []rune(a), []rune(b)
-	before, last, row := make([]int, len(t)+1), make([]int, len(t)+1), make([]int, len(t)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range s {
-		before, last, row = last, row, before
-		row[0] = i + 1
-		for j := range t {
-			cost := 1
-			if s[i] == t[j] {
-				cost = 0
-			}
-			row[j+1] = min(last[j]+cost, last[j+1]+1, row[j]+1)
-			if i > 0 && j > 0 && s[i] == t[j-1] && s[i-1] == t[j] {
-				row[j+1] = min(row[j+1], before[j-1]+1)
-			}
-		}
-	}
-	return row[len(t)]
 }
 
 // Path names a setting, such as policy.lease.
