@@ -75,12 +75,12 @@ func TestAttach(t *testing.T) {
 	const insert = `INSERT INTO "The App"."Calls" ("accountId", tokens, created_at, model) VALUES (7, $1, '2026-03-10 12:30', $2)`
 	db.Exec(t, insert, 1000, "before")
 	mapping := map[string]string{"tenant_key": "accountId", "value": "tokens * 2", "at": "created_at", "dimensions.model": "model"}
-	if _, err := Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "", mapping); err == nil || !strings.Contains(err.Error(), "can't name a source") {
+	if _, err := With(t.Context(), fresh(t, db), `"The App"."Calls"`, Options{Mapping: mapping}); err == nil || !strings.Contains(err.Error(), "can't name a source") {
 		t.Errorf("want another name asked for, got %v", err)
 	}
-	plan, err := Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "calls", mapping)
+	plan, err := With(t.Context(), fresh(t, db), `"The App"."Calls"`, Options{Source: "calls", Mapping: mapping})
 	apply(t, db, plan, err)
-	if _, err := Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "again", mapping); err == nil || !strings.Contains(err.Error(), "would count twice") {
+	if _, err := With(t.Context(), fresh(t, db), `"The App"."Calls"`, Options{Source: "again", Mapping: mapping}); err == nil || !strings.Contains(err.Error(), "would count twice") {
 		t.Errorf("it can be attached twice: %v", err)
 	}
 	late, err := db.Pool().Begin(t.Context())
@@ -131,10 +131,10 @@ func TestAttach(t *testing.T) {
 	if n := text(t, db, `SELECT count(*)::text FROM pg_attribute WHERE attname = 'weir_xact' AND attrelid = '"The App"."Calls"'::regclass`); n != "0" {
 		t.Error("the column is still there")
 	}
-	if _, err := Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "calls", mapping); err == nil || !strings.Contains(err.Error(), "another name") {
+	if _, err := With(t.Context(), fresh(t, db), `"The App"."Calls"`, Options{Source: "calls", Mapping: mapping}); err == nil || !strings.Contains(err.Error(), "another name") {
 		t.Errorf("want its old name refused before anything is changed, got %v", err)
 	}
-	plan, err = Attach(t.Context(), fresh(t, db), `"The App"."Calls"`, "again", mapping)
+	plan, err = With(t.Context(), fresh(t, db), `"The App"."Calls"`, Options{Source: "again", Mapping: mapping})
 	apply(t, db, plan, err)
 }
 
@@ -143,7 +143,7 @@ func TestInvalidRowsAreHeld(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('m', 'sum', 'test', '0')`)
 	db.Exec(t, `CREATE TABLE public.facts (tenant_key text, meter text, value double precision, at timestamptz, dimensions json, key text)`)
-	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", nil)
+	plan, err := With(t.Context(), fresh(t, db), "public.facts", Options{})
 	apply(t, db, plan, err)
 	db.Exec(t, `INSERT INTO facts VALUES
 		('t', 'm', 1.5, '2026-03-10T12:30:00Z', '{}', NULL), (NULL, 'm', 1, '2026-03-10T12:30:00Z', '{}', NULL), ('t', NULL, 1, '2026-03-10T12:30:00Z', '{}', NULL),
@@ -178,7 +178,7 @@ func TestInvalidRowsAreHeld(t *testing.T) {
 func TestBrokenSourceStopsNoOther(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `CREATE TABLE public.facts (tenant_key text, at timestamptz)`)
-	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", nil)
+	plan, err := With(t.Context(), fresh(t, db), "public.facts", Options{})
 	apply(t, db, plan, err)
 	db.Exec(t, `DROP VIEW weir.source_facts`)
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
@@ -204,13 +204,13 @@ func TestAttachPartitions(t *testing.T) {
 	db.Exec(t, `CREATE TABLE public.calls_old PARTITION OF calls FOR VALUES FROM (MINVALUE) TO ('2026-01-01Z')`)
 	db.Exec(t, `CREATE TABLE public.calls_new PARTITION OF calls FOR VALUES FROM ('2026-01-01Z') TO (MAXVALUE) PARTITION BY LIST (tenant_key)`)
 	db.Exec(t, `CREATE TABLE public.calls_rest PARTITION OF calls_new DEFAULT`)
-	plan, err := Attach(t.Context(), fresh(t, db), "public.calls", "", nil)
+	plan, err := With(t.Context(), fresh(t, db), "public.calls", Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	apply(t, db, &Plan{Steps: plan.Steps[:4]}, nil)
 	db.Exec(t, `UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'calls_old_weir_xact_idx'::regclass`)
-	plan, err = Attach(t.Context(), fresh(t, db), "public.calls", "", nil)
+	plan, err = With(t.Context(), fresh(t, db), "public.calls", Options{})
 	apply(t, db, plan, err)
 	if got := text(t, db, `SELECT string_agg(indexrelid::regclass::text, ' ' ORDER BY 1) FROM pg_index WHERE indisvalid AND indexrelid::regclass::text LIKE '%xact_idx' AND indrelid::regclass::text LIKE 'calls%'`); len(strings.Fields(got)) != 4 {
 		t.Errorf("got the indexes %s", got)
@@ -241,7 +241,7 @@ func TestAttachRefuses(t *testing.T) {
 		{"public.calls", map[string]string{"tenant": "account"}, "tenant is no column of weir.usage"},
 		{"public.calls", map[string]string{"tenant_key": "account", "dimensions": "'{}'::jsonb", "dimensions.x": "tags"}, "keep one of them"},
 	} {
-		if _, err := Attach(t.Context(), fresh(t, db), tt.table, "", tt.mapping); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := With(t.Context(), fresh(t, db), tt.table, Options{Mapping: tt.mapping}); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %v: want %s, got %v", tt.table, tt.mapping, tt.want, err)
 		}
 	}
@@ -256,7 +256,7 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('facts', 'sum', 'test')`)
 	db.Exec(t, `CREATE TABLE public.facts (bytes text, tenant_key text DEFAULT 't', at timestamptz DEFAULT '2026-03-10Z')`)
-	plan, err := Attach(t.Context(), fresh(t, db), "public.facts", "", map[string]string{"value": "numnode(bytes::tsquery) * bytes::bigint / 1e9"})
+	plan, err := With(t.Context(), fresh(t, db), "public.facts", Options{Mapping: map[string]string{"value": "numnode(bytes::tsquery) * bytes::bigint / 1e9"}})
 	apply(t, db, plan, err)
 	counts := func(c *pass.Cutter, total, failure string) {
 		t.Helper()

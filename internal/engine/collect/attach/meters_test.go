@@ -108,7 +108,7 @@ func TestUnqualifiedNames(t *testing.T) {
 	} {
 		a.cannotAttach(Options{Meters: map[string]string{"x": sql}}, want)
 	}
-	plan, err := Attach(t.Context(), fresh(t, a.db), "accounts", "", map[string]string{"tenant_key": "n"})
+	plan, err := With(t.Context(), fresh(t, a.db), "accounts", Options{Mapping: map[string]string{"tenant_key": "n"}})
 	apply(t, a.db, plan, err)
 }
 

@@ -56,11 +56,6 @@ type Options struct {
 	Unique []string
 }
 
-// Attach is With for a source and a mapping alone.
-func Attach(ctx context.Context, db Queryer, name, source string, mapping map[string]string) (*Plan, error) {
-	return With(ctx, db, name, Options{Source: source, Mapping: mapping})
-}
-
 // Check returns an error if the options' SQL doesn't fit a table.
 func Check(ctx context.Context, db Queryer, name string, o Options) error {
 	t, err := look(ctx, db, name)

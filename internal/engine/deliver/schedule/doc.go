@@ -1,6 +1,6 @@
 // Package schedule decides how many items a lane may claim and send.
 //
-//	flow := schedule.NewFlow(limits)
+//	flow := schedule.NewSharedFlow(limits, schedule.NewRate(limits.Rate))
 //	flow.Advance(time.Now())
 //	permit := flow.Room(time.Now()) // how many may be claimed
 //

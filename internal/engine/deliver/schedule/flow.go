@@ -67,10 +67,8 @@ type Flow struct {
 	refusedInARow int       // pauses of parties that have begun since the latest of those
 }
 
-// NewFlow returns the flow of a lane whose exporter has these limits.
-func NewFlow(limits exporter.Limits) *Flow { return NewSharedFlow(limits, NewRate(limits.Rate)) }
-
-// NewSharedFlow is NewFlow with a rate that other flows use too. It takes the place of limits.Rate.
+// NewSharedFlow returns the flow of a lane whose exporter has these limits. Other flows may use the same rate, which
+// takes the place of limits.Rate.
 func NewSharedFlow(limits exporter.Limits, shared *Rate) *Flow {
 	shared = cmp.Or(shared, &Rate{})
 	f := &Flow{

@@ -97,3 +97,6 @@ func TestBacklogsTakeTurns(t *testing.T) {
 		t.Error("a backlog still waits after a call has ended")
 	}
 }
+
+// NewFlow returns a flow that has its rate to itself.
+func NewFlow(limits exporter.Limits) *Flow { return NewSharedFlow(limits, NewRate(limits.Rate)) }

@@ -149,12 +149,6 @@ type missingItems struct {
 	rest     decimal.Decimal // what items of other databases must make up
 }
 
-// ProveMissing returns why the items can't be what the provider lacks, or nil if they can.
-func (r *Reconciler) ProveMissing(ctx context.Context, f *Comparison, ids []int64) error {
-	_, err := r.missing(ctx, f, ids)
-	return err
-}
-
 // Rest returns what the provider would still lack without the items. It is zero unless items of other databases may be missing too.
 func (r *Reconciler) Rest(ctx context.Context, f *Comparison, ids []int64) (decimal.Decimal, error) {
 	m, err := r.missing(ctx, f, ids)

@@ -37,7 +37,7 @@ type Examination struct {
 	Skipped     int          `json:"skipped"`  // requests that were not made: MaxRequests was reached, or the meter can't be compared
 	// Incomparable says how many of Skipped are of meters that can't be compared, by meter.
 	Incomparable map[string]int `json:"incomparable,omitempty"`
-	// Dropped is how many items Apply has rejected because the provider has never had their customer, by customer.
+	// Dropped is how many items Review has rejected because the provider has never had their customer, by customer.
 	Dropped map[string]int `json:"dropped,omitempty"`
 	// Early says when the hours of uncertain items can be compared, if it is too early now.
 	Early map[int64]time.Time `json:"-"`
@@ -52,8 +52,9 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 	return r.examineInPortions(ctx, q, func([]compare.Comparison) error { return nil })
 }
 
-// Review is Examine, and with apply also Apply, for any number of items. It works on a portion at a time, and keeps
-// only the items of the hours that differ or are unclear, for a person's decision. So Apply can't use its result.
+// Review is Examine for any number of items. It works on a portion at a time, and keeps only the items of the hours
+// that differ or are unclear, for a person's decision. With apply, it confirms the buckets that agree, records the drifts
+// of those that differ, and rejects the items of unknown customers.
 func (r *Reconciler) Review(ctx context.Context, q Query, apply bool) (report *Examination, confirmed int, err error) {
 	var refused apart.RowErrors
 	released := &compare.Bucket{}
@@ -198,23 +199,6 @@ func takeCensus(ctx context.Context, r *lane.Run, q Query, early map[int64]time.
 		}
 	}
 	return counted, compare.EachDrift(ctx, r.Shards, s, func(d compare.Drift) { counted.AddHour(d.Key, !q.Uncertain) })
-}
-
-// Apply confirms the buckets that agree, and records the drifts of those that differ, as a round does. It also rejects
-// the items of unknown customers. It returns how many items it confirmed.
-func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed int, err error) {
-	findings := make([]compare.Comparison, len(report.Comparisons))
-	for i := range findings {
-		findings[i] = *report.Comparisons[i].unpack()
-	}
-	confirmed, err = r.repairs.CorrectAndRecord(ctx, findings)
-	for i := range findings { // an hour that was corrected agrees now
-		report.Comparisons[i] = pack(&findings[i])
-	}
-	if err != nil {
-		return confirmed, err
-	}
-	return confirmed, r.finishApplying(ctx, report)
 }
 
 // finishApplying rejects the items of unknown customers, and settles the error reports whose hours are compared.

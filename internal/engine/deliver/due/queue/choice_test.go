@@ -12,7 +12,7 @@ import (
 func TestNewerKeyPassesFailingOnes(t *testing.T) {
 	const failing, good = 10_000, 50_000
 	for name, choose := range map[string]func(*Queue) []Wake{
-		"breaker open":   func(q *Queue) []Wake { return q.ChooseProbe(roomy) },
+		"breaker open":   func(q *Queue) []Wake { return q.ChooseNewest(1, roomy) },
 		"breaker closed": func(q *Queue) []Wake { return q.Choose(1, roomy) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestKeyAmongBurstsOfFailingOnes(t *testing.T) {
 	for range 3 {
 		burst("bad", 100)
 		for range 3 {
-			if q.ChooseProbe(roomy)[0].ID == good {
+			if q.ChooseNewest(1, roomy)[0].ID == good {
 				return
 			}
 		}
@@ -71,7 +71,7 @@ func TestProbesGoRound(t *testing.T) {
 	for round := range 2 * each {
 		probed := map[string]bool{}
 		for range keys {
-			w := q.ChooseProbe(roomy)[0]
+			w := q.ChooseNewest(1, roomy)[0]
 			if probed[key(w.ID)] {
 				t.Fatalf("round %d: key %s is probed twice, after %d keys", round, key(w.ID), len(probed))
 			}
@@ -90,7 +90,7 @@ func TestUnkeyedItemsGoNewestFirstAfterAFailure(t *testing.T) {
 	}
 	var order []int64
 	for range 6 {
-		w := q.ChooseProbe(roomy)[0]
+		w := q.ChooseNewest(1, roomy)[0]
 		order = append(order, w.ID)
 		q.Tried("", Unkeyed("t"), true)
 		q.Turn(Unkeyed("t"), w)

@@ -346,9 +346,6 @@ func (q *Queue) Choose(n int, room func(key string) int) []Wake {
 	return q.turns.take(n, room)
 }
 
-// ChooseProbe is Choose for the one item that may be sent while the breaker is open.
-func (q *Queue) ChooseProbe(room func(key string) int) []Wake { return q.ChooseNewest(1, room) }
-
 // ChooseNewest is Choose, but prefers the items that have least in common with those that have failed.
 func (q *Queue) ChooseNewest(n int, room func(key string) int) []Wake {
 	q.mu.Lock()
