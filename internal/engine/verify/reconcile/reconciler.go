@@ -152,12 +152,8 @@ func New(c Config) (*Reconciler, error) {
 
 // ofLane returns the settings that the internal packages read.
 func (c Config) ofLane() lane.Config {
-	var all []lane.Database
-	for _, d := range c.Databases {
-		all = append(all, lane.Database{Label: d.Label, DB: d.DB, PeriodEnds: d.PeriodEnds})
-	}
 	return lane.Config{
-		DB: c.DB, Databases: all, Label: c.Label, Local: c.Local, Exporter: c.Exporter, Records: c.Records,
+		DB: c.DB, Databases: c.Databases, Label: c.Label, Local: c.Local, Exporter: c.Exporter, Records: c.Records,
 		Owner: c.Owner, PeriodEnds: c.PeriodEnds, Correct: c.Correct, Logger: c.Logger,
 		Grace: c.Grace, Interval: c.Interval, Keep: c.Keep,
 		RequestsPerHour: c.RequestsPerHour, Allowance: c.Allowance, MaxItems: c.MaxItems, Daily: c.Daily,

@@ -1,40 +1,28 @@
 package reconcile
 
-import (
-	"context"
-	"time"
+import "github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 
-	"github.com/shopspring/decimal"
+// What an exporter implements, so that its provider's records can be compared. Package lane explains each.
+type (
+	Records        = lane.Records
+	Meter          = lane.Meter
+	SummaryRequest = lane.SummaryRequest
 
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/machine"
+	// Records may have these abilities too.
+	Matcher  = lane.Matcher
+	Detailed = lane.Detailed
+	Details  = lane.Details
+	Finder   = lane.Finder
+	Found    = lane.Found
+	Pinger   = lane.Pinger
+	Prober   = lane.Prober
 )
 
-// This file has what an exporter implements, so that its provider's records can be compared.
-
-// Records are the provider's records of usage.
-type Records interface {
-	// Mode returns whose usage the records hold: live or test.
-	Mode() string
-	// Usage returns what the item, as it was sent, should count for. It returns false if the item isn't in these
-	// records.
-	Usage(item *machine.Item) (ledger.Usage, bool)
-	// MetersByEvent returns the meters by event name. Every round calls it, so it should keep them for a while.
-	MetersByEvent(ctx context.Context) (map[string]Meter, error)
-	// Summaries returns the provider's sums by hour, in Unix seconds. An hour that is missing has no usage.
-	Summaries(ctx context.Context, r SummaryRequest) (map[int64]decimal.Decimal, error)
-}
-
-// Meter is one of the provider's meters. It has an ID and a Formula, which is "" if its sums can't be compared with events.
-type Meter = lane.Meter
-
-// SummaryRequest asks for the usage of a Customer on a Meter, hour by hour. From and To are full hours, at most MaxHours
-// apart; To is exclusive.
-type SummaryRequest = lane.SummaryRequest
-
-// MaxHours is how many hours one request may cover: 100, the provider's page size.
+// MaxHours is how many hours one request may cover: the provider's page size.
 const MaxHours = lane.MaxHours
+
+// FindMost is how many items one search covers.
+const FindMost = lane.FindMost
 
 // ErrUnknown is returned by Records.Summaries, wrapped, if the provider refuses this one request for good: it no longer
 // knows the customer, for example. Any other error ends the round. Test with errors.Is.
@@ -42,59 +30,3 @@ var ErrUnknown = lane.ErrUnknown
 
 // ErrDenied is returned by Records, wrapped, if the credentials may not read them. Test with errors.Is.
 var ErrDenied = lane.ErrDenied
-
-// Matcher are Records whose meters select events by filters, so that MetersByEvent can't name every event.
-type Matcher interface {
-	// MeterFor returns the meter of any event, as of the latest MetersByEvent.
-	MeterFor(event string) Meter
-}
-
-// Detailed are Records that know more about a customer's sums than Summaries returns.
-type Detailed interface {
-	// Details is Summaries. It sets Details.Requests even if it fails.
-	Details(ctx context.Context, r SummaryRequest) (Details, error)
-}
-
-// Details is the response to a SummaryRequest:
-//
-//   - Sums are as from Records.Summaries.
-//   - Requests is how many it took.
-//   - Aliases are the customer's other names: the sums include their usage.
-type Details = lane.Details
-
-// Finder are Records that can look up single events.
-type Finder interface {
-	// Find makes one request for up to FindMost items, and returns a result for each. now is the database's time.
-	Find(ctx context.Context, items []machine.Item, now time.Time) ([]Found, error)
-}
-
-// FindMost is how many items one search covers: 100.
-const FindMost = lane.FindMost
-
-// Found is what a search proves about an item, and Why. Without a Verdict, the sums decide; with CannotTell, a person does.
-//
-//   - Kept describes the provider's event, if that has other content.
-//   - Elsewhere reports that it differs in more than its value and its time within the hour.
-//   - Value is the value of such an event, if the search shows it.
-type Found = lane.Found
-
-// Pinger are Records that can tell an outage of the provider from requests for sums that fail.
-type Pinger interface {
-	// Ping makes a request that is about no customer.
-	Ping(ctx context.Context) error
-}
-
-// Prober are Records that can tell credentials that only lack a permission to read from those that are refused altogether.
-type Prober interface {
-	// Probe returns nil if the provider would take items with the same credentials. It bills nothing.
-	Probe(ctx context.Context) error
-}
-
-// The internal packages look for these methods through interfaces of their own, which must ask for no more.
-var (
-	_ lane.Matcher  = Matcher(nil)
-	_ lane.Detailed = Detailed(nil)
-	_ lane.Finder   = Finder(nil)
-	_ lane.Pinger   = Pinger(nil)
-	_ lane.Prober   = Prober(nil)
-)

@@ -11,9 +11,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Package reconcile declares the interfaces of this file again, for exporters, and has aliases of its other types. So their
-// exported fields and methods are public for ever.
-
 // Meter is one of the provider's meters.
 type Meter struct {
 	ID      string
