@@ -192,7 +192,7 @@ func TestAdviceInJSONAndLogsLeavesPayloadsAlone(t *testing.T) {
 	a := kit.New(nil, nil, &log, withList(t, "eu", stopped, "us", `url: "postgres://weir@127.0.0.1:1/us"`).env)
 	all, err := a.Load()
 	must(err)
-	const text = `{"payload":{"fix":"weir mend"},"needs":[{"more":"run weir mend","n":1e999,"text":null}],"reason":"fix"}`
+	const text = `{"payload":{"fix":"weir mend"},"needs":[{"fix":"run weir mend","n":1e999,"text":null}],"reason":"fix"}`
 	if got, want := string(kit.AdviseJSON(all.For("us"), []byte(text))), strings.Replace(text, "run weir", "run weir --database us", 1); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -47,7 +47,7 @@ func TestTopFollowsARelay(t *testing.T) {
 	shows("(?s)1 item is addressed to lane `apac`.*weir list --lane apac")
 	s.run("abandon", "--lane", "apac").wants(exitOK, "only with --state pending")
 	s.run("abandon", "--lane", "apac", "--state", "pending").wants(exitOK, "Would abandon 1 item")
-	s.run("top", "--json").wants(exitOK, `"not_billed": 1`, `"kind": "unserved"`)
+	s.run("top", "--json").wants(exitOK, `"not_billed": 1`, `"code": "unserved.`)
 
 	// Without its tables, top says so and the relay delivers.
 	s.sql(`ALTER TABLE weir.reports RENAME TO away`)

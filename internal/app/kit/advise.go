@@ -13,7 +13,7 @@ import (
 )
 
 // advising are the JSON fields and log attributes whose text may name a command or a setting. See config.Config.Advise.
-var advising = []string{"answer", "command", "fix", "hint", "mend", "more", "text", "what"}
+var advising = []string{"answer", "command", "fix", "hint", "mend", "text", "what"}
 
 // AdviseJSON applies Advise to the advising fields of a JSON text, except in payloads.
 func AdviseJSON(c *config.Config, text []byte) []byte {

@@ -138,19 +138,20 @@ type fields Problem
 // encoded is a Problem in JSON.
 type encoded struct {
 	fields
-	Kind  string `json:"kind"`
-	Fails bool   `json:"fails_doctor"`
-	More  string `json:"more"`
+	Fails bool `json:"fails_doctor"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (p Problem) MarshalJSON() ([]byte, error) {
-	return json.Marshal(encoded{fields: fields(p), Kind: p.Kind(), Fails: p.Fails(), More: p.More()})
+	return json.Marshal(encoded{fields: fields(p), Fails: p.Fails()})
 }
 
-// UnmarshalJSON implements json.Unmarshaler. A relay of an earlier release writes only a kind and a level.
+// UnmarshalJSON implements json.Unmarshaler. What an earlier release has stored may have only a kind and a level.
 func (p *Problem) UnmarshalJSON(text []byte) error {
-	var e encoded
+	var e struct {
+		encoded
+		Kind string `json:"kind"`
+	}
 	err := json.Unmarshal(text, &e)
 	*p = Problem(e.fields)
 	p.Broken = e.Fails

@@ -130,12 +130,12 @@ func (d *deployment) awaitNeed(alert, code string) {
 	command := append(d.runbookCommand(alert, "status"), "--json")
 	d.await(time.Minute, func() error {
 		var status struct {
-			Needs []struct{ Code, Level, Text, More string }
+			Needs []struct{ Code, Level, Text, Cause, Fix string }
 		}
 		d.must(json.Unmarshal([]byte(d.succeeds(operator, command...)), &status))
 		for _, p := range status.Needs {
 			if p.Code == code && p.Level != "" {
-				d.t.Log("status:", p.Text, p.More)
+				d.t.Log("status:", p.Text, p.Cause, p.Fix)
 				return nil
 			}
 		}
