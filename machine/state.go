@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -34,14 +35,7 @@ const (
 var States = [...]State{Pending, Leased, Accepted, Confirmed, Uncertain, Rejected, Quarantined}
 
 // Index returns the position of s in States, or -1 if s isn't a state.
-func (s State) Index() int {
-	for i, known := range States {
-		if s == known {
-			return i
-		}
-	}
-	return -1
-}
+func (s State) Index() int { return slices.Index(States[:], s) }
 
 // Open reports whether relays still work on items in s.
 func (s State) Open() bool { return s == Pending || s == Leased }

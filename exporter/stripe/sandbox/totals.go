@@ -6,6 +6,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // Totals returns the sums of what the sandbox has received and billed, over all accounts and modes. Its cost doesn't
@@ -53,16 +55,7 @@ func (s *Sandbox) Entry(identifier string) (Entry, bool) {
 
 // Await waits until done returns true for the totals, or ctx ends.
 func (s *Sandbox) Await(ctx context.Context, done func(Totals) bool) error {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !done(s.Totals()) {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-tick.C:
-		}
-	}
-	return nil
+	return wait.Until(ctx, time.Millisecond, func() (bool, error) { return done(s.Totals()), nil })
 }
 
 // Usage returns the usage of every meter with events, sorted by account, mode and event name.

@@ -1,6 +1,7 @@
 package emit
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -74,16 +75,6 @@ func (d dating) stamp() time.Time {
 	return stamp
 }
 
-func earlierOf(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}
+func earlierOf(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
 
-func laterOf(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
+func laterOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -159,11 +160,7 @@ func (s *Sessions) Open(scope ledger.Scope, now time.Time) (token string, expire
 	if s.tokens == nil {
 		s.tokens = map[string]session{}
 	}
-	for t, old := range s.tokens {
-		if now.After(old.expires.Add(time.Hour)) {
-			delete(s.tokens, t)
-		}
-	}
+	maps.DeleteFunc(s.tokens, func(_ string, old session) bool { return now.After(old.expires.Add(time.Hour)) })
 	token, expires = scope.Prefix("token")+rand.Text(), now.Add(sessionLife)
 	s.tokens[token] = session{scope, expires}
 	return token, expires

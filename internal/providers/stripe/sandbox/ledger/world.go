@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -109,8 +110,8 @@ func (w *World) Meters(status string) []Meter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var all []Meter
-	for i := len(w.meters) - 1; i >= 0; i-- {
-		if m := w.meters[i]; status == "" || status == m.Status {
+	for _, m := range slices.Backward(w.meters) {
+		if status == "" || status == m.Status {
 			all = append(all, *m)
 		}
 	}
