@@ -11,7 +11,7 @@ import (
 )
 
 // CorrectedItemSQL is the item whose surplus from a lost history a row of weir.acknowledgements has, or NULL. Releases
-// up to 0.3.0 record it only in the reason, and read it there.
+// up to 0.3.0 have recorded it only in the reason.
 const CorrectedItemSQL = `coalesce(item_id, CASE actor WHEN 'weir' THEN
        substring(reason FROM '^the provider had item (\d{1,18}) from a history of the database')::bigint END)`
 

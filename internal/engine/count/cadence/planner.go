@@ -198,7 +198,7 @@ func (p *Planner) Passed(r Result) Step {
 //
 // After a pass, the tick comes a whole interval later. A steady beat would often come a moment before the windows' next
 // turn, and they would wait for another interval. After another relay's pass was in the way, the tick comes soon. The two
-// would otherwise meet at every tick, and the other relay may be too old to make early items.
+// would otherwise meet at every tick.
 func (p *Planner) planTick(r Result) {
 	switch {
 	case !r.EarlyMeters, p.waker.extra:

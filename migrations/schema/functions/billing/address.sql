@@ -5,8 +5,8 @@
 --   - configured is the destination by the settings, cutovers and payers as they are now. NULL: it has no customer.
 --   - address is the destination of its next item.
 --
--- If nobody pays for the window, configured has the key free. It also has the key shadow, so that relays of earlier
--- releases send nothing either.
+-- If nobody pays for the window, configured has the key free. It also has the key shadow, which readers take to mean
+-- that nothing is sent.
 CREATE OR REPLACE FUNCTION weir.address(w weir.windows)
  RETURNS TABLE(ref text, mapping_version text, configured jsonb, address jsonb)
  LANGUAGE sql

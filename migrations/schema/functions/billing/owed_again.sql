@@ -1,4 +1,4 @@
--- The windows of a tenant that were left unsent as free, and have a payer now. A relay of an earlier release marks
+-- The windows of a tenant that were left unsent as free, and have a payer now. An earlier release may have marked
 -- them as shadowed.
 CREATE OR REPLACE FUNCTION weir.owed_again(tenant text)
  RETURNS SETOF tid

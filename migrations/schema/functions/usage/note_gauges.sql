@@ -1,4 +1,4 @@
--- Makes gauges due, in the transaction of whoever writes windows or takes requests: also in that of an older relay.
+-- Makes gauges due, in the transaction of whoever writes windows or takes requests.
 --
 --   - A window's gain is taken from the room of its period's gauge. No total grows by more than its windows do.
 --   - A request says that a tenant's edges, meters or thresholds have changed, so its gauges are made anew.

@@ -62,7 +62,7 @@ type EarlierLine struct {
 	Void  bool      `json:"Void"`
 }
 
-// Unproven is the least Facts.Pricing at which nobody carries usage, also with an earlier release.
+// Unproven is the least Facts.Pricing at which nobody carries usage.
 const Unproven = 2
 
 // LineFacts is a Line whose JSON has all fields.

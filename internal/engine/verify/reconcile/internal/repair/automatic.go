@@ -56,7 +56,7 @@ func (r *Repairer) correct(ctx context.Context, f *compare.Comparison) (confirme
 	return true, nil
 }
 
-// byRelays gives the reason of a correction. Releases up to 0.3.0 read the item from these words.
+// byRelays gives the reason of a correction.
 func byRelays(item int64) machine.Operator {
 	const reason = "the provider had item %d from a history of the database that is lost, and the difference is billed"
 	return machine.Operator{Actor: "weir", Reason: fmt.Sprintf(reason, item)}
