@@ -63,7 +63,8 @@ func (c *collector) metrics(s Status) metric.Scraped {
 func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 	oldest := m.Series("oldest_open_age_seconds",
 		"The lag of delivery: seconds that the oldest event has waited, as a due row of an outbox table, as overdue "+
-			"usage of a meter whose every is under a minute, and as an open item, by exporter; 0 if none waits.", "exporter")
+			"usage of a meter whose every is under a minute, and as an open item, by exporter; 0 if none waits. "+
+			"Usage that is held on purpose doesn't count.", "exporter")
 	attention := m.Series("attention_items",
 		"Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.",
 		"exporter", "state")

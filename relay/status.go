@@ -142,7 +142,7 @@ func (l *lane) status() LaneStatus {
 	s.Elsewhere, s.OldItems = l.observers.notices.sentElsewhere(), l.sender.old.Waits()
 	s.Held, _ = l.flow.Held()
 	if seen := l.checked(); seen != nil {
-		age := max(seen.oldest, seen.inSource).Seconds()
+		age := max(seen.lag, seen.inSource).Seconds()
 		s.OldestSeconds, s.Attention = &age, seen.attention
 		s.OpenFrom = seen.first
 		if seen.halts != 0 { // before any other pause: that would end with a probe, for which there is no item

@@ -8,6 +8,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/core/waits"
+	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
@@ -134,6 +136,7 @@ type laneCheck struct {
 	until     time.Time
 	first     int64                   // see LaneStatus.OpenFrom
 	oldest    time.Duration           // age of the oldest open item; 0 if there is none
+	lag       time.Duration           // the same, without the items that wait on purpose
 	inSource  time.Duration           // age of the oldest event that isn't an item yet
 	attention map[machine.State]int64 // items that wait for a person
 	halts     int64                   // the item behind which a stopped line waits, or 0
@@ -179,6 +182,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	for _, l := range r.lanes {
 		check := laneCheck{until: until, oldest: seen.Oldest[l.name], attention: seen.Attention[l.name]}
 		check.inSource = inSource[l.name]
+		check.lag = r.itemLag(ctx, l, seen)
 		if l.order == machine.StopTheLine {
 			if check.halts, err = r.store.Halts(ctx, l.name); err != nil {
 				return err
@@ -197,6 +201,23 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 		return server.ErrUnstaged
 	}
 	return nil
+}
+
+// itemLag returns the age of a lane's oldest open item that doesn't wait on purpose. If that can't be read in a part of
+// the check's time, all items count.
+func (r *Relay) itemLag(ctx context.Context, l *lane, seen machine.Survey) time.Duration {
+	oldest := seen.Oldest[l.name]
+	if oldest < due.OverdueAfter || !l.sender.bills() {
+		return oldest
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check/3)
+	defer cancel()
+	lag, err := waits.Lag(ctx, r.config.Pool, l.name, seen.First[l.name])
+	if err != nil {
+		l.log.Debug("held items count as lag", "error", err)
+		return oldest
+	}
+	return lag
 }
 
 // sourceLag calls host.Ties.SourceLag, and leaves most of a check's time to the rest of it.

@@ -15,10 +15,22 @@ func (l *Lane) passOverAwaitingSums(now time.Time) {
 	case !l.AwaitsSums || l.Since == nil || now.Sub(*l.Since) >= monitor.SumsTake:
 	case !l.progress().alive || l.PausedBy != nil || slices.ContainsFunc(l.Relays, cannotRead):
 	default:
-		l.First = l.Next.First
-		l.Since = l.Next.Since
-		l.Source = l.Next.Source
-		l.Closes = l.Next.Closes
-		l.AwaitsSums = false
+		l.judgeByNext()
 	}
+}
+
+// passOverHeld does the same for held usage, if it would hide another item that is late.
+func (l *Lane) passOverHeld(now time.Time) {
+	if l.Doubled && l.Next.Since != nil && now.Sub(*l.Next.Since) > behindAfter {
+		l.judgeByNext()
+	}
+}
+
+func (l *Lane) judgeByNext() {
+	l.First = l.Next.First
+	l.Since = l.Next.Since
+	l.Source = l.Next.Source
+	l.Closes = l.Next.Closes
+	l.AwaitsSums = false
+	l.Doubled = false
 }

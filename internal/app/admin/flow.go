@@ -211,6 +211,7 @@ func (f *Flow) add(l *Lane) {
 		l.Paused = nil
 	}
 	l.passOverAwaitingSums(f.Now)
+	l.passOverHeld(f.Now)
 	// Only a call ends a pause, so without items it would be shown for ever. Refused credentials are worth that.
 	if p := l.Paused; p != nil && f.BacklogErr == nil && l.Since == nil && p.Paused != schedule.Unauthorized && (p.Paused == schedule.RateLimited || !l.MendsItself()) {
 		l.Paused = nil

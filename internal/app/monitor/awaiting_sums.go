@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -23,7 +24,7 @@ const (
 
 // fromItemSQL is the first $4 open items of lane $1, from the id $3 on.
 const fromItemSQL = `
-SELECT d.id, starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') IS TRUE AS awaits
+SELECT d.id, starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') IS TRUE AS awaits, ` + waits.OnPurposeSQL + ` AS held
   FROM weir.deliveries d
  WHERE d.open AND (d.exporter, d.id) >= ($1::text, $3::bigint) AND d.exporter <= $1::text
  ORDER BY d.exporter, d.id
@@ -37,10 +38,12 @@ SELECT o.source, o.tenant_key AS tenant, $1::text AS lane, o.payload ->> 'custom
  WHERE o.id = d.id
  LIMIT 1`
 
-// nextSQL is the first open item that doesn't wait for the sums. If the search ends early, its last item stands for the rest.
+// nextSQL is the first open item that waits neither for the sums nor on purpose. If the search ends early, its last item
+// stands for the rest.
 const nextSQL = `
 SELECT d.id, u.since, coalesce(u.source, ''), ` + closesSQL + `
-  FROM (SELECT id FROM (SELECT *, row_number() OVER () AS n FROM (` + fromItemSQL + `) d) d WHERE NOT awaits OR n = $4 LIMIT 1) d
+  FROM (SELECT id FROM (SELECT *, row_number() OVER () AS n FROM (` + fromItemSQL + `) d) d
+         WHERE NOT (awaits OR held) OR n = $4 LIMIT 1) d
  CROSS JOIN LATERAL (` + usedSQL + `) u`
 
 // readNext sets Next.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -202,7 +203,8 @@ type Backlog struct {
 	Closes *time.Time `json:"closes"`
 	// AwaitsSums reports that First is an old item, which waits for the provider's sums.
 	AwaitsSums bool `json:"awaits_sums,omitempty"`
-	// Next is the first open item that doesn't, if AwaitsSums. Its Since is nil if there is none.
+	// Next is the first open item that waits neither for those nor on purpose, if AwaitsSums or Doubled. Its Since is nil
+	// if there is none.
 	Next struct {
 		First         int64
 		Since, Closes *time.Time
@@ -242,7 +244,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
        (SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') FROM weir.deliveries d WHERE d.id = u.id) AS awaits_sums,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
-       (SELECT starts_with(d.last_error, 'two_subscriptions:') AND d.next_attempt_at > now() - interval '5 minutes'
+       (SELECT starts_with(d.last_error, '` + waits.TwoSubscriptions + `:') AND ` + waits.OnPurposeSQL + `
           FROM weir.deliveries d WHERE d.id = u.id) IS TRUE AS doubled,
        CASE WHEN l.lane = ANY ($4::text[])
             THEN (SELECT a.id FROM weir.attention a
@@ -272,7 +274,7 @@ func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relay
 	starts, _ := json.Marshal(OpenFrom(relays)) // names and numbers can't fail
 	all, err := list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
 	for i := range all {
-		if all[i].AwaitsSums && err == nil {
+		if (all[i].AwaitsSums || all[i].Doubled) && err == nil {
 			err = all[i].readNext(ctx, db, p)
 		}
 	}

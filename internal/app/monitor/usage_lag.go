@@ -4,11 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/machine"
 )
 
 // UsageLag says that raw usage for a lane is overdue, and isn't in an item yet. Only meters whose setting every is under
-// a minute have such lag. Their planned wait of every doesn't count, nor does a wait behind an item that needs a person.
+// a minute have such lag. Their planned wait of every doesn't count, nor does a wait behind an item that needs a person
+// or waits on purpose.
 type UsageLag struct {
 	Lane    string    `json:"lane"`
 	Since   time.Time `json:"since"`
@@ -48,7 +50,7 @@ WITH early_meters AS MATERIALIZED (
     SELECT coalesce(w.destination ->> 'lane', (SELECT exporter FROM early_meters m WHERE m.meter = w.meter)), w.due_since, w.locked
       FROM unsent w
      WHERE w.due_since < now()
-       AND (SELECT attention FROM weir.deliveries d WHERE d.id = w.latest_item) IS NOT TRUE
+       AND (SELECT attention OR ` + waits.OnPurposeSQL + ` FROM weir.deliveries d WHERE d.id = w.latest_item) IS NOT TRUE
      UNION ALL
     SELECT m.exporter, strays.since, true
       FROM early_meters m, weir.cursors c,
