@@ -1,0 +1,47 @@
+// Package doubled keeps back the usage that two subscriptions, prices or contracts would each bill, in the same way for
+// all providers. Package periods finds out whose usage that is.
+package doubled
+
+import (
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/waits"
+	"github.com/weir-relay/weir/machine"
+)
+
+// Test reports whether a customer's usage of a meter at some time would be billed twice. With nil, none would.
+type Test = func(customer, meter string, at time.Time) bool
+
+// Usage is what an item reports.
+type Usage struct {
+	Customer, Meter string
+	Value           string // a decimal
+	At              time.Time
+}
+
+// A held item is tried again after as long as it has waited, within these bounds.
+const (
+	shortestHold = time.Minute
+	longestHold  = 10 * time.Minute
+)
+
+// Hold returns an outcome if an item's usage would be billed twice, and otherwise nil. A credit is sent, and so is an
+// item that the provider may already have: only a repeat can tell.
+func Hold(twice Test, item *machine.Item, u Usage) *exporter.Outcome {
+	if twice == nil || !item.FirstAttempt || strings.HasPrefix(u.Value, "-") || !twice(u.Customer, u.Meter, u.At) {
+		return nil
+	}
+	waited := item.ClaimedAt.Sub(item.InsertedAt)
+	return &exporter.Outcome{
+		Kind:   exporter.Retry,
+		Health: exporter.NotCalled,
+		Cost:   machine.Unsent,
+		After:  machine.Jitter(min(max(waited, shortestHold), longestHold)),
+		Code:   waits.TwoSubscriptions,
+		Detail: sanitize.Detail("two subscriptions or prices of " + u.Customer + " would each bill it; it is sent once one " +
+			"is gone, and no draft invoice of theirs can take it"),
+	}
+}
