@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
+	"github.com/weir-relay/weir/internal/providers/doubled"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/machine"
@@ -26,6 +27,7 @@ type Exporter struct {
 
 	settings  Settings
 	transport *transmit.Pool
+	doubled   doubled.Test // see Holding
 }
 
 var _ interface {
@@ -56,6 +58,14 @@ func NewFor(s Settings, uses []Use) (*Exporter, error) {
 	client := &api.Client{URL: s.URL, Token: e.settings.Token.Reveal, Transport: e.transport, Timeout: s.Timeout, Pause: s.RateLimitDelay}
 	e.heldEnvironment = environment.Hold(environment.New(client, s.Mode, uses))
 	return e, nil
+}
+
+// Holding returns an Exporter that keeps usage back while twice reports that two contracts would bill it. It calls twice
+// for each item, from several goroutines, and shares e's connections.
+func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool) *Exporter {
+	holding := *e
+	holding.doubled = twice
+	return &holding
 }
 
 // Limits implements exporter.Exporter.
@@ -92,6 +102,11 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 		v, p := environment.Of(e).Prepare(admitting, &items[i], windows)
 		if p != nil {
 			outcomes[i] = exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: sanitize.Detail(p.Detail)}
+			continue
+		}
+		usage := doubled.Usage{Customer: v.CustomerID, Meter: v.EventType, Value: v.Properties["value"], At: v.Timestamp}
+		if held := doubled.Hold(e.doubled, &items[i], usage); held != nil {
+			outcomes[i] = *held
 			continue
 		}
 		events, places = append(events, v), append(places, i)

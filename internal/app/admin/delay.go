@@ -116,8 +116,8 @@ func (p progress) delay(now time.Time) *Delay {
 		d.By = nil
 		d.Brief = "holds a customer's usage"
 		d.Text = fmt.Sprintf("Lane `%s` holds usage that two subscriptions or prices would each bill.", p.Lane)
-		d.Fix = "Once only one is left, relays send it by themselves within half an hour. After a period's end, they " +
-			"first wait two hours, until no draft invoice can take it."
+		d.Fix = "Once only one is left, relays send it by themselves within half an hour. If a period or a contract " +
+			"has just ended, they first wait until its draft invoice can't take it."
 	case p.hangs():
 		d.Code = "delayed.unanswered"
 		d.Since = &p.unanswered

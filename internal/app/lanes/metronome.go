@@ -30,7 +30,7 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	b := Billing{
 		Exporter: e,
 		Records:  env.Records(),
-		On:       func(machine.DB, *periods.Holds) exporter.Exporter { return e },
+		On:       func(_ machine.DB, holds *periods.Holds) exporter.Exporter { return e.Holding(holds.Of(lane)) },
 		Misfits: func(ctx context.Context) (found []string, _ error) {
 			issues, err := env.Inspect(ctx)
 			for _, issue := range issues {

@@ -25,6 +25,7 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 		}})
 	}
 	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane).ForPeriods()}
+	l.InvoiceGrace = c.Billing(lane).InvoiceGrace
 	l.Usage = usageReader(db, all, lane, records)
 	switch records := records.(type) {
 	case interface{ Subscriptions() periods.Provider }:

@@ -64,6 +64,9 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 		level = health.Bad
 	}
 	has := "the subscriptions " + strings.Join(o.Subscriptions, " and ")
+	if o.Contracts {
+		has = "the contracts " + strings.Join(o.Subscriptions, " and ")
+	}
 	if len(o.Subscriptions) == 1 {
 		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
@@ -79,10 +82,12 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 
 // DoubledRemedy says how to end an overlap that is a mistake.
 func DoubledRemedy(o periods.Overlap) string {
-	if !o.Holds {
-		return "end one at the provider, without invoicing the usage that another bills too"
-	}
 	subscriptions, prices := newcomers(o)
+	if o.Contracts {
+		return "archive the newer contract, " + strings.Join(subscriptions, " and ") + ", in Metronome, and void any invoice " +
+			"of it that has the same usage; relays then send what waits by themselves; if the older one has to go instead, " +
+			"set its end to the start of the newer one; to divide the usage, give each a usage filter from that start on"
+	}
 	if prices != nil {
 		return "remove the newer price, " + strings.Join(prices, " and ") + ", in Stripe at once, without proration; " +
 			"relays then send what waits by themselves; to change the price after that, put the new one on the item that is left"

@@ -28,6 +28,7 @@
 //   - about a new customer within one reconcile.interval. A customer is new once weir.customers or a tenant's first
 //     usage names it. One without a contract is asked about again soon, and then ever more rarely;
 //   - about each customer when its period ends;
+//   - about two of the customers whose usage is held, in each round;
 //   - about all in turn, one every third interval. With 100 customers, a changed contract is noticed within about three
 //     days.
 //
@@ -46,7 +47,8 @@
 //
 // Each round looks for them among the customers whose subscriptions have changed, and at least hourly among all. It
 // asks Stripe once a period whether each of them is a trial or paused. Of Metronome's contracts, only those count whose
-// invoices have the meter. See overlaps.go. A lane to Stripe holds such a customer's usage: see holds.go.
+// invoices have the meter, unless usage filters divide it among them. See overlaps.go. The lane holds such a customer's
+// usage: see holds.go.
 //
 // Each round also looks for subscriptions whose price is on a meter that was replaced: see replaced.go.
 //

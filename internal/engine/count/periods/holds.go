@@ -1,21 +1,27 @@
 package periods
 
 import (
+	"cmp"
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/provider"
 )
 
-// Stripe bills an event at each price that the customer has on its meter. So once a second one joins, relays keep that
-// usage back. Ending the newer one without an invoice leaves a right bill, also for what was sent before a round could know.
-//
-// Metronome's usage isn't held: it also bills on a contract that has ended since, and a round may learn that days later.
+// A provider bills an event at each price that the customer has on its meter. So once a second one joins, relays keep that
+// usage back. Ending the newer one without an invoice, or archiving its contract, leaves a right bill, also for what was
+// sent before a round could know.
 
 // draftTakes is how long the invoice of a period that has ended usually still takes usage.
-const draftTakes = 2 * time.Hour
+func (r *round) draftTakes() time.Duration {
+	return cmp.Or(r.InvoiceGrace, provider.Default.InvoiceGrace) + time.Hour
+}
 
 // withDrafts returns the overlaps of this round, and the earlier ones whose held usage would still get onto two drafts.
-func (r *round) withDrafts(found []Overlap) []Overlap {
+func (r *round) withDrafts(ctx context.Context, found []Overlap) (_ []Overlap, err error) {
 	places := map[string]int{}
 	for i, o := range found {
 		places[o.Customer] = i
@@ -26,12 +32,42 @@ func (r *round) withDrafts(found []Overlap) []Overlap {
 		}
 		if i, lasts := places[before.Customer]; lasts {
 			found[i].Renewed = before.Renewed
-		} else if before.Holds && r.now.Sub(before.Renewed) < draftTakes {
+			continue
+		}
+		if before.Contracts {
+			if before.Renewed, err = r.sharedUntil(ctx, before); err != nil {
+				return r.state.Overlaps, err
+			}
+		}
+		if before.Holds && r.now.Sub(before.Renewed) < r.draftTakes() {
 			before.Over = true
 			found = append(found, before)
 		}
 	}
-	return found
+	return found, nil
+}
+
+// sharedUntilSQL takes a lane, a customer, event types, and the latest end that counts.
+const sharedUntilSQL = `
+WITH spans AS MATERIALIZED (
+    SELECT item, meter, begins, ends
+      FROM (SELECT * FROM weir.periods WHERE customer = $2 OFFSET 0) p
+     WHERE exporter = $1 AND meter = ANY ($3) AND fate = '` + invoiced + `'
+)
+SELECT coalesce(max(least(a.ends, b.ends)), 'epoch')
+  FROM spans a
+  JOIN spans b ON b.meter = a.meter AND b.item <> a.item AND b.begins < a.ends AND a.begins < b.ends
+ WHERE least(a.ends, b.ends) <= $4`
+
+// sharedUntil returns the latest end of a time in which two of an overlap's contracts have both billed. A contract that
+// was ended keeps its draft, which takes the usage of that time. One that was archived has no spans left.
+func (r *round) sharedUntil(ctx context.Context, o Overlap) (time.Time, error) {
+	var events []string
+	for _, d := range o.Doubled {
+		events = append(events, d.Event)
+	}
+	return fetch.Value[time.Time](ctx, r.DB, "read when two contracts have overlapped", sharedUntilSQL,
+		r.Lane, o.Customer, events, r.now.Add(handover))
 }
 
 // Hold keeps back a customer's usage of a meter, from a time on.

@@ -26,7 +26,9 @@ type Learner struct {
 	// Usage adds up the usage of a meter that some customers have had, each from its own time on. It may be nil.
 	Usage    func(ctx context.Context, event string, since map[string]time.Time, now time.Time) (Used, error)
 	Interval time.Duration // between rounds
-	Logger   *slog.Logger
+	// InvoiceGrace is that of provider.Provider. Defaults to Stripe's.
+	InvoiceGrace time.Duration
+	Logger       *slog.Logger
 }
 
 // State is how far a lane has come.

@@ -25,6 +25,8 @@ type Overlap struct {
 	Since         time.Time `json:"since"`
 	Ends          time.Time `json:"ends"` // the first of the running periods
 
+	// Contracts means that the provider has those instead of subscriptions.
+	Contracts bool `json:"contracts,omitempty"`
 	// OnePlan means that each meter's prices came together, in one subscription. A plan may well have two on a meter.
 	OnePlan bool `json:"one_plan,omitempty"`
 	// Doubled has the other meters. Only the first overlaps have amounts.
@@ -275,8 +277,8 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 	}
 	r.forgetIdle(doubled, all)
 	if len(doubled) == 0 {
-		r.state.Overlaps = r.withDrafts(nil)
-		return nil
+		r.state.Overlaps, err = r.withDrafts(ctx, nil)
+		return err
 	}
 	names, err := r.sentMeters(ctx)
 	if err != nil {
@@ -306,7 +308,8 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 			return err
 		}
 		if o, found := overlapOf(billing, names); found && !dismissed.cover(r.Lane, o) {
-			o.Holds = !o.OnePlan && r.Schedules == nil
+			o.Holds = !o.OnePlan
+			o.Contracts = r.Schedules != nil
 			overlaps = append(overlaps, o)
 			if o.OnePlan {
 				plans++
@@ -314,8 +317,8 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 		}
 	}
 	r.addAmounts(ctx, overlaps)
-	r.state.Overlaps = r.withDrafts(overlaps)
-	return nil
+	r.state.Overlaps, err = r.withDrafts(ctx, overlaps)
+	return err
 }
 
 func byCustomer(overlaps []Overlap) map[string]Overlap {

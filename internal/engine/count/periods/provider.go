@@ -48,7 +48,8 @@ type Item struct {
 	Meter        string // the provider's id
 	Added        time.Time
 	Begins, Ends time.Time
-	// Invoiced is set by Schedules if an invoice shows that the contract bills the meter. Otherwise that is assumed.
+	// Invoiced is set by Schedules if an invoice shows that the contract bills the meter, and no filters divide that usage
+	// among the contracts. Otherwise it is only assumed to bill some of it.
 	Invoiced bool
 }
 

@@ -29,6 +29,8 @@ const (
 	// urgent are limited, in a round, to one for each spareShare of the requests that are left.
 	usingFor   = 6 * time.Hour
 	spareShare = 20_000
+	// heldAtOnce is how many customers with held usage a round asks about out of turn, so that it notices the fix.
+	heldAtOnce = 2
 	// edgesFor is how far back edges.sql derives edges.
 	edgesFor = 35 * 24 * time.Hour
 )
@@ -100,6 +102,8 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 	turn := time.Duration(roundsPerTurn*len(customers)) * r.Interval / time.Duration(max(1, r.left/paceBudget))
 	slices.SortFunc(known, func(a, b visited) int { return a.At.Compare(b.At) })
 	spare := r.left / spareShare
+	overlaps := byCustomer(r.state.Overlaps)
+	held := 0
 	for _, v := range known {
 		if _, wanted := customers[v.Customer]; !wanted {
 			continue
@@ -108,6 +112,8 @@ func (r *round) due(ctx context.Context) ([]string, error) {
 		age := r.now.Sub(v.At)
 		switch n := news[v.Customer]; {
 		case !v.Due.After(r.now), age >= max(turn, time.Second), !n.Changed.Before(v.At):
+		case overlaps[v.Customer].Holds && held < heldAtOnce:
+			held++
 		case n.Using && age >= usingFor && spare > 0:
 			spare--
 		default:

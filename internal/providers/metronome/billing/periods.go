@@ -65,8 +65,9 @@ func (s *schedules) Periods(ctx context.Context, name string, from, now time.Tim
 		}
 		for _, event := range s.events {
 			for i := 1; i < len(bounds) && !leaves(c, event); i++ {
+				others := slices.DeleteFunc(slices.Clone(contracts), func(o contractJSON) bool { return !bills[[2]string{o.ID, event}] })
 				items = append(items, periods.Item{ID: c.ID + "/" + event, Meter: event, Added: c.Start.UTC(), Begins: bounds[i-1], Ends: bounds[i],
-					Invoiced: bills[[2]string{c.ID, event}]})
+					Invoiced: bills[[2]string{c.ID, event}] && !c.hasOwnPart(others, bounds[i-1], bounds[i])})
 			}
 		}
 	}

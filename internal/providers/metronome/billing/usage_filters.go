@@ -13,6 +13,39 @@ import (
 type filterJSON struct {
 	Start time.Time `json:"starting_at"`
 	End   time.Time `json:"ending_before"` // zero if it goes on
+
+	Key    string   `json:"group_key"`
+	Values []string `json:"group_values"`
+}
+
+// filterAt returns the contract's filter at a time.
+func (c contractJSON) filterAt(at time.Time) (filterJSON, bool) {
+	for _, f := range c.Filters {
+		if !f.Start.After(at) && (f.End.IsZero() || f.End.After(at)) {
+			return f, true
+		}
+	}
+	return filterJSON{}, false
+}
+
+// hasOwnPart reports whether some of the other contracts run in a period of c, and filters keep each one's usage apart
+// from c's, from the time on at which both bill.
+func (c contractJSON) hasOwnPart(others []contractJSON, begins, ends time.Time) (apart bool) {
+	period := contractJSON{ID: c.ID, Start: begins, End: ends}
+	for _, o := range others {
+		if !period.overlaps(o) {
+			continue
+		}
+		from := slices.MaxFunc([]time.Time{begins, o.Start}, time.Time.Compare)
+		own, limited := c.filterAt(from)
+		theirs, alsoLimited := o.filterAt(from)
+		shared := func(value string) bool { return slices.Contains(theirs.Values, value) }
+		if !limited || !alsoLimited || own.Key == theirs.Key && slices.ContainsFunc(own.Values, shared) {
+			return false
+		}
+		apart = true
+	}
+	return apart
 }
 
 // filters has the usage filters of a customer's contracts, by contract.

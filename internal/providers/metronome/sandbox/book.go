@@ -66,6 +66,9 @@ func (s *Sandbox) book() *book {
 // drafts returns an invoice without line items for each period that has begun, and isn't invoiced.
 func (s *Sandbox) drafts() (all []Invoice) {
 	for i, c := range s.billing.contracts {
+		if c.archived {
+			continue
+		}
 		from, invoiced := s.billing.invoiced[c]
 		if !invoiced {
 			from = c.From

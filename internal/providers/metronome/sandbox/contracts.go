@@ -25,7 +25,8 @@ type Contract struct {
 	// Billable is when another system stops billing. The invoices of periods that begin earlier are unbillable.
 	Billable time.Time `json:"-"`
 
-	created time.Time
+	created  time.Time
+	archived bool
 }
 
 // UsageFilter passes the events whose property Key has one of the Values, and all from before From.
@@ -104,6 +105,19 @@ func (s *Sandbox) EndContract(id string, at time.Time) error {
 	return Errorf(http.StatusNotFound, "there is no such contract")
 }
 
+// ArchiveContract removes a contract from its customer, with its draft invoices. Finalized invoices stay as they are.
+func (s *Sandbox) ArchiveContract(id string) error {
+	b := s.book()
+	defer b.Unlock()
+	for i, c := range b.contracts {
+		if UUID("contract", i) == id {
+			c.archived = true
+			return nil
+		}
+	}
+	return Errorf(http.StatusNotFound, "there is no such contract")
+}
+
 func (s *Sandbox) createContract(r *http.Request) (any, error) {
 	var c Contract
 	switch err := Decode(r, &c); {
@@ -156,7 +170,7 @@ func (s *Sandbox) listContracts(r *http.Request) (any, error) {
 	defer b.Unlock()
 	all := []listed{}
 	for i, c := range b.contracts {
-		if c.Customer == in.Customer {
+		if c.Customer == in.Customer && !c.archived {
 			shown := listed{ID: UUID("contract", i), Contract: *c, Filters: []UsageFilter{}}
 			if c.Filter != nil {
 				shown.Filters = append(shown.Filters, *c.Filter)
