@@ -1,0 +1,41 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/machine"
+)
+
+// refuseOtherRoute returns an error if a lane would repeat an item by another route than an earlier release has tried.
+// Call it before this relay reports, so that the latest report always has the route of such items.
+func (s *site) refuseOtherRoute(ctx context.Context) error {
+	for _, l := range s.sending {
+		routed, hasRoutes := l.Exporter.(exporter.Routed)
+		if !hasRoutes {
+			continue
+		}
+		usual, _ := routed.Routes()
+		provider := s.Settings.Billing(l.Name)
+		items, err := monitor.TriedByOtherRoute(ctx, s.Pool, l.Name, usual, provider.Remembers)
+		if err != nil && !pgerr.Missing(err) { // a relay that may not read reports has written none
+			return err
+		}
+		if items == 0 {
+			continue
+		}
+		before := "true"
+		if usual == machine.Streamed {
+			before = "auto"
+		}
+		return fmt.Errorf("lane %s has %s that an earlier release has tried with another value of stream, and %s may bill "+
+			"a repeat by the other route again: set lanes.%[1]s.%[4]s.stream to %[5]s for now. Change it once they are sent "+
+			"and weir queue lists no uncertain item, or after %[6]s",
+			l.Name, units.Plural(int(items), "item"), provider.Name, provider.Type, before, provider.Memory())
+	}
+	return nil
+}
