@@ -33,4 +33,5 @@ func (l *Lane) judgeByNext() {
 	l.Closes = l.Next.Closes
 	l.AwaitsSums = false
 	l.Doubled = false
+	l.Streamed = false
 }

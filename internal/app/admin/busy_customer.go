@@ -64,8 +64,13 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 		"customer and meter. Record raw usage, which weir adds up before it sends. Or let the items take Stripe's stream: "+
 		"by default, only positive integers for a sum or a count do, and only while weir reads the error reports.", deref(l.Sent))
 	if failure := l.streamFailure(); failure != "" {
-		advice = "Its items wait for single calls, since Stripe's meter event stream takes none (`" + failure + "`). Give the " +
-			"lane a key that may use the stream, and let the relays reach its host. They then go on by themselves."
+		wait := "Its items wait for single calls, since Stripe's meter event stream takes none"
+		if l.Streamed {
+			wait = "Items that have gone to Stripe's meter event stream must be repeated there, since a single call could " +
+				"bill them twice, and the stream takes none"
+		}
+		advice = wait + " (`" + failure + "`). Give the lane a key that may use the stream, and let the relays reach its " +
+			"host. They then go on by themselves."
 	}
 	switch {
 	case l.Delay != nil && l.Delay.Code == "delayed.behind":

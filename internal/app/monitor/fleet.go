@@ -216,6 +216,8 @@ type Backlog struct {
 	HaltedBy int64 `json:"halted_by,omitempty"`
 	// Doubled reports that First is held since two subscriptions would bill it, and that relays look at it on time.
 	Doubled bool `json:"doubled,omitempty"`
+	// Streamed reports that First has gone to the provider's stream, so that no single call may repeat it.
+	Streamed bool `json:"streamed,omitempty"`
 }
 
 // MostOpen limits Backlog.Open.
@@ -246,6 +248,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
        (SELECT starts_with(d.last_error, '` + waits.TwoSubscriptions + `:') AND ` + waits.OnPurposeSQL + `
           FROM weir.deliveries d WHERE d.id = u.id) IS TRUE AS doubled,
+       (SELECT d.streamed AND d.first_attempt_at IS NOT NULL FROM weir.deliveries d WHERE d.id = u.id) IS TRUE AS streamed,
        CASE WHEN l.lane = ANY ($4::text[])
             THEN (SELECT a.id FROM weir.attention a
                    WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
