@@ -97,13 +97,13 @@ func TestSubscriptionsAreListedIfEventsFail(t *testing.T) {
 	s.edges("a 0 period {seats}, a 1440 period {seats}")
 }
 
-// Usage until a customer's deletion is written off by the policy, and later usage raises nothing.
+// Usage until a customer's deletion is written off by the policy, and later usage is free like any without a subscription.
 func TestDeletedCustomerLeavesNoProblem(t *testing.T) {
 	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{DeletedUnlisted: true})
 	configure(t, s.cli, `
 reconcile: {interval: 1ms, grace: 1ms, requests_per_hour: 100000000}
-usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 100}}}`)
+usage: {meters: {tokens: {carry_forward: true, write_off_up_to: 100}}, unbilled: {free: [no_subscription]}}`)
 	s.subscribe(-20*time.Hour, "a", "flexible", "tokens")
 	s.use(-19*time.Hour, "a", "tokens", 10)
 	s.use(time.Hour, "a", "tokens", 30)

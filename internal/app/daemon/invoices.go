@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -63,6 +64,9 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 			Late:         c.Usage.Unbilled.Late,
 			Void:         c.Usage.Unbilled.Void,
 			Draft:        c.Usage.Unbilled.Draft,
+			Deletions: func(ctx context.Context) (map[string]time.Time, error) {
+				return periods.Deleted(ctx, w.Pool, l.name)
+			},
 		})
 	}
 	return k

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -26,6 +27,7 @@ func Learner(c *config.Config, db *connect.Pool, all shards.Set, lane string, re
 	}
 	l := &periods.Learner{DB: db, Databases: databases, Lane: lane, Meters: meters, Interval: c.Reconcile.Interval, Logger: log, Allowance: Lender(c, db, lane).ForPeriods()}
 	l.InvoiceGrace = c.Billing(lane).InvoiceGrace
+	l.OnDeleted = func(ctx context.Context) error { return invoice.Hurry(ctx, db, lane) }
 	l.Usage = usageReader(db, all, lane, records)
 	switch records := records.(type) {
 	case interface{ Subscriptions() periods.Provider }:

@@ -27,18 +27,23 @@ type Unpriced struct {
 type Plan struct {
 	Customer string    `json:"customer"`
 	Since    time.Time `json:"since"`
+	Deleted  bool      `json:"deleted,omitempty"`
 	free.Kind
 }
+
+// StopTakes is how long an application may go on serving a customer that it has deleted at the provider.
+const StopTakes = 5 * time.Minute
 
 // NamedCustomers is for how many customers a problem gives the amount, for each answer and meter.
 const NamedCustomers = 5
 
 // unpricedSQL takes a lane, and some plans. Usage raises nothing until it is an hour old, nor within an hour after a
 // subscription or a price has begun or ended. Usage without a subscription counts from when its tenant got the customer.
+// That of a deleted customer has only $3 after the end, and no further wait.
 const unpricedSQL = `
 SELECT s.n, m.meter, m.event, min(c.tenant_key), trim_scale(sum(w.amount))
-  FROM ROWS FROM (jsonb_to_recordset($2::text::jsonb) AS (customer text, since timestamptz, unsubscribed boolean))
-       WITH ORDINALITY s (customer, since, unsubscribed, n),
+  FROM ROWS FROM (jsonb_to_recordset($2::text::jsonb) AS (customer text, since timestamptz, unsubscribed boolean, deleted boolean))
+       WITH ORDINALITY s (customer, since, unsubscribed, deleted, n),
        LATERAL (SELECT * FROM weir.customers c WHERE hashtext(c.customer) = hashtext(s.customer) OFFSET 0) c,
        LATERAL (SELECT DISTINCT ON (meter) meter, coalesce(payload ->> 'meter', meter) AS event FROM weir.meters
                  WHERE exporter = $1 AND c.exporter = $1 AND c.customer = s.customer AND c.paying IS NULL
@@ -57,7 +62,8 @@ SELECT s.n, m.meter, m.event, min(c.tenant_key), trim_scale(sum(w.amount))
                    AND (w.rows > 0 OR w.aggregate = 'time_weighted') -- not only a repeated level
                 HAVING bool_or(w.free > 0 AND w.last_at > y.since + interval '1 hour'
                                AND greatest(coalesce(w.first_at, w.from_at), y.since + interval '1 hour')
-                                   < now() - interval '1 hour')) w
+                                   < now() - interval '1 hour'
+                               OR w.free > 0 AND s.deleted AND w.last_at > y.since + $3::interval)) w
  WHERE w.amount > 0
  GROUP BY 1, 2, 3
  ORDER BY 5 DESC, 1, 2`
@@ -74,7 +80,7 @@ func (p Part) unpricedOf(ctx context.Context, plans []Plan, answers free.Answers
 	var n int
 	var event string
 	var u Unpriced
-	rows := fetch.Rows(ctx, p.DB, "look for usage without a price", unpricedSQL, p.Lane, string(text))
+	rows := fetch.Rows(ctx, p.DB, "look for usage without a price", unpricedSQL, p.Lane, string(text), StopTakes)
 	err = rows.Each([]any{&n, &u.Meter, &event, &u.Tenant, &u.Amount}, func() error {
 		if plan := plans[n-1]; !answers.Cover(plan.Kind, event) {
 			u.Customer = plan.Customer

@@ -50,7 +50,8 @@
 // invoices have the meter, unless usage filters divide it among them. See overlaps.go. The lane holds such a customer's
 // usage: see holds.go.
 //
-// Each round also looks for subscriptions whose price is on a meter that was replaced: see replaced.go.
+// Each round also looks for subscriptions whose price is on a meter that was replaced: see replaced.go. And it
+// notes the subscribers who were deleted: see deleted.go.
 //
 // # Repeated levels
 //

@@ -29,6 +29,9 @@ type Learner struct {
 	// InvoiceGrace is that of provider.Provider. Defaults to Stripe's.
 	InvoiceGrace time.Duration
 	Logger       *slog.Logger
+	// OnDeleted is called after a round that has found a deleted customer, and again once it shows whether that
+	// customer's usage goes on: see Deleted. It may be nil.
+	OnDeleted func(context.Context) error
 }
 
 // State is how far a lane has come.
@@ -57,6 +60,8 @@ type State struct {
 	Idle     map[string]Idleness `json:"idle,omitempty"`
 	// Replaced has the deactivated meters that subscriptions still bill.
 	Replaced []Replaced `json:"replaced,omitempty"`
+	// Deleted has when each subscriber was deleted, for about a day.
+	Deleted map[string]time.Time `json:"deleted,omitempty"`
 	// Unnamed are the first 20, as of Searched. SearchAt is when a Directory is next listed for them.
 	Unnamed  []Unnamed `json:"unnamed,omitempty"`
 	Searched time.Time `json:"searched,omitzero"`
@@ -129,6 +134,9 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
 		_, err = l.DB.Exec(ctx, resultSQL, kind+l.Lane, r.now, r.now.Add(next), string(text))
+	}
+	if err == nil && r.tellsDeleted && l.OnDeleted != nil {
+		return next, l.OnDeleted(ctx)
 	}
 	return next, fetch.Wrap("record how far billing periods are learnt", err)
 }

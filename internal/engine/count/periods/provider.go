@@ -40,6 +40,8 @@ type Subscription struct {
 	Flexible *bool
 	// Partial means that Items may lack some.
 	Partial bool
+	// CustomerDeleted marks a change that is about no subscription, and has only Customer and At.
+	CustomerDeleted bool
 }
 
 // Item is a metered price of a subscription, and the part of the current period that it bills.

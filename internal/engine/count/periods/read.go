@@ -34,6 +34,8 @@ type round struct {
 	denied bool // the key may not read subscriptions
 	again  bool // the next round is needed soon
 
+	tellsDeleted bool // Learner.OnDeleted is due
+
 	meters  map[string]string         // the provider's, by event name; nil if they couldn't be read
 	changes map[string][]Subscription // that it has read, by subscription
 }
@@ -93,6 +95,7 @@ func (r *round) listingDue() bool {
 func (r *round) follow(ctx context.Context) error {
 	since := cmp.Or(r.state.Followed, r.now).Add(-overlap)
 	states := map[string][]Subscription{}
+	deleted := map[string]time.Time{}
 	for page, more := "", true; more; more = page != "" {
 		if err := r.spend(ctx); err != nil {
 			return err
@@ -102,6 +105,10 @@ func (r *round) follow(ctx context.Context) error {
 			return err
 		}
 		for _, s := range found {
+			if s.CustomerDeleted {
+				deleted[s.Customer] = s.At
+				continue
+			}
 			states[s.ID] = append(states[s.ID], s)
 		}
 		page = next
@@ -126,6 +133,9 @@ func (r *round) follow(ctx context.Context) error {
 	})
 	if err == nil {
 		err = r.get(ctx, doubtful)
+	}
+	if err == nil {
+		err = r.noteDeleted(ctx, deleted)
 	}
 	if err == nil {
 		r.state.Followed = r.now

@@ -47,6 +47,8 @@ type Keeper struct {
 	// These are the same, without "carry", for usage that a classic change of price has dropped or that came late, if no
 	// other line can take it, and for that of an invoice which is void or stays a draft.
 	Dropped, Late, Void, Draft string
+	// Deletions returns when the provider has deleted each customer, for the recent deletions.
+	Deletions func(context.Context) (map[string]time.Time, error)
 
 	worksFor  time.Duration // before it pauses; 0 for half the lease
 	mostItems int           // stands for confirm.ItemsAtOnce and itemsInPortion, unless it is 0

@@ -33,6 +33,7 @@ func (r *round) run(ctx context.Context) error {
 		r.start,
 		r.touchNew,
 		r.touchOlder,
+		r.takeDeletions,
 
 		// Compare new invoices, and those customers' lines. Then look for usage that has no line.
 		r.prepareVisits,

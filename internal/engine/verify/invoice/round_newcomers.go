@@ -11,8 +11,8 @@ import (
 )
 
 // A subscription is usually forgotten at a sign-up, and a sweep may be a day away. So while listing the subscriptions is
-// cheap, each round searches the new customers, and those of whom the last search was unsure. WHOMEVER THIS LEAVES OUT,
-// THE NEXT SWEEP SEARCHES.
+// cheap, each round searches the new customers, the deleted ones, and those of whom the last search was unsure. WHOMEVER
+// THIS LEAVES OUT, THE NEXT SWEEP SEARCHES.
 
 // roundListingsLeft is for how many listings the requests must suffice, if any round may make one. A month of hourly
 // listings then takes less than a fifth of them.
@@ -32,7 +32,7 @@ func (r *round) searchNew(ctx context.Context) error {
 	r.Unsure = nil
 	affordable := &feeds.Budget{Max: (r.budget.Max - r.budget.Used) / roundListingsLeft}
 	allFree := r.Answered.Cover(free.Kind{}, "") && r.Answered.Cover(free.Kind{Unsubscribed: true}, "")
-	if allFree || r.SweepProblem != "" || r.ListingCost > affordable.Max {
+	if allFree && r.deletedDue == nil || r.SweepProblem != "" || r.ListingCost > affordable.Max {
 		return nil
 	}
 	search := r.surveyor()
@@ -46,7 +46,8 @@ func (r *round) searchNew(ctx context.Context) error {
 			return err
 		}
 	}
-	customers = ledger.Names(customers, r.Position.IdsOf(newcomers))
+	customers = ledger.Names(customers, r.Position.IdsOf(newcomers), r.deletedDue)
+	signedUp = append(signedUp, r.deletedDue...)
 	if len(customers)+len(signedUp) == 0 {
 		return nil
 	}

@@ -36,6 +36,8 @@ type round struct {
 	active []string // the names of the customers with new items
 	listed bool     // a sweep has listed the subscriptions
 
+	deletedDue []string // the deleted customers to search
+
 	moreToConfirm   bool  // the time has run out while items were confirmed
 	recount         bool  // lines may have been deleted since they were counted
 	databaseMissing bool  // a database was missing from the start

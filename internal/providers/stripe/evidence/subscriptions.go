@@ -127,11 +127,16 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 	}
 	query.Set("types[5]", "billing.meter.created")
 	query.Set("types[6]", "billing.meter.reactivated")
+	query.Set("types[7]", "customer.deleted")
 	list, err := page[event](ctx, r.Records, "/v1/events", query, after)
 	newMeter := false
 	for _, e := range list.Data {
 		if strings.HasPrefix(e.Type, "billing.meter.") {
 			newMeter = true
+			continue
+		}
+		if e.Type == "customer.deleted" {
+			found = append(found, periods.Subscription{Customer: e.Data.Object.ID, At: second(e.Created), CustomerDeleted: true})
 			continue
 		}
 		s := e.Data.Object.state()

@@ -97,20 +97,22 @@ func (s *survey) addUnvouched(u *unlinedUsage, saidFree bool) {
 	debt, _ := u.Cause.IfPaying()
 	isFree := saidFree || s.isAnswered(u)
 	read := cmp.Or(s.Position.Visits[u.Entry.Customer], &feeds.Visit{Read: s.now}).Read
+	deleted, isDeleted := s.Deleted[u.Entry.Customer]
+	outlasts := isDeleted && u.At.Sub(deleted) > ledger.StopTakes // no subscription can follow, so there is nothing to wait for
 	switch due := u.At.Add(SignUpTakes); {
 	case a.wasDecided(u.At, debt) && isFree:
 		u.Place = settle.Place{Cause: debt}
 		s.add(u)
 	case a.wasDecided(u.At, debt):
 		s.addQuestioned(u)
-	case isFree || !u.Arrived(): // an item that waits for a person is named as such
+	case isFree || !u.Arrived() && u.GivenUp == "": // an item that waits for a person is named as such
 		s.add(u)
 	case u.At.Before(s.now.Add(-store.Recent)) && !a.wasNamed(u.At, debt): // another debt has had all of the past read
 		s.add(u)
-	case due.After(read):
+	case due.After(read) && !outlasts:
 		a.due = ledger.Earlier(cmp.Or(a.due, due), due)
 		s.add(u)
-	case a.nearChange(u.At) || !s.usage(u.Entry).Amount.IsPositive():
+	case a.nearChange(u.At) && !outlasts || !s.usage(u.Entry).Amount.IsPositive():
 		a.minor = append(a.minor, u)
 	default:
 		if a.raised == nil {

@@ -67,6 +67,7 @@ func (c *Surveyor) NoteUnpriced(ctx context.Context, customers []string, all boo
 // presentPlan returns a customer's plan, and false during a trial or a pause.
 func (c *Surveyor) presentPlan(customer string) (ledger.Plan, bool) {
 	plan := ledger.Plan{Customer: customer, Kind: planOf(c.Subscriptions[customer], c.Now), Since: c.Now.Add(-store.Recent)}
+	_, plan.Deleted = c.Deleted[customer]
 	for _, s := range c.Subscriptions[customer] {
 		switch {
 		case s.Charges(c.Now):

@@ -39,6 +39,9 @@ type Progress struct {
 	// Answered are the answers by which the gaps are judged, also when a person's command judges one again.
 	Answered free.Answers `json:"answered"`
 
+	// Deleted has when each customer was deleted, for the recent deletions. Gaps are judged by it too.
+	Deleted map[string]time.Time `json:"deleted,omitempty"`
+
 	// These are for the search among new customers, between two sweeps.
 	SearchedAt  time.Time `json:"searched_at,omitzero"`
 	Unsure      []string  `json:"unsure,omitempty"`       // customers whose usage was too recent to tell, or has a question
