@@ -243,12 +243,9 @@ WITH RECURSIVE waiting (lane, below, n) AS (
                           ORDER BY d.exporter LIMIT 1) d
 )
 SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
-       (SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') FROM weir.deliveries d WHERE d.id = u.id) AS awaits_sums,
+       why.awaits_sums, why.doubled IS TRUE AS doubled, why.streamed IS TRUE AS streamed,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
-       (SELECT starts_with(d.last_error, '` + waits.TwoSubscriptions + `:') AND ` + waits.OnPurposeSQL + `
-          FROM weir.deliveries d WHERE d.id = u.id) IS TRUE AS doubled,
-       (SELECT d.streamed AND d.first_attempt_at IS NOT NULL FROM weir.deliveries d WHERE d.id = u.id) IS TRUE AS streamed,
        CASE WHEN l.lane = ANY ($4::text[])
             THEN (SELECT a.id FROM weir.attention a
                    WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
@@ -260,7 +257,14 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
               CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
          FROM weir.outbox o
         WHERE o.id = (` + openSQL + ` LIMIT 1)
-        LIMIT 1) u ON true`
+        LIMIT 1) u ON true
+  LEFT JOIN LATERAL (
+       SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') AS awaits_sums,
+              starts_with(d.last_error, '` + waits.TwoSubscriptions + `:') AND ` + waits.OnPurposeSQL + ` AS doubled,
+              d.streamed AND d.first_attempt_at IS NOT NULL AS streamed
+         FROM weir.deliveries d
+        WHERE d.id = u.id
+        LIMIT 1) why ON true`
 
 // ReadBacklogs returns the backlog of each lane of the relays, and of up to 100 lanes that have open items. ordered are
 // further lanes with machine.StopTheLine.
