@@ -154,10 +154,6 @@ var reasons = map[string]reason{
 				what:   "running rows have come to match `where` through a lookup, as when an account leaves the free plan",
 				advice: "Billing charges them from when weir saw that. If they stay free, dismiss it.",
 			},
-			"copied_row": {
-				what:   "rows seem to have been billed again under a new id",
-				advice: "Billing refunds the second charge. If both rows are real usage, dismiss it.",
-			},
 		},
 	},
 	"before_upgrade": {
@@ -187,7 +183,7 @@ var reasons = map[string]reason{
 				advice: "Their first bill stands, and billing adds a second one. If they were restored, dismiss it.",
 			},
 			"copied": {
-				what:   "old rows were inserted at the very times for which their tenants are billed already",
+				what:   "rows were inserted at the very times for which their tenants are billed already",
 				advice: "If they were restored or copied, dismiss it. Bill it only if they are new usage.",
 			},
 			"returned_counter": {

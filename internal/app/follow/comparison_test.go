@@ -193,9 +193,11 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		bill missed → a 105, b 7`},
 	"a refill with new ids": {lines: `
 		` + fourJobs + ` → a 400
-		INSERT INTO jobs SELECT id + 500, n, account, at FROM jobs; DELETE FROM jobs WHERE id < 500 → a 800 !missed
-		SELECT → a 800 !missed
-		bill missed → a 400`},
+		INSERT INTO jobs SELECT id + 500, n, account, at FROM jobs; DELETE FROM jobs WHERE id < 500 → a 400 !taken_back
+		SELECT → a 400 !taken_back
+		UPDATE jobs SET ok = id <> 501 → a 300 !taken_back
+		rebill jobs:2 → a 400 !taken_back
+		SELECT → a 400 !taken_back`},
 	"columns get other types": {lines: `
 		` + fourJobs + ` → a 400
 		ALTER TABLE jobs ALTER at TYPE timestamptz(0) → a 400

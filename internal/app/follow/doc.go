@@ -18,6 +18,7 @@
 //   - What may have been billed before is never billed without a person. Upkeep notes each row's bill in
 //     weir.billed_rows, and an inserted row that is found there waits. Only an event of the last hour isn't looked up:
 //     Upkeep sees its usage come again, and that makes the comparison due, which takes the second bill back.
+//     So it does for a copy under a new key, unless that is over three days old, and so waits.
 //
 // SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
 package follow

@@ -45,7 +45,7 @@ var burstStories = map[string]struct {
 		}, result: "a 1000 !taken_back"},
 	"rows are copied to new ids": {
 		steps:  []string{burst, `INSERT INTO jobs SELECT -id, n, account, at FROM jobs; DELETE FROM jobs WHERE id > 0`},
-		result: "a 200000 !missed"},
+		result: "a 100000 !taken_back"},
 	"rows of one time get new ids unseen": {
 		steps: []string{burstAtOnce, `unseen UPDATE jobs SET id = -id, n = n + id % 2`}, result: "a 100000 !missed"},
 	"offered rows change again": {

@@ -10,6 +10,7 @@
 --   reinserted        a repriced row was deleted and inserted again. Its value is what it has cost since
 --   maybe_repeated    a repriced row was billed twice its value, and nothing tells whether it was inserted again
 --   copied_row        the row has vanished, and was billed again under another key
+--   maybe_copied      the same, unless that other row is new usage
 --   differs           nothing explains it
 CREATE UNLOGGED TABLE weir.row_differences (
     pass       uuid NOT NULL,

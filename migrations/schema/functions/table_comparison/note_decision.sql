@@ -13,6 +13,9 @@ BEGIN
     ELSIF reading ->> 'kind' IN ('sum', 'count', 'span') AND (NOT bill OR w.reason IN ('missed', 'before_upgrade')) THEN
         INSERT INTO weir.row_notes (meter, key, row_at, note)
         VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, CASE WHEN bill THEN 'priced' ELSE 'decided' END);
+    ELSIF reading ->> 'kind' IN ('sum', 'count') AND w.reason = 'loaded' THEN
+        INSERT INTO weir.row_notes (meter, key, row_at, note)
+        VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, 'approved');
     END IF;
 END
 $function$;

@@ -3,6 +3,8 @@
 --
 -- An event may have been billed twice if its new usage equals all that it had before, as in 60, 40, 100. Only the
 -- comparison can tell that from a row that has doubled, so weir.audits gets the first such time since its last pass.
+-- The same goes for three events with the time, tenant and value of earlier ones, which may have been deleted. Times
+-- without microseconds recur by chance, so such an event must also be over a minute late.
 CREATE OR REPLACE FUNCTION weir.remember_billed_rows(portion integer)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -18,6 +20,7 @@ DECLARE
     running   xid8[]; -- earlier ones that haven't ended
     goal      pg_snapshot;
     forgotten int;
+    latest    timestamptz; -- no remembered event is later
 BEGIN
     DELETE FROM weir.billed_rows WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.billed_rows WHERE at < horizon ORDER BY at LIMIT portion));
@@ -40,6 +43,8 @@ BEGIN
     running := ARRAY(SELECT x FROM (SELECT pg_snapshot_xip(present) UNION SELECT pg_current_xact_id_if_assigned()) r (x)
                       WHERE x < next_xact ORDER BY x);
     goal := format('%s:%s:%s', coalesce(running[1], next_xact), next_xact, array_to_string(running, ','));
+
+    SELECT max(at) INTO latest FROM weir.billed_rows WHERE at < 'infinity';
 
     WITH fresh AS MATERIALIZED (
         SELECT meter, key, at, tenant_key, value, xact, inserted_at, place
@@ -75,13 +80,30 @@ BEGIN
           FROM (SELECT at, row_hash, source, meter, -value AS change, inserted_at, place FROM entries WHERE is_compared
                  UNION ALL
                 SELECT at, row_hash, NULL, NULL, value, 'infinity', NULL FROM remembered) steps
+    ), events AS MATERIALIZED (
+        SELECT at, row_hash, hashtext(meter || ' ' || tenant_key) AS tenant_hash, value, source, meter, inserted_at,
+               at <> inserted_at AND (at <> date_trunc('milliseconds', at) OR at < inserted_at - interval '1 min') AS may_be_copy
+          FROM entries
+         WHERE is_compared AND value > 0
+    ), twins AS (
+        SELECT min(source) AS source, min(meter) AS meter, count(*) FILTER (WHERE may_be_copy) AS events
+          FROM (TABLE events
+                 UNION ALL -- a sample will do, where a whole day's rows have one time
+                SELECT b.at, b.row_hash, b.tenant_hash, b.value, NULL, NULL, '-infinity', false
+                  FROM (SELECT at, count(*) AS events FROM events WHERE may_be_copy AND at <= latest GROUP BY at) times,
+                       LATERAL (SELECT * FROM weir.billed_rows WHERE at = times.at LIMIT times.events + 20) b) old_and_new
+         GROUP BY at, tenant_hash, value
+        HAVING min(row_hash) < max(row_hash) AND min(inserted_at) < max(inserted_at) FILTER (WHERE may_be_copy)
     ), suspected AS (
         INSERT INTO weir.audits AS a (kind, next_at, at)
-        SELECT concat_ws('/', 'surplus', source, meter), now(), clock_timestamp()
-          FROM (SELECT DISTINCT source, meter FROM unwound WHERE value > 0 AND value = before) repeats
+        SELECT concat_ws('/', sign, source, meter), now(), clock_timestamp()
+          FROM (SELECT DISTINCT 'surplus' AS sign, source, meter FROM unwound WHERE value > 0 AND value = before
+                 UNION ALL
+                SELECT 'twins', source, meter FROM twins GROUP BY source, meter HAVING sum(events) >= 3) repeats
             ON CONFLICT (kind) DO UPDATE
            SET at = excluded.at, result = json_build_object('before', a.at)
-         WHERE a.at <= (SELECT max(began_at) FROM weir.comparisons c WHERE concat_ws('/', 'surplus', c.source, c.meter) = a.kind)
+         WHERE a.at <= (SELECT max(began_at) FROM weir.comparisons c
+                         WHERE concat_ws('/', split_part(a.kind, '/', 1), c.source, c.meter) = a.kind)
     ), removed AS (
         SELECT max(newest) AS newest FROM weir.usage_partitions WHERE emptied_at IS NOT NULL AND newest > reached.caught_up_at
     )
