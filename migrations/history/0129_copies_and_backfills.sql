@@ -1,6 +1,8 @@
 -- +goose Up
 
 -- +goose StatementBegin
+ALTER TABLE weir.followed_meters ADD COLUMN IF NOT EXISTS backfilled_to timestamp with time zone;
+
 -- Marks the vanished rows of a pass that were billed again under new keys, as when a table is refilled from a file.
 --
 -- A twin has the time, tenant and value of a vanished row, was billed later, and is in the table. Chance makes twins
@@ -193,6 +195,153 @@ BEGIN
 END
 $function$;
 
+-- Applies one entry of usage.tables, and reports whether that has changed anything. Only then it locks the table.
+CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    shared   jsonb := jsonb_path_query_first(mappings, '$.*');
+    target   regclass := shared ->> 'table';
+    spans    boolean := shared ->> 'kind' = 'span';
+    attached boolean := EXISTS (SELECT FROM weir.views WHERE mark = 'weir_xact' AND target = ANY (tables));
+    changed  boolean := attached;
+    key_index oid; -- NULL: the primary key
+    keys     text;
+    given    record;
+    was      weir.followed_meters;
+    m        weir.followed_meters;
+    since    timestamptz;
+    ahead    timestamptz; -- of the latest event that is recorded, which may lie in the future
+    renamed  text; -- a pattern for quotes, and for the old and new names of columns
+BEGIN
+    PERFORM set_config('TimeZone', shared ->> 'zone', true);
+    -- The counter of a period goes by a unique key with that period, which stays if the row returns under a new id.
+    SELECT indexrelid INTO key_index
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL AND indnatts = indnkeyatts
+     GROUP BY indexrelid, indisprimary
+    HAVING bool_or(weir.mentions(shared ->> 'period_start', attname)) AND bool_and(attgenerated <> 'v')
+       AND bool_and(attnotnull OR weir.mentions(concat_ws(' ', shared ->> 'period_start', shared ->> 'tenant'), attname))
+     ORDER BY indisprimary, indexrelid::regclass::text
+     LIMIT 1;
+    -- A text in the key may be an address or a secret.
+    SELECT string_agg(format(CASE WHEN attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]) THEN '%I'
+                                  ELSE 'md5(to_json(%I)::text)' END, attname), ', ' ORDER BY array_position(indkey, attnum))
+      INTO keys
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND coalesce(indexrelid = key_index, indisprimary);
+    IF EXISTS (SELECT FROM weir.unseen_writes(target)) THEN
+        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/billing/following.md', target;
+    ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
+        RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
+    END IF;
+
+    IF shared ->> 'kind' NOT LIKE '%counters'
+       AND EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping <> mappings -> meter) THEN
+        SELECT greatest(max(at), (SELECT max(last_at) FROM weir.windows
+                                   WHERE mappings ? meter AND date_bin('1 hour', from_at, '2000-01-01Z') > now() - interval '2 days'))
+               + '1 us' INTO ahead
+          FROM weir.usage
+         WHERE mappings ? meter AND xact >= (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = 'usage');
+    END IF;
+    FOR given IN SELECT * FROM jsonb_each(mappings) LOOP
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (name, given.key) RETURNING * INTO was;
+        m := was;
+        m.source := name;
+        m.meter := given.key;
+        m.mapping := given.value;
+        m.relation := target;
+        m.special := weir.special_columns(m.mapping);
+        IF (m.mapping, m.special) IS DISTINCT FROM (was.mapping, was.special) OR was.misread IS NOT NULL THEN
+            BEGIN
+                m.resolved := weir.resolve_mapping(m.mapping);
+                m.misread := NULL;
+            EXCEPTION WHEN SQLSTATE 'WR001' THEN
+                IF m.mapping IS DISTINCT FROM was.mapping THEN
+                    RAISE EXCEPTION '%', SQLERRM;
+                END IF;
+                m.misread := SQLERRM; -- settings that are in use stay, and weir doctor fails
+            END;
+        END IF;
+        m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
+                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', weir.mapping_sql(m) ->> 'at')));
+        IF shared ->> 'kind' = 'period_counters' THEN -- each period of a row has its own key, as in quotas:7@2026-03-01T00:00:00
+            m.row_key := format(
+                E'concat(left(concat_ws('':'', %L, %s), 230), ''@'', to_char((%s\n)::timestamptz, ''YYYY-MM-DD"T"HH24:MI:SS''))', name,
+                coalesce(keys, format(E'md5(concat(weir_tenant, (%s\n)::jsonb))', weir.mapping_sql(m) ->> 'dimensions')),
+                weir.mapping_sql(m) ->> 'period_start');
+        END IF;
+        SELECT jsonb_object_agg(attname, attnum) INTO m.columns
+          FROM pg_attribute, weir.mapping_pieces(weir.mapping_sql(m) || jsonb_build_object('id', keys))
+         WHERE attrelid = target AND attnum > 0 AND weir.mentions(sql, attname);
+        EXECUTE weir.readings_sql(ARRAY[m], format('(TABLE %s LIMIT 0)', target));
+        IF (m.mapping, m.resolved, m.row_key) IS DISTINCT FROM (was.mapping, was.resolved, was.row_key)
+           OR NOT weir.is_followed(m) THEN
+            changed := true;
+            since := CASE WHEN NOT attached AND m.mapping -> 'since' IS DISTINCT FROM was.mapping -> 'since'
+                          THEN m.mapping ->> 'since' END;
+            IF since < coalesce(was.began, 'infinity') THEN
+                m.began := since;
+                IF since < now() THEN
+                    m.backfilled_to := greatest(was.backfilled_to, least(was.began, clock_timestamp()));
+                END IF;
+                m.unread := range_merge(tstzrange(since, was.began), coalesce(was.unread, 'empty'));
+                m.trusted_at := CASE WHEN was.unread IS NULL
+                    AND NOT EXISTS (SELECT FROM weir.windows WHERE meter = m.meter AND last_at <@ m.unread)
+                    AND NOT EXISTS (SELECT FROM weir.usage WHERE meter = m.meter AND at <@ m.unread) THEN now() END;
+            END IF;
+            EXECUTE format('LOCK %s IN %s EXCLUSIVE MODE', target,
+                           CASE WHEN attached THEN 'ACCESS' ELSE 'SHARE ROW' END);
+            IF m.began IS NULL THEN -- after the newest row, if that is quick to find
+                EXECUTE format(E'SELECT CASE WHEN count(*) = 50000 THEN $1 ELSE least($1, coalesce(max(coalesce(%s,
+                                 (%s\n)::timestamptz)) + ''1 us'', ''-infinity'')) END FROM (TABLE %s LIMIT $2) %I',
+                               shared ->> 'until', shared ->> 'at', target, (parse_ident(shared ->> 'table'))[2])
+                   INTO m.began
+                  USING clock_timestamp(), CASE WHEN shared ->> 'kind' LIKE '%counters' THEN 0 ELSE 50000 END;
+            END IF;
+            IF spans OR was.digest IS NOT NULL AND NOT weir.is_followed(was) THEN
+                m.unread := tstzrange(least(lower(m.unread), m.mapped_from), NULL);
+                m.trusted_at := CASE WHEN spans AND since IS NOT NULL AND was.began > now() - interval '90 days'
+                                     THEN m.trusted_at
+                                     WHEN was.began IS NULL THEN CASE WHEN since IS NULL THEN now() ELSE m.trusted_at END END;
+            END IF;
+            SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
+              FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
+             WHERE a.key <> b.key;
+            IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since}'::text[])
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g'))
+               OR shared ->> 'kind' = 'period_counters' AND m.row_key <> was.row_key THEN -- its shares may have other keys
+                m.mapped_from := clock_timestamp();
+                m.remapped_at := greatest(clock_timestamp(), ahead);
+                m.earlier := to_jsonb(was) - 'earlier';
+                m.shared_from := NULL;
+            ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
+                m.mapped_from := m.began;
+            END IF;
+            IF since IS NOT NULL AND greatest(since, was.began) < m.remapped_at AND NOT spans THEN
+                m.admitted := tstzrange(greatest(since, was.began), m.remapped_at);
+            END IF;
+        END IF;
+        INSERT INTO weir.followed_meters SELECT m.*;
+    END LOOP;
+    IF attached THEN
+        PERFORM weir.convert_attachment(name, target);
+    END IF;
+    IF EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+                WHERE p.oid = to_regproc('weir.table_' || name) AND proowner <> nspowner) THEN
+        changed := true;
+    END IF;
+    IF changed THEN
+        PERFORM weir.create_triggers(name, target);
+    END IF;
+    RETURN changed;
+END
+$function$;
+
 -- Notes that a person has billed or dismissed usage that was set aside, so that the comparison doesn't offer it again.
 CREATE OR REPLACE FUNCTION weir.note_decision(w weir.waiting_usage, bill boolean)
  RETURNS void
@@ -214,6 +363,40 @@ BEGIN
     END IF;
 END
 $function$;
+
+-- Returns the tables in which the application has lately recorded usage of a meter that an entry of usage.tables is about
+-- to feed too. event is the meter's name in outbox rows, or NULL if weir doesn't send the meter. Usage from before since
+-- is no repeat, but a since that is still to come doesn't show whether the application will stop.
+--
+-- Only the latest rows are read, so that the time doesn't grow with the history.
+CREATE OR REPLACE FUNCTION weir.other_feeds(meter_name text, event text, since timestamp with time zone, entry text)
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    sources constant text[] := entry || ARRAY(SELECT source::text FROM weir.followed_meters);
+    used_from constant timestamptz := CASE WHEN since <= now() THEN since ELSE '-infinity' END;
+BEGIN
+    IF EXISTS (SELECT FROM weir.followed_meters WHERE (source, meter) = (entry, meter_name)) THEN
+        RETURN;
+    END IF;
+    IF EXISTS (SELECT FROM (SELECT meter, key, value, at, inserted_at FROM weir.usage ORDER BY xact DESC LIMIT 200000) latest
+                WHERE meter = meter_name AND value > 0 AND at >= used_from AND inserted_at > now() - interval '1 day'
+                  AND split_part(coalesce(key, ''), ':', 1) <> ALL (sources)) THEN
+        RETURN NEXT 'weir.usage';
+    END IF;
+    IF event IS NOT NULL
+       AND EXISTS (SELECT FROM (SELECT subject_kind, payload, inserted_at FROM weir.outbox ORDER BY id DESC LIMIT 200000) latest
+                    WHERE payload ->> 'meter' = event AND payload ? 'customer'
+                      AND subject_kind NOT IN ('window', 'window_copy', 'carry', 'threshold', 'adjustment')
+                      AND inserted_at >= greatest(used_from, now() - interval '1 day')) THEN
+        RETURN NEXT 'weir.outbox';
+    END IF;
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.other_feeds(text,text,timestamp with time zone,text) FROM PUBLIC;
 
 -- Adds a portion of the new usage of followed tables to weir.billed_rows, and forgets old events. It reports whether
 -- more is left. The caller must have locked weir.followed_meters, so that no usage is added twice.
@@ -370,6 +553,52 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.take_back_copies(weir.followed_meters,weir.comparisons) FROM PUBLIC;
 
+-- Lists what weir.configure would end, replace or bill twice. A row with a source stands for a meter that it would remove.
+CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
+ RETURNS TABLE(change text, source text, meter text)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_column
+BEGIN
+    -- An entry's name is part of its rows' keys.
+    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
+                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
+      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
+     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
+       AND tgrelid = to_regclass(value -> meter ->> 'table');
+    IF FOUND THEN
+        RAISE EXCEPTION '%', change;
+    END IF;
+    RETURN QUERY
+    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
+      FROM weir.followed_meters
+     WHERE settings ? 'tables'
+       AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
+           IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
+     UNION
+    SELECT format('Bill %s from %s, although the application has also written its usage to %s within a day. If those '
+                  'are the same events, each is billed twice: let the application record only the events before some '
+                  'time, and give the meter that time as its since. Confirm only if no event is in both.',
+                  m.key, m.value ->> 'table', other), NULL, NULL
+      FROM jsonb_each(settings -> 'tables') t, jsonb_each(t.value) m,
+           weir.other_feeds(m.key, settings #>> ARRAY['events', m.key], (m.value ->> 'since')::timestamptz, t.key) other
+     WHERE m.value ->> 'kind' NOT IN ('max', 'unique', 'last', 'time_weighted') -- a repeat changes no peak or level
+     UNION
+    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
+                  substr(view, 8), t #>> '{}'), NULL, NULL
+      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
+     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
+     UNION
+    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
+           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
+      FROM pg_views
+     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
+     ORDER BY 1;
+END
+$function$;
+
 -- Removes what the comparison no longer needs. The triggers write notes even while it is turned off.
 CREATE OR REPLACE FUNCTION weir.trim_comparisons()
  RETURNS void
@@ -419,6 +648,43 @@ DELETE FROM weir.comparisons c
  WHERE pass IS NULL AND (source, meter) NOT IN (SELECT source, meter FROM weir.followed_meters)
    AND NOT EXISTS (SELECT FROM weir.repeated_usage t WHERE (t.source, t.meter) = (c.source, c.meter));
 SELECT weir.forget_deleted_counters();
+$function$;
+
+CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
+ RETURNS TABLE(change text, source text, meter text)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+#variable_conflict use_column
+BEGIN
+    -- An entry's name is part of its rows' keys.
+    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
+                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
+      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
+     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
+       AND tgrelid = to_regclass(value -> meter ->> 'table');
+    IF FOUND THEN
+        RAISE EXCEPTION '%', change;
+    END IF;
+    RETURN QUERY
+    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
+      FROM weir.followed_meters
+     WHERE settings ? 'tables'
+       AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
+           IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
+     UNION
+    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
+                  substr(view, 8), t #>> '{}'), NULL, NULL
+      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
+     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
+     UNION
+    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
+           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
+      FROM pg_views
+     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
+     ORDER BY 1;
+END
 $function$;
 
 DROP ROUTINE IF EXISTS weir.take_back_copies(weir.followed_meters,weir.comparisons);
@@ -516,6 +782,8 @@ BEGIN
 END
 $function$;
 
+DROP ROUTINE IF EXISTS weir.other_feeds(text,text,timestamp with time zone,text);
+
 CREATE OR REPLACE FUNCTION weir.note_decision(w weir.waiting_usage, bill boolean)
  RETURNS void
  LANGUAGE plpgsql
@@ -531,6 +799,149 @@ BEGIN
         INSERT INTO weir.row_notes (meter, key, row_at, note)
         VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, CASE WHEN bill THEN 'priced' ELSE 'decided' END);
     END IF;
+END
+$function$;
+
+CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    shared   jsonb := jsonb_path_query_first(mappings, '$.*');
+    target   regclass := shared ->> 'table';
+    spans    boolean := shared ->> 'kind' = 'span';
+    attached boolean := EXISTS (SELECT FROM weir.views WHERE mark = 'weir_xact' AND target = ANY (tables));
+    changed  boolean := attached;
+    key_index oid; -- NULL: the primary key
+    keys     text;
+    given    record;
+    was      weir.followed_meters;
+    m        weir.followed_meters;
+    since    timestamptz;
+    ahead    timestamptz; -- of the latest event that is recorded, which may lie in the future
+    renamed  text; -- a pattern for quotes, and for the old and new names of columns
+BEGIN
+    PERFORM set_config('TimeZone', shared ->> 'zone', true);
+    -- The counter of a period goes by a unique key with that period, which stays if the row returns under a new id.
+    SELECT indexrelid INTO key_index
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL AND indnatts = indnkeyatts
+     GROUP BY indexrelid, indisprimary
+    HAVING bool_or(weir.mentions(shared ->> 'period_start', attname)) AND bool_and(attgenerated <> 'v')
+       AND bool_and(attnotnull OR weir.mentions(concat_ws(' ', shared ->> 'period_start', shared ->> 'tenant'), attname))
+     ORDER BY indisprimary, indexrelid::regclass::text
+     LIMIT 1;
+    -- A text in the key may be an address or a secret.
+    SELECT string_agg(format(CASE WHEN attname = 'id' OR atttypid = ANY ('{int2,int4,int8,uuid}'::regtype[]) THEN '%I'
+                                  ELSE 'md5(to_json(%I)::text)' END, attname), ', ' ORDER BY array_position(indkey, attnum))
+      INTO keys
+      FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+     WHERE indrelid = target AND coalesce(indexrelid = key_index, indisprimary);
+    IF EXISTS (SELECT FROM weir.unseen_writes(target)) THEN
+        RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/billing/following.md', target;
+    ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
+        RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
+    END IF;
+
+    IF shared ->> 'kind' NOT LIKE '%counters'
+       AND EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping <> mappings -> meter) THEN
+        SELECT greatest(max(at), (SELECT max(last_at) FROM weir.windows
+                                   WHERE mappings ? meter AND date_bin('1 hour', from_at, '2000-01-01Z') > now() - interval '2 days'))
+               + '1 us' INTO ahead
+          FROM weir.usage
+         WHERE mappings ? meter AND xact >= (SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = 'usage');
+    END IF;
+    FOR given IN SELECT * FROM jsonb_each(mappings) LOOP
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (name, given.key) RETURNING * INTO was;
+        m := was;
+        m.source := name;
+        m.meter := given.key;
+        m.mapping := given.value;
+        m.relation := target;
+        m.special := weir.special_columns(m.mapping);
+        IF (m.mapping, m.special) IS DISTINCT FROM (was.mapping, was.special) OR was.misread IS NOT NULL THEN
+            BEGIN
+                m.resolved := weir.resolve_mapping(m.mapping);
+                m.misread := NULL;
+            EXCEPTION WHEN SQLSTATE 'WR001' THEN
+                IF m.mapping IS DISTINCT FROM was.mapping THEN
+                    RAISE EXCEPTION '%', SQLERRM;
+                END IF;
+                m.misread := SQLERRM; -- settings that are in use stay, and weir doctor fails
+            END;
+        END IF;
+        m.row_key := format('left(concat_ws('':'', %L, %s), 240)', name,
+                            coalesce(keys, format(E'extract(epoch FROM (%s\n)::timestamptz)', weir.mapping_sql(m) ->> 'at')));
+        IF shared ->> 'kind' = 'period_counters' THEN -- each period of a row has its own key, as in quotas:7@2026-03-01T00:00:00
+            m.row_key := format(
+                E'concat(left(concat_ws('':'', %L, %s), 230), ''@'', to_char((%s\n)::timestamptz, ''YYYY-MM-DD"T"HH24:MI:SS''))', name,
+                coalesce(keys, format(E'md5(concat(weir_tenant, (%s\n)::jsonb))', weir.mapping_sql(m) ->> 'dimensions')),
+                weir.mapping_sql(m) ->> 'period_start');
+        END IF;
+        SELECT jsonb_object_agg(attname, attnum) INTO m.columns
+          FROM pg_attribute, weir.mapping_pieces(weir.mapping_sql(m) || jsonb_build_object('id', keys))
+         WHERE attrelid = target AND attnum > 0 AND weir.mentions(sql, attname);
+        EXECUTE weir.readings_sql(ARRAY[m], format('(TABLE %s LIMIT 0)', target));
+        IF (m.mapping, m.resolved, m.row_key) IS DISTINCT FROM (was.mapping, was.resolved, was.row_key)
+           OR NOT weir.is_followed(m) THEN
+            changed := true;
+            since := CASE WHEN NOT attached AND m.mapping -> 'since' IS DISTINCT FROM was.mapping -> 'since'
+                          THEN m.mapping ->> 'since' END;
+            IF since < coalesce(was.began, 'infinity') THEN
+                m.began := since;
+                m.unread := range_merge(tstzrange(since, was.began), coalesce(was.unread, 'empty'));
+                m.trusted_at := CASE WHEN was.unread IS NULL
+                    AND NOT EXISTS (SELECT FROM weir.windows WHERE meter = m.meter AND last_at <@ m.unread)
+                    AND NOT EXISTS (SELECT FROM weir.usage WHERE meter = m.meter AND at <@ m.unread) THEN now() END;
+            END IF;
+            EXECUTE format('LOCK %s IN %s EXCLUSIVE MODE', target,
+                           CASE WHEN attached THEN 'ACCESS' ELSE 'SHARE ROW' END);
+            IF m.began IS NULL THEN -- after the newest row, if that is quick to find
+                EXECUTE format(E'SELECT CASE WHEN count(*) = 50000 THEN $1 ELSE least($1, coalesce(max(coalesce(%s,
+                                 (%s\n)::timestamptz)) + ''1 us'', ''-infinity'')) END FROM (TABLE %s LIMIT $2) %I',
+                               shared ->> 'until', shared ->> 'at', target, (parse_ident(shared ->> 'table'))[2])
+                   INTO m.began
+                  USING clock_timestamp(), CASE WHEN shared ->> 'kind' LIKE '%counters' THEN 0 ELSE 50000 END;
+            END IF;
+            IF spans OR was.digest IS NOT NULL AND NOT weir.is_followed(was) THEN
+                m.unread := tstzrange(least(lower(m.unread), m.mapped_from), NULL);
+                m.trusted_at := CASE WHEN spans AND since IS NOT NULL AND was.began > now() - interval '90 days'
+                                     THEN m.trusted_at
+                                     WHEN was.began IS NULL THEN CASE WHEN since IS NULL THEN now() ELSE m.trusted_at END END;
+            END IF;
+            SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
+              FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
+             WHERE a.key <> b.key;
+            IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since}'::text[])
+                        WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g'))
+               OR shared ->> 'kind' = 'period_counters' AND m.row_key <> was.row_key THEN -- its shares may have other keys
+                m.mapped_from := clock_timestamp();
+                m.remapped_at := greatest(clock_timestamp(), ahead);
+                m.earlier := to_jsonb(was) - 'earlier';
+                m.shared_from := NULL;
+            ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
+                m.mapped_from := m.began;
+            END IF;
+            IF since IS NOT NULL AND greatest(since, was.began) < m.remapped_at AND NOT spans THEN
+                m.admitted := tstzrange(greatest(since, was.began), m.remapped_at);
+            END IF;
+        END IF;
+        INSERT INTO weir.followed_meters SELECT m.*;
+    END LOOP;
+    IF attached THEN
+        PERFORM weir.convert_attachment(name, target);
+    END IF;
+    IF EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+                WHERE p.oid = to_regproc('weir.table_' || name) AND proowner <> nspowner) THEN
+        changed := true;
+    END IF;
+    IF changed THEN
+        PERFORM weir.create_triggers(name, target);
+    END IF;
+    RETURN changed;
 END
 $function$;
 
@@ -661,4 +1072,6 @@ BEGIN
      WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at) AND d.offered IS NULL;
 END
 $function$;
+
+ALTER TABLE weir.followed_meters DROP COLUMN IF EXISTS backfilled_to;
 -- +goose StatementEnd

@@ -135,8 +135,8 @@ var reasons = map[string]struct {
 	"message_invalid":   {"SQS refuses it", "If it is too large, raise the queue's MaximumMessageSize. Otherwise send a corrected item with weir replace", elsewhere},
 
 	"meter_event_customer_not_found": {words: "Stripe accepted it, and then found no such customer"},
-	machine.CodeUnverified:           {words: "Another copy of the database may have billed it, and the provider's sums can't tell"},
-	machine.CodeAlreadyCounted:       {words: "This database never got it through, but the provider's sum seems to contain it: another copy may have sent it"},
+	machine.CodeUnverified:           {words: "Another copy of the database or another job may have billed it, and the provider's sums can't tell"},
+	machine.CodeAlreadyCounted:       {words: "This database never got it through, but the provider's sum seems to contain it: another copy or job may have sent it"},
 	"attempts_exhausted":             {words: "No attempt got a clear answer"},
 	"horizon_reached":                {words: "No clear answer came while it was safe to send it again"},
 }

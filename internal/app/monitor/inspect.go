@@ -92,16 +92,18 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 			err = errors.Join(err, in.awaitingSums(ctx, o))
 		case machine.CodeAlreadyCounted:
 			in.Add("old.already_counted", health.Bad, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,
-				"this database may be a copy: the provider's sums seem to contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
+				"this database may be a copy, or a `since` covers usage that was reported before: the provider's sums seem to "+
+					"contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
 		default:
-			fix := "if weir show says that the provider has more than weir has sent, it may have that usage from before a restore " +
-				"or a failover: then run weir recover ID --as accepted, and the rest shows as a drift. Releasing such an item bills it " +
-				"twice. Only if this database has never lost commits or run as a copy, release them all: " + recoverAll + " --as pending"
+			fix := "if weir show says that the provider has more than weir has sent, it may have that usage from before a restore, " +
+				"a failover or a `since`: then run weir recover ID --as accepted, and the rest shows as a drift. Releasing such an item bills it " +
+				"twice. Only if this database has never lost commits or run as a copy, and no other installation or " +
+				"job has reported that usage, release them all: " + recoverAll + " --as pending"
 			if strings.Contains(o.Example, reconcile.ErrDenied.Error()) {
 				fix = "if the key may read the sums by now, run the following without --as, which decides by them; or, " + fix
 			}
 			in.Add("old.unclear", health.Bad, fix,
-				"lane %s holds %s, since the provider's sums couldn't tell whether another copy of this database has billed them (at that time: %s)",
+				"lane %s holds %s, since the provider's sums couldn't tell whether another copy of this database or another job has billed them (at that time: %s)",
 				o.Lane, items, o.Example)
 		}
 	}

@@ -84,6 +84,8 @@ type conditions struct {
 	now         time.Time // by the database's clock
 	nameProblem string    // why another database may have this one's name, as in weir.windows.held; "": none has
 	copies      bool      // a cutover asks for copies of items
+
+	backfilledTo map[string]time.Time // by meter, as in weir.followed_meters
 }
 
 const conditionsSQL = `
@@ -91,7 +93,8 @@ SELECT now(),
        coalesce((SELECT CASE WHEN twin IS NOT NULL THEN 'same_name' WHEN checked_as IS DISTINCT FROM label THEN 'name_unchecked' END
                    FROM weir.cursors, current_setting('weir.label', true) label
                   WHERE source = 'usage' AND label <> ''), ''),
-       EXISTS (SELECT FROM weir.cutovers WHERE copy IS NOT NULL)`
+       EXISTS (SELECT FROM weir.cutovers WHERE copy IS NOT NULL),
+       (SELECT json_object_agg(meter, backfilled_to ORDER BY backfilled_to) FROM weir.followed_meters WHERE backfilled_to IS NOT NULL)`
 
 // emission is what a call of emitDue has done.
 type emission struct {
@@ -102,7 +105,7 @@ type emission struct {
 // emitDue emits at most limit windows, and adds their items to done. Its last statements stay queued.
 func emitDue(ctx context.Context, tx *store.Pipeline, a store.Aside, modes string, limit int, done *Summary) (took emission, err error) {
 	var c conditions
-	tx.Queue("read the cursor", conditionsSQL).Scan(&c.now, &c.nameProblem, &c.copies)
+	tx.Queue("read the cursor", conditionsSQL).Scan(&c.now, &c.nameProblem, &c.copies, &c.backfilledTo)
 	due, err := lockDue(ctx, tx, a, modes, limit)
 	if err != nil {
 		return emission{}, err

@@ -32,9 +32,29 @@ func (i *windowItem) usage() string {
 	return "{" + fields + "}"
 }
 
-// possibleSince returns since when another copy of the database may have made the same item.
-func (i *windowItem) possibleSince() time.Time {
+// stripeForgets is beyond the day for which Stripe knows an identifier.
+const stripeForgets = 25 * time.Hour
+
+// isBackfill reports whether the item bills rows that a table had before weir followed it. Of the hour in which that
+// began, only the first item does.
+func (i *windowItem) isBackfill(c conditions) bool {
 	w := i.window
+	end := c.backfilledTo[w.meter]
+	if w.isLevel() || !i.value.IsPositive() || !w.firstAt.Before(end) {
+		return false
+	}
+	return w.revision == 0 || w.lastAt.Before(end)
+}
+
+// possibleSince returns since when another copy of the database may have made the same item.
+//
+// An earlier installation or another job may have reported a backfill under other identifiers. So it is old at once,
+// and the provider's sums must clear it.
+func (i *windowItem) possibleSince(c conditions) time.Time {
+	w := i.window
+	if i.isBackfill(c) {
+		return earlierOf(w.firstAt, c.now.Add(-stripeForgets))
+	}
 	if w.wasHeld { // the other copy may not have held it
 		return earlierOf(w.lastAt, w.nextAt)
 	}
@@ -118,28 +138,28 @@ func enqueue(ctx context.Context, tx *store.Pipeline, items []*windowItem, c con
 	if c.copies {
 		tx.Queue("enqueue copies", enqueueCopiesSQL, columns...)
 	}
-	if !slices.ContainsFunc(items, func(i *windowItem) bool { return i.isOverdue(c.now) }) {
+	if !slices.ContainsFunc(items, func(i *windowItem) bool { return i.isOverdue(c) }) {
 		return nil
 	}
 	if err := tx.Await(ctx); err != nil {
 		return err
 	}
-	return backdate(ctx, tx, items, ids, c.now)
+	return backdate(ctx, tx, items, ids, c)
 }
 
 // longOverdue is from when on it matters that an item could have been made earlier.
 const longOverdue = 15 * time.Minute
 
-func (i *windowItem) isOverdue(now time.Time) bool { return now.Sub(i.possibleSince()) > longOverdue }
+func (i *windowItem) isOverdue(c conditions) bool { return c.now.Sub(i.possibleSince(c)) > longOverdue }
 
 // backdate records which of the items another copy of the database may have made, and sent, a while ago.
-func backdate(ctx context.Context, tx *store.Pipeline, items []*windowItem, ids []int64, now time.Time) error {
+func backdate(ctx context.Context, tx *store.Pipeline, items []*windowItem, ids []int64, c conditions) error {
 	var overdue []int64
 	var since []time.Time
 	for i, item := range items {
-		if item.isOverdue(now) {
+		if item.isOverdue(c) {
 			overdue = append(overdue, ids[i])
-			since = append(since, item.possibleSince())
+			since = append(since, item.possibleSince(c))
 		}
 	}
 	return machine.Backdate(ctx, tx, overdue, since)

@@ -89,6 +89,9 @@ BEGIN
                           THEN m.mapping ->> 'since' END;
             IF since < coalesce(was.began, 'infinity') THEN
                 m.began := since;
+                IF since < now() THEN
+                    m.backfilled_to := greatest(was.backfilled_to, least(was.began, clock_timestamp()));
+                END IF;
                 m.unread := range_merge(tstzrange(since, was.began), coalesce(was.unread, 'empty'));
                 m.trusted_at := CASE WHEN was.unread IS NULL
                     AND NOT EXISTS (SELECT FROM weir.windows WHERE meter = m.meter AND last_at <@ m.unread)

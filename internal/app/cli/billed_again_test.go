@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+const (
+	keyedCalls    = `CREATE TABLE calls (id serial PRIMARY KEY, tokens int DEFAULT 10, account text DEFAULT 'cus_a', at timestamptz DEFAULT now())`
+	recordedCalls = "usage:\n  meters: {tokens: {}}\n"
+)
+
+// followedCalls returns settings whose meter has further fields in the table's entry.
+func followedCalls(fields string) string {
+	return recordedCalls + "  tables: {calls: {tenant: account, at: at, meters: {tokens: {" + fields + "}}}}\n"
+}
+
+func sinceField(t time.Time) string { return "since: " + t.UTC().Format(time.RFC3339Nano) }
+
+// The table is so large that its last comparison has used up the budget for the next hours.
+func TestReloadedFreshRowsAreInvoicedOnce(t *testing.T) {
+	pgtest.Long(t)
+	for name, c := range map[string]struct{ latest, remove, waiting string }{
+		"truncated":     {`date_trunc('second', now()) + '1 us'`, `TRUNCATE calls`, "0"},
+		"deleted":       {`date_trunc('second', now()) + '1 us'`, `DELETE FROM calls`, "0"},
+		"whole seconds": {`date_trunc('second', now())`, `DELETE FROM calls`, "300"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newMonthlyPayer(t, keyedCalls, followedCalls(""))
+			s.db.Exec(t, `INSERT INTO calls (at) SELECT `+c.latest+` - i * interval '30 s' FROM generate_series(1, 300) i`)
+			s.run("run", "--once", "--flush").wants(exitOK)
+			s.db.Exec(t, `CREATE TABLE backup AS TABLE calls;`+c.remove)
+			s.run("run", "--once").wants(exitOK)
+			s.db.Exec(t, `UPDATE weir.comparisons
+			                 SET pages = 1000000, took = '1 min', began_at = began_at - interval '10 min', compared_at = compared_at - interval '10 min'`)
+
+			s.db.Exec(t, `INSERT INTO calls (tokens, account, at) SELECT tokens, account, at FROM backup`)
+			s.run("run", "--once", "--flush")
+			s.has(c.waiting, `SELECT count(*)::text FROM weir.waiting_usage WHERE reason = 'loaded'`)
+			s.invoicedAtTheMonthsEnd("a[{3000}]")
+		})
+	}
+}
+
+// The first installation bills 3,000 tokens. 50 more are used in an hour without weir, and 7 after its return.
+func TestReinstallWithSinceBillsOnlyTheGap(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, keyedCalls, followedCalls(""))
+	s.db.Exec(t, `INSERT INTO calls (at) SELECT now() - interval '5 hours' - i % 3 * interval '1 day' FROM generate_series(1, 300) i`)
+	s.run("run", "--once", "--flush").wants(exitOK)
+	var removal struct{ Token string }
+	s.run("migrate", "remove", "--json").json(&removal)
+	s.run("migrate", "remove", "--yes", "--token", removal.Token).wants(exitOK)
+	s.db.Exec(t, `INSERT INTO calls (tokens, at) VALUES (50, now() - interval '2 hours')`)
+	s.sandbox.Advance(25 * time.Hour) // Stripe forgets the identifiers
+
+	configure(t, s.cli, followedCalls(sinceField(s.zero)))
+	s.run("migrate", "up").wants(exitOK)
+	s.db.Exec(t, `INSERT INTO calls (tokens) VALUES (7)`)
+	s.run("run", "--once", "--flush")
+	s.run("status").wants(exitOK, "a `since` covers usage that was reported before")
+	s.env = append(s.env, "WEIR_RECONCILE_GRACE=1ms") // stands for the quarter of an hour that recover waits
+	s.confirm("the first installation has sent it", "recover", "--lane", "stripe", "--error", "already_counted").wants(exitOK)
+	s.has("0", `SELECT count(*)::text FROM weir.deliveries WHERE state NOT IN ('accepted', 'confirmed')`)
+	s.invoicedAtTheMonthsEnd("a[{3057}]")
+}
+
+func TestFirstBackfillNeedsNobody(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, keyedCalls, recordedCalls)
+	s.db.Exec(t, `INSERT INTO calls (at) SELECT now() - i * interval '10 min' FROM generate_series(0, 299) i`)
+	configure(t, s.cli, followedCalls(sinceField(s.zero)))
+	s.run("migrate", "up").wants(exitOK)
+	s.run("run", "--once", "--flush").wants(exitOK)
+	s.db.Exec(t, `INSERT INTO calls (tokens) VALUES (7)`)
+	s.run("run", "--once", "--flush").wants(exitOK)
+	s.invoicedAtTheMonthsEnd("a[{3007}]")
+}
+
+func TestTableIsNotFollowedWhileTheApplicationRecords(t *testing.T) {
+	pgtest.Long(t)
+	for table, record := range map[string]string{
+		"weir.usage": `INSERT INTO weir.usage (tenant_key, meter, value) SELECT account, 'tokens', tokens FROM call`,
+		"weir.outbox": `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+			SELECT account, id, 'test', jsonb_build_object('customer', account, 'meter', 'tokens', 'value', tokens::text, 'timestamp', at) FROM call`,
+	} {
+		t.Run(strings.TrimPrefix(table, "weir."), func(t *testing.T) {
+			s := newMonthlyPayer(t, keyedCalls, recordedCalls)
+			call := fmt.Sprintf(`WITH call AS (INSERT INTO calls (tokens) VALUES (1000) RETURNING *) %s`, record)
+			s.db.Exec(t, call)
+			configure(t, s.cli, followedCalls(""))
+			s.run("migrate", "up").wants(exitFindings, "also written its usage to "+table)
+			s.db.Exec(t, call)
+
+			stopped := time.Now() // the application follows the advice
+			s.db.Exec(t, `INSERT INTO calls (tokens) VALUES (1000)`)
+			configure(t, s.cli, followedCalls(sinceField(stopped)))
+			s.run("migrate", "up").wants(exitOK, "Applied")
+			s.run("run", "--once", "--flush").wants(exitOK)
+			s.invoicedAtTheMonthsEnd("a[{3000}]")
+		})
+	}
+}
+
+func TestSecondFeedOfAMeterIsConfirmedOnce(t *testing.T) {
+	c, db, edit := withTables(t, keyedCalls, recordedCalls)
+	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('cus_a', 'tokens', 5)`)
+	edit(recordedCalls, followedCalls(""))
+	confirmMigration(c, "Confirm only if no event is in both")
+	edit("at: at,", "at: at, where: tokens > 0,")
+	c.run("migrate", "up").wants(exitOK, "Applied")
+}
