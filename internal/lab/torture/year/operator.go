@@ -19,7 +19,10 @@ const (
 	deleteRowsSQL = `
 CREATE TABLE public.backup AS SELECT * FROM public.requests WHERE tenant = '` + restorer + `';
 DELETE FROM public.requests WHERE tenant = '` + restorer + `'`
-	restoreRowsSQL = `INSERT INTO public.requests SELECT * FROM public.backup`
+	restoreRowsSQL = `
+INSERT INTO public.requests
+SELECT CASE WHEN created_at > now() - interval '3 hours' THEN -id ELSE id END, tenant, api_key, tokens, created_at
+  FROM public.backup`
 
 	// otherWorkSQL stands for an application's other transactions. Without them, all raw usage lies in one partition,
 	// which is never removed, so the comparison could still see what the restored rows were billed.
@@ -89,6 +92,7 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 			add(0, "rows are deleted", func() error { return w.exec(ctx, deleteRowsSQL) })
 			add(30*time.Minute, "a run without the rows", once)
 			add(time.Hour, "the rows are restored", func() error { return w.exec(ctx, restoreRowsSQL) })
+			add(time.Hour+time.Minute, "a run with the rows", once)
 		case Repeat:
 			add(0, "an event is enqueued", func() error { return w.exec(ctx, enqueueSQL, w.lane(), at) })
 			add(time.Minute, "a run with the event", once)

@@ -20,7 +20,7 @@ const (
 	MissingMeter Slip = "meter"    // a meter leaves the settings while a level runs, and returns
 	EndedMeter   Slip = "ended"    // it leaves them for good, and its price stays
 	SteadySeats  Slip = "seats"    // nobody records a level again after the first period
-	RestoredRows Slip = "restore"  // a followed table's billed rows are deleted, and restored an hour later
+	RestoredRows Slip = "restore"  // a followed table's billed rows are deleted, and restored an hour later, the fresh ones with new ids
 	Repeat       Slip = "repeat"   // a new deployment repeats an outbox row, and leaves out its mapping_version
 )
 
@@ -140,6 +140,9 @@ func (p *plan) addVictims(slip Slip, k int, at time.Time) {
 		a := p.addSteady(restorer, 0, attached)
 		for i := range time.Duration(300) {
 			a.use(a.meters[0], row{tenant: a.name, at: first.Add(i * 10 * time.Second), value: 10})
+		}
+		for i := range time.Duration(300) {
+			a.use(a.meters[0], row{tenant: a.name, at: at.Add(-time.Hour + i*10*time.Second + time.Microsecond), value: 10})
 		}
 	case Repeat:
 		a := p.addSteady(repeater, 0, "bytes")
