@@ -14,7 +14,8 @@ const (
 	preciseNow = `date_trunc('second', now()) + '1 us'`
 	coarseNow  = `date_trunc('second', now())`
 
-	refill = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup;`
+	refill  = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup;`
+	copyOne = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup WHERE id = $i`
 )
 
 // thirty inserts rows of 100 units, which are two minutes apart.
@@ -39,7 +40,6 @@ func newComparedApp(t *testing.T, tables, entry string) *app {
 }
 
 func TestRefillWithNewIDsIsTakenBackAtOnce(t *testing.T) {
-	const copyOne = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup WHERE id = $i`
 	refills := map[string]func(*app){
 		"at once": func(a *app) { a.exec(`DELETE FROM jobs;` + refill) },
 		"compared while empty": func(a *app) {
@@ -73,8 +73,9 @@ func TestRefillWithNewIDsIsTakenBackAtOnce(t *testing.T) {
 		"one day":       {`INSERT INTO jobs SELECT i, 90 + i % 3 * 10, 'a', ` + coarseNow + ` - interval '5h' FROM generate_series(1, 30) i`, "loaded"},
 	} {
 		for name, refill := range refills {
+			// Among rows of one time, two loads look like a queue, a reused id like a changed row, and half a refill like chance.
 			if rows == "one day" && (name == "twice" || name == "the ids restart" || name == "row by row") {
-				continue // these depend on telling the rows apart
+				continue
 			}
 			t.Run(rows+"/"+name, func(t *testing.T) {
 				if name != "at once" {
@@ -112,6 +113,19 @@ func TestRefillWithinAMinute(t *testing.T) {
 	a.exec(`UPDATE plans SET price = 5; UPDATE jobs SET n = 0 WHERE id = 1001`)
 	a.compare()
 	a.bills("b count 30, b 5800")
+}
+
+func TestSlowRefillOfOneDayIsFoundOnceItIsComplete(t *testing.T) {
+	a := newComparedApp(t, "", "")
+	a.exec(`INSERT INTO jobs SELECT i, 90 + i % 3 * 10, 'a', ` + coarseNow + ` - interval '5h' FROM generate_series(1, 30) i`)
+	a.exec(backUp + `DELETE FROM jobs`)
+	a.each(1, 20, copyOne)
+	a.minute()
+	a.each(21, 30, copyOne)
+	a.exec(`UPDATE weir.comparisons SET began_at = began_at - interval '3 hours', compared_at = compared_at - interval '3 hours';
+		UPDATE weir.audits SET at = at - interval '3 hours'`)
+	a.minute()
+	a.bills("a 3000 !loaded")
 }
 
 func TestEachCopyIsTakenBackOnce(t *testing.T) {
