@@ -40,3 +40,16 @@ func NoteLaneFacts(ctx context.Context, db machine.DB, facts []LaneFact) error {
 	_, err := db.Exec(ctx, noteFactsSQL, string(text))
 	return fetch.Wrap("note where the lanes lead", err)
 }
+
+const otherLanesSQL = `
+SELECT DISTINCT other.exporter
+  FROM weir.lane_facts own
+  JOIN weir.lane_facts other USING (mode, fact, value)
+ WHERE own.exporter = $1 AND other.exporter <> $1 AND mode = $2 AND fact IN ('account', 'key')
+   AND weir.same_account(jsonb_build_object('lane', own.exporter, 'mode', mode, 'account', own.account),
+                         jsonb_build_object('lane', other.exporter, 'mode', mode, 'account', other.account))`
+
+// LanesOfAccount returns the other lanes that surely have, or have had, a lane's account in a mode.
+func LanesOfAccount(ctx context.Context, db machine.DB, lane, mode string) ([]string, error) {
+	return fetch.Values[string](ctx, db, "look for lanes with the same account", otherLanesSQL, lane, mode)
+}

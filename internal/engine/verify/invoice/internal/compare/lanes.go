@@ -3,22 +3,13 @@ package compare
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
 // A line also has what other lanes have sent to the same account, as the lane itself has under an earlier name. Only
 // their items that the line can have are counted. What they have missed is theirs to settle, so nothing is carried twice.
-
-// otherLanesSQL returns the lanes that surely have the account of the lane $1, in the mode $2.
-const otherLanesSQL = `
-SELECT DISTINCT other.exporter
-  FROM weir.lane_facts own
-  JOIN weir.lane_facts other USING (mode, fact, value)
- WHERE own.exporter = $1 AND other.exporter <> $1 AND mode = $2 AND fact IN ('account', 'key')
-   AND weir.same_account(jsonb_build_object('lane', own.exporter, 'mode', mode, 'account', own.account),
-                         jsonb_build_object('lane', other.exporter, 'mode', mode, 'account', other.account))`
 
 // sameAccount reads the items of such a lane, which may have named the account where this one doesn't.
 type sameAccount struct{ ledger.Records }
@@ -37,7 +28,7 @@ func (c *comparison) addOtherLanes(ctx context.Context) error {
 	if len(c.sheet.Tallies) == 0 {
 		return nil
 	}
-	lanes, err := fetch.Values[string](ctx, c.DB, "look for lanes with the same account", otherLanesSQL, c.Lane, c.Records.Mode())
+	lanes, err := home.LanesOfAccount(ctx, c.DB, c.Lane, c.Records.Mode())
 	if err != nil {
 		return err
 	}
