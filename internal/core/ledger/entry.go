@@ -93,6 +93,15 @@ func (e *Entry) eachMerged(do func(*Entry)) {
 	}
 }
 
+// Corrections returns what the entry takes off if its value is negative, together with the items that were merged into it.
+func (e *Entry) Corrections() decimal.Decimal {
+	total := decimal.Min(e.Value, decimal.Zero)
+	for _, m := range e.merged {
+		total = total.Add(decimal.Min(m.Value, decimal.Zero))
+	}
+	return total.Neg()
+}
+
 // delayed adds a delay that was rounded up. The result is within the same second as the exact time, so both are on the
 // same side of a provider's times, which are whole seconds.
 func delayed(at time.Time, seconds int64) time.Time {

@@ -31,3 +31,37 @@ func TestSumsOfDoubles(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 }
+
+// An hour that was confirmed still agrees when a late item joins it, and still shows a loss.
+func TestLateItemAfterRounding(t *testing.T) {
+	for name, tt := range map[string]struct {
+		floats  bool
+		earlier []string
+	}{
+		"items that were left to the invoice": {
+			earlier: []string{"9000.5", "-4000", "0.000000000005", "0.000000000005", "0.000000000006"}},
+		"a correction of nearly all": {floats: true, earlier: []string{"2415.00000480339", "-2415"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, sandbox.Config{Behaviour: sandbox.Behaviour{FloatSums: tt.floats}})
+			of := func(value string) usage { return usage{customer: "cus_1", meter: "tokens", value: value} }
+			for _, value := range tt.earlier {
+				r.send(of(value))
+			}
+			r.round()
+			r.noDrift()
+
+			late := r.send(of("7"))
+			r.round()
+			r.noDrift()
+			r.states(machine.Confirmed, late...)
+
+			lost := r.lose(of("0.000001"))
+			r.round()
+			if drifts := r.drifts(); len(drifts) != 1 {
+				t.Errorf("the loss makes the drifts %+v", drifts)
+			}
+			r.states(machine.Accepted, lost)
+		})
+	}
+}

@@ -70,7 +70,8 @@ type Bucket struct {
 	reported  []UncertainItem         // uncertain items that the sum needn't decide: an error report names them, or they have a twin
 	refused   []UncertainItem         // rejected items, for an explanation
 
-	aliasedEvents int64 // how many events aliased has
+	aliasedEvents int64           // how many events aliased has
+	corrected     decimal.Decimal // what the negative values among Confirmed take off, if recount has read that
 }
 
 // Add adds an accepted item: usage, or the cancellation of usage.

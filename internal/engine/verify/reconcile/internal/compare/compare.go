@@ -73,6 +73,9 @@ func Examine(ctx context.Context, r *lane.Run, buckets map[lane.Key]*Bucket, res
 		if err := deductAliases(ctx, r.Shards, a, covered); err != nil {
 			return nil, err
 		}
+		if err := recount(ctx, r.Shards, a.Request, covered); err != nil {
+			return nil, err
+		}
 	}
 	past, err := r.Ledger().Removal(ctx, r.Config.Keep)
 	if err != nil {
