@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -69,6 +71,27 @@ func TestLineThatNoReadingExplains(t *testing.T) {
 			r.carried("")
 		})
 	}
+}
+
+// The lane that has sent a line's usage answers for it. A second lane of the account would ask for the same amount again.
+func TestLineOfAnotherLaneIsNotListed(t *testing.T) {
+	r := newKept(t)
+	sub := r.subscribe("tokens", plain, "")
+	r.use("100", hour)
+	r.keepsLess("40", "33")
+	r.upgrade(sub, 2*hour, "")
+	r.db.Exec(t, `INSERT INTO weir.lane_facts SELECT lane, 'test', '', 'account', 'a' FROM unnest('{stripe,second}'::text[]) lane`)
+	r.cleanRound("tokens")
+	r.unsettled("7 unexplained")
+
+	second := r.keeper("sk_test_weir", 0)
+	second.Lane = "second"
+	second.Reads = ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "second", Records: r.exporter.Records()})).Lender()
+	r.round(second)
+	if n := ok(fetch.Value[int](t.Context(), r.relay, "count", `SELECT count(*) FROM weir.invoice_lines WHERE exporter = 'second'`)); n == 0 {
+		t.Fatal("the second lane has compared nothing")
+	}
+	r.unsettled("7 unexplained")
 }
 
 // oneUnitItems gives each invoice item in a list of invoices the quantity 1.

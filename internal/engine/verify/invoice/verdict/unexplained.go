@@ -39,10 +39,10 @@ func (s *Sheet) ListUnexplained(ask AskTerms) {
 }
 
 // mayBeWrong reports whether the line differs from items that are all its usage. An invoice item of one unit is probably
-// a plain amount.
+// a plain amount. A line without an item of this lane is for the other lanes to judge, which know what they have settled.
 func (t *Tally) mayBeWrong() bool {
 	plainAmount := t.Doubt != "" && t.Quantity.Equal(decimal.NewFromInt(1))
-	return t.inconclusive && len(t.cells) > 0 && t.reported == nil && !plainAmount
+	return t.inconclusive && len(t.cells) > 0 && !t.onlyOfOthers && t.reported == nil && !plainAmount
 }
 
 // answersFor reports whether the line's quantity and those of its twins add up, and no twin lists the same usage.
