@@ -89,6 +89,11 @@ func (a *audit) checkCents() {
 	if paid-refunds > allowed {
 		a.object("overcharged: %d cents paid and %d refunded, of %d", paid, refunds, allowed)
 	}
+	if paid > allowed {
+		a.w.suspect[a.bill] = true
+		a.w.note("%s of %s: %d cents paid of %d, and up to %d are refunded or credited",
+			a.meter.name, a.customer, paid, allowed, refunds)
+	}
 	a.w.result.Overcharged += max(paid-allowed, 0)
 	a.w.result.Paid += paid
 	a.w.result.Cents += allowed

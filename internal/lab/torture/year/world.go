@@ -64,7 +64,7 @@ type world struct {
 	result   Result
 	findings []error
 	found    map[string]bool // by key
-	suspect  map[*bill]bool  // they have raised a false alarm
+	suspect  map[*bill]bool  // they have raised a false alarm or needed a refund, so the journal gets their story
 }
 
 func (w *world) note(format string, args ...any) {
