@@ -54,6 +54,76 @@ func (r *redeployed) seats(at time.Duration, meter string, n int) {
 		SELECT 'cus_c', $1, $2::int, person, $3 FROM generate_series(1, $2) person`, meter, n, r.zero.Add(at))
 }
 
+// renameUnseen leaves the database as a relay does that has started with the lane billing while Postgres was down.
+func (r *redeployed) renameUnseen() {
+	r.db.Exec(r.t, `UPDATE weir.meters SET exporter = 'billing';
+		INSERT INTO weir.lane_facts SELECT 'billing', mode, '', fact, value FROM weir.lane_facts`)
+}
+
+// Under a new name, nobody would send the old lane's corrections, or miss its usage on an invoice.
+func TestRenamedLaneIsRefused(t *testing.T) {
+	pgtest.Long(t)
+	r := newRedeployed(t)
+	r.subscribe(0, "c", "classic", "seats")
+	r.subscribe(time.Minute, "c", "classic", "tokens")
+	named := func(lane string) oneLane {
+		return oneLane{lane, ownKey, fmt.Sprintf(
+			"meters: {seats: {aggregate: max, repeat: false, lane: %[1]s}, tokens: {lane: %[1]s}}", lane)}
+	}
+	r.deploy(named("first"))
+	r.work()
+	r.deploy(named("stripe")) // nothing was billed yet
+	r.seats(time.Hour, "seats", 8)
+	r.use(time.Hour, "c", "tokens", 100)
+	r.work()
+
+	r.deploy(named("billing"))
+	r.seats(2*time.Hour, "seats", 8)
+	r.use(time.Hour, "c", "tokens", -40)
+	for range 2 {
+		r.run("run", "--once").wants(exitFailed, "can't be renamed", `"lane: stripe"`)
+	}
+	r.deployBoth(named("billing").usage)
+	r.run("run", "--once").wants(exitFailed, "can't be renamed", `"lane: stripe"`)
+
+	r.deploy(named("stripe"))
+	r.work()
+	r.invoiced("c[{8}] c[{60}]")
+	r.run("invoices").wants(exitOK, "2 equal, 0 differ")
+}
+
+// deployBoth gives the lanes stripe and billing the same key.
+func (r *redeployed) deployBoth(usage string) {
+	const settings = "lanes: {stripe: %[1]s, billing: %[1]s}\nusage: {%[2]s}\n"
+	lane := fmt.Sprintf("{type: stripe, stripe: {url: %q, %s}}", r.url, ownKey)
+	must(os.WriteFile(r.file, fmt.Appendf(nil, settings, lane, usage), 0o600))
+}
+
+func TestRenamedLaneOfOutboxRowsNeedsTheOldOne(t *testing.T) {
+	pgtest.Long(t)
+	r := newRedeployed(t)
+	r.subscribe(0, "c", "classic", "tokens")
+	enqueue := func(lane string) {
+		r.db.Exec(t, `INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, payload)
+			VALUES ($1, 'c', $1, 'test', jsonb_build_object('customer', 'cus_c', 'meter', 'tokens', 'value', '50', 'timestamp', now()))`, lane)
+	}
+	r.deploy(oneLane{"stripe", ownKey, ""})
+	enqueue("stripe")
+	r.work()
+
+	r.deploy(oneLane{"billing", ownKey, ""})
+	enqueue("billing")
+	for range 2 {
+		r.run("run", "--once").wants(exitFailed, "can't be renamed", "keep both")
+	}
+	r.has("pending", `SELECT state::text FROM weir.deliveries WHERE exporter = 'billing'`)
+
+	r.deployBoth("")
+	r.work()
+	r.invoiced("c[{100}]")
+	r.run("invoices").wants(exitOK)
+}
+
 func TestPeakIsBilledOnceWhateverTheWayIsCalled(t *testing.T) {
 	pgtest.Long(t)
 	const feature = ownKey + ", mapping: {version: '1', features: {people: {meter: seats}}}"
@@ -83,6 +153,9 @@ func TestPeakIsBilledOnceWhateverTheWayIsCalled(t *testing.T) {
 				r.seats(time.Hour, "seats", 8)
 				r.work()
 				r.deploy(tt.after)
+				if tt.after.lane != tt.before.lane {
+					r.renameUnseen()
+				}
 				r.work()
 				r.seats(2*time.Hour, tt.meter, 8)
 				r.work()
@@ -117,7 +190,8 @@ func TestPeakStartsFromZeroInAnotherAccount(t *testing.T) {
 	}
 }
 
-// The line has what the lane has sent under both names, and a level adds up all of the customer's tenants.
+// If a rename isn't refused, the line has what the lane has sent under both names,
+// and a level adds up all of the customer's tenants.
 func TestRenamedLaneKeepsSumsAndLevels(t *testing.T) {
 	pgtest.Long(t)
 	r := newRedeployed(t)
@@ -135,6 +209,7 @@ func TestRenamedLaneKeepsSumsAndLevels(t *testing.T) {
 	r.use(time.Hour, "a", "disk", 5)
 	r.use(time.Hour, "b", "disk", 3)
 	r.work()
+	r.renameUnseen()
 	deploy("billing")
 	r.use(4*time.Hour, "a", "tokens", 40)
 	r.use(4*time.Hour, "b", "disk", 4)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/home"
@@ -18,11 +20,11 @@ import (
 
 // This file fills weir.lane_facts, so that a new name in the settings doesn't pass for a new destination.
 
-// noteLanes returns a function that notes the facts if they are new. Call it after the accounts are inspected, and before
-// anything is counted. It also becomes a job, since a key's account may be learnt later.
-func (w *work) noteLanes() (note func(context.Context) error) {
+// noteLanes returns a function that notes the facts, or refuses the lanes with errRenamedLane. Call it after the accounts
+// are inspected, and before anything is counted. A job notes new facts, since a key's account may be learnt later.
+func (w *work) noteLanes() (admit func(context.Context) error) {
 	var noted []home.LaneFact
-	note = func(ctx context.Context) error {
+	note := func(ctx context.Context) error {
 		facts := laneFacts(w.Settings, w.sending)
 		if slices.Equal(facts, noted) {
 			return nil
@@ -36,7 +38,17 @@ func (w *work) noteLanes() (note func(context.Context) error) {
 	w.jobs = append(w.jobs, job.Job{
 		Name: "lanes", Failure: "weir doesn't note where its lanes lead", First: time.Minute, Every: time.Minute, Run: note,
 	})
-	return note
+	return func(ctx context.Context) error {
+		facts := laneFacts(w.Settings, w.sending)
+		if len(facts) == 0 {
+			return nil
+		}
+		err := pgx.BeginFunc(ctx, w.Pool, func(tx pgx.Tx) error { return admitLanes(ctx, tx, w.Settings, facts) })
+		if err == nil {
+			noted = facts
+		}
+		return err
+	}
 }
 
 // laneFacts returns what is known now about the lanes that carry usage, in a fixed order.

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -86,7 +87,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if err := refuseSecondPeak(ctx, pool, c); err != nil {
 		return nil, err
 	}
-	noteLanes := w.noteLanes()
+	admit := w.noteLanes()
 	reconcilers, err := w.reconcile(registry)
 	if err != nil {
 		return nil, err
@@ -104,7 +105,9 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
-		_ = noteLanes(ctx) // its job tries again, and reports a failure
+		if err := admit(ctx); errors.Is(err, errRenamedLane) { // after other errors, its job tries again and reports them
+			return err
+		}
 		if len(accounts.lanes) > 0 {
 			_, _ = w.readPeriods(ctx) // likewise
 		}

@@ -53,3 +53,19 @@ SELECT DISTINCT other.exporter
 func LanesOfAccount(ctx context.Context, db machine.DB, lane, mode string) ([]string, error) {
 	return fetch.Values[string](ctx, db, "look for lanes with the same account", otherLanesSQL, lane, mode)
 }
+
+const knownLanesSQL = `
+SELECT exporter FROM weir.lane_facts
+ UNION
+SELECT jsonb_object_keys(destinations) FROM weir.home`
+
+// KnownLanes returns the lanes of which the database knows where they lead.
+func KnownLanes(ctx context.Context, db machine.DB) ([]string, error) {
+	return fetch.Values[string](ctx, db, "read the known lanes", knownLanesSQL)
+}
+
+// HasItems reports whether a lane has any item in a mode. It reads all items if the lane has none, so no timer may use it.
+func HasItems(ctx context.Context, db machine.DB, lane, mode string) (bool, error) {
+	return fetch.Value[bool](ctx, db, "look for items of lane "+lane,
+		`SELECT EXISTS (SELECT FROM weir.outbox WHERE exporter = $1 AND mode = $2)`, lane, mode)
+}

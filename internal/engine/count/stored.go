@@ -30,3 +30,13 @@ func ReadStored(ctx context.Context, db store.Queryer) (map[string]Meter, error)
 	})
 	return stored, err
 }
+
+const boundSQL = `
+SELECT NOT EXISTS (SELECT FROM weir.cutovers WHERE meter = $1)
+   AND EXISTS (SELECT FROM weir.windows WHERE meter = $1 AND destination ->> 'lane' = $2 AND destination ->> 'mode' = $3)`
+
+// IsBoundTo reports whether windows of a meter have sent through a lane in a mode, and so keep using it. It is false for
+// a meter that has had a cutover: that says where its usage goes, not the settings.
+func IsBoundTo(ctx context.Context, db store.Queryer, meter, lane, mode string) (bool, error) {
+	return fetch.Value[bool](ctx, db, "look for windows of "+meter, boundSQL, meter, lane, mode)
+}
