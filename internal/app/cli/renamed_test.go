@@ -170,6 +170,36 @@ func TestPeakIsBilledOnceWhateverTheWayIsCalled(t *testing.T) {
 	}
 }
 
+// A new price drops the line with 8 seats, and the next line has the same 8. So the dropped part owes nothing.
+func TestDroppedPeakIsCoveredWhateverTheWayIsCalled(t *testing.T) {
+	pgtest.Long(t)
+	const feature = ownKey + ", mapping: {version: '1', features: {people: {meter: seats}}}"
+	for name, tt := range map[string]struct{ aggregate, stripe, meter, route string }{
+		"the account is named":     {"max, repeat: false", ownKey + ", account: acct_weir", "seats", ""},
+		"a feature":                {"unique", feature, "seats", "feature: people"},
+		"a new name for the meter": {"max, repeat: false", ownKey, "people", "event: seats"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const meters = "meters: {%s: {aggregate: %s, carry_forward: true, write_off_up_to: 1, %s}}"
+			r := newRedeployed(t)
+			sub := r.subscribe(0, "c", "classic", "seats")
+			r.deploy(oneLane{"stripe", ownKey, fmt.Sprintf(meters, "seats", tt.aggregate, "")})
+			r.seats(time.Hour, "seats", 8)
+			r.workAt(2 * time.Hour)
+			r.deploy(oneLane{"stripe", tt.stripe, fmt.Sprintf(meters, tt.meter, tt.aggregate, tt.route)})
+			r.act(recently, repricing{meter: "seats"}, sub, "swap")
+			r.workAt(recently + time.Minute)
+			r.seats(recently+2*time.Minute, tt.meter, 8)
+			r.work()
+			r.db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now(), invoices_progress = NULL`) // the daily sweep
+			r.work()
+			r.has("16", sentTotalSQL)
+			r.has("0", `SELECT string_agg(lacks::text, ' ') FROM weir.invoice_lines WHERE invoice = ''`)
+			r.invoiced("c[{8}]")
+		})
+	}
+}
+
 func TestPeakStartsFromZeroInAnotherAccount(t *testing.T) {
 	pgtest.Long(t)
 	for _, lane := range []string{"stripe", "billing"} {

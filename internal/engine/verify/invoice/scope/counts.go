@@ -11,8 +11,11 @@ import (
 
 // countsSQL returns the settle.Count of the tenants $3 from $4 to $5. A window that is due counts with all that it may
 // send. A maximum is a stack of layers, each of which is in the windows that reach it.
+//
+// A series has all windows for one customer and meter of the provider, whatever the settings have called the way there.
+// They count under the latest of those names. As in emit/sql/peaks.sql, two meters that were sent side by side add up.
 const countsSQL = `
-WITH counted AS MATERIALIZED (
+WITH found AS MATERIALIZED (
     SELECT w.*, a.address, a.mapping_version, coalesce(w.billed_at, (
            SELECT least(w.last_at, date_trunc('minute', until, 'UTC') - interval '1 second') -- as an item would be
              FROM weir.period(w.tenant_key, w.meter, w.last_at))) AS dated
@@ -20,6 +23,26 @@ WITH counted AS MATERIALIZED (
      WHERE w.tenant_key = ANY ($3) AND w.aggregate IN ('max', 'unique') AND w.last_at >= $4 AND w.from_at < $5
        AND w.free IS NULL AND a.address ->> 'lane' = $1 AND a.address ->> 'mode' = $2
        AND NOT EXISTS (SELECT FROM weir.tenants t WHERE t.tenant_key = w.tenant_key AND t.state = 'moved')
+), ways AS MATERIALIZED (
+    SELECT DISTINCT ON (meter, address) meter, address, mapping_version, last_at
+      FROM found
+     ORDER BY meter, address, last_at DESC
+), names AS MATERIALIZED (
+    SELECT own.meter, own.address, latest.meter AS series, latest.address AS latest_address,
+           CASE WHEN latest.address <> own.address THEN latest.mapping_version END AS latest_version
+      FROM ways own, LATERAL (
+           SELECT *
+             FROM ways other
+            WHERE weir.same_meter(own.address, other.address) AND (own.meter = other.meter OR (
+                  SELECT NOT bool_or(f.fact <> 'beside ' || f.value)
+                    FROM weir.lane_facts f
+                   WHERE f.fact IN ('beside ' || own.meter, 'beside ' || other.meter) AND f.value IN (own.meter, other.meter)))
+            ORDER BY last_at DESC, meter, address
+            LIMIT 1) latest
+), counted AS MATERIALIZED (
+    SELECT source, tenant_key, meter, from_at, dimensions, aggregate, total, emitted, next_at, dated, series,
+           latest_address AS address, coalesce(latest_version, mapping_version) AS mapping_version
+      FROM found JOIN names USING (meter, address)
 )
 SELECT tenant_key, address, mapping_version, dated, ARRAY[dated],
        CASE WHEN next_at IS NULL THEN emitted ELSE greatest(emitted, total) END, 0.0
@@ -28,12 +51,12 @@ SELECT tenant_key, address, mapping_version, dated, ARRAY[dated],
 SELECT tenant_key, address, mapping_version, dated, array_agg(dated) OVER down, lead(total, 1, 0.0) OVER down - total, 0
   FROM counted
  WHERE aggregate = 'max'
-WINDOW down AS (PARTITION BY tenant_key, meter, dimensions, address ORDER BY total DESC ROWS UNBOUNDED PRECEDING)
+WINDOW down AS (PARTITION BY tenant_key, series, dimensions, address ORDER BY total DESC ROWS UNBOUNDED PRECEDING)
  UNION ALL
 SELECT tenant_key, address, min(version), dates[1], dates, -count(*), 0
   FROM (SELECT tenant_key, address, min(mapping_version) AS version, array_agg(dated ORDER BY dated) AS dates
           FROM counted JOIN weir.seen USING (source, tenant_key, meter, from_at, dimensions)
-         GROUP BY tenant_key, meter, dimensions, address, key) keys
+         GROUP BY tenant_key, series, dimensions, address, key) keys
  GROUP BY tenant_key, address, dates
  UNION ALL
 SELECT e.tenant_key, a.address, a.mapping_version, e.at,
