@@ -75,5 +75,5 @@ func TestUsageWarnings(t *testing.T) {
 	}
 	const warning = `tenant "cus_1" has usage of api that is dated in the future`
 	c.run("usage", "status").wants(exitOK, warning)
-	c.run("doctor").wants(exitOK, warning)
+	c.run("doctor").wants(exitFindings, warning)
 }

@@ -197,6 +197,10 @@ func checkOddUsage(ctx context.Context, in *Inspection) error {
 		if w.Kind == "stopped_readings" || w.Kind == "no_readings" { // the bill gets worse by the hour
 			level = health.Bad
 		}
+		aggregate := in.Settings.Usage.Meters[w.Meter].Aggregate
+		if w.Kind == "future" && (aggregate == "sum" || aggregate == "count") { // no item of it is in the queue
+			level = health.Bad
+		}
 		found := in.Add("usage."+w.Kind, level, w.Fix, "%s", w.Problem)
 		found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
 	}

@@ -163,14 +163,28 @@ func TestSumWaitsForItsWindow(t *testing.T) {
 	}
 }
 
-// A row whose time is far off would wait for years. It gets an item with that time instead, for its lane to refuse.
-func TestSumFarAheadKeepsItsTime(t *testing.T) {
-	h := newHurried(t, 0)
-	h.exec(`INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('a', 'api', 1, '2099-04-10Z')`)
-	h.flush("a 1")
-	if at := text(t, h.db, `SELECT payload ->> 'timestamp' FROM weir.outbox`); at != "2099-04-10T00:00:00Z" {
-		t.Errorf("the item is dated %s", at)
+// A row whose time is far off makes no item before that time, and no flush waits for it.
+func TestSumFarAheadWaitsForItsTime(t *testing.T) {
+	for _, every := range []time.Duration{0, 30 * time.Second, 5 * time.Minute} {
+		h := newHurried(t, every)
+		h.use("a", 1, -50*24*time.Hour)
+		h.flush("")
+		h.after(49 * 24 * time.Hour)
+		h.sends("")
+		h.after(26 * time.Hour)
+		h.sends("a 1")
 	}
+}
+
+// A window that is released from a hold waits like any other.
+func TestReleasedSumFarAheadWaits(t *testing.T) {
+	h := newHurried(t, 30*time.Second)
+	h.use("a", 1, -50*24*time.Hour)
+	h.sends("")
+	h.exec(`UPDATE weir.windows SET held = 'no_customer', next_at = now()`)
+	h.flush("")
+	h.after(50 * 24 * time.Hour)
+	h.sends("a 1")
 }
 
 // useFloat records a value of the tenant a that has more digits than an item takes.

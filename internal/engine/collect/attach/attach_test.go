@@ -71,7 +71,8 @@ func TestAttach(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace, dimensions) VALUES ('calls', 'sum', 'test', '0', '{model}')`)
 	db.Exec(t, `CREATE SCHEMA "The App"`)
-	db.Exec(t, `CREATE TABLE "The App"."Calls" (id bigserial, "accountId" int, tokens int, created_at timestamp, model text)`)
+	db.Exec(t, `CREATE TABLE "The App"."Calls" (id bigserial, "accountId" int, tokens int, model text,
+		created_at timestamp DEFAULT timezone('UTC', now()))`)
 	const insert = `INSERT INTO "The App"."Calls" ("accountId", tokens, created_at, model) VALUES (7, $1, '2026-03-10 12:30', $2)`
 	db.Exec(t, insert, 1000, "before")
 	mapping := map[string]string{"tenant_key": "accountId", "value": "tokens * 2", "at": "created_at", "dimensions.model": "model"}

@@ -47,8 +47,8 @@ type Options struct {
 	Since time.Time
 	// NoTriggers leaves the table without weir's triggers. Rows that are copied, changed or deleted early then go unnoticed.
 	NoTriggers bool
-	// TimeZone is the zone of a time that has none, such as America/Los_Angeles. "": UTC, unless
-	// something speaks against it.
+	// TimeZone is the zone of a time that has none, such as America/Los_Angeles. It may be "" only if the
+	// column's default names UTC.
 	TimeZone string
 	// AllowPublished adds weir_xact to a table even if a publication sends it to subscribers.
 	AllowPublished bool

@@ -148,12 +148,13 @@ func emitDue(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 	return took, nil
 }
 
-// beforeDeciding are the steps that only some windows need. For sums without dimensions, none runs a statement.
+// beforeDeciding are the steps that only some windows need. For a growing sum without dimensions, none runs a statement.
 //
 // THE ORDER MATTERS: levels depend on the obstacles, and nothing may read windows after wakeLaterLevels has changed some.
 var beforeDeciding = []func(context.Context, *store.Pipeline, dueWindows) error{
 	readObstacles,
 	readShadows,
+	voidUnsent,
 	readWeighted,
 	readPeaks,
 	readLevels,

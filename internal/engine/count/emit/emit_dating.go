@@ -13,21 +13,33 @@ import "time"
 // dating.stamp then keeps the time away from the line's edges. Package divide says what an edge that is learnt
 // later does to usage that was dated ahead.
 
-// longestAhead is how far ahead a window may begin, and still wait for that. A later time is a producer's mistake, such
-// as a wrong unit. Its item is made as usual, so that the lane quarantines it and a person sees it.
+// longestAhead is how far ahead a window may begin without looking like a producer's mistake. One that is further ahead
+// waits too, so that a correction leaves nothing to send, and the warning "future" names it meanwhile. But if it has
+// emitted something, its next item joins those in quarantine: it must not go out by itself without them.
 const longestAhead = 24 * time.Hour
 
 // AheadSQL holds for a row w of weir.windows that is a sum, and waits for its beginning.
-const AheadSQL = `(w.aggregate IN ('sum', 'count') AND w.held IS NULL
-                   AND w.from_at > now() AND w.from_at <= now() + interval '24 hours')`
+const AheadSQL = `(w.aggregate IN ('sum', 'count') AND w.held IS NULL AND w.from_at > now()
+                   AND (w.from_at <= now() + interval '24 hours' OR w.emitted = 0 AND w.total <> 0))`
 
 // isAhead is the same as AheadSQL. A window that is held has to be judged again, or it would stay held.
 func (w *dueWindow) isAhead(now time.Time) bool {
-	return w.isSum() && !w.wasHeld && w.from.After(now) && w.from.Sub(now) <= longestAhead
+	isNear := w.from.After(now) && !w.isFarAhead(now)
+	return !w.wasHeld && (w.isSum() && isNear || w.waitsFarAhead(now))
+}
+
+func (w *dueWindow) isFarAhead(now time.Time) bool { return w.from.Sub(now) > longestAhead }
+
+// waitsFarAhead reports whether the window is a sum that is far ahead, and has usage for its first item.
+func (w *dueWindow) waitsFarAhead(now time.Time) bool {
+	return w.isSum() && w.isFarAhead(now) && w.emitted.IsZero() && !w.total.IsZero()
 }
 
 // awaitBeginning puts off a window that is ahead.
-func (w *dueWindow) awaitBeginning() postponement {
+func (w *dueWindow) awaitBeginning(now time.Time) postponement {
+	if w.isFarAhead(now) { // without earlyAt, a correction wakes it
+		return postponement{place: w.place, nextAt: w.from}
+	}
 	return postponement{place: w.place, nextAt: laterOf(w.nextAt, w.from), earlyAt: w.from}
 }
 

@@ -26,6 +26,8 @@ type outcome struct {
 	shadowed    decimal.NullDecimal
 	lateAt      time.Time
 
+	voided decimal.Decimal // what moves from emitted to corrected
+
 	item    *windowItem // that the window makes, or nil
 	earlyAt time.Time   // only with an item: other outcomes leave the column as it is
 	firstAt time.Time   // zero leaves the column as it is
@@ -45,6 +47,9 @@ func (w *dueWindow) decide(c conditions) *outcome {
 	if !w.isBilled() {
 		return w.leaveUnbilled(c.now)
 	}
+	if w.isVoid {
+		return w.void(c.now)
+	}
 	if w.tenantState == handedOver {
 		return w.rest(c.now)
 	}
@@ -56,6 +61,11 @@ func (w *dueWindow) decide(c conditions) *outcome {
 	}
 	if reason := w.refusal(); reason != "" {
 		return w.hold(c.now, reason)
+	}
+	if w.waitsFarAhead(c.now) { // it was held, so postpone has let it through
+		o := w.rest(c.now)
+		o.nextAt = w.from
+		return o
 	}
 	return w.send(c.now)
 }
@@ -136,16 +146,16 @@ const saveSQL = `
 UPDATE weir.windows w
    SET emitted = o.emitted::numeric, revision = o.revision, billed_at = o.billed_at, next_at = o.next_at,
        destination = o.destination::jsonb, moved_at = o.moved_at,
-       held = o.held, owed = o.owed::numeric,
+       held = o.held, owed = o.owed::numeric, corrected = w.corrected + o.voided::numeric,
        free = o.free::numeric, shadowed = o.shadowed::numeric, late_at = o.late_at,
        latest_item = coalesce((SELECT current_setting('weir.item_ids')::bigint[])[o.item], w.latest_item),
        due_since = NULL, first_at = coalesce(o.first_at, w.first_at),
        early_at = CASE WHEN o.item IS NULL THEN w.early_at ELSE o.early_at END
   FROM unnest(` + placesParameter + `, $2::text[], $3::integer[], $4::timestamptz[], $5::timestamptz[], $6::text[], $7::timestamptz[],
               $8::text[], $9::text[], $10::text[], $11::text[], $12::timestamptz[], $13::integer[], $14::timestamptz[],
-              $15::timestamptz[])
+              $15::timestamptz[], $16::text[])
     AS o (place, emitted, revision, billed_at, next_at, destination, moved_at, held, owed, free, shadowed, late_at, item, early_at,
-          first_at)
+          first_at, voided)
  WHERE w.ctid = o.place`
 
 // save writes the outcomes into their windows.
@@ -166,5 +176,6 @@ func save(tx *store.Pipeline, outcomes []*outcome) {
 		column(outcomes, (*outcome).itemNumber),
 		column(outcomes, func(o *outcome) pgtype.Timestamptz { return timeOrNull(o.earlyAt) }),
 		column(outcomes, func(o *outcome) pgtype.Timestamptz { return timeOrNull(o.firstAt) }),
+		column(outcomes, func(o *outcome) string { return o.voided.String() }),
 	).Changes(len(outcomes))
 }

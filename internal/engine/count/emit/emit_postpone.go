@@ -63,7 +63,7 @@ func postpone(tx *store.Pipeline, due dueWindows, now time.Time) (ready dueWindo
 		case turns.waits(w):
 			later = append(later, postponement{place: w.place, nextAt: now, earlyAt: now})
 		case w.isAhead(now):
-			later = append(later, w.awaitBeginning())
+			later = append(later, w.awaitBeginning(now))
 		case w.hasOnlyDigits() && !w.wasHeld && w.digitsDue(now).After(now):
 			later = append(later, postponement{place: w.place, nextAt: w.digitsDue(now)})
 		default:

@@ -55,6 +55,7 @@ type dueWindow struct {
 	inShadow       bool   // another reporter bills it: see weir.cutovers
 	afterTakeover  bool   // but weir had taken over before its latest usage came
 	isFree         bool   // nobody pays for it
+	isVoid         bool   // all that it has emitted is taken back, and none of that has arrived
 
 	period span   // the billing period of its latest usage
 	line   span   // the part of that period which has one price, and so one invoice line
