@@ -47,7 +47,7 @@ func confirmMigration(c *cli, preview ...string) {
 func TestSettingsSayWhatIsBilled(t *testing.T) {
 	page := blocks(t, repository+"/docs/billing/following.md", "")[0].text
 	c, db, edit := withTables(t, `CREATE TABLE chats AS SELECT 1 AS id, 'cus_1' AS account_id;
-		CREATE TABLE messages (chat_id int, input_tokens int, output_tokens int, refunded bool, created_at date)`, page)
+		CREATE TABLE messages (chat_id int, input_tokens int, output_tokens int, refunded bool, created_at timestamptz)`, page)
 	const message = `INSERT INTO messages VALUES (1, 400, 100, false, now() - interval '1d')`
 	c.run("doctor", "--offline").wants(exitFindings, "lacks usage.tables.messages.meters.tokens")
 	db.Exec(t, c.run("migrate", "sql").wants(exitOK).stdout)
@@ -167,7 +167,7 @@ func TestInitFindsCountersSpansAndNames(t *testing.T) {
 		CREATE TABLE daily_usage (team_id int NOT NULL, day date, requests int, PRIMARY KEY (team_id, day));
 		CREATE TABLE machines (id int PRIMARY KEY, team_id int, started_at timestamptz, stopped_at timestamptz);
 		INSERT INTO teams VALUES (1, 'Acme', 'cus_1', NULL), (2, 'Gone', 'cus_1', now())`, "")
-	c.run("init", "--old-job=no", "--apply").wants(exitOK, "rows: counters")
+	c.run("init", "--old-job=no", "--apply", "--time-zone=UTC").wants(exitOK, "rows: counters")
 	c.run("init", "--old-job=no", "--apply", "--table=machines", "--until=stopped_at", "--meter=hours=1").wants(exitOK)
 	db.Exec(t, `INSERT INTO daily_usage SELECT id, now(), 2 FROM teams; UPDATE daily_usage SET requests = 1000;
 		INSERT INTO machines SELECT 1, 1, h - interval '20h', h - interval '3h' FROM date_trunc('hour', now()) h`)

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	dailyCounters    = `tenant: account, rows: counters, day: at, where: ok, meters: {sum: {value: n}}`
+	dailyCounters    = `tenant: account, rows: counters, day: at, time_zone: UTC, where: ok, meters: {sum: {value: n}}`
 	periodCounters   = `tenant: account, rows: counters, period_start: at, period_end: ended, meters: {sum: {value: n}}`
 	lifetimeCounters = `tenant: account, rows: lifetime_counters, meters: {sum: {value: n}}`
 )

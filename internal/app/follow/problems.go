@@ -24,7 +24,8 @@ func (s Settings) Problems(ctx context.Context, db fetch.DB) (all []health.Probl
 const differencesSQL = `
 SELECT format('usage.tables.%s.meters.%s', source, meter)
   FROM weir.followed_meters
- WHERE $1::text::jsonb ? 'tables' AND mapping IS DISTINCT FROM $1::jsonb #> ARRAY['tables', source, meter]
+ WHERE $1::text::jsonb ? 'tables'
+   AND mapping IS DISTINCT FROM jsonb_build_object('zone', mapping -> 'zone') || ($1::jsonb #> ARRAY['tables', source, meter])
  UNION
 SELECT format('usage.tables.%s, whose column %I is gone', source, name)
   FROM weir.followed_meters JOIN pg_class c ON c.oid = relation, jsonb_object_keys(columns) name

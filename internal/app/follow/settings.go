@@ -44,7 +44,8 @@ type Table struct {
 	At string `yaml:"at" form:"sql"`
 	// SQL of a row's end, which is NULL while it runs. The meters must be time_weighted.
 	Until string `yaml:"until" form:"sql"`
-	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
+	// Zone of the times that have none, such as UTC or America/Los_Angeles. A new table with a date or a timestamp
+	// without a zone needs it. Empty: the zone that the table is followed with.
 	TimeZone string `yaml:"time_zone"`
 	// SQL condition for the rows that are billed. An event that stops meeting it is refunded.
 	Where string `yaml:"where" form:"sql"`
@@ -133,7 +134,7 @@ type mapping struct {
 	Value      string    `json:"value"`
 	At         string    `json:"at"`
 	Until      string    `json:"until"`
-	Zone       string    `json:"zone"`
+	Zone       string    `json:"zone,omitempty"` // "": weir.with_zone decides
 	Dimensions string    `json:"dimensions"`
 	Key        string    `json:"key,omitempty"` // "": the row's primary key
 	Since      time.Time `json:"since,omitzero"`
@@ -153,7 +154,7 @@ func (s Settings) mapping(name, meter string) mapping {
 		Value:      cmp.Or(given.Value, pgx.Identifier{meter}.Sanitize()),
 		At:         cmp.Or(t.At, "now()"),
 		Until:      "NULL",
-		Zone:       cmp.Or(t.TimeZone, "UTC"),
+		Zone:       t.TimeZone,
 		Dimensions: cmp.Or(t.Dimensions, "'{}'"),
 		Since:      given.Since.UTC(),
 	}

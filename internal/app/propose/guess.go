@@ -64,7 +64,10 @@ func (p *Proposal) guess(ctx context.Context, c catalog) error {
 	}
 	p.findReadings(ctx)
 	p.findShape(ctx, c)
-	err := errors.Join(noTenant, p.findMeters(ctx, c), p.findTime(c))
+	err := errors.Join(noTenant, p.findMeters(ctx, c), p.findTime())
+	if err == nil {
+		err = p.findZone(ctx, c)
+	}
 	if ctx.Err() != nil {
 		return errors.New("interrupted: nothing was changed")
 	}
@@ -160,7 +163,7 @@ func (p *Proposal) chooseRoute(ctx context.Context, best route, from []*column, 
 	return routes[p.decide(q)]
 }
 
-func (p *Proposal) findTime(c catalog) error {
+func (p *Proposal) findTime() error {
 	at := p.table.column(p.At)
 	if p.At == "" && !p.counters() {
 		if at = p.table.time(); at == nil {
@@ -181,20 +184,6 @@ func (p *Proposal) findTime(c catalog) error {
 			final += " AND (" + p.Where + ")"
 		}
 		p.Final = cmp.Or(p.Final, final)
-	}
-	if p.Day+p.PeriodStart != "" {
-		at = cmp.Or(p.table.column(p.Day+p.PeriodStart), p.table.periodColumn())
-		if at != nil && !strings.HasPrefix(at.Kind, "timestamp") && p.TimeZone == "" {
-			p.Note("Days begin at midnight in UTC. If %s goes by another zone, name it with --time-zone.", at.Name)
-		}
-	}
-	zoneless := at != nil && at.Kind == "timestamp"
-	// Rails and Prisma write timestamps in UTC, whatever the server's zone is.
-	if zoneless && cmp.Or(c.table("ar_internal_metadata"), c.table("_prisma_migrations")) != nil {
-		p.TimeZone = cmp.Or(p.TimeZone, "UTC")
-	}
-	if zoneless && p.TimeZone == "" {
-		p.Note("%s has no zone, and is read as UTC. --time-zone names another.", at.Name)
 	}
 	return nil
 }

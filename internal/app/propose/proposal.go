@@ -74,6 +74,7 @@ type Proposal struct {
 	viewSQL string // the query that says who pays; "" if it isn't needed
 
 	payerTables []*table // those that viewSQL reads
+	atLacksZone bool
 }
 
 // OwnView is the view of customers that weir init creates beside an attachment by mark.

@@ -2,7 +2,7 @@ package propose
 
 // Question is a guess for which the evidence is weak.
 type Question struct {
-	About   string   `json:"about"` // table, rows, meters, tenant or customer
+	About   string   `json:"about"` // table, rows, meters, tenant, customer or time_zone
 	Text    string   `json:"text"`
 	Options []Option `json:"options"` // the first is the guess
 }

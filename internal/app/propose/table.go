@@ -59,8 +59,11 @@ func (p *Proposal) Follow(ctx context.Context, db attach.Queryer) (err error) {
 	p.Followed = follow.Table{Table: p.TableSQL, Rows: p.Rows, Tenant: sql(p.TenantSQL), At: sql(p.At),
 		Day: sql(p.Day), PeriodStart: sql(p.PeriodStart), PeriodEnd: sql(p.PeriodEnd),
 		Until: sql(p.Until), TimeZone: p.TimeZone, Where: sql(where), Meters: map[string]follow.Meter{}}
-	o := attach.Options{Meters: map[string]string{}, Where: where, TimeZone: cmp.Or(p.TimeZone, old.TimeZone),
+	o := attach.Options{Meters: map[string]string{}, Where: where,
 		Mapping: map[string]string{"tenant_key": p.TenantSQL, "at": cmp.Or(p.At, "now()"), "dimensions": "'{}'::jsonb"}}
+	if p.atLacksZone {
+		o.TimeZone = cmp.Or(p.TimeZone, old.TimeZone, "UTC")
+	}
 	for _, m := range p.Meters {
 		p.Followed.Meters[m.Name] = follow.Meter{Value: sql(m.Value), Key: sql(p.Key), Since: since}
 		o.Meters[m.Name] = m.Value

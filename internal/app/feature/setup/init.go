@@ -75,7 +75,7 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.PeriodStart, "period-start", "", "`column` or SQL of the start of a counter's period")
 	c.StringVar(&given.PeriodEnd, "period-end", "", "`column` or SQL of the first moment after that period")
 	c.BoolVar(&given.Convert, "convert", false, "write the settings that replace an attachment by mark")
-	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a timestamp that has none, such as America/Los_Angeles")
+	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a date or a timestamp that has none, such as UTC or Asia/Tokyo")
 	c.StringVar(&given.Where, "where", "", "count only the rows that meet this `condition`")
 	c.StringVar(&given.Final, "final", "", "`condition` that a row meets once it is complete; it is added to --where")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
@@ -168,6 +168,9 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	p, err := s.plan(ctx, given)
 	if err != nil {
 		return err
+	}
+	if apply && p.GuessesZone() {
+		return propose.ErrZoneUnknown
 	}
 	if p.CustomersView() != "" && (apply || ask(ctx, "Is this usage free in any paid plan?") != "no") {
 		p.Note("weir reports a paid plan without a price for these meters, until the query that says who pays " +

@@ -97,7 +97,7 @@ fails, the same command goes on from there.`,
 	c.StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
 	c.BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
 	c.StringVar(&o.TimeZone, "time-zone", "",
-		"`zone` of a timestamp that has none, such as America/Los_Angeles (default: UTC, where nothing speaks against it)")
+		"`zone` of a timestamp that has none, such as America/Los_Angeles; needed unless its default names UTC")
 	c.BoolVar(&o.AllowPublished, "allow-published", false,
 		"add the column to a published table; its subscribers have it, or accept new columns")
 	c.StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")

@@ -18,33 +18,16 @@ import (
 const knownZoneSQL = `
 SELECT EXISTS (SELECT FROM pg_timezone_names WHERE lower(name) = lower($1) AND (name ~ '/' OR name = 'UTC'))`
 
-// doubtSQL says why the times of the table $1 may not be in UTC, or returns no reason. $2 is the
-// column that has them, in quotes or not. weir's sessions set their own zone: reset_val is the one
-// that they begin with.
-const doubtSQL = `
-WITH filled AS (
-    SELECT pg_get_expr(adbin, adrelid) AS expression
-      FROM pg_attribute
-      JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
-     WHERE attrelid = to_regclass($1) AND $2::text IN (attname::text, '"' || attname || '"')
-), zones (zone, whose) AS (
-    SELECT reset_val, 'this database' FROM pg_settings WHERE name = 'TimeZone'
-     UNION ALL
-    SELECT substr(setting, 10), CASE setrole WHEN 0 THEN 'this database' ELSE 'the role ' || setrole::regrole END
-      FROM pg_db_role_setting, unnest(setconfig) setting
-     WHERE setting ILIKE 'timezone=%'
-       AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-       AND CASE setrole WHEN 0 THEN true ELSE has_any_column_privilege(setrole, to_regclass($1), 'INSERT') END
-)
-SELECT CASE WHEN EXISTS (SELECT FROM filled WHERE expression ~* '''(etc/)?(utc|gmt)''') THEN '' ELSE coalesce(
-       (SELECT 'its default is ' || expression FROM filled WHERE expression ~* 'time ?zone ?\(?'''),
-       (SELECT format('the time zone of %s is %s', whose, zone)
-          FROM zones
-         WHERE zone !~* '^(etc/)?((utc|uct|gmt)[-+]?0?|universal|zulu|greenwich)$'
-         LIMIT 1), '') END`
+// filledInUTCSQL reports whether the default of the column $2, in quotes or not, of the table $1 names UTC. The server's
+// zone proves nothing, since each session of the application may set another.
+const filledInUTCSQL = `
+SELECT EXISTS (SELECT FROM pg_attribute
+                 JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+                WHERE attrelid = to_regclass($1) AND $2::text IN (attname::text, '"' || attname || '"')
+                  AND pg_get_expr(adbin, adrelid) ~* '''(etc/)?(utc|gmt)''')`
 
 // zoned returns the SQL of the column at with a time zone. It asks for the zone if the table's times
-// have none, and may not be in UTC: they would be billed hours early or late.
+// have none, unless their default names UTC: they would be billed hours early or late.
 func (t table) zoned(ctx context.Context, at string, hasZone bool, o Options) (_ string, err error) {
 	switch {
 	case o.TimeZone != "" && hasZone:
@@ -93,10 +76,10 @@ func (t table) checkCast(ctx context.Context, at string) error {
 }
 
 func (t table) checkUTC(ctx context.Context, at string) error {
-	doubt, err := fetch.Value[string](ctx, t.db, "look for the time zone of "+t.name, doubtSQL, t.name, at)
-	if doubt != "" {
-		return fmt.Errorf("the time %s is a timestamp without a zone, and %s: name the zone in which your "+
-			"application writes it with --time-zone, also if that is UTC", at, doubt)
+	inUTC, err := fetch.Value[bool](ctx, t.db, "look for the time zone of "+t.name, filledInUTCSQL, t.name, at)
+	if err == nil && !inUTC {
+		return fmt.Errorf("the time %s is a timestamp without a zone: name the zone in which your "+
+			"application writes it with --time-zone, also if that is UTC", at)
 	}
 	return err
 }

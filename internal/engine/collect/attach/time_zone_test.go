@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,15 +16,14 @@ const (
 	phoenix = `ALTER DATABASE THIS SET timezone = 'America/Phoenix';` // 7 hours behind UTC, all year
 )
 
-// Attaching asks for the zone of a timestamp where something speaks against UTC, and only there.
+// Attaching asks for the zone of a timestamp unless its default names UTC.
 func TestAsksForTheTimeZone(t *testing.T) {
 	pgtest.Long(t)
 	const byDefault = `ALTER TABLE calls ALTER at SET DEFAULT `
 	for name, tt := range map[string]struct{ sql, zone, says string }{
-		"in UTC":          {"", "", ""},
-		"the database's":  {phoenix, "", "this database is America/Phoenix"},
-		"a role's":        {`ALTER ROLE CURRENT_USER IN DATABASE THIS SET timezone = 'Asia/Tokyo'`, "", "Asia/Tokyo"},
-		"the default's":   {byDefault + `(now() AT TIME ZONE 'Asia/Tokyo')`, "", "Asia/Tokyo"},
+		"in UTC":          {"", "", "with --time-zone"},
+		"the database's":  {phoenix, "", "with --time-zone"},
+		"the default's":   {byDefault + `(now() AT TIME ZONE 'Asia/Tokyo')`, "", "with --time-zone"},
 		"default in UTC":  {phoenix + byDefault + `timezone('utc', now())`, "", ""},
 		"told UTC":        {phoenix, "UTC", ""},
 		"an abbreviation": {"", "CET", "write UTC, or a place"},
@@ -93,7 +93,7 @@ func TestRowsThatAreHoursOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := unattached(t, naive+tt.server)
-			a.attach(Options{TimeZone: tt.zone})
+			a.attach(Options{TimeZone: cmp.Or(tt.zone, "UTC")})
 			a.exec(tt.writes)
 			for range 2 { // uncounted, and counted
 				warnings, err := report.ReadWarnings(t.Context(), fresh(t, a.db))

@@ -19,6 +19,11 @@ BEGIN
         RAISE EXCEPTION 'apply these settings at the isolation level READ COMMITTED';
     END IF;
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR entry IN SELECT * FROM jsonb_each(settings -> 'tables') LOOP
+        setting := 'usage.tables.' || entry.key;
+        settings := jsonb_set(settings, ARRAY['tables', entry.key], weir.with_zone(entry.key, entry.value));
+    END LOOP;
+    setting := 'usage';
     PERFORM weir.measure_changes(2000); -- by the settings that they were made under
     FOR entry IN SELECT * FROM weir.to_confirm(settings) LOOP
         IF confirmed IS NOT TRUE THEN
