@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/usage"
 )
 
-// A total counts at its time. So on the day on which a customer subscribes, a day's total would be free, or bill the
-// hours before the subscription too. On the day of a handover, one customer would pay for both. This file finds such lines.
+// A total counts at its time. So on the day on which a customer subscribes or its trial ends, a day's total would be
+// free, or bill the free hours too. On the day of a handover, one customer would pay for both. This file finds such lines.
 
 // dayTotals is what the times of a file show about whether its lines are totals of whole days.
 type dayTotals struct {
@@ -67,7 +67,7 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	why := map[int]string{}
 	for n, at := range began {
 		if at != nil {
-			why[places[n]] = fmt.Sprintf("seems to be a day's total, and its customer has changed or subscribed within that day, at %s: "+
+			why[places[n]] = fmt.Sprintf("seems to be a day's total, and its customer has left a trial, changed or subscribed within that day, at %s: "+
 				"date what is owed before that time at the day's start, and the rest at that time; "+
 				"or add --whole-days to count each total at the time that it has",
 				at.UTC().Format(time.RFC3339))

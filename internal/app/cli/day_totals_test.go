@@ -11,10 +11,11 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// The customer c subscribes at noon, and uses 700 before that and 300 after it. The customer old has paid for days.
+// The customer c subscribes at noon, or its trial ends then. It uses 700 before that and 300 after it. The customer old
+// has paid for days.
 func TestDayTotalOfAFirstDay(t *testing.T) {
 	pgtest.Long(t)
-	for name, clock := range map[string]string{"start": "00:00:00Z", "end": "23:59:59Z"} {
+	for name, clock := range map[string]string{"start": "00:00:00Z", "end": "23:59:59Z", "trial": "23:59:59Z"} {
 		t.Run(name, func(t *testing.T) {
 			r := newRedeployed(t)
 			r.zero = time.Now().UTC().Truncate(24 * time.Hour).Add(-12 * time.Hour)
@@ -22,7 +23,14 @@ func TestDayTotalOfAFirstDay(t *testing.T) {
 			price := r.ask(-50*time.Hour, "POST", "/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&"+
 				"recurring[interval]=week&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens").ID
 			r.ask(-50*time.Hour, "POST", "/v1/subscriptions", "customer=cus_old&items[0][price]="+price)
-			r.ask(0, "POST", "/v1/subscriptions", "customer=cus_c&items[0][price]="+price)
+			var subscribed time.Duration
+			form := "customer=cus_c&items[0][price]=" + price
+			if name == "trial" {
+				subscribed = -40 * time.Hour
+				form += fmt.Sprint("&trial_end=", r.zero.Unix())
+			}
+			r.ask(subscribed, "POST", "/v1/subscriptions", form)
+			r.sandbox.SetTime(r.zero)
 			r.deploy(oneLane{"stripe", ownKey, "meters: {tokens: {}}"})
 			r.work()
 

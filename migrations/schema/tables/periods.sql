@@ -15,6 +15,7 @@ CREATE TABLE weir.periods (
     seen_at      timestamptz NOT NULL,                                       -- the time of the latest state of the subscription that has changed its rows
     renews       timestamptz,                                                -- the end of its billing period; NULL: an earlier release wrote the row
     fate         text,                                                       -- of its usage, if a change has ended it: unasked or dropped; invoiced: one of overlapping contracts is seen to bill it; NULL: taken as billed
+    after_trial  boolean,                                                    -- its billing period follows a trial; NULL: not that weir knows
 
     CONSTRAINT periods_pkey PRIMARY KEY (exporter, subscription, item, begins),
     CONSTRAINT periods_check CHECK (begins < ends)

@@ -131,9 +131,9 @@ WITH given AS MATERIALIZED (
 INSERT INTO weir.periods
 SELECT * FROM given EXCEPT SELECT * FROM weir.periods WHERE exporter = $1
     ON CONFLICT (exporter, subscription, item, begins) DO UPDATE
-   SET (ends, customer, meter, price, added, repriced, flexible, seen_at, renews, fate) =
+   SET (ends, customer, meter, price, added, repriced, flexible, seen_at, renews, fate, after_trial) =
        (excluded.ends, excluded.customer, excluded.meter, excluded.price, excluded.added, excluded.repriced, excluded.flexible, excluded.seen_at,
-        excluded.renews, excluded.fate)`
+        excluded.renews, excluded.fate, excluded.after_trial)`
 
 // copyPeriods replaces another database's periods with those that the first has for some customers.
 func (l *Learner) copyPeriods(ctx context.Context, to pgx.Tx, customers []string) error {

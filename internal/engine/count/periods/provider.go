@@ -50,6 +50,7 @@ type Item struct {
 	Meter        string // the provider's id
 	Added        time.Time
 	Begins, Ends time.Time
+	AfterTrial   bool // a trial ends at Begins
 	// Invoiced is set by Schedules if an invoice shows that the contract bills the meter, and no filters divide that usage
 	// among the contracts. Otherwise it is only assumed to bill some of it.
 	Invoiced bool

@@ -19,6 +19,8 @@ type span struct {
 	Flexible bool      `json:"flexible"`
 	Renews   time.Time `json:"renews,omitzero"` // the end of its billing period
 	Fate     string    `json:"fate,omitempty"`  // of its usage; "": taken as billed
+
+	AfterTrial bool `json:"after_trial,omitempty"` // its billing period follows one
 }
 
 // unasked is the fate of a span that a change has ended, until the provider is asked about it.
@@ -54,6 +56,7 @@ func (h history) after(s Subscription, fate string) []span {
 	for _, it := range s.Items {
 		next := span{Item: it.ID, Begins: it.Begins, Ends: it.Ends, Customer: s.Customer, Meter: it.Meter, Price: it.Price, Added: it.Added}
 		next.Renews = it.Ends
+		next.AfterTrial = it.AfterTrial
 		if s.Flexible != nil {
 			next.Flexible = *s.Flexible
 		} else if len(h.spans) > 0 {

@@ -42,13 +42,13 @@ const spansSQL = `
 
 const historiesSQL = `
 SELECT subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at,
-       coalesce(renews, ends), coalesce(fate, '')` + spansSQL + `
+       coalesce(renews, ends), coalesce(fate, ''), after_trial IS TRUE` + spansSQL + `
  ORDER BY begins, item`
 
 // saveSQL takes subscriptions, when each was seen, and its spans.
 const saveSQL = `
 INSERT INTO weir.periods
-SELECT $1, id, item, begins, ends, customer, meter, price, added, repriced, flexible, seen, renews, fate
+SELECT $1, id, item, begins, ends, customer, meter, price, added, repriced, flexible, seen, renews, fate, after_trial
   FROM unnest($2::text[], $3::timestamptz[], $4::text[]) h (id, seen, spans),
        jsonb_populate_recordset(NULL::weir.periods, spans::jsonb)`
 
@@ -58,7 +58,7 @@ func (l *Learner) histories(ctx context.Context, db machine.DB, ids []string) (m
 	var s span
 	var seenAt time.Time
 	columns := []any{&id, &s.Item, &s.Begins, &s.Ends, &s.Customer, &s.Meter, &s.Price, &s.Added, &s.Repriced, &s.Flexible, &seenAt,
-		&s.Renews, &s.Fate}
+		&s.Renews, &s.Fate, &s.AfterTrial}
 	return known, fetch.Rows(ctx, db, "read", historiesSQL, l.Lane, ids).Each(columns, func() error {
 		s.Begins, s.Ends, s.Added = s.Begins.UTC(), s.Ends.UTC(), s.Added.UTC()
 		s.Renews = s.Renews.UTC()

@@ -164,6 +164,7 @@ type subscriptionJSON struct {
 	Created  int64                  `json:"created"`
 	CancelAt int64                  `json:"cancel_at"`
 	EndedAt  int64                  `json:"ended_at"`
+	TrialEnd int64                  `json:"trial_end"`
 	Mode     *struct {
 		Type string `json:"type"`
 	} `json:"billing_mode"`
@@ -219,6 +220,7 @@ func (s *subscriptionJSON) state() periods.Subscription {
 		state.Items = append(state.Items, periods.Item{
 			ID: it.ID, Price: interned(it.Price.ID), Meter: interned(it.Price.Recurring.Meter),
 			Added: second(it.Created), Begins: second(p.Start), Ends: second(p.End),
+			AfterTrial: p.Start == s.TrialEnd,
 		})
 	}
 	state.Items = slices.Clone(state.Items) // without spare room: a round may hold those of all customers

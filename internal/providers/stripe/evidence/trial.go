@@ -13,10 +13,7 @@ import (
 
 // OnlyTrial tells package periods whether a subscription has ended within the trial that it began with.
 func (r subscriptions) OnlyTrial(ctx context.Context, id string) (bool, error) {
-	var s struct {
-		subscriptionJSON
-		TrialEnd int64 `json:"trial_end"`
-	}
+	var s subscriptionJSON
 	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
 	if api.Refused(err, http.StatusNotFound) {
 		return false, nil

@@ -1,6 +1,7 @@
 -- For each total of a tenant's meter that is dated at a time, and stands for the day that begins at another: when the
--- tenant went to another customer within that day, or else when its customer became a subscriber within it, or NULL.
--- With usage at other times, it is no day's total. Its parts, at the day's start and at the result, don't count.
+-- tenant went to another customer within that day, or else when its customer's trial ended or it became a subscriber
+-- within it, or NULL. With usage at other times, it is no day's total. Its parts, at the day's start and at the result,
+-- don't count.
 CREATE OR REPLACE FUNCTION weir.subscribed_within(tenants text[], meters text[], dated timestamp with time zone[], days timestamp with time zone[])
  RETURNS timestamp with time zone[]
  LANGUAGE sql
@@ -12,7 +13,8 @@ AS $function$
 SELECT array_agg((
        SELECT divided
          FROM (SELECT exporter FROM weir.meters m WHERE m.meter = g.meter ORDER BY valid_from DESC LIMIT 1) m, LATERAL (
-              SELECT min(least(p.begins, p.added)) AS began
+              SELECT coalesce(min(p.begins) FILTER (WHERE p.after_trial AND NOT p.repriced AND p.begins > g.day),
+                              min(least(p.begins, p.added))) AS began
                 FROM weir.periods p
                WHERE p.customer = coalesce((SELECT c.customer COLLATE "C" FROM weir.customers c
                                              WHERE (c.tenant_key, c.exporter) = (g.tenant, m.exporter)), g.tenant)
