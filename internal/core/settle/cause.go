@@ -241,15 +241,15 @@ type Setup struct {
 	SaysWhoPays bool // the application says whether the tenant pays
 }
 
-// Under adjusts a place to an installation. Without a standing policy each debt calls a person, so weir then leaves
-// void invoices alone, and after a change of price waits for the period's invoice.
+// Under adjusts a place to an installation. Without a standing policy each debt calls a person, so after a change
+// of price weir then waits for the period's invoice.
 func (p Place) Under(setup Setup, now time.Time) Place {
 	if p.Cause == Removed && (setup.HasPolicy || setup.SaysWhoPays) {
 		p.Cause = Unpriced
 		return p
 	}
 	replacedInOpenPeriod := p.Next != "" && p.Closes.After(now)
-	if !setup.HasPolicy && (p.Cause == Voided || replacedInOpenPeriod) {
+	if !setup.HasPolicy && replacedInOpenPeriod {
 		p.Due = true
 	}
 	return p

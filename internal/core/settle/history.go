@@ -144,7 +144,9 @@ func (h *History) Place(u Usage, now time.Time) Place {
 			found.Due = found.Due || p.Due
 		}
 	}
-	if void.Cause != "" && found.Cause != Trial {
+	// After a double sign-up, the seller voids one subscription's invoice, and the other's is still to come.
+	billedByOther := found.Cause == Current && !MayMatch(found.Subscription, void.Subscription)
+	if void.Cause != "" && found.Cause != Trial && !billedByOther {
 		return void
 	}
 	return found

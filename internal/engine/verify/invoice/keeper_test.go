@@ -333,7 +333,7 @@ func TestNothingIsCarriedForAVoidInvoice(t *testing.T) {
 	r.post(present, "/v1/invoices/"+r.unsettled("7 late")[0].Invoice+"/void", "")
 	r.round(r.keeper("sk_test_weir", 0, "tokens"))
 	r.carried("")
-	r.unsettled()
+	r.unsettled("7 void")
 }
 
 // Usage that had no line is no difference once its line is found.

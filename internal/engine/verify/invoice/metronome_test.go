@@ -215,7 +215,7 @@ func TestRegeneratedInvoiceBillsOnce(t *testing.T) {
 			r.dayPasses()
 			if !byRelay { // a relay would take the carry back at once
 				r.round(k)
-				r.unsettled("-5 void")
+				r.unsettled("-5 void", "105 void")
 			}
 
 			ok(r.m.Regenerate(first))
