@@ -77,6 +77,14 @@ func (a *Account) Owner() string {
 	return a.config.Account
 }
 
+// IsNamed reports whether this is the account that an item names. An item that names none is for the key's own.
+func (a *Account) IsNamed(named string) bool {
+	if named == "" {
+		return !a.config.Connect
+	}
+	return named == a.config.Account || named == a.Owner()
+}
+
 // Mode returns the mode of the key.
 func (a *Account) Mode() payload.Mode { return a.config.Mode }
 

@@ -25,8 +25,10 @@ const listedAtOnce = 10_000
 // unlisted has the items that are about to be listed. It gathers several portions: with thousands of busy customers, a
 // portion has only one or two items of each bucket.
 type unlisted struct {
+	records    lane.Records
 	buckets    map[lane.Key]*newEntry
 	unreadable []int64 // the items that the lane would not send with its current configuration
+	elsewhere  []int64 // those of another mode or account: see elsewhere.go
 	items      int
 }
 
@@ -39,6 +41,10 @@ type newEntry struct {
 
 func (u *unlisted) add(e *ledger.Entry) {
 	u.items++
+	if wentElsewhere(u.records, e) {
+		u.elsewhere = append(u.elsewhere, e.ID)
+		return
+	}
 	if e.Kind == ledger.Unreadable {
 		u.unreadable = append(u.unreadable, e.ID)
 		return
@@ -106,7 +112,7 @@ func enterAccepted(ctx context.Context, d *lane.Shard, relisted map[string]int64
 		return nil
 	}
 	for ; seen.Before(d.Limit); seen = end {
-		var found unlisted
+		found := unlisted{records: d.Config.Records}
 		for end = seen; end.Before(d.Limit) && !found.full(&d.Config); {
 			after := end
 			if err := d.DB.QueryRow(ctx, portionEndSQL, after, d.Limit, min(listedAtOnce, d.Config.MaxItems)).Scan(&end); err != nil {
@@ -176,6 +182,9 @@ func writeEntries(ctx context.Context, d *lane.Shard, found unlisted, until time
 	for part := range slices.Chunk(found.unreadable, lane.PortionSize) {
 		rows = append(rows, newEntry{Key: lane.Series{Mode: d.Config.Records.Mode()}.At(0), oldest: until, items: part})
 	}
+	for part := range slices.Chunk(found.elsewhere, lane.PortionSize) {
+		rows = append(rows, newEntry{Key: lane.Series{Mode: elsewhere}.At(0), oldest: d.Limit, items: part})
+	}
 	slices.SortFunc(rows, func(a, b newEntry) int { return a.oldest.Compare(b.oldest) }) // rounds take them by id
 	values := pgx.CopyFromSlice(len(rows), func(i int) ([]any, error) {
 		e := rows[i]
@@ -191,20 +200,35 @@ func writeEntries(ctx context.Context, d *lane.Shard, found unlisted, until time
 	}))
 }
 
-// relist lists the items of an entry as the lane reads them now, unless all of them are unreadable and listed as such.
+const entrySQL = `
+SELECT items, oldest, mode, meter, oldest < now() - $2 * interval '1 second'
+  FROM weir.awaiting
+ WHERE id = $1`
+
+// relist lists the items of an entry as the lane reads them now, unless it can read none and they are listed as such.
 func relist(ctx context.Context, d *lane.Shard, entry int64) error {
 	var items []int64
 	var oldest time.Time
-	var meter string
-	err := d.DB.QueryRow(ctx, `SELECT items, oldest, meter FROM weir.awaiting WHERE id = $1`, entry).Scan(&items, &oldest, &meter)
+	var mode, meter string
+	var tooOld bool
+	err := d.DB.QueryRow(ctx, entrySQL, entry, d.Config.Keep.Seconds()).Scan(&items, &oldest, &mode, &meter, &tooOld)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	} else if err != nil {
 		return fetch.Wrap("read waiting items", err)
 	}
-	var found unlisted
+	if mode == elsewhere && tooOld {
+		if err := confirmElsewhere(ctx, d, items); err != nil {
+			return err
+		}
+	}
+	found := unlisted{records: d.Config.Records}
 	err = d.Changes(ctx, ledger.Accepted(items), found.add)
-	if err != nil || meter == "" && len(found.unreadable) == len(items) {
+	unchanged := found.unreadable
+	if mode == elsewhere {
+		unchanged = found.elsewhere
+	}
+	if err != nil || meter == "" && len(unchanged) == len(items) {
 		return err
 	}
 	if err := writeEntries(ctx, d, found, oldest, unlistSQL, entry); !errors.Is(err, errListing) {
@@ -216,16 +240,26 @@ func relist(ctx context.Context, d *lane.Shard, entry int64) error {
 // UnreadableSQL has the entries of unreadable items. The modes let it use the index.
 const UnreadableSQL = `weir.awaiting WHERE exporter = $1 AND mode IN ('live', 'test', $2) AND meter = ''`
 
+// toRelistSQL returns the entries without a meter after $3, those of elsewhere that are older than $4 seconds, and those
+// that were written while the lane had the other mode, $5.
+const toRelistSQL = `
+SELECT id FROM ` + UnreadableSQL + ` AND id > $3
+ UNION ALL
+SELECT id FROM weir.awaiting
+ WHERE exporter = $1 AND mode = '` + elsewhere + `' AND (id > $3 OR oldest < now() - $4 * interval '1 second')
+ UNION ALL
+SELECT id FROM weir.awaiting WHERE exporter = $1 AND mode = $5 AND meter > ''
+ ORDER BY id`
+
 // relistUnreadable reads each entry of unreadable items once in a process: the configuration changes only with a restart.
 func relistUnreadable(ctx context.Context, d *lane.Shard, relisted map[string]int64) error {
-	entries, err := fetch.Values[int64](ctx, d.DB, "find unreadable items",
-		`SELECT id FROM `+UnreadableSQL+` AND id > $3 ORDER BY id`,
-		d.Config.Exporter, d.Config.Records.Mode(), relisted[d.Label])
+	entries, err := fetch.Values[int64](ctx, d.DB, "find unreadable items", toRelistSQL,
+		d.Config.Exporter, d.Config.Records.Mode(), relisted[d.Label], d.Config.Keep.Seconds(), otherMode(d.Config.Records))
 	for _, id := range entries {
 		if err := relist(ctx, d, id); err != nil {
 			return err
 		}
-		relisted[d.Label] = id
+		relisted[d.Label] = max(relisted[d.Label], id)
 	}
 	return err
 }

@@ -18,5 +18,5 @@
 // A round that fails saves its results so far. If a relay dies during a round, another relay takes over once the
 // interval is over. If the database's clock is set back by more than reconcile.grace, rounds may miss the items of
 // that time; weir reconcile --apply reads them all. Items that the mapping couldn't read are tried again after a
-// restart.
+// restart. So are those of another mode or account, which raise no alarm (elsewhere.go).
 package rounds

@@ -48,6 +48,7 @@ SELECT 'stripe', 'test', 'm', i % 5000, date_bin('1 hour', now(), '2000-01-01Z')
 		{waitingSQL, `text, text[], timestamptz, timestamptz, float8, bigint, bigint`, `'stripe', '{}', 'tomorrow', '-infinity', 864000, 20, 3`},
 		{`SELECT id FROM ` + UnreadableSQL, `text, text`, `'stripe', 'test'`},
 		{`SELECT id FROM weir.awaiting WHERE exporter = $1 AND ` + beforeKeptSQL, `text, float8`, `'stripe', 864000`},
+		{toRelistSQL, `text, text, bigint, float8, text`, `'stripe', 'test', 0, 864000, 'live'`},
 		{compare.UnresolvedSQL, ``, ``},
 		{resolveReportedSQL, `text, timestamptz`, `'stripe', 'now'`},
 	} {
