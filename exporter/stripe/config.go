@@ -58,6 +58,9 @@ type Config struct {
 	MaxCombinations int `yaml:"max_combinations"`
 	// Meters whose payload keys aren't Stripe's defaults, by event name.
 	Meters map[string]MeterConfig `yaml:"meters" entry:"event_name"`
+	// Event names of the meters with the formula count that are meant to bill each event as 1, whatever its value. weir
+	// asks about any other such meter that gets a value other than 1.
+	CountMeters []string `yaml:"count_meters"`
 	// Which meter gets the usage of a feature, for payloads that name a feature and no meter.
 	Mapping Mapping `yaml:"mapping"`
 	// Originals finds the items that corrections name. If it is nil, the producer is trusted.
@@ -186,6 +189,9 @@ func (c Config) Validate() error {
 	wrong.Check(c.Timeout >= 0, "timeout", "%v: must be more than 0, or 0 for the default", c.Timeout)
 	wrong.Check(c.RateLimitDelay >= 0, "rate_limit_delay", "%v: must be more than 0, or 0 for the default", c.RateLimitDelay)
 	wrong = append(wrong, payload.ValidateMeters(c.Meters)...)
+	for _, name := range c.CountMeters {
+		wrong.Check(payload.Short(name), "count_meters", "%s is no event_name: need 1 to %d printable characters", name, payload.MaxText)
+	}
 	wrong.Add("mapping", c.Mapping.Validate(c.Meters))
 	return wrong.Err()
 }

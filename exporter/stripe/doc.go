@@ -53,7 +53,8 @@
 //     stamp a window with its end;
 //   - the mapping: feature_unmapped, mapping_changed, feature_buffered, period_buffered;
 //   - the lane's key: mode_mismatch, account_mismatch;
-//   - the meter: meter_unknown, meter_inactive, meter_preaggregated, meter_keys, meter_formula, dimension_limit.
+//   - the meter: meter_unknown, meter_inactive, meter_preaggregated, meter_keys, meter_formula, meter_counts,
+//     dimension_limit.
 //
 // Stripe's refusals add customer_not_found, original_not_found, and Stripe's own codes.
 //

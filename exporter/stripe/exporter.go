@@ -94,6 +94,7 @@ func New(cfg Config) (*Exporter, error) {
 	}
 	e.account = account.New(e.api, account.Config{
 		Mode: mode, Account: cfg.Account, Connect: cfg.Connect, Used: cfg.used(), Usage: cfg.Usage,
+		Counted: cfg.CountMeters,
 		Sparing: cfg.Sparing, Stream: e.checkStream, Now: func() time.Time { return e.now() },
 	})
 	records := evidence.New(e.api, e.account, e.read)

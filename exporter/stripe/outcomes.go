@@ -67,7 +67,8 @@ func checkTimestamp(t, now time.Time) *exporter.Outcome {
 var codes = []string{
 	// Quarantined, or the lane pauses, before sending.
 	"account_mismatch", "adjustment_window", "attribution_unresolved", "dimension_limit", "dimensions_invalid", "feature_buffered", "feature_unmapped",
-	"invalid_value", "livemode_mismatch", "mapping_changed", "meter_formula", "meter_inactive", "meter_keys", "meter_preaggregated", "meter_unknown",
+	"invalid_value", "livemode_mismatch", "mapping_changed", "meter_counts", "meter_formula", "meter_inactive", "meter_keys",
+	"meter_preaggregated", "meter_unknown",
 	"mode_mismatch", "no_account", "no_customer", "no_meter", "no_received_at", "no_timestamp", "no_value", "original_ineligible",
 	"payload_invalid", "period_buffered", "timestamp_window",
 	// Waiting, or not sent again.

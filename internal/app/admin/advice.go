@@ -94,6 +94,12 @@ const (
 	ifNewEvent = "for a new event"
 )
 
+// The two answers about a meter that counts events with other values than 1.
+const (
+	ifMeantToSum   = "once the subscriptions have a price on a meter that sums; write the present time for …"
+	ifMeantToCount = "or, once the meter is in count_meters"
+)
+
 const beforeFailover = "the destination may have its identifier from before a failover, with other content."
 
 // afterAbandon returns whether the usage of an abandoned item can be enqueued again.
@@ -162,6 +168,8 @@ func cure(r *machine.Record) []string {
 			says, command("for a mistyped name; write the right one for …", "replace %d %s", r.ID, changeFor(reason.Code)),
 			command("checks the account and its meters", "doctor"), command("for a new meter, once it has a price", "requeue %d", r.ID),
 		}
+	case reason.Mend == mendCounting:
+		return []string{says, command(ifMeantToSum, "replace %d %s", r.ID, changeFor(reason.Code)), command(ifMeantToCount, "requeue %d", r.ID)}
 	case reason.Code == "dimension_limit":
 		return []string{says, command("bill it without its dimensions", `replace %d --payload '{"dimensions":null}'`, r.ID)}
 	case reason.Code == "original_unchecked":

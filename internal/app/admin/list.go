@@ -215,6 +215,8 @@ func (g Group) Commands() []string {
 			replace + "   # for a mistyped name; weir list shows whether all these items have the same",
 			"weir requeue" + selection + "   # for a new meter, once it has a price",
 		}
+	case g.Mend == mendCounting:
+		return []string{replace + "   # " + ifMeantToSum, "weir requeue" + selection + "   # " + ifMeantToCount}
 	case g.Act == Requeue.Name && strings.Contains(g.Mend, "weir replace"):
 		return []string{
 			"weir requeue" + selection + "   # only after you have fixed the cause",
@@ -231,7 +233,7 @@ func changeFor(code string) string {
 	switch code {
 	case "mode_mismatch":
 		return "--mode …"
-	case "no_timestamp", "timestamp_invalid":
+	case "no_timestamp", "timestamp_invalid", "meter_counts":
 		return `--payload '{"timestamp":"…"}'`
 	case "meter_unknown":
 		return `--payload '{"meter":"…"}'`

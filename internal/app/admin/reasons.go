@@ -38,6 +38,10 @@ const (
 	mendEither   = "If the payload is right, correct the lane's settings. Otherwise send a corrected item with weir replace"
 	mendMeter    = "If the name is mistyped, correct it with weir replace. Only if the meter is new, create it at Stripe, or a " +
 		"billable metric at Metronome, and give the subscriptions a price for it: usage without a price isn't billed"
+	mendCounting = "To bill the values, deactivate the meter at Stripe, create one with the same event name and the formula sum, " +
+		"and add a price on it to each subscription. A new price bills no earlier usage, so then give what is quarantined the " +
+		"present time with weir replace. If each event is meant to be billed as 1 instead, add count_meters: [EVENT_NAME] to " +
+		"the lane's stripe settings, restart the relays, and requeue"
 	mendAllow    = "Allow the lane's user to send there"
 	mendRoom     = "Make room: start or speed up its consumers, or raise its limits"
 	mendOrderKey = "Abandon it. Enqueue it again with another order_key and a new subject_ref, unless somebody has done so"
@@ -86,6 +90,7 @@ var reasons = map[string]struct {
 	"meter_inactive":      {"Its meter isn't active", "Create or reactivate the meter at Stripe", inMeter},
 	"meter_preaggregated": {"Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window", inMeter},
 	"meter_formula":       {"Its meter's formula would bill it wrongly", "For a window, replace the provider's meter or billable metric: weir doctor says with which. A negative value only corrects a meter that sums: abandon it, and cancel the original", inMeter},
+	"meter_counts":        {"Its meter has the formula count, and would bill it as 1, whatever its value", mendCounting, inMeter},
 	"meter_keys":          {"Its meter reads other payload keys", "Configure the meter's keys in the lane and restart the relay", inMeter},
 	"customer_not_found":  {"Stripe has no such customer", "Check the account of the lane's key, or name another customer with weir replace. Relays abandon a deleted customer's items", inCustomer},
 	"original_not_found":  {"Stripe doesn't have the event that it cancels", "Wait until Stripe has processed the event", elsewhere},

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -36,6 +37,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		Exporter: e.Sender(),
 		Records:  connection.Of(e).Records,
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
+			e.Account().AddHistory(ledger.Part{DB: db, Lane: lane, Records: e.Records()}.HasAmounts)
 			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})
 			return on.Holding(holds.Of(lane)).Sender()
 		},

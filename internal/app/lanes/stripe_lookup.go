@@ -54,7 +54,11 @@ func (l *stripeLookup) Meter(ctx context.Context, r *machine.Record, ev *payload
 			return nil, err.Error()
 		}
 	}
-	return l.meters[ev.Meter].Refuses(ev), ""
+	p := l.meters[ev.Meter].Refuses(ev)
+	if p == nil && r.Code() == account.IgnoresValues {
+		p = l.Account().ValueIgnored(l.meters[ev.Meter], ev)
+	}
+	return p, ""
 }
 
 func (l *stripeLookup) Customer(ctx context.Context, id string) (*payload.Problem, string) {

@@ -21,6 +21,7 @@ type Account struct {
 	ownerDue   atomic.Bool            // a failure may have left it unknown
 	refreshing chan struct{}          // holds a token during a refresh
 	refreshed  chan []Issue           // the result of the latest refresh, for Watch
+	newIssue   chan struct{}          // asks Watch for an inspection, which will report it
 	spare      *rate.Limiter          // the reserve of reads: see Admit
 	rechecks   *rate.Limiter          // the reads that Recheck may cause
 
@@ -37,6 +38,9 @@ type Account struct {
 
 	namesakes provider.Namesakes // of list
 
+	histories []History            // see AddHistory
+	pasts     map[string]meterPast // by event_name
+
 	recheckAsked time.Time // of the latest Recheck of an event that its meter refuses
 	outdated     time.Time // evidence against an event is stale if it was read before this
 }
@@ -48,6 +52,7 @@ type Config struct {
 	Connect bool                           // Account is connected to the key's own
 	Used    map[string]payload.MeterConfig // the configured meters, and the payload keys that they get
 	Usage   []Use                          // the meters of raw usage; Used has their events too
+	Counted []string                       // the meters that are meant to count events, whatever their values
 	Stream  func(context.Context) string   // returns why Stripe refuses the meter event stream, or ""
 	Sparing int                            // routine inspections are so many times rarer; 0 is 1
 	Now     func() time.Time
@@ -61,6 +66,8 @@ func New(client *api.Client, config Config) *Account {
 	config.Sparing = max(config.Sparing, 1)
 	return &Account{
 		api: client, config: config, refreshing: make(chan struct{}, 1), refreshed: make(chan []Issue, 1),
+		newIssue: make(chan struct{}, 1),
+		pasts:    map[string]meterPast{},
 		spare:    rate.NewLimiter(rate.Every(spareEvery*time.Duration(config.Sparing)), spareReads),
 		rechecks: rate.NewLimiter(rate.Every(Stale), spareReads),
 	}

@@ -21,7 +21,14 @@ const (
 // wait, not quarantine a backlog of items that aren't at fault. Admit refreshes stale evidence first. If that fails and
 // the event can't be sent without it, Admit returns the error too.
 func (a *Account) Admit(ctx context.Context, ev *payload.Event) (p *payload.Problem, halts bool, err error) {
-	if p, _ = a.check(ev); p != nil || needsFormula(ev) {
+	p, _ = a.check(ev)
+	if p != nil && p.Code == IgnoresValues {
+		if err := a.consultHistories(ctx, ev.Meter); err != nil {
+			return p, false, err
+		}
+		p, _ = a.check(ev)
+	}
+	if p != nil || needsFormula(ev) {
 		err = a.refresh(ctx, ev)
 	}
 	if p, halts = a.check(ev); p == nil {
@@ -61,7 +68,11 @@ func (a *Account) check(ev *payload.Event) (p *payload.Problem, halts bool) {
 	case a.halt != nil:
 		return a.halt, true
 	}
-	return a.meters[ev.Meter].Refuses(ev), false
+	m := a.meters[ev.Meter]
+	if p := m.Refuses(ev); p != nil || len(a.histories) == 0 || a.pasts[ev.Meter].hadValues {
+		return p, false
+	}
+	return a.ValueIgnored(m, ev), false
 }
 
 // refresh inspects the account if the evidence is too old for the event. Calls wait for each other, so that no event

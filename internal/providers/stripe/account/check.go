@@ -164,7 +164,7 @@ func (a *Account) checkMeters(meters []Meter) []Issue {
 		known[m.Event] = true
 		if m.Active {
 			active[m.Event] = true
-			issues = slices.Concat(issues, a.checkMeter(m), a.checkUsage(m))
+			issues = slices.Concat(issues, a.checkMeter(m), a.checkUsage(m), a.checkCounting(m))
 		}
 	}
 	for name := range sorted.Map(a.config.Used) {

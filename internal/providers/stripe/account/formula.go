@@ -70,7 +70,11 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 func (m *Meter) Unfit(u Use) (why, fix string) {
 	fix = "a Stripe meter can't be changed, so move to a new one at a renewal, with the steps in docs/billing/cutover.md#your-stripe-meter"
 	if m.Formula == "count" && m.Window == "" && (u.Aggregate == "count" || u.Aggregate == "sum") {
-		fix = "keep it, and send an event for each row with a table subscription instead: see docs/billing/cutover.md#your-stripe-meter"
+		fix = "use a meter with the formula sum: if this one has billed nothing yet, deactivate it, create one with the same " +
+			"event name, and change each subscription to a price on that, without proration, after which weir names the " +
+			"usage from before the change; otherwise move to a new one at a renewal, with the steps in " +
+			"docs/billing/cutover.md#your-stripe-meter; only if each row is meant to be billed as 1, whatever its value, " +
+			"keep the meter, and send an event for each row as that page shows"
 	}
 	switch need := FormulaFor(u.Aggregate); {
 	case m.Formula != need:

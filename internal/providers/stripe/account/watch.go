@@ -11,8 +11,8 @@ import (
 
 // Inspect is Check, and remembers what it finds for Admit. From then on, items whose meter would lose their usage or
 // bill it wrongly are quarantined before they are sent (meter_unknown, meter_inactive, meter_preaggregated,
-// meter_keys, meter_formula), and a lane with the wrong account waits. If Stripe can't be reached, Inspect keeps what
-// it knew; if the key may not read meters, it forgets it.
+// meter_keys, meter_formula, meter_counts), and a lane with the wrong account waits. If Stripe can't be reached, Inspect
+// keeps what it knew; if the key may not read meters, it forgets it.
 func (a *Account) Inspect(ctx context.Context) ([]Issue, error) {
 	observed, call := api.Observe(ctx)
 	meters, issues, err := a.inspect(observed)
@@ -75,7 +75,8 @@ func (a *Account) noteErrors(issues []Issue, status int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.badKey = status == http.StatusUnauthorized
-	a.wrong = slices.ContainsFunc(issues, func(i Issue) bool { return i.Severity == Error })
+	// IgnoresValues may stay for weeks, and its usual answer comes with a restart: it is worth no further reads.
+	a.wrong = slices.ContainsFunc(issues, func(i Issue) bool { return i.Severity == Error && i.Code != IgnoresValues })
 }
 
 // rest returns the pause after an inspection that Stripe has answered.
@@ -114,6 +115,9 @@ func (a *Account) Watch(ctx context.Context, report func([]Issue, error)) {
 		case <-askOwner:
 			a.learnOwner(ctx)
 			ownerPause = min(2*ownerPause, inspectAgain)
+			continue
+		case <-a.newIssue:
+			inspect = time.After(0)
 			continue
 		case issues = <-a.refreshed:
 		case <-inspect:
