@@ -94,6 +94,7 @@ var rows = map[string]map[string]string{
 	"tallies":            {"view": "'source_calls'", "mark": "'3'", "rows": "1"},
 	"escaped_rows":       {"view": "'source_calls'", "what": "'copied'", "relation": "'weir.usage'", "mark": "'3'", "data": "'{}'"},
 	"standby_wait":       {"until": "now()"},
+	"two_ways":           {"meter": "'tokens'"},
 	"usage_memory":       {"since": "now()"},
 	"reports":            {"started_at": "'2026-11-30Z'", "owner": "'w'", "report": "'{}'"},
 	"rollups":            {"minutes": "1", "at": "'2026-11-30Z'", "lane": "'stripe'"},
@@ -280,6 +281,7 @@ var violations = map[string][]string{
 	"usage_events_event_id_has_1_to_255_bytes": {insert("usage_events", "event_id = ''"), insert("usage_events", "event_id = repeat('é', 128)")},
 	"standby_wait_pkey":                        {insert("standby_wait") + "; " + insert("standby_wait")},
 	"standby_wait_one_check":                   {insert("standby_wait", "one = false")},
+	"two_ways_pkey":                            {twice(insert("two_ways"))},
 	"usage_memory_pkey":                        {insert("usage_memory") + "; INSERT INTO weir.usage_memory DEFAULT VALUES"},
 	"usage_memory_one_check":                   {insert("usage_memory", "one = false")},
 

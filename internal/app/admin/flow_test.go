@@ -22,7 +22,7 @@ func TestCatchUp(t *testing.T) {
 func TestEveryHoldHasWords(t *testing.T) {
 	const codes = `unknown_meter invalid no_meter no_customer max_series late_edge mixed_dimensions too_many_digits
 		tenant_key_invalid item_locked item_refused window_locked item_exists tenant_shared tenant_moved
-		tenant_unchecked same_name name_unchecked`
+		tenant_unchecked same_name name_unchecked two_ways`
 	for code := range strings.FieldsSeq(codes) {
 		if HeldFor(code+": details").Code != code {
 			t.Errorf("heldReasons lacks %s", code)

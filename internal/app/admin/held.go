@@ -21,6 +21,7 @@ var heldReasons = []Reason{
 	{Code: "item_refused", Words: "The database refuses the window's item", Mend: "Remove or correct the constraint or trigger, or give the grant: `weir usage status` names it."},
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare the window with its item in `weir explain TENANT`, run `weir usage write-off`, and then bill by hand only what the item lacks, unless somebody has done so."},
+	{Code: "two_ways", Words: "The same events seem to be recorded in two of weir.outbox, weir.usage and a followed table", Mend: mendTwoWays},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
 	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
 	{Code: "tenant_unchecked", Words: "The tenant is new, and the databases aren't compared yet", Mend: mendUnchecked},
@@ -31,7 +32,7 @@ var heldReasons = []Reason{
 // heldWithOwnRemedy are the reasons whose fix already has a write-off, and those for which it is no remedy.
 var heldWithOwnRemedy = []string{
 	"unknown_meter", "invalid", "max_series", "late_edge", "mixed_dimensions", "tenant_key_invalid", "item_exists",
-	"item_locked", "item_refused", "window_locked",
+	"item_locked", "item_refused", "window_locked", "two_ways",
 	"tenant_shared", "tenant_moved", "tenant_unchecked", "name_unchecked", "same_name",
 }
 
@@ -43,6 +44,17 @@ const (
 )
 
 const mendUnchecked = "If this lasts, start a relay of the first database, and see that it can reach all others."
+
+const mendTwoWays = "If they are the same events, stop one of the two ways, and then run " +
+	"`weir usage settle --why two_ways --meter METER --events same`: weir drops the copies, and takes back those that it has sent. " +
+	"If they are different events, run `weir usage settle --why two_ways --meter METER --events different`: weir bills both, " +
+	"and doesn't ask again for this meter."
+
+// ForMeter returns the reason with commands that name the meter.
+func (r Reason) ForMeter(meter string) Reason {
+	r.Mend = strings.ReplaceAll(r.Mend, "--meter METER", "--meter "+sanitize.Argument(meter))
+	return r
+}
 
 // InLane returns the reason for a tenant whose row names the given lane instead of its meter's. "" changes nothing.
 func (r Reason) InLane(lane string) Reason {

@@ -159,7 +159,7 @@ func byCause(all []monitor.Held) (groups [][]monitor.Held) {
 // heldProblem describes the usage that is held for one cause. Its Subject and Amount are those of the first meter.
 func heldProblem(s *monitor.Safety, held []monitor.Held) health.Problem {
 	first := held[0]
-	why := HeldFor(first.Reason).InLane(first.RowLane)
+	why := HeldFor(first.Reason).InLane(first.RowLane).ForMeter(first.Meter)
 	n := health.Problem{Code: "held." + why.Code, Level: health.Warn, Unbilled: true, Fix: why.Mend}
 	n.Subject = health.Subject{Meter: first.Meter, Tenant: first.Tenant}
 	n.Amount = first.Amount

@@ -47,7 +47,7 @@ var (
 	// needsUsage are used to count raw usage.
 	needsUsage = slices.Concat(
 		grants("SELECT", "usage", "customers", "past_windows", "usage_partitions", "handovers", "weighted_meters",
-			"thresholds"),
+			"thresholds", "two_ways"),
 		grants("INSERT", "outbox", "periods", "crossings"),
 		grants("SELECT, INSERT", "cutovers"),
 		grants("SELECT, UPDATE", "cursors", "gauges"),
@@ -56,7 +56,8 @@ var (
 		grants("SELECT, UPDATE, DELETE", "flushes"),
 		grants("SELECT, INSERT, UPDATE, DELETE", "windows", "strays", "levels", "accruals", "edges"),
 		grants("EXECUTE", "extend_usage", "trim_usage", "trim_windows", "adopt_usage", "identity", "flaw", "period",
-			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes", "same_account", "same_meter"),
+			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes", "same_account", "same_meter",
+			"notice_two_ways"),
 		[]grant{
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "rows"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "value"},

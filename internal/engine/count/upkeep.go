@@ -78,6 +78,10 @@ func (c *Counter) retention(pause time.Duration) job.Job {
 	}
 }
 
+// trimUsageSQL also keeps the rows that weir.settle_two_ways will need.
+const trimUsageSQL = `
+SELECT weir.trim_usage(greatest($1::text::interval, (SELECT now() - min(since) FROM weir.two_ways))) IS NOT NULL`
+
 // trim compares the rows of full partitions with what was counted of them, and removes old partitions and windows.
 func (c *Counter) trim(ctx context.Context, pause time.Duration) error {
 	steps := func(sql string, keep time.Duration) error {
@@ -90,7 +94,7 @@ func (c *Counter) trim(ctx context.Context, pause time.Duration) error {
 	}
 	var err error
 	if c.Keep > 0 {
-		err = steps(`SELECT weir.trim_usage($1::text::interval) IS NOT NULL`, c.Keep)
+		err = steps(trimUsageSQL, c.Keep)
 		c.survey(ctx)
 	}
 	if c.KeepWindows > 0 {

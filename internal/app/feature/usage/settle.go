@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 func settleCommand() *kit.Command {
@@ -25,10 +26,14 @@ func settleCommand() *kit.Command {
 stays as it is. Neither choice can be undone.
 
 It also says that two subscriptions or prices are meant to bill one meter. weir then sends the
-usage that it holds.`,
+usage that it holds.
+
+And it says whether a meter that gets its usage in two ways gets the same events in both. weir
+then bills those once, or bills both ways and never asks again.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme
-  weir usage settle --why two_subscriptions --customer cus_42 --dismiss`,
+  weir usage settle --why two_subscriptions --customer cus_42 --dismiss
+  weir usage settle --why two_ways --meter tokens --events same`,
 		Confirm: action.Signed,
 	}
 	table := c.String("table", "", "`name` of the entry in usage.tables")
@@ -38,8 +43,16 @@ usage that it holds.`,
 	dismiss := c.Bool("dismiss", false, "discard the usage, so that it is never billed")
 	customer := c.String("customer", "", "with --why two_subscriptions: the `customer` that the problem names")
 	allCustomers := c.Bool("all-customers", false, "with --customer: also dismiss it for all others with the same prices")
+	meter := c.String("meter", "", "with --why two_ways: the `meter` that the problem names")
+	events := c.String("events", "", "with --why two_ways: `same` or different")
 	c.Check = func(*kit.App) error {
+		answered := *meter != "" && (*events == sameEvents || *events == differentEvents)
 		switch {
+		case *why != count.TwoWays && *meter+*events != "":
+			return action.Inputf("--meter and --events need --why %s", count.TwoWays)
+		case *why == count.TwoWays && (!answered || *dismiss || *table+*cause+*tenant != ""):
+			return action.Inputf("--why %s needs --meter and either --events same or --events different, and takes no "+
+				"--table, --cause, --tenant or --dismiss", *why)
 		case *why != payers.TwoSubscriptions && (*customer != "" || *allCustomers):
 			return action.Inputf("--customer and --all-customers need --why %s: select usage with --tenant", payers.TwoSubscriptions)
 		case *why == payers.TwoSubscriptions && (!*dismiss || *customer == "" || *table+*cause+*tenant != ""):
@@ -50,6 +63,9 @@ usage that it holds.`,
 	c.Run = func(ctx context.Context, a *kit.App) error {
 		if *why == payers.TwoSubscriptions {
 			return dismissTwoSubscriptions(ctx, a, *customer, *allCustomers)
+		}
+		if *why == count.TwoWays {
+			return settleTwoWays(ctx, a, *meter, *events)
 		}
 		until, err := a.Action.Time(ctx, a.DB)
 		if err != nil {

@@ -38,8 +38,8 @@ var AnyEarlySQL = `(` + EarlyWindowsSQL + ` LIMIT 1) IS NOT NULL`
 // outcome moves the WAL.
 const NextEarlySQL = `SELECT min(early_at) FROM weir.windows WHERE early_at > now() AND next_at IS NOT NULL AND held IS NULL`
 
-// isEarly reports whether the window may send, but doesn't have to.
-func (w *dueWindow) isEarly(now time.Time) bool { return w.nextAt.After(now) }
+// isEarly reports whether the window may send, but doesn't have to. Waiting doesn't answer the question of two ways.
+func (w *dueWindow) isEarly(now time.Time) bool { return w.nextAt.After(now) && !w.twoWays }
 
 // tryAgain puts off a window that is early, but can't be billed now.
 func (w *dueWindow) tryAgain(now time.Time) postponement {

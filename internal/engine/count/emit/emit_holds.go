@@ -24,6 +24,7 @@ type obstacles struct {
 	crowded           bool   // its tenant has too many series in it
 	tenantKeyInvalid  bool
 	itemExists        bool // an item has the identity of its next one
+	twoWays           bool // its meter's events seem to be recorded twice: see weir.two_ways
 }
 
 // handedOver is the tenantState of a window that a move has taken to another database, with all of its rows.
@@ -108,6 +109,8 @@ func (w *dueWindow) refusal() string {
 		return "late_edge"
 	case w.itemExists:
 		return "item_exists"
+	case w.twoWays:
+		return "two_ways"
 	}
 	return ""
 }

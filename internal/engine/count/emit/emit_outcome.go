@@ -135,7 +135,7 @@ func (w *dueWindow) hold(now time.Time, reason string) *outcome {
 	o.destination = w.destination
 	o.held = reason
 	o.nextAt = now.Add(heldRetry)
-	if w.tenantState == "" { // otherwise it depends on the other database
+	if w.tenantState == "" && !w.twoWays { // otherwise it depends on the other database, or on the answer
 		o.owed = decimal.NewNullDecimal(w.change.Decimal)
 	}
 	return o

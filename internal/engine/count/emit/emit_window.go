@@ -100,7 +100,7 @@ func scanDueWindow(row pgx.CollectableRow) (*dueWindow, error) {
 
 		&w.period.begins, &w.period.ends, &w.line.begins, &w.line.ends,
 
-		&w.mayDivide, &w.awaitsDivision, &w.spansInsertedEdge, &w.tenantKeyInvalid, &w.itemExists)
+		&w.mayDivide, &w.awaitsDivision, &w.spansInsertedEdge, &w.tenantKeyInvalid, &w.itemExists, &w.twoWays)
 	w.dating = dating{usedAt: w.lastAt, line: w.line}
 	return w, err
 }

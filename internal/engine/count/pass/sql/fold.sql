@@ -1,5 +1,6 @@
 -- Adds rows of usage to their windows. It returns how many it has counted, how many of them the partitions have taken
--- down, and whether a trigger has skipped a window or stray. Only a pass that also moves the cursor may commit it.
+-- down, and whether a trigger has skipped a window or stray. Only a pass that also moves the cursor may commit it. It also
+-- has weir.notice_two_ways look at some of the rows.
 --
 -- Its longer steps are in the folder fold. A plain sum passes three of them: group.sql, bounds.sql and windows.sql.
 --
@@ -92,4 +93,9 @@ SELECT (SELECT coalesce(sum(rows), 0) FROM bounded_groups)::bigint AS counted,
        (SELECT coalesce(sum(rows), 0) FROM partitions)::bigint AS taken_down,
        (SELECT count(*) FROM written_windows) + (SELECT count(*) FROM written_strays)
        < (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions FROM writable) windows)
-       + (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions::text, key FROM astray) strays) AS skipped
+       + (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions::text, key FROM astray) strays) AS skipped,
+       CASE WHEN :source = 'usage' THEN weir.notice_two_ways((
+            SELECT json_agg(json_build_object('meter', meter, 'tenant_key', tenant_key, 'key', key, 'at', at, 'xact', div(recorded, 1e25)))
+              FROM ((SELECT meter, tenant_key, key, at, recorded FROM rows LIMIT 200)
+                     UNION ALL
+                    (SELECT meter, tenant_key, key, at, recorded FROM (:summed_rows) r WHERE :any_summed LIMIT 20)) sample)) IS NULL END

@@ -1,0 +1,156 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// These record an event of the value %[1]d.
+const (
+	asOutboxRow = `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+		VALUES ('acme', gen_random_uuid(), 'test',
+		        jsonb_build_object('customer', 'cus_a', 'meter', 'tokens', 'value', '%[1]d', 'timestamp', now()));`
+	asRawUsage = `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('cus_a', 'tokens', %[1]d);`
+	asTableRow = `INSERT INTO calls (tokens) VALUES (%[1]d);`
+)
+
+const (
+	twoWaysTable   = `CREATE TABLE calls (id serial PRIMARY KEY, tokens int, account text DEFAULT 'cus_a', at timestamptz DEFAULT now())`
+	twoWaysMeter   = "usage:\n  " + readmeMeters + "\n"
+	twoWaysFollows = twoWaysMeter + "  tables: {calls: {tenant: account, at: at, meters: {tokens: {}}}}\n"
+)
+
+// events records the values from first to last, each in a transaction for each of the statements.
+func (s *subscribed) events(first, last int, statements ...string) {
+	for value := first; value <= last; value++ {
+		for _, sql := range statements {
+			s.db.Exec(s.t, fmt.Sprintf(sql, value))
+		}
+	}
+}
+
+// answerTwoWays runs the command that weir doctor advises for an answer.
+func (s *subscribed) answerTwoWays(events string) *result {
+	s.t.Helper()
+	command := "usage settle --why two_ways --meter tokens --events " + events
+	s.run("doctor").wants(exitFindings, "--events "+events)
+	if status := s.run("status").wants(exitOK).stdout; !strings.Contains(strings.Join(strings.Fields(status), " "), command) {
+		s.t.Fatalf("weir status lacks %q: %s", command, status)
+	}
+	return s.yes(append(strings.Fields(command), "--reason", "read the code")...).wants(exitOK)
+}
+
+func (s *subscribed) sendsAllWithoutAQuestion(invoice string) {
+	s.t.Helper()
+	s.run("run", "--once", "--flush").wants(exitOK)
+	s.has("0", `SELECT count(*)::text FROM weir.two_ways WHERE since IS NOT NULL`)
+	s.has("0", `SELECT count(*)::text FROM weir.windows WHERE held IS NOT NULL`)
+	s.invoicedAtTheMonthsEnd(invoice)
+}
+
+// The events 100 to 129 take both ways. One before them takes only the old way, and one after them only the new one.
+func TestEventsThatTakeTwoWaysAreInvoicedOnce(t *testing.T) {
+	pgtest.Long(t)
+	for name, c := range map[string]struct{ settings, old, new string }{
+		"outbox rows to raw usage": {twoWaysMeter, asOutboxRow, asRawUsage},
+		"outbox rows to a table":   {twoWaysFollows, asOutboxRow, asTableRow},
+		"raw usage to a table":     {twoWaysFollows, asRawUsage, asTableRow},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newMonthlyPayer(t, twoWaysTable, c.settings)
+			s.events(100, 100, c.old)
+			s.run("run", "--once", "--flush").wants(exitOK)
+			s.events(100, 129, c.old+c.new)
+			s.run("run", "--once")
+			sent := "cus_a 3535"
+			if c.old == asRawUsage {
+				sent = "cus_a 100"
+			}
+			s.has(sent, sentSQL)
+			s.run("usage", "write-off", "--held", "two_ways").wants(exitFailed, "no held usage fits")
+
+			s.events(100, 100, c.new)
+			s.run("run", "--once", "--flush")
+			s.has(sent, sentSQL)
+			s.answerTwoWays("same").wants(exitOK, "3435")
+			s.run("usage", "settle", "--why", "two_ways", "--meter", "tokens", "--events", "same").wants(exitUsage, "waits for no such answer")
+			s.sendsAllWithoutAQuestion("a[{3635}]")
+		})
+	}
+}
+
+// It takes a dozen events to tell, so the first ones are sent twice.
+func TestCopiesInTransactionsOfTheirOwnAreTakenBack(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, twoWaysTable, twoWaysMeter)
+	s.events(100, 104, asOutboxRow, asRawUsage)
+	s.run("run", "--once", "--flush").wants(exitOK)
+	s.has("cus_a 1020", sentSQL)
+	s.events(105, 129, asOutboxRow, asRawUsage)
+	s.run("run", "--once", "--flush")
+	s.has("cus_a 3945", sentSQL)
+	s.answerTwoWays("same")
+	s.sendsAllWithoutAQuestion("a[{3435}]")
+}
+
+func TestTwoWaysThatGoOnAfterTheAnswerAreHeldAgain(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, twoWaysTable, twoWaysFollows)
+	s.events(100, 109, asRawUsage+asTableRow)
+	s.run("run", "--once")
+	s.answerTwoWays("same")
+	s.events(110, 129, asRawUsage+asTableRow)
+	s.run("run", "--once", "--flush")
+	s.has("", sentSQL)
+	s.answerTwoWays("same")
+	s.sendsAllWithoutAQuestion("a[{3435}]")
+}
+
+func TestOneAnswerBillsDifferentEventsInTwoWays(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, twoWaysTable, twoWaysMeter)
+	s.events(100, 109, asOutboxRow+asRawUsage)
+	s.run("run", "--once")
+	s.answerTwoWays("different")
+	s.events(110, 129, asOutboxRow+asRawUsage)
+	s.sendsAllWithoutAQuestion("a[{6870}]")
+}
+
+// Old and new instances take turns, and all events have the same value. A rollback and a person's row follow.
+func TestRollingDeploymentToAnotherWayNeedsNobody(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, twoWaysTable, twoWaysMeter)
+	s.events(1, 20, asOutboxRow)
+	s.events(1, 20, asRawUsage)
+	s.run("run", "--once").wants(exitOK)
+	for range 30 {
+		s.events(10, 10, asOutboxRow, asRawUsage)
+	}
+	s.run("run", "--once").wants(exitOK)
+	s.events(1, 20, asOutboxRow)
+	s.events(70, 70, asRawUsage, asOutboxRow)
+	s.sendsAllWithoutAQuestion("a[{1370}]")
+}
+
+func TestTwoWaysInShadowModeNeedNobody(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, twoWaysTable, "usage: {meters: {tokens: {every: 30s, shadow: true}}}")
+	s.events(100, 129, asOutboxRow+asRawUsage)
+	s.sendsAllWithoutAQuestion("a[{3435}]")
+}
+
+// The meter counts rows, the tenant has an id of its own, and one transaction records more events than weir samples.
+func TestLargeBatchInTwoWaysIsInvoicedOnce(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, twoWaysTable, "usage: {meters: {tokens: {aggregate: count}}}")
+	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ('acme', 'stripe', 'cus_a')`)
+	s.db.Exec(t, strings.Repeat(fmt.Sprintf(asOutboxRow, 1), 320)+
+		`INSERT INTO weir.usage (tenant_key, meter, value) SELECT 'acme', 'tokens', generate_series(1, 320)`)
+	s.run("run", "--once", "--flush")
+	s.has("cus_a 320", sentSQL)
+	s.answerTwoWays("same")
+	s.sendsAllWithoutAQuestion("a[{320}]")
+}

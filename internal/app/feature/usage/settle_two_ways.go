@@ -1,0 +1,117 @@
+package usage
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/count"
+)
+
+// The values of --events.
+const (
+	sameEvents      = "same"
+	differentEvents = "different"
+)
+
+// settleTwoWays records whether the two ways of a meter have the same events, which ends the hold of its usage.
+func settleTwoWays(ctx context.Context, a *kit.App, meter, events string) error {
+	before, err := a.Action.Time(ctx, a.DB)
+	if err != nil {
+		return err
+	}
+	same := events == sameEvents
+	outcome := "billed"
+	if same {
+		outcome = "dismissed"
+	}
+	var stillHeld bool
+	selection := action.Selection("two ways of meter", meter, "events", events)
+	done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]count.Copies, error) {
+		all, asked, err := count.SettleTwoWays(ctx, tx, meter, same, before)
+		if err != nil {
+			return nil, err
+		}
+		if !asked {
+			return nil, action.Inputf("meter %q waits for no such answer: weir status names the meters that do", meter)
+		}
+		var parts []unbilled.Part
+		for _, c := range all {
+			parts = append(parts, unbilled.PartOf(meter, c.TenantKey, c.Amount, c.Events))
+		}
+		a.Action.Note(unbilled.Effect(outcome, parts))
+		waiting, err := count.MetersWithTwoWays(ctx, tx)
+		stillHeld = slices.Contains(waiting, meter)
+		return all, err
+	})
+	if err != nil {
+		return err
+	}
+	w := a.Result(done)
+	w.Say("Raw usage of %s that another way has recorded too:", meter)
+	t := w.Table("TENANT", "EVENTS", "QUANTITY")
+	for _, c := range done.Changes {
+		t.Row(c.TenantKey, c.Events, c.Amount)
+	}
+	t.Print()
+	if !same {
+		w.Say("If the events are different, weir bills this too, and never asks again for this meter.")
+		a.Conclude(w, "Both ways are billed.")
+		return nil
+	}
+	w.Say("If the events are the same, weir drops this, takes back what it has sent of it, and bills all other usage.")
+	if stillHeld {
+		w.Say("Both ways still get events, so the meter stays held. Stop one of them, and then answer again.")
+	}
+	a.Conclude(w, "These events are billed once.")
+	return nil
+}
+
+func twoWaysDesk() kit.Desk {
+	button := func(verb, title, effect string) kit.Button {
+		return kit.Button{Verb: verb, New: func() *kit.Command {
+			c := settleCommand()
+			c.Short = title
+			c.Long = effect
+			return c
+		}}
+	}
+	return kit.Desk{
+		Title: "Meters whose events seem to be recorded twice",
+		Cases: twoWaysCases,
+		Commands: map[string]kit.Button{
+			"bill events once": button("bill once", "These are the same events",
+				"weir drops the copies, takes back those that it has sent, and bills all other usage."),
+			"bill both ways": button("bill both", "These are different events",
+				"weir bills both ways, and never asks again for this meter."),
+		},
+	}
+}
+
+func twoWaysCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
+	meters, err := count.MetersWithTwoWays(ctx, db)
+	why := admin.HeldFor(count.TwoWays)
+	for _, meter := range meters[:min(len(meters), kit.MostCases)] {
+		flags := func(events string) url.Values {
+			return url.Values{"why": {count.TwoWays}, "meter": {meter}, "events": {events}}
+		}
+		all = append(all, kit.Case{
+			Subject: health.Subject{Meter: meter},
+			Why:     why.Words + ".",
+			Advice:  strings.ReplaceAll(why.ForMeter(meter).Mend, "`", ""),
+			Choices: []kit.Choice{
+				{Command: "bill events once", Flags: flags(sameEvents)},
+				{Command: "bill both ways", Flags: flags(differentEvents)},
+			},
+		})
+	}
+	return all, err
+}

@@ -1,0 +1,81 @@
+-- Takes some of the rows that a pass counts, and notes in weir.two_ways the sums and counts whose events seem to be
+-- recorded in two ways. A repeat changes no peak or level.
+--
+-- That both ways are in use means nothing: during a rolling deployment each event takes one of them, and quantities
+-- recur. So one of these must hold, in the words of weir.match_ways():
+--
+--   - An event is together. Of a transaction that is too large to read, a hundred events in each way stand for that.
+--   - While both ways were in use, they have got each customer's quantities equally often, with few exceptions. For at
+--     least ten different quantities, one way's event directly follows the other's.
+--
+-- A meter with one way costs a look at its customers' latest items.
+CREATE OR REPLACE FUNCTION weir.notice_two_ways(counted json)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    suspect  record;
+    earliest timestamptz;
+BEGIN
+    FOR suspect IN
+        SELECT DISTINCT ON (r.meter) known.m, known.tables, known.answered_to, r.xact
+          FROM (SELECT meter, tenant_key, max(at) AS at, max(xact) AS xact, array_agg(DISTINCT split_part(coalesce(key, ''), ':', 1)) AS origins
+                  FROM json_to_recordset(counted) AS c (meter text COLLATE "C", tenant_key text COLLATE "C", key text, at timestamptz, xact numeric)
+                 GROUP BY 1, 2
+                 LIMIT 50) r,
+               LATERAL (SELECT m, ARRAY(SELECT source::text FROM weir.followed_meters f WHERE f.meter = m.meter) AS tables,
+                               coalesce(t.answered_to, '-infinity') AS answered_to, t.since
+                          FROM weir.meters m
+                          LEFT JOIN weir.two_ways t USING (meter)
+                         WHERE m.meter = r.meter AND m.valid_from <= r.at
+                         ORDER BY m.valid_from DESC
+                         LIMIT 1) known,
+               LATERAL (SELECT weir.customer_of(r.tenant_key, known.m, r.at) AS customer OFFSET 0) payer
+         WHERE (known.m).aggregate IN ('sum', 'count') AND known.since IS NULL AND known.answered_to < 'infinity'
+           AND (known.tables <> '{}' AND NOT r.origins COLLATE "C" <@ known.tables
+                OR EXISTS (SELECT FROM (SELECT * FROM weir.outbox o
+                                         WHERE o.payload ? 'customer'
+                                           AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)
+                                               = hashtext(payer.customer)
+                                           AND o.inserted_at > least(r.at, now()) - interval '1 day'
+                                         ORDER BY o.inserted_at DESC
+                                         LIMIT 20) latest
+                            WHERE weir.is_own_event(subject_kind, subject_ref, exporter, mode, payload, known.m)))
+         ORDER BY r.meter, r.xact DESC
+    LOOP
+        WITH events AS MATERIALIZED (
+            SELECT *, lag(quantity) OVER w = quantity AND lag(is_copy) OVER w <> is_copy AS follows
+              FROM weir.match_ways(suspect.m, suspect.tables, suspect.answered_to, suspect.xact::text::xid8, sampled => true)
+            WINDOW w AS (PARTITION BY pair, customer ORDER BY recorded_at)
+        ), quantities AS (
+            SELECT pair, quantity, bool_or(doubled) AND 2 * count(*) FILTER (WHERE is_copy) = count(*) AS is_even,
+                   bool_or(follows) AS follows
+              FROM events
+             WHERE meanwhile
+             GROUP BY pair, customer, quantity
+        )
+        SELECT min(recorded_at) INTO earliest
+          FROM events
+         WHERE is_copy
+           AND (together
+                OR partners >= 100 AND (SELECT count(*) FROM events WHERE is_copy AND partners >= 100) >= 100
+                OR doubled AND pair = ANY (ARRAY(SELECT pair FROM quantities GROUP BY pair
+                                                 HAVING count(DISTINCT quantity) FILTER (WHERE is_even AND follows) >= 10
+                                                    AND avg(is_even::int) >= 0.8)));
+
+        IF earliest IS NOT NULL THEN -- the sample may have missed the beginning
+            INSERT INTO weir.two_ways (meter, since, tables)
+            VALUES ((suspect.m).meter, greatest(earliest - interval '1 day', suspect.answered_to), suspect.tables)
+                ON CONFLICT (meter) DO UPDATE SET since = excluded.since, tables = excluded.tables;
+        END IF;
+    END LOOP;
+EXCEPTION WHEN lock_not_available THEN -- counting goes on while somebody has locked weir.outbox
+    RETURN;
+END
+$function$;
