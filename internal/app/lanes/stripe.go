@@ -37,7 +37,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		Exporter: e.Sender(),
 		Records:  connection.Of(e).Records,
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
-			e.Account().AddHistory(ledger.Part{DB: db, Lane: lane, Records: e.Records()}.HasAmounts)
+			connection.Of(e).Account.AddHistory(ledger.Part{DB: db, Lane: lane, Records: connection.Of(e).Records}.HasAmounts)
 			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})
 			return on.Holding(holds.Of(lane)).Sender()
 		},

@@ -56,7 +56,7 @@ func (l *stripeLookup) Meter(ctx context.Context, r *machine.Record, ev *payload
 	}
 	p := l.meters[ev.Meter].Refuses(ev)
 	if p == nil && r.Code() == account.IgnoresValues {
-		p = l.Account().ValueIgnored(l.meters[ev.Meter], ev)
+		p = connection.Of(l.Exporter).Account.ValueIgnored(l.meters[ev.Meter], ev)
 	}
 	return p, ""
 }
