@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -79,38 +77,4 @@ func TestFirstBackfillNeedsNobody(t *testing.T) {
 	s.db.Exec(t, `INSERT INTO calls (tokens) VALUES (7)`)
 	s.run("run", "--once", "--flush").wants(exitOK)
 	s.invoicedAtTheMonthsEnd("a[{3007}]")
-}
-
-func TestTableIsNotFollowedWhileTheApplicationRecords(t *testing.T) {
-	pgtest.Long(t)
-	for table, record := range map[string]string{
-		"weir.usage": `INSERT INTO weir.usage (tenant_key, meter, value) SELECT account, 'tokens', tokens FROM call`,
-		"weir.outbox": `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
-			SELECT account, id, 'test', jsonb_build_object('customer', account, 'meter', 'tokens', 'value', tokens::text, 'timestamp', at) FROM call`,
-	} {
-		t.Run(strings.TrimPrefix(table, "weir."), func(t *testing.T) {
-			s := newMonthlyPayer(t, keyedCalls, recordedCalls)
-			call := fmt.Sprintf(`WITH call AS (INSERT INTO calls (tokens) VALUES (1000) RETURNING *) %s`, record)
-			s.db.Exec(t, call)
-			configure(t, s.cli, followedCalls(""))
-			s.run("migrate", "up").wants(exitFindings, "also written its usage to "+table)
-			s.db.Exec(t, call)
-
-			stopped := time.Now() // the application follows the advice
-			s.db.Exec(t, `INSERT INTO calls (tokens) VALUES (1000)`)
-			configure(t, s.cli, followedCalls(sinceField(stopped)))
-			s.run("migrate", "up").wants(exitOK, "Applied")
-			s.run("run", "--once", "--flush").wants(exitOK)
-			s.invoicedAtTheMonthsEnd("a[{3000}]")
-		})
-	}
-}
-
-func TestSecondFeedOfAMeterIsConfirmedOnce(t *testing.T) {
-	c, db, edit := withTables(t, keyedCalls, recordedCalls)
-	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('cus_a', 'tokens', 5)`)
-	edit(recordedCalls, followedCalls(""))
-	confirmMigration(c, "Confirm only if no event is in both")
-	edit("at: at,", "at: at, where: tokens > 0,")
-	c.run("migrate", "up").wants(exitOK, "Applied")
 }

@@ -37,9 +37,8 @@ dropped it. Several processes may run this at once: one works, and the others wa
 
 It then makes the database agree with usage.tables, usage.customers_query and subscriptions, so run
 it after your own migrations. Absent settings change nothing. If it would stop billing a meter,
-follow a table for a meter that the application records too, convert an attachment, replace a view,
-or begin or cease to move the rows of an outbox table, it applies no setting, shows a preview and
-exits with 3.
+convert an attachment, replace a view, or begin or cease to move the rows of an outbox table, it
+applies no setting, shows a preview and exits with 3.
 
 A schema from pg_dump --schema-only becomes a new installation, with its attached tables.
 weir.usage_so_far knows the configured meters from now on, even before a relay has run.

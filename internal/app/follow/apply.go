@@ -1,7 +1,6 @@
 package follow
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,21 +25,16 @@ func (s Settings) Absent() bool { return s.Tables == nil && s.Customers == "" }
 func (s Settings) document() string {
 	var d struct {
 		Tables    map[string]map[string]mapping `json:"tables,omitzero"`
-		Events    map[string]string             `json:"events,omitempty"` // the provider's names of the meters that weir sends
 		Customers string                        `json:"customers,omitempty"`
 	}
 	d.Customers = strings.TrimRight(s.Customers, "; \r\n")
 	if s.Tables != nil {
 		d.Tables = map[string]map[string]mapping{}
 	}
-	d.Events = map[string]string{}
 	for name, t := range s.Tables {
 		d.Tables[name] = map[string]mapping{}
 		for meter := range t.Meters {
 			d.Tables[name][meter] = s.mapping(name, meter)
-			if m := s.Meters[meter]; !m.Shadow {
-				d.Events[meter] = cmp.Or(m.Event, meter)
-			}
 		}
 	}
 	text, _ := json.MarshalIndent(d, "", "  ") // it has only texts, and times that were parsed
@@ -74,7 +68,7 @@ func (s Settings) SQL() string {
 	return fmt.Sprintf(scriptSQL, inert(s.document()), inert(string(count.Describe(s.Meters, nil))))
 }
 
-// ToConfirm returns a sentence for each thing that Apply would end, replace or bill twice.
+// ToConfirm returns a sentence for each thing that Apply would end or replace.
 func (s Settings) ToConfirm(ctx context.Context, db fetch.DB) ([]string, error) {
 	if s.Absent() {
 		return nil, nil

@@ -1,4 +1,4 @@
--- Lists what weir.configure would end, replace or bill twice. A row with a source stands for a meter that it would remove.
+-- Lists what weir.configure would end or replace. A row with a source stands for a meter that it would remove.
 CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
  RETURNS TABLE(change text, source text, meter text)
  LANGUAGE plpgsql
@@ -22,14 +22,6 @@ BEGIN
      WHERE settings ? 'tables'
        AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
            IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
-     UNION
-    SELECT format('Bill %s from %s, although the application has also written its usage to %s within a day. If those '
-                  'are the same events, each is billed twice: let the application record only the events before some '
-                  'time, and give the meter that time as its since. Confirm only if no event is in both.',
-                  m.key, m.value ->> 'table', other), NULL, NULL
-      FROM jsonb_each(settings -> 'tables') t, jsonb_each(t.value) m,
-           weir.other_feeds(m.key, settings #>> ARRAY['events', m.key], (m.value ->> 'since')::timestamptz, t.key) other
-     WHERE m.value ->> 'kind' NOT IN ('max', 'unique', 'last', 'time_weighted') -- a repeat changes no peak or level
      UNION
     SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
                   substr(view, 8), t #>> '{}'), NULL, NULL

@@ -1,7 +1,120 @@
 -- +goose Up
 
 -- +goose StatementBegin
+-- The meters whose events seem to be recorded in two ways, or did once: see weir.notice_two_ways(). While since is set,
+-- the meter's windows are held, and weir.usage keeps its rows.
+CREATE TABLE IF NOT EXISTS weir.two_ways (
+    meter       text COLLATE "C" NOT NULL,
+    since       timestamptz,                                                 -- the answer covers what was recorded from then on; NULL: nothing is asked
+    tables      text[] NOT NULL DEFAULT '{}'::text[],                        -- followed for the meter when weir asked; the cure may be to remove one
+    answered_to timestamptz NOT NULL DEFAULT '-infinity'::timestamptz,       -- what was recorded earlier is settled; infinity: the events are different
+
+    CONSTRAINT two_ways_pkey PRIMARY KEY (meter)
+);
+
 ALTER TABLE weir.followed_meters ADD COLUMN IF NOT EXISTS backfilled_to timestamp with time zone;
+
+ALTER TABLE weir.periods ADD COLUMN IF NOT EXISTS after_trial boolean;
+
+-- Makes the database agree with usage.tables and usage.customers_query, and returns the settings that it has applied.
+-- An absent one changes nothing. Call weir.catch_up next, best in a new transaction: this one blocks the tables' writers.
+CREATE OR REPLACE FUNCTION weir.configure(settings jsonb, confirmed boolean)
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET client_min_messages TO 'warning'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    given   text := settings ->> 'customers';
+    setting text := 'usage';
+    entry   record;
+    reduced text[];
+    columns text;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'apply these settings at the isolation level READ COMMITTED';
+    END IF;
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    FOR entry IN SELECT * FROM jsonb_each(settings -> 'tables') LOOP
+        setting := 'usage.tables.' || entry.key;
+        settings := jsonb_set(settings, ARRAY['tables', entry.key], weir.with_zone(entry.key, entry.value));
+    END LOOP;
+    setting := 'usage';
+    PERFORM weir.measure_changes(2000); -- by the settings that they were made under
+    FOR entry IN SELECT * FROM weir.to_confirm(settings) LOOP
+        IF confirmed IS NOT TRUE THEN
+            RAISE EXCEPTION 'pass confirmed => true to do this: %',
+                            (SELECT string_agg(change, ' ') FROM weir.to_confirm(settings));
+        END IF;
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (entry.source, entry.meter);
+        IF FOUND THEN
+            EXECUTE concat((SELECT 'LOCK ' || min(tgrelid)::regclass || ' IN SHARE ROW EXCLUSIVE MODE'
+                              FROM pg_trigger WHERE tgfoid = to_regproc('weir.table_' || entry.source)));
+            PERFORM weir.end_spans(entry.source, entry.meter, NULL);
+            DELETE FROM weir.waiting_usage WHERE (source, meter, reason) = (entry.source, entry.meter, 'unreadable');
+            reduced := reduced || entry.source;
+        END IF;
+    END LOOP;
+    FOR entry IN SELECT oid::regprocedure AS id, key FROM pg_proc, substring(proname FROM '^table_(.*)') key
+                  WHERE pronamespace = 'weir'::regnamespace AND NOT settings -> 'tables' ? key LOOP
+        EXECUTE format('DROP FUNCTION %s CASCADE', entry.id);
+        RETURN NEXT 'the removal of usage.tables.' || entry.key;
+    END LOOP;
+    FOR entry IN SELECT * FROM jsonb_each(settings -> 'tables') LOOP
+        setting := 'usage.tables.' || entry.key;
+        IF weir.follow_table(entry.key, entry.value) THEN
+            RETURN NEXT setting;
+        ELSIF entry.key = ANY (reduced) THEN
+            PERFORM weir.create_triggers(entry.key, min(relation)) FROM weir.followed_meters WHERE source = entry.key;
+            RETURN NEXT setting;
+        END IF;
+    END LOOP;
+
+    IF given IS NULL THEN
+        RETURN;
+    ELSIF given !~ 'weir_customers' THEN
+        DROP VIEW IF EXISTS public.weir_customers;
+    END IF;
+    setting := 'usage.customers_query';
+    EXECUTE format(E'SELECT q.* FROM (SELECT) one LEFT JOIN (%s\n) q ON false', given) INTO entry;
+    SELECT string_agg(CASE WHEN i < 3 OR to_jsonb(entry) ? name THEN name ELSE 'NULL' END || '::' || type, ', ')
+      INTO columns
+      FROM unnest('{tenant_key,customer,paying,meters,exporter,name}'::text[],
+                  '{text,text,boolean,text[],text,text}'::text[]) WITH ORDINALITY c (name, type, i);
+    columns := format(E'SELECT %s FROM (%s\n) q', columns, given);
+    EXECUTE columns || ' LIMIT 0';
+    BEGIN
+        columns := coalesce(weir.resolve_citext(format(
+            'SELECT * FROM (%s) q (tenant_key, customer, paying, meters, exporter, name)', columns)), columns);
+    EXCEPTION WHEN SQLSTATE 'WR001' THEN
+        RAISE EXCEPTION '%', SQLERRM;
+    END;
+    IF columns IS DISTINCT FROM (SELECT completed FROM weir.customers_query) THEN
+        DELETE FROM weir.customers_query;
+        INSERT INTO weir.customers_query VALUES (given, columns);
+        RETURN NEXT setting;
+    END IF;
+EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR invalid_schema_name OR raise_exception THEN
+    RAISE EXCEPTION '%: %', setting, SQLERRM || CASE WHEN SQLSTATE IN ('42P01', '42703', '42883', '42704') THEN
+        ': run your own migrations first, or correct the setting; tables, functions and types need their schema'
+        ELSE '' END;
+END
+$function$;
+
+-- The customer whom outbox rows would name for a tenant's usage at a moment.
+CREATE OR REPLACE FUNCTION weir.customer_of(tenant text, m weir.meters, moment timestamp with time zone)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    RETURN coalesce(CASE WHEN EXISTS (SELECT FROM weir.payers) THEN (weir.payer(tenant, m.exporter, m.meter, moment)).customer END,
+                    (SELECT customer FROM weir.customers WHERE tenant_key = tenant COLLATE "C" AND exporter = m.exporter), tenant);
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.customer_of(text,weir.meters,timestamp with time zone) FROM PUBLIC;
 
 -- Marks the vanished rows of a pass that were billed again under new keys, as when a table is refilled from a file.
 --
@@ -342,6 +455,109 @@ BEGIN
 END
 $function$;
 
+-- Whether a row of weir.outbox is an event that the application has written for the provider's meter which m bills.
+CREATE OR REPLACE FUNCTION weir.is_own_event(subject_kind text, subject_ref text, exporter text, mode text, payload jsonb, m weir.meters)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT subject_kind NOT IN ('window', 'window_copy', 'carry', 'adjustment') AND strpos(subject_ref, '~') = 0
+   AND exporter = m.exporter AND mode = m.mode
+   AND CASE WHEN m.payload ? 'feature' THEN payload ->> 'feature' = m.payload ->> 'feature'
+            ELSE payload ->> 'meter' = coalesce(m.payload ->> 'meter', m.meter) END
+   AND payload ->> 'value' ~ '^(?=.*[1-9])[0-9]{1,30}([.][0-9]{1,30})?$'
+$function$;
+REVOKE ALL ON ROUTINE weir.is_own_event(text,text,text,text,jsonb,weir.meters) FROM PUBLIC;
+
+-- Compares the ways in which a meter's events were recorded from since on, up to the transaction upto. If sampled, it
+-- reads only the latest few hundred events.
+--
+-- The ways are outbox rows, the triggers of some followed tables, and the application's own raw usage. Of two ways, the
+-- later one in this list has the copies, since outbox rows leave at once. An event is returned once for each pair of
+-- ways that it is in, and n tells raw rows apart.
+--
+--   - together: its transaction has recorded the same quantity for its customer in both ways.
+--   - partners: the events of the earlier way that its transaction has recorded for its customer.
+--   - meanwhile: it isn't together, and both ways had such events before and after it.
+--   - doubled: it is a copy, if the events are the same. Either it is together, or an event of the earlier way with its
+--     customer and quantity was recorded within a minute, and has no other copy. Ways that only follow each other have none.
+CREATE OR REPLACE FUNCTION weir.match_ways(m weir.meters, tables text[], since timestamp with time zone, upto xid8, sampled boolean)
+ RETURNS TABLE(pair integer, is_copy boolean, n bigint, tenant_key text, value numeric, at timestamp with time zone, dimensions jsonb, customer text, quantity numeric, recorded_at timestamp with time zone, together boolean, partners bigint, meanwhile boolean, doubled boolean)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET enable_sort TO 'on'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    has_cutovers constant boolean := EXISTS (SELECT FROM weir.cutovers c WHERE c.meter = m.meter);
+    first_xact   constant xid8 := coalesce((SELECT min(p.lo) FROM weir.usage_partitions p WHERE (p.newest < since) IS NOT TRUE
+                                               AND NOT EXISTS (SELECT FROM weir.usage_default)), '0');
+BEGIN
+    RETURN QUERY
+    WITH raw AS MATERIALIZED (
+        SELECT row_number() OVER () AS n, u.*, weir.customer_of(u.tenant_key, m, u.at) AS customer
+          FROM (SELECT *
+                  FROM (SELECT * FROM weir.usage WHERE xact BETWEEN first_xact AND upto
+                         ORDER BY xact DESC LIMIT CASE WHEN sampled THEN 3000 END) latest
+                 WHERE meter = m.meter AND value > 0 AND inserted_at >= since
+                 LIMIT CASE WHEN sampled THEN 300 END) u
+         WHERE NOT has_cutovers OR weir.bills(u.tenant_key, u.meter, u.at)
+    ), customers AS (
+        SELECT customer, CASE WHEN sampled THEN 5 * count(*) + 10 END AS most,
+               min(min(inserted_at)) OVER () - interval '1 minute' AS first, max(max(inserted_at)) OVER () AS last
+          FROM raw
+         GROUP BY customer
+    ), events AS MATERIALIZED (
+        SELECT CASE WHEN split_part(key, ':', 1) = ANY (tables) THEN 2 ELSE 3 END AS way, n, tenant_key, value, at, dimensions, customer,
+               CASE m.aggregate WHEN 'count' THEN 1 ELSE value END AS quantity, inserted_at, xact::xid::text AS xid
+          FROM raw
+         UNION ALL
+        SELECT 1, NULL, NULL, NULL, NULL, NULL, c.customer, (o.payload ->> 'value')::numeric, o.inserted_at, o.xid::text
+          FROM customers c, LATERAL (
+               (SELECT o.*, o.xmin AS xid FROM weir.outbox o
+                 WHERE o.payload ? 'customer'
+                   AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END) = hashtext(c.customer)
+                   AND o.inserted_at BETWEEN c.first AND c.last
+                 ORDER BY o.inserted_at DESC LIMIT c.most)
+                UNION ALL
+               (SELECT o.*, o.xmin FROM weir.outbox o
+                 WHERE o.payload ? 'customer'
+                   AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END) = hashtext(c.customer)
+                   AND o.inserted_at > c.last
+                 ORDER BY o.inserted_at LIMIT c.most)) o
+         WHERE o.payload ->> 'customer' = c.customer AND weir.is_own_event(o.subject_kind, o.subject_ref, o.exporter, o.mode, o.payload, m)
+    ), sides AS (
+        SELECT p.pair, e.way = p.later AS is_copy, e.*
+          FROM events e, (VALUES (1, 1, 2), (2, 1, 3), (3, 2, 3)) p (pair, earlier, later)
+         WHERE e.way IN (p.earlier, p.later)
+           AND p.earlier = ANY (ARRAY(SELECT DISTINCT way FROM events)) AND p.later = ANY (ARRAY(SELECT DISTINCT way FROM events))
+    ), by_transaction AS (
+        SELECT *, count(*) FILTER (WHERE NOT is_copy) OVER w AS partners,
+               (sum(quantity) FILTER (WHERE is_copy) OVER w = sum(quantity) FILTER (WHERE NOT is_copy) OVER w) IS TRUE AS together
+          FROM sides
+        WINDOW w AS (PARTITION BY pair, customer, xid)
+    ), by_time AS (
+        SELECT *, count(*) FILTER (WHERE NOT is_copy) OVER alike AS originals,
+               count(*) FILTER (WHERE NOT is_copy)
+                   OVER (alike ORDER BY inserted_at RANGE BETWEEN interval '1 minute' PRECEDING AND interval '1 minute' FOLLOWING) > 0 AS is_near,
+               greatest(coalesce(min(inserted_at) FILTER (WHERE is_copy) OVER ways, 'infinity'),
+                        coalesce(min(inserted_at) FILTER (WHERE NOT is_copy) OVER ways, 'infinity')) AS both_from,
+               least(max(inserted_at) FILTER (WHERE is_copy) OVER ways, max(inserted_at) FILTER (WHERE NOT is_copy) OVER ways) AS both_to
+          FROM by_transaction
+        WINDOW ways AS (PARTITION BY pair, together), alike AS (PARTITION BY pair, together, customer, quantity)
+    )
+    SELECT pair, is_copy, n, tenant_key::text COLLATE "default", value, at, dimensions, customer::text COLLATE "default", quantity, inserted_at,
+           together, partners, NOT together AND inserted_at BETWEEN both_from AND both_to,
+           is_copy AND (together OR is_near AND (both_from <= both_to OR partners > 0) AND originals >= row_number()
+                        OVER (PARTITION BY pair, together, customer, quantity, is_copy, is_near ORDER BY inserted_at, at, tenant_key))
+      FROM by_time;
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.match_ways(weir.meters,text[],timestamp with time zone,xid8,boolean) FROM PUBLIC;
+
 -- Notes that a person has billed or dismissed usage that was set aside, so that the comparison doesn't offer it again.
 CREATE OR REPLACE FUNCTION weir.note_decision(w weir.waiting_usage, bill boolean)
  RETURNS void
@@ -364,39 +580,88 @@ BEGIN
 END
 $function$;
 
--- Returns the tables in which the application has lately recorded usage of a meter that an entry of usage.tables is about
--- to feed too. event is the meter's name in outbox rows, or NULL if weir doesn't send the meter. Usage from before since
--- is no repeat, but a since that is still to come doesn't show whether the application will stop.
+-- Takes some of the rows that a pass counts, and notes in weir.two_ways the sums and counts whose events seem to be
+-- recorded in two ways. A repeat changes no peak or level.
 --
--- Only the latest rows are read, so that the time doesn't grow with the history.
-CREATE OR REPLACE FUNCTION weir.other_feeds(meter_name text, event text, since timestamp with time zone, entry text)
- RETURNS SETOF text
+-- That both ways are in use means nothing: during a rolling deployment each event takes one of them, and quantities
+-- recur. So one of these must hold, in the words of weir.match_ways():
+--
+--   - An event is together. Of a transaction that is too large to read, a hundred events in each way stand for that.
+--   - While both ways were in use, they have got each customer's quantities equally often, with few exceptions. For at
+--     least ten different quantities, one way's event directly follows the other's.
+--
+-- A meter with one way costs a look at its customers' latest items.
+CREATE OR REPLACE FUNCTION weir.notice_two_ways(counted json)
+ RETURNS void
  LANGUAGE plpgsql
- STABLE
+ SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
 AS $function$
 DECLARE
-    sources constant text[] := entry || ARRAY(SELECT source::text FROM weir.followed_meters);
-    used_from constant timestamptz := CASE WHEN since <= now() THEN since ELSE '-infinity' END;
+    suspect  record;
+    earliest timestamptz;
 BEGIN
-    IF EXISTS (SELECT FROM weir.followed_meters WHERE (source, meter) = (entry, meter_name)) THEN
-        RETURN;
-    END IF;
-    IF EXISTS (SELECT FROM (SELECT meter, key, value, at, inserted_at FROM weir.usage ORDER BY xact DESC LIMIT 200000) latest
-                WHERE meter = meter_name AND value > 0 AND at >= used_from AND inserted_at > now() - interval '1 day'
-                  AND split_part(coalesce(key, ''), ':', 1) <> ALL (sources)) THEN
-        RETURN NEXT 'weir.usage';
-    END IF;
-    IF event IS NOT NULL
-       AND EXISTS (SELECT FROM (SELECT subject_kind, payload, inserted_at FROM weir.outbox ORDER BY id DESC LIMIT 200000) latest
-                    WHERE payload ->> 'meter' = event AND payload ? 'customer'
-                      AND subject_kind NOT IN ('window', 'window_copy', 'carry', 'threshold', 'adjustment')
-                      AND inserted_at >= greatest(used_from, now() - interval '1 day')) THEN
-        RETURN NEXT 'weir.outbox';
-    END IF;
+    FOR suspect IN
+        SELECT DISTINCT ON (r.meter) known.m, known.tables, known.answered_to, r.xact
+          FROM (SELECT meter, tenant_key, max(at) AS at, max(xact) AS xact, array_agg(DISTINCT split_part(coalesce(key, ''), ':', 1)) AS origins
+                  FROM json_to_recordset(counted) AS c (meter text COLLATE "C", tenant_key text COLLATE "C", key text, at timestamptz, xact numeric)
+                 GROUP BY 1, 2
+                 LIMIT 50) r,
+               LATERAL (SELECT m, ARRAY(SELECT source::text FROM weir.followed_meters f WHERE f.meter = m.meter) AS tables,
+                               coalesce(t.answered_to, '-infinity') AS answered_to, t.since
+                          FROM weir.meters m
+                          LEFT JOIN weir.two_ways t USING (meter)
+                         WHERE m.meter = r.meter AND m.valid_from <= r.at
+                         ORDER BY m.valid_from DESC
+                         LIMIT 1) known,
+               LATERAL (SELECT weir.customer_of(r.tenant_key, known.m, r.at) AS customer OFFSET 0) payer
+         WHERE (known.m).aggregate IN ('sum', 'count') AND known.since IS NULL AND known.answered_to < 'infinity'
+           AND (known.tables <> '{}' AND NOT r.origins COLLATE "C" <@ known.tables
+                OR EXISTS (SELECT FROM (SELECT * FROM weir.outbox o
+                                         WHERE o.payload ? 'customer'
+                                           AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)
+                                               = hashtext(payer.customer)
+                                           AND o.inserted_at > least(r.at, now()) - interval '1 day'
+                                         ORDER BY o.inserted_at DESC
+                                         LIMIT 20) latest
+                            WHERE weir.is_own_event(subject_kind, subject_ref, exporter, mode, payload, known.m)))
+         ORDER BY r.meter, r.xact DESC
+    LOOP
+        WITH events AS MATERIALIZED (
+            SELECT *, lag(quantity) OVER w = quantity AND lag(is_copy) OVER w <> is_copy AS follows
+              FROM weir.match_ways(suspect.m, suspect.tables, suspect.answered_to, suspect.xact::text::xid8, sampled => true)
+            WINDOW w AS (PARTITION BY pair, customer ORDER BY recorded_at)
+        ), quantities AS (
+            SELECT pair, quantity, bool_or(doubled) AND 2 * count(*) FILTER (WHERE is_copy) = count(*) AS is_even,
+                   bool_or(follows) AS follows
+              FROM events
+             WHERE meanwhile
+             GROUP BY pair, customer, quantity
+        )
+        SELECT min(recorded_at) INTO earliest
+          FROM events
+         WHERE is_copy
+           AND (together
+                OR partners >= 100 AND (SELECT count(*) FROM events WHERE is_copy AND partners >= 100) >= 100
+                OR doubled AND pair = ANY (ARRAY(SELECT pair FROM quantities GROUP BY pair
+                                                 HAVING count(DISTINCT quantity) FILTER (WHERE is_even AND follows) >= 10
+                                                    AND avg(is_even::int) >= 0.8)));
+
+        IF earliest IS NOT NULL THEN -- the sample may have missed the beginning
+            INSERT INTO weir.two_ways (meter, since, tables)
+            VALUES ((suspect.m).meter, greatest(earliest - interval '1 day', suspect.answered_to), suspect.tables)
+                ON CONFLICT (meter) DO UPDATE SET since = excluded.since, tables = excluded.tables;
+        END IF;
+    END LOOP;
+EXCEPTION WHEN lock_not_available THEN -- counting goes on while somebody has locked weir.outbox
+    RETURN;
 END
 $function$;
-REVOKE ALL ON ROUTINE weir.other_feeds(text,text,timestamp with time zone,text) FROM PUBLIC;
+REVOKE ALL ON ROUTINE weir.notice_two_ways(json) FROM PUBLIC;
 
 -- Adds a portion of the new usage of followed tables to weir.billed_rows, and forgets old events. It reports whether
 -- more is left. The caller must have locked weir.followed_meters, so that no usage is added twice.
@@ -518,6 +783,86 @@ BEGIN
 END
 $function$;
 
+-- Answers the question that weir.two_ways has for a meter, and has its held windows tried again. It returns the copies
+-- that were recorded before a time, by tenant, or nothing if nothing is asked. A row without a tenant stands for none.
+--
+-- If the events are the same, each copy gets a correction. So a window drops what it holds of them, takes back what it
+-- has sent, and still bills the events that took only one way. If there are later copies, the meter stays held.
+CREATE OR REPLACE FUNCTION weir.settle_two_ways(meter_name text, same boolean, before timestamp with time zone)
+ RETURNS TABLE(tenant text, events bigint, amount numeric)
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET lock_timeout TO '10s'
+AS $function$
+DECLARE
+    asked weir.two_ways;
+BEGIN
+    SELECT * INTO asked FROM weir.two_ways WHERE meter = meter_name AND since < before FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    WITH copies AS MATERIALIZED (
+        SELECT DISTINCT ON (n) e.*
+          FROM weir.match_ways((SELECT m FROM weir.meters m WHERE meter = meter_name AND aggregate IN ('sum', 'count')
+                                 ORDER BY valid_from DESC LIMIT 1),
+                               asked.tables, asked.since, pg_snapshot_xmax(pg_current_snapshot()), sampled => false) e
+         WHERE doubled
+    ), corrected AS (
+        INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions)
+        SELECT tenant_key, meter_name, -value, at, dimensions FROM copies WHERE same AND recorded_at < before
+    ), answered AS (
+        UPDATE weir.two_ways
+           SET answered_to = CASE WHEN same THEN before ELSE 'infinity' END,
+               since = CASE WHEN same AND EXISTS (SELECT FROM copies WHERE recorded_at >= before) THEN before END
+         WHERE meter = meter_name
+    ), sums AS (
+        SELECT tenant_key, count(*) AS events, sum(quantity) AS amount FROM copies WHERE recorded_at < before GROUP BY 1
+    )
+    SELECT sums.* FROM (SELECT) one LEFT JOIN sums ON true;
+
+    INSERT INTO weir.flushes (tenant_key, edge) VALUES ('', 'infinity');
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.settle_two_ways(text,boolean,timestamp with time zone) FROM PUBLIC;
+
+-- For each total of a tenant's meter that is dated at a time, and stands for the day that begins at another: when the
+-- tenant went to another customer within that day, or else when its customer's trial ended or it became a subscriber
+-- within it, or NULL. With usage at other times, it is no day's total. Its parts, at the day's start and at the result,
+-- don't count.
+CREATE OR REPLACE FUNCTION weir.subscribed_within(tenants text[], meters text[], dated timestamp with time zone[], days timestamp with time zone[])
+ RETURNS timestamp with time zone[]
+ LANGUAGE sql
+ STABLE SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+SELECT array_agg((
+       SELECT divided
+         FROM (SELECT exporter FROM weir.meters m WHERE m.meter = g.meter ORDER BY valid_from DESC LIMIT 1) m, LATERAL (
+              SELECT coalesce(min(p.begins) FILTER (WHERE p.after_trial AND NOT p.repriced AND p.begins > g.day),
+                              min(least(p.begins, p.added))) AS began
+                FROM weir.periods p
+               WHERE p.customer = coalesce((SELECT c.customer COLLATE "C" FROM weir.customers c
+                                             WHERE (c.tenant_key, c.exporter) = (g.tenant, m.exporter)), g.tenant)
+                 AND p.exporter = m.exporter AND p.item <> '' AND p.ends > g.day) s, LATERAL (
+              SELECT coalesce(min(y.since), began) AS divided
+                FROM weir.payers y
+               WHERE (y.tenant_key, y.exporter) = (g.tenant, m.exporter)
+                 AND CASE WHEN y.since > g.day AND y.since < g.day + interval '24 hours'
+                          THEN (weir.payer(g.tenant, m.exporter, g.meter, y.since)).customer
+                            <> (weir.payer(g.tenant, m.exporter, g.meter, g.day)).customer END) h
+        WHERE divided > g.day AND divided < g.day + interval '24 hours'
+          AND NOT EXISTS (SELECT FROM weir.windows w
+                           WHERE (w.source, w.tenant_key, w.meter) = ('usage', g.tenant, g.meter)
+                             AND w.from_at >= g.day AND w.from_at < g.day + interval '24 hours'
+                             AND w.last_at NOT IN (g.at, g.day, divided)))
+       ORDER BY g.n)
+  FROM unnest(tenants, meters, dated, days) WITH ORDINALITY g (tenant, meter, at, day, n)
+$function$;
+
 -- Takes back the usage of the vanished rows that weir.find_copied_rows has marked. The bill stays with their twins, whose
 -- later changes refer to it. Where the twins may be new usage, what is taken back waits for a person.
 CREATE OR REPLACE FUNCTION weir.take_back_copies(m weir.followed_meters, c weir.comparisons)
@@ -553,52 +898,6 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.take_back_copies(weir.followed_meters,weir.comparisons) FROM PUBLIC;
 
--- Lists what weir.configure would end, replace or bill twice. A row with a source stands for a meter that it would remove.
-CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
- RETURNS TABLE(change text, source text, meter text)
- LANGUAGE plpgsql
- STABLE
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-#variable_conflict use_column
-BEGIN
-    -- An entry's name is part of its rows' keys.
-    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
-                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
-      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
-     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
-       AND tgrelid = to_regclass(value -> meter ->> 'table');
-    IF FOUND THEN
-        RAISE EXCEPTION '%', change;
-    END IF;
-    RETURN QUERY
-    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
-      FROM weir.followed_meters
-     WHERE settings ? 'tables'
-       AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
-           IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
-     UNION
-    SELECT format('Bill %s from %s, although the application has also written its usage to %s within a day. If those '
-                  'are the same events, each is billed twice: let the application record only the events before some '
-                  'time, and give the meter that time as its since. Confirm only if no event is in both.',
-                  m.key, m.value ->> 'table', other), NULL, NULL
-      FROM jsonb_each(settings -> 'tables') t, jsonb_each(t.value) m,
-           weir.other_feeds(m.key, settings #>> ARRAY['events', m.key], (m.value ->> 'since')::timestamptz, t.key) other
-     WHERE m.value ->> 'kind' NOT IN ('max', 'unique', 'last', 'time_weighted') -- a repeat changes no peak or level
-     UNION
-    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
-                  substr(view, 8), t #>> '{}'), NULL, NULL
-      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
-     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
-     UNION
-    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
-           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
-      FROM pg_views
-     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
-     ORDER BY 1;
-END
-$function$;
-
 -- Removes what the comparison no longer needs. The triggers write notes even while it is turned off.
 CREATE OR REPLACE FUNCTION weir.trim_comparisons()
  RETURNS void
@@ -622,11 +921,84 @@ DELETE FROM weir.comparisons c
    AND NOT EXISTS (SELECT FROM weir.repeated_usage t WHERE (t.source, t.meter) = (c.source, c.meter));
 SELECT weir.forget_deleted_counters();
 $function$;
+
+-- Returns the mappings of an entry of usage.tables, each with a zone. An entry without time_zone keeps the zone that is
+-- stored for it. It is refused if it begins to read times that have no zone: they could be hours off.
+CREATE OR REPLACE FUNCTION weir.with_zone(name text, mappings jsonb)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    shared   jsonb := jsonb_path_query_first(mappings, '$.*');
+    stored   jsonb := (SELECT mapping FROM weir.followed_meters WHERE source = name LIMIT 1);
+    answered boolean := false; -- the stored zone is in use for such times
+    zoneless text;
+BEGIN
+    IF shared IS NULL OR shared ? 'zone' THEN
+        RETURN mappings;
+    END IF;
+    IF EXISTS (SELECT FROM unnest('{table,at,until,period_start,period_end}'::text[]) setting
+                WHERE shared -> setting IS DISTINCT FROM stored -> setting) THEN
+        zoneless := weir.zoneless_time(shared);
+    END IF;
+    IF zoneless IS NOT NULL AND stored IS NOT NULL THEN
+        BEGIN
+            answered := weir.zoneless_time(stored) IS NOT NULL;
+        EXCEPTION WHEN undefined_column OR undefined_table OR invalid_schema_name THEN -- the settings follow a rename
+            answered := true;
+        END;
+    END IF;
+    IF zoneless IS NOT NULL AND NOT answered THEN
+        RAISE EXCEPTION '% reads a date or a timestamp without a zone, so usage could be billed hours early or late. Give '
+                        'this table the zone in which your application writes it, as in "time_zone: America/Los_Angeles". '
+                        'For the usual timestamps of Rails, Django and Prisma, write "time_zone: UTC"',
+                        CASE WHEN starts_with(zoneless, 'period') THEN 'its day or period' ELSE format('"%s"', zoneless) END;
+    END IF;
+    RETURN (SELECT jsonb_object_agg(key, value || jsonb_build_object('zone', coalesce(stored ->> 'zone', 'UTC')))
+              FROM jsonb_each(mappings));
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.with_zone(text,jsonb) FROM PUBLIC;
+
+-- Returns the first of a mapping's times that depends on the session's zone, or NULL. That is one in which Postgres
+-- turns a date, or a timestamp without a zone, into a timestamptz.
+CREATE OR REPLACE FUNCTION weir.zoneless_time(mapping jsonb)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    casts    oid[] := '{timestamptz(date), timestamptz(timestamp), "timestamptz(date, time)"}'::regprocedure[];
+    setting  text;
+    zoneless boolean;
+BEGIN
+    FOREACH setting IN ARRAY '{at,until,period_start,period_end}'::text[] LOOP
+        CONTINUE WHEN NOT mapping ? setting;
+        EXECUTE format(E'CREATE VIEW weir.parsed_query AS SELECT (%s\n)::timestamptz AS at FROM %s %I', mapping ->> setting,
+                       (mapping ->> 'table')::regclass, (parse_ident(mapping ->> 'table'))[2]);
+        SELECT bool_or(id[1]::oid = ANY (casts)) INTO zoneless
+          FROM pg_rewrite, regexp_matches(ev_action::text, ':funcid (\d+)', 'g') id
+         WHERE ev_class = to_regclass('weir.parsed_query');
+        DROP VIEW weir.parsed_query;
+        IF zoneless THEN
+            RETURN setting;
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END
+$function$;
+REVOKE ALL ON ROUTINE weir.zoneless_time(jsonb) FROM PUBLIC;
 -- +goose StatementEnd
 
 -- +goose Down
 
 -- +goose StatementBegin
+DROP ROUTINE IF EXISTS weir.zoneless_time(jsonb);
+
+DROP ROUTINE IF EXISTS weir.with_zone(text,jsonb);
+
 CREATE OR REPLACE FUNCTION weir.trim_comparisons()
  RETURNS void
  LANGUAGE sql
@@ -650,44 +1022,40 @@ DELETE FROM weir.comparisons c
 SELECT weir.forget_deleted_counters();
 $function$;
 
-CREATE OR REPLACE FUNCTION weir.to_confirm(settings jsonb)
- RETURNS TABLE(change text, source text, meter text)
- LANGUAGE plpgsql
- STABLE
+DROP ROUTINE IF EXISTS weir.take_back_copies(weir.followed_meters,weir.comparisons);
+
+CREATE OR REPLACE FUNCTION weir.subscribed_within(tenants text[], meters text[], dated timestamp with time zone[], days timestamp with time zone[])
+ RETURNS timestamp with time zone[]
+ LANGUAGE sql
+ STABLE SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
 AS $function$
-#variable_conflict use_column
-BEGIN
-    -- An entry's name is part of its rows' keys.
-    SELECT format('usage.tables.%s is the entry %s under a new name, which would lose the refunds of its rows: '
-                  'call it %2$s again, and give it "table: %s"', key, source, value -> meter ->> 'table') INTO change
-      FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source), jsonb_each(settings -> 'tables')
-     WHERE NOT settings -> 'tables' ? source AND key NOT IN (SELECT source FROM weir.followed_meters)
-       AND tgrelid = to_regclass(value -> meter ->> 'table');
-    IF FOUND THEN
-        RAISE EXCEPTION '%', change;
-    END IF;
-    RETURN QUERY
-    SELECT format('Stop billing %s from %s. Later refunds are lost.', meter, mapping ->> 'table'), source, meter
-      FROM weir.followed_meters
-     WHERE settings ? 'tables'
-       AND regexp_replace(settings #>> ARRAY['tables', source, meter, 'kind'], '.*counters', 'counters')
-           IS DISTINCT FROM regexp_replace(mapping ->> 'kind', '.*counters', 'counters')
-     UNION
-    SELECT format('Convert the attachment %s: bill its uncounted and escaped rows, and drop its view and %s.weir_xact.',
-                  substr(view, 8), t #>> '{}'), NULL, NULL
-      FROM weir.views, jsonb_path_query(settings, '$.tables.*.*.table') t
-     WHERE mark = 'weir_xact' AND to_regclass(t #>> '{}') = ANY (tables)
-     UNION
-    SELECT 'Replace the view public.weir_customers with usage.customers_query. The view says:'
-           || regexp_replace(definition, '[[:space:]]+', ' ', 'g'), NULL, NULL
-      FROM pg_views
-     WHERE (schemaname, viewname) = ('public', 'weir_customers') AND settings ->> 'customers' !~ 'weir_customers'
-     ORDER BY 1;
-END
+SELECT array_agg((
+       SELECT divided
+         FROM (SELECT exporter FROM weir.meters m WHERE m.meter = g.meter ORDER BY valid_from DESC LIMIT 1) m, LATERAL (
+              SELECT min(least(p.begins, p.added)) AS began
+                FROM weir.periods p
+               WHERE p.customer = coalesce((SELECT c.customer COLLATE "C" FROM weir.customers c
+                                             WHERE (c.tenant_key, c.exporter) = (g.tenant, m.exporter)), g.tenant)
+                 AND p.exporter = m.exporter AND p.item <> '' AND p.ends > g.day) s, LATERAL (
+              SELECT coalesce(min(y.since), began) AS divided
+                FROM weir.payers y
+               WHERE (y.tenant_key, y.exporter) = (g.tenant, m.exporter)
+                 AND CASE WHEN y.since > g.day AND y.since < g.day + interval '24 hours'
+                          THEN (weir.payer(g.tenant, m.exporter, g.meter, y.since)).customer
+                            <> (weir.payer(g.tenant, m.exporter, g.meter, g.day)).customer END) h
+        WHERE divided > g.day AND divided < g.day + interval '24 hours'
+          AND NOT EXISTS (SELECT FROM weir.windows w
+                           WHERE (w.source, w.tenant_key, w.meter) = ('usage', g.tenant, g.meter)
+                             AND w.from_at >= g.day AND w.from_at < g.day + interval '24 hours'
+                             AND w.last_at NOT IN (g.at, g.day, divided)))
+       ORDER BY g.n)
+  FROM unnest(tenants, meters, dated, days) WITH ORDINALITY g (tenant, meter, at, day, n)
 $function$;
 
-DROP ROUTINE IF EXISTS weir.take_back_copies(weir.followed_meters,weir.comparisons);
+DROP ROUTINE IF EXISTS weir.settle_two_ways(text,boolean,timestamp with time zone);
 
 CREATE OR REPLACE FUNCTION weir.remember_billed_rows(portion integer)
  RETURNS boolean
@@ -782,7 +1150,7 @@ BEGIN
 END
 $function$;
 
-DROP ROUTINE IF EXISTS weir.other_feeds(text,text,timestamp with time zone,text);
+DROP ROUTINE IF EXISTS weir.notice_two_ways(json);
 
 CREATE OR REPLACE FUNCTION weir.note_decision(w weir.waiting_usage, bill boolean)
  RETURNS void
@@ -801,6 +1169,10 @@ BEGIN
     END IF;
 END
 $function$;
+
+DROP ROUTINE IF EXISTS weir.match_ways(weir.meters,text[],timestamp with time zone,xid8,boolean);
+
+DROP ROUTINE IF EXISTS weir.is_own_event(text,text,text,text,jsonb,weir.meters);
 
 CREATE OR REPLACE FUNCTION weir.follow_table(name text, mappings jsonb)
  RETURNS boolean
@@ -1073,5 +1445,91 @@ BEGIN
 END
 $function$;
 
+DROP ROUTINE IF EXISTS weir.customer_of(text,weir.meters,timestamp with time zone);
+
+CREATE OR REPLACE FUNCTION weir.configure(settings jsonb, confirmed boolean)
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET row_security TO 'off'
+ SET client_min_messages TO 'warning'
+ SET standard_conforming_strings TO 'on'
+AS $function$
+DECLARE
+    given   text := settings ->> 'customers';
+    setting text := 'usage';
+    entry   record;
+    reduced text[];
+    columns text;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE EXCEPTION 'apply these settings at the isolation level READ COMMITTED';
+    END IF;
+    LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    PERFORM weir.measure_changes(2000); -- by the settings that they were made under
+    FOR entry IN SELECT * FROM weir.to_confirm(settings) LOOP
+        IF confirmed IS NOT TRUE THEN
+            RAISE EXCEPTION 'pass confirmed => true to do this: %',
+                            (SELECT string_agg(change, ' ') FROM weir.to_confirm(settings));
+        END IF;
+        DELETE FROM weir.followed_meters WHERE (source, meter) = (entry.source, entry.meter);
+        IF FOUND THEN
+            EXECUTE concat((SELECT 'LOCK ' || min(tgrelid)::regclass || ' IN SHARE ROW EXCLUSIVE MODE'
+                              FROM pg_trigger WHERE tgfoid = to_regproc('weir.table_' || entry.source)));
+            PERFORM weir.end_spans(entry.source, entry.meter, NULL);
+            DELETE FROM weir.waiting_usage WHERE (source, meter, reason) = (entry.source, entry.meter, 'unreadable');
+            reduced := reduced || entry.source;
+        END IF;
+    END LOOP;
+    FOR entry IN SELECT oid::regprocedure AS id, key FROM pg_proc, substring(proname FROM '^table_(.*)') key
+                  WHERE pronamespace = 'weir'::regnamespace AND NOT settings -> 'tables' ? key LOOP
+        EXECUTE format('DROP FUNCTION %s CASCADE', entry.id);
+        RETURN NEXT 'the removal of usage.tables.' || entry.key;
+    END LOOP;
+    FOR entry IN SELECT * FROM jsonb_each(settings -> 'tables') LOOP
+        setting := 'usage.tables.' || entry.key;
+        IF weir.follow_table(entry.key, entry.value) THEN
+            RETURN NEXT setting;
+        ELSIF entry.key = ANY (reduced) THEN
+            PERFORM weir.create_triggers(entry.key, min(relation)) FROM weir.followed_meters WHERE source = entry.key;
+            RETURN NEXT setting;
+        END IF;
+    END LOOP;
+
+    IF given IS NULL THEN
+        RETURN;
+    ELSIF given !~ 'weir_customers' THEN
+        DROP VIEW IF EXISTS public.weir_customers;
+    END IF;
+    setting := 'usage.customers_query';
+    EXECUTE format(E'SELECT q.* FROM (SELECT) one LEFT JOIN (%s\n) q ON false', given) INTO entry;
+    SELECT string_agg(CASE WHEN i < 3 OR to_jsonb(entry) ? name THEN name ELSE 'NULL' END || '::' || type, ', ')
+      INTO columns
+      FROM unnest('{tenant_key,customer,paying,meters,exporter,name}'::text[],
+                  '{text,text,boolean,text[],text,text}'::text[]) WITH ORDINALITY c (name, type, i);
+    columns := format(E'SELECT %s FROM (%s\n) q', columns, given);
+    EXECUTE columns || ' LIMIT 0';
+    BEGIN
+        columns := coalesce(weir.resolve_citext(format(
+            'SELECT * FROM (%s) q (tenant_key, customer, paying, meters, exporter, name)', columns)), columns);
+    EXCEPTION WHEN SQLSTATE 'WR001' THEN
+        RAISE EXCEPTION '%', SQLERRM;
+    END;
+    IF columns IS DISTINCT FROM (SELECT completed FROM weir.customers_query) THEN
+        DELETE FROM weir.customers_query;
+        INSERT INTO weir.customers_query VALUES (given, columns);
+        RETURN NEXT setting;
+    END IF;
+EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR invalid_schema_name OR raise_exception THEN
+    RAISE EXCEPTION '%: %', setting, SQLERRM || CASE WHEN SQLSTATE IN ('42P01', '42703', '42883', '42704') THEN
+        ': run your own migrations first, or correct the setting; tables, functions and types need their schema'
+        ELSE '' END;
+END
+$function$;
+
+ALTER TABLE weir.periods DROP COLUMN IF EXISTS after_trial;
+
 ALTER TABLE weir.followed_meters DROP COLUMN IF EXISTS backfilled_to;
+
+DROP TABLE IF EXISTS weir.two_ways;
 -- +goose StatementEnd
