@@ -161,7 +161,8 @@ func TestDifferences(t *testing.T) {
 		"retention, confirmed": {then: func(r *rig, _ object) {
 			r.sandbox.Advance(2 * hour)
 			c := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: connection.Of(r.exporter).Records}))
-			ok(c.Apply(r.Context(), ok(c.Examine(r.Context(), reconcile.Query{MaxRequests: 10}))))
+			_, confirmed, err := c.Review(r.Context(), reconcile.Query{MaxRequests: 10}, true)
+			ok(confirmed, err)
 			ok(purge.Store{DB: r.relay}.RemoveAll(r.Context(), purge.Retention{Keep: time.Second, At: time.Now().Add(hour)}, 1000))
 		}, want: []string{"not_compared 100/0.retention"}},
 		"retention, earlier": {then: func(r *rig, _ object) {
