@@ -23,7 +23,7 @@ var (
 var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending', 'quarantined')
             THEN ` + unseenAttemptSQL + ` END AS unseen_attempt_at,
        CASE WHEN d.state = 'rejected'
-            THEN (SELECT bool_or(` + basisSQL + ` = 'word')
+            THEN (SELECT bool_or(` + doubt.BasisSQL + ` = 'word')
                     FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'rejected') END IS TRUE AS rejected_on_word,
        CASE WHEN d.abandoned_at IS NOT NULL

@@ -187,24 +187,6 @@ func (r *Recovery) basis() string {
 	return "evidence"
 }
 
-// basisSQL is the basis of the operation p. Releases up to 0.3.0 record it only in the reason.
-const basisSQL = `coalesce(p.basis, CASE WHEN p.reason ~ 'none, and it may be billed twice$' THEN 'risk'
-                                        WHEN p.reason ~ '; evidence: ' THEN 'evidence' ELSE 'word' END)`
-
-const riskedSQL = `
-SELECT d.id
-  FROM weir.deliveries d
- WHERE d.attention
-   AND d.state = 'uncertain'
-   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND ` + basisSQL + ` = 'risk')`
-
-// Risked returns the uncertain items that were recovered with RiskAccepted before. They may have arrived earlier than
-// their first_attempt_at says.
-func Risked(ctx context.Context, db DB) (map[int64]bool, error) {
-	ids, err := fetch.Values[int64](ctx, db, "read earlier recoveries", riskedSQL)
-	return setOf(ids), err
-}
-
 // RecoverAll settles uncertain items, each by its own evidence (T8). It returns the ids that it changed. Items that
 // have changed since stay as they are.
 //

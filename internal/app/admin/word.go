@@ -28,7 +28,7 @@ const wordTimeout = 20 * time.Second
 
 // hear reads what is known about the uncertain items of f, for a recovery on a person's word.
 func (d *draft) hear(ctx context.Context, f inspect.Filter) (err error) {
-	if d.risked, err = machine.Risked(ctx, d.db); err != nil {
+	if d.risked, err = inspect.Risked(ctx, d.db); err != nil {
 		return err
 	}
 	asking, cancel := context.WithTimeout(ctx, wordTimeout)

@@ -16,7 +16,7 @@ type DB interface {
 
 // Writer is a DB that also runs statements without rows.
 type Writer interface {
-	DB
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 }
 

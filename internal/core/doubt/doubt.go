@@ -72,3 +72,8 @@ SELECT name, count(*), (array_agg(id ORDER BY id))[:3]
 func Except(ctx context.Context, db fetch.Writer, lanes []string) ([]Lane, error) {
 	return fetch.Structs[Lane](ctx, db, "count items in doubt", doubtsSQL, Most, lanes)
 }
+
+// BasisSQL is the basis of the recovery p, a row of weir.operations. Releases up to 0.3.0 record it only in the
+// reason.
+const BasisSQL = `coalesce(p.basis, CASE WHEN p.reason ~ 'none, and it may be billed twice$' THEN 'risk'
+                                        WHEN p.reason ~ '; evidence: ' THEN 'evidence' ELSE 'word' END)`

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -27,4 +28,22 @@ SELECT at, actor, action, from_state,
   FROM weir.operations
  WHERE item_id = $1
  ORDER BY id`, id)
+}
+
+const riskedSQL = `
+SELECT d.id
+  FROM weir.deliveries d
+ WHERE d.attention
+   AND d.state = 'uncertain'
+   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND ` + doubt.BasisSQL + ` = 'risk')`
+
+// Risked returns the uncertain items that were recovered with machine.RiskAccepted before. They may have arrived
+// earlier than their first_attempt_at says.
+func Risked(ctx context.Context, db fetch.DB) (map[int64]bool, error) {
+	ids, err := fetch.Values[int64](ctx, db, "read earlier recoveries", riskedSQL)
+	risked := map[int64]bool{}
+	for _, id := range ids {
+		risked[id] = true
+	}
+	return risked, err
 }

@@ -38,7 +38,8 @@ func TestLineAfterAFailoversCorrection(t *testing.T) {
 			}))
 			for range 2 { // both comparisons must find the same
 				r.db.Exec(t, `UPDATE weir.drifts SET next_check_at = now()`)
-				ok(c.Apply(t.Context(), ok(c.Examine(t.Context(), reconcile.Query{MaxRequests: 10}))))
+				_, confirmed, err := c.Review(t.Context(), reconcile.Query{MaxRequests: 10}, true)
+				ok(confirmed, err)
 			}
 			r.send(owed.String(), hour, 4*hour)
 			r.wants("equal 120/120.")

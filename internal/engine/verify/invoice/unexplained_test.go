@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
 // keepsLess accepts an item of which Stripe keeps an earlier, smaller value, as after a failover that has lost commits.
@@ -86,7 +87,7 @@ func TestLineOfAnotherLaneIsNotListed(t *testing.T) {
 
 	second := r.keeper("sk_test_weir", 0)
 	second.Lane = "second"
-	second.Reads = ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "second", Records: r.exporter.Records()})).Lender()
+	second.Reads = ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "second", Records: connection.Of(r.exporter).Records})).Lender()
 	r.round(second)
 	if n := ok(fetch.Value[int](t.Context(), r.relay, "count", `SELECT count(*) FROM weir.invoice_lines WHERE exporter = 'second'`)); n == 0 {
 		t.Fatal("the second lane has compared nothing")
