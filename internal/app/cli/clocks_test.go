@@ -63,6 +63,26 @@ usage:
 	s.invoicedAtTheMonthsEnd("a[{2300}]")
 }
 
+func TestCorrectedFuturePeakRaisesNoAlarm(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, `SELECT`, `usage: {meters: {tokens: {aggregate: max, repeat: false}}}`)
+	wrong := time.Now().AddDate(1, 0, 0).Truncate(time.Second)
+	const raw = `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_a', 'tokens', 9, $1)`
+	s.db.Exec(t, raw, wrong)
+	s.run("run", "--once")
+	const named = "dated in the future"
+	s.run("doctor").wants(exitOK, named)
+
+	s.yes("usage", "correct", "--tenant", "cus_a", "--meter", "tokens", "--at", wrong.Format(time.RFC3339), "--to", "0",
+		"--reason", "a wrong year").wants(exitOK)
+	s.db.Exec(t, raw, time.Now())
+	s.run("run", "--once", "--flush").wants(exitOK)
+	if checks := s.run("doctor").wants(exitOK).stdout; strings.Contains(checks, named) {
+		t.Errorf("weir doctor says\n%s", checks)
+	}
+	s.invoicedAtTheMonthsEnd("a[{9}]")
+}
+
 // The year is wrong, so the item is quarantined. Its correction takes it out of the queue, and refunds nothing.
 func TestCorrectedOldUsageNeedsNobody(t *testing.T) {
 	pgtest.Long(t)

@@ -32,7 +32,7 @@ WITH waiting AS MATERIALIZED (
 ), found (kind, meter, tenant_key, at, number) AS (
     SELECT 'future', meter, tenant_key, max(last_at), count(*)
       FROM recent
-     WHERE last_at > now() + interval '1 day' AND written_off IS NULL AND (total <> 0 OR aggregate NOT IN ('sum', 'count'))
+     WHERE last_at > now() + interval '1 day' AND written_off IS NULL AND (total <> 0 OR aggregate IN ('unique', 'time_weighted'))
      GROUP BY meter, tenant_key
      UNION ALL -- twice its longest pause; a few hours of usage show no rhythm yet
     SELECT 'silent', meter, '', max(at), count(*)
