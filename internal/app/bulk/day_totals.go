@@ -75,3 +75,20 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	}
 	return why, err
 }
+
+// refuseDividedChanges returns a Doubt if a restatement would change the total of such a day.
+func (im *Import) refuseDividedChanges(ctx context.Context, tx pgx.Tx) error {
+	var changed []Record[usage.Event]
+	for _, p := range im.restatement.changed {
+		for _, e := range p.lines {
+			changed = append(changed, Record[usage.Event]{Item: e})
+		}
+	}
+	why, err := im.dividedDays(ctx, tx, changed)
+	for i, r := range changed {
+		if why[i] != "" {
+			return doubt("the new line of tenant %q %s", r.Item.TenantKey, why[i])
+		}
+	}
+	return err
+}

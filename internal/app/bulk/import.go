@@ -276,6 +276,9 @@ func (im *Import) correct(ctx context.Context, begin func(context.Context) (pgx.
 		return fmt.Errorf("begin: %w", err)
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // after Commit there is nothing to roll back
+	if err := im.refuseDividedChanges(ctx, tx); err != nil {
+		return err
+	}
 	refused, err := im.ledger.Record(ctx, tx, &im.batch)
 	if err == nil && len(refused) > 0 {
 		err = errors.New("another import has restated these events meanwhile: wait until it has ended, and import again")

@@ -24,10 +24,12 @@ func TestDayTotalOfAFirstDay(t *testing.T) {
 				"recurring[interval]=week&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens").ID
 			r.ask(-50*time.Hour, "POST", "/v1/subscriptions", "customer=cus_old&items[0][price]="+price)
 			var subscribed time.Duration
+			want := "old[{50}] c[{300}]"
 			form := "customer=cus_c&items[0][price]=" + price
 			if name == "trial" {
 				subscribed = -40 * time.Hour
 				form += fmt.Sprint("&trial_end=", r.zero.Unix())
+				want = "c[{0}] " + want // the trial has an invoice of its own
 			}
 			r.ask(subscribed, "POST", "/v1/subscriptions", form)
 			r.sandbox.SetTime(r.zero)
@@ -50,9 +52,34 @@ func TestDayTotalOfAFirstDay(t *testing.T) {
 			r.run("usage", "import", file).wants(exitFindings)
 			r.work()
 			r.sandbox.Advance(6 * 24 * time.Hour)
-			r.invoiced("old[{50}] c[{300}]")
+			r.invoiced(want)
 		})
 	}
+}
+
+// The day's total so far is imported before the customer subscribes at noon, and restated afterwards.
+func TestRestatedTotalOfAFirstDay(t *testing.T) {
+	pgtest.Long(t)
+	r := newRedeployed(t)
+	r.zero = time.Now().UTC().Truncate(24 * time.Hour).Add(-12 * time.Hour)
+	day := r.zero.Format(time.DateOnly)
+	price := r.ask(0, "POST", "/v1/prices", "currency=usd&unit_amount=1&product_data[name]=p&"+
+		"recurring[interval]=week&recurring[usage_type]=metered&recurring[meter]=mtr_test_tokens").ID
+	r.ask(0, "POST", "/v1/subscriptions", "customer=cus_c&items[0][price]="+price)
+	r.deploy(oneLane{"stripe", ownKey, "meters: {tokens: {}}"})
+	file := filepath.Join(t.TempDir(), "day.csv")
+	export := func(lines string) string {
+		must(os.WriteFile(file, []byte("tenant_key,meter,value,at\n"+strings.ReplaceAll(lines, "DAY", day)), 0o600))
+		return file
+	}
+	r.run("usage", "import", export("cus_c,tokens,100,DAYT00:00:00Z\n")).wants(exitOK)
+	r.work()
+
+	r.run("usage", "import", "--restate", export("cus_c,tokens,1000,DAYT00:00:00Z\n")).wants(exitFindings, "subscribed within that day")
+	r.run("usage", "import", "--restate", export("cus_c,tokens,700,DAYT00:00:00Z\ncus_c,tokens,300,DAYT12:00:00Z\n")).wants(exitOK)
+	r.work()
+	r.sandbox.Advance(8 * 24 * time.Hour)
+	r.invoiced("c[{300}]")
 }
 
 // The tenant t uses 9,000 until it goes from the customer old to new at noon, and 100 after that.
