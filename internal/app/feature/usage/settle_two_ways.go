@@ -68,6 +68,8 @@ func settleTwoWays(ctx context.Context, a *kit.App, meter, events string) error 
 		return nil
 	}
 	w.Say("If the events are the same, weir drops this, takes back what it has sent of it, and bills all other usage.")
+	w.Say("Events of separate transactions count as copies if their customer and quantity match within a minute. " +
+		"If a tenant above has really used both, record its quantity again afterwards, unless somebody has done so.")
 	if stillHeld {
 		w.Say("Both ways still get events, so the meter stays held. Stop one of them, and then answer again.")
 	}
