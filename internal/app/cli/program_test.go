@@ -1,13 +1,19 @@
 package cli
 
 import (
+	"context"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -61,6 +67,29 @@ func TestUnreachable(t *testing.T) {
 	if strings.Contains(r.stdout+r.stderr, "hunter2") {
 		t.Error("the password is in the output")
 	}
+}
+
+// A relay may come up before Postgres does, so no check at its start may need the database.
+func TestRelayStartsWithoutPostgres(t *testing.T) {
+	t.Parallel()
+	listen, err := process.FreeAddress()
+	must(err)
+	c := newCLI(t, "WEIR_DATABASE_URL=postgres://u@127.0.0.1:1/d", "WEIR_HTTP_LISTEN="+listen)
+	withStripe(t, c, sandbox.Config{})
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan *result, 1)
+	go func() { done <- c.runContext(ctx, "run") }()
+	defer func() {
+		cancel()
+		(<-done).wants(exitOK)
+	}()
+	pgtest.Eventually(t, 20*time.Second, func() error {
+		response, err := http.Get("http://" + listen + "/healthz")
+		if err != nil {
+			return err
+		}
+		return response.Body.Close()
+	})
 }
 
 func TestVersion(t *testing.T) {

@@ -6,13 +6,13 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
 
 // refuseOtherRoute returns an error if a lane would repeat an item by another route than an earlier release has tried.
-// Call it before this relay reports, so that the latest report always has the route of such items.
+// Call it before this relay reports, so that the latest report always has the route of such items. If that report can't
+// be read, the relay starts: it must be able to wait for Postgres.
 func (s *site) refuseOtherRoute(ctx context.Context) error {
 	for _, l := range s.sending {
 		routed, hasRoutes := l.Exporter.(exporter.Routed)
@@ -22,10 +22,7 @@ func (s *site) refuseOtherRoute(ctx context.Context) error {
 		usual, _ := routed.Routes()
 		provider := s.Settings.Billing(l.Name)
 		items, err := monitor.TriedByOtherRoute(ctx, s.Pool, l.Name, usual, provider.Remembers)
-		if err != nil && !pgerr.Missing(err) { // a relay that may not read reports has written none
-			return err
-		}
-		if items == 0 {
+		if err != nil || items == 0 {
 			continue
 		}
 		before := "true"

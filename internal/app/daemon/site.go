@@ -152,9 +152,6 @@ func (s *site) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.refuseOtherRoute(ctx); err != nil {
-		return err
-	}
 	w.gatherer = own
 	s.now.Store(&w.state)
 	return nil

@@ -105,6 +105,9 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
+		if err := s.refuseOtherRoute(ctx); err != nil {
+			return err
+		}
 		if err := admit(ctx); errors.Is(err, errRenamedLane) { // after other errors, its job tries again and reports them
 			return err
 		}
