@@ -99,7 +99,7 @@ func (r *usageRig) countBacklog(ctx context.Context, rows int) (rate float64, er
 	if _, err := r.pool.Exec(ctx, `UPDATE weir.meters SET max_series = 1 WHERE meter = 'requests'`); err != nil {
 		return 0, fmt.Errorf("change the meter: %w", err)
 	}
-	relay, err := r.launch(usageRelay)
+	relay, err := r.launch(ctx, usageRelay)
 	if err != nil {
 		return 0, err
 	}

@@ -122,7 +122,7 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	if err != nil {
 		return c, err
 	}
-	relay, err := r.launch(relay{lane: nullLane()})
+	relay, err := r.launch(ctx, relay{lane: nullLane()})
 	if err != nil {
 		return c, err
 	}

@@ -177,7 +177,7 @@ func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *tab, round int, nam
 	if err := r.backlog(ctx, spent, weirLane, fmt.Sprint(name, round), d.Items); err != nil {
 		return err
 	}
-	relay, err := r.launch(relay{lane: lane, noSlot: !d.Stream})
+	relay, err := r.launch(ctx, relay{lane: lane, noSlot: !d.Stream})
 	if err != nil {
 		return err
 	}

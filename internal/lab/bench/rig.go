@@ -33,7 +33,8 @@ type rig struct {
 	dir     string
 	run     string // begins the names of all items: the database may have those of earlier runs
 
-	orderKey string // of the items of backlogs; "" is none
+	orderKey string   // of the items of backlogs; "" is none
+	lanes    []string // of the relays that it has launched
 
 	network    *proxy.Proxy // between the relays and the server; nil without a distance
 	distantURL string       // leads through it
@@ -238,7 +239,7 @@ stripe:
 
 // start runs a relay, and returns once it streams; without a slot, at once.
 func (r *rig) start(ctx context.Context, c relay) (*process.Relay, error) {
-	relay, err := r.launch(c)
+	relay, err := r.launch(ctx, c)
 	if err != nil || c.noSlot {
 		return relay, err
 	}
@@ -249,7 +250,14 @@ func (r *rig) start(ctx context.Context, c relay) (*process.Relay, error) {
 }
 
 // launch runs a relay.
-func (r *rig) launch(c relay) (*process.Relay, error) {
+func (r *rig) launch(ctx context.Context, c relay) (*process.Relay, error) {
+	// Each turn has a lane of its own to the same sandbox, which a relay would take for a renamed one.
+	lane := cmp.Or(c.name, weirLane)
+	const forget = `DELETE FROM weir.lane_facts WHERE exporter = ANY ($1) AND exporter <> $2`
+	if _, err := r.pool.Exec(ctx, forget, r.lanes, lane); err != nil {
+		return nil, fmt.Errorf("forget the lanes of earlier turns: %w", err)
+	}
+	r.lanes = append(r.lanes, lane)
 	listen, err := process.FreeAddress()
 	if err != nil {
 		return nil, err

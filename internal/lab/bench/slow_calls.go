@@ -50,7 +50,7 @@ func (r *rig) slowBacklog(ctx context.Context, items int, latency time.Duration)
 		return 0, err
 	}
 	settings := fmt.Sprintf("type: stripe\nstripe: {key: %s, url: 'http://%s', rate: %d}", secretKey, p.address, slowLimit)
-	relay, err := r.launch(relay{name: lane, lane: settings})
+	relay, err := r.launch(ctx, relay{name: lane, lane: settings})
 	if err != nil {
 		return 0, err
 	}

@@ -97,7 +97,7 @@ func (m *soaking) startRelays(ctx context.Context) error {
 	}
 	m.relays = append(m.relays, first)
 	for len(m.relays) < m.load.relays() {
-		next, err := m.launch(settings)
+		next, err := m.launch(ctx, settings)
 		if err != nil {
 			return err
 		}

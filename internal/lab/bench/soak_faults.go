@@ -31,7 +31,7 @@ func (m *soaking) killRelay(ctx context.Context) error {
 		return err
 	}
 	m.step("killing a relay")
-	if err := m.replaceRelay(place); err != nil {
+	if err := m.replaceRelay(ctx, place); err != nil {
 		return err
 	}
 	return awaitStatus(ctx, m.relays[place])
@@ -47,14 +47,14 @@ func (m *soaking) awaitItemsInFlight(ctx context.Context) error {
 	})
 }
 
-func (m *soaking) replaceRelay(place int) error {
+func (m *soaking) replaceRelay(ctx context.Context, place int) error {
 	m.replacing.Lock()
 	defer m.replacing.Unlock()
 	if err := m.relays[place].Kill(); err != nil {
 		return err
 	}
 	m.killedAt = time.Now()
-	successor, err := m.launch(m.settings())
+	successor, err := m.launch(ctx, m.settings())
 	if err != nil {
 		return err
 	}
