@@ -27,7 +27,7 @@ func TestInitRefusesAMeterThatItCannotServe(t *testing.T) {
 	}})
 	file := saved(t.TempDir(), "weir.yaml", "")
 	c.env = append(c.env, "WEIR_CONFIG="+file)
-	for meter, advice := range map[string]string{"calls=1": "table subscription", "daily=input_tokens": "at a renewal", "users=1": "at a renewal"} {
+	for meter, advice := range map[string]string{"calls=1": "send an event for each row", "daily=input_tokens": "at a renewal", "users=1": "at a renewal"} {
 		c.run("init", "--old-job=yes", "--apply", "--meter", meter).wants(exitFailed, "nothing was changed", advice, "cutover.md#your-stripe-meter")
 	}
 	if text := textOf(file); text != "" {

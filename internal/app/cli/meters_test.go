@@ -196,8 +196,8 @@ func TestCorrectionNeedsAMeterThatSums(t *testing.T) {
 	m := newMetered(t, sandbox.Config{Meters: []sandbox.Meter{
 		{EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "seats", Formula: sandbox.FormulaLast}, {EventName: "tokens"},
 	}}, "")
-	for _, meter := range []string{"calls", "seats", "tokens"} {
-		enqueueUsage(t, m.db, meter, fmt.Sprintf(`{"meter": %q, "value": 3}`, meter))
+	for meter, value := range map[string]int{"calls": 1, "seats": 3, "tokens": 3} {
+		enqueueUsage(t, m.db, meter, fmt.Sprintf(`{"meter": %q, "value": %d}`, meter, value))
 		enqueueUsage(t, m.db, meter+" back", fmt.Sprintf(`{"meter": %q, "value": -1}`, meter))
 	}
 	m.start()

@@ -180,8 +180,8 @@ func TestUpgradeRenewsTriggers(t *testing.T) {
 	for range migrations.Latest() - release {
 		a.must(migrations.Down(t.Context(), a.db.URL()))
 	}
-	a.set(runs)
-	a.exec(a.settings.SQL()) // Apply needs today's schema
+	a.set("time_zone: UTC, " + runs) // that release always wrote a zone
+	a.exec(a.settings.SQL())         // Apply needs today's schema
 	a.exec(`INSERT INTO jobs SELECT generate_series(1, 2), 1, 'a', now() - interval '9h'`)
 	a.exec(`UPDATE jobs SET ended = at + '2h' WHERE id = 1`)
 

@@ -224,7 +224,7 @@ func TestTenantsMove(t *testing.T) {
 			`a INSERT INTO weir.edges VALUES ('t', '2026-03-15Z', 'period', '{max}', '{"max": "t"}', true)`, "move a b", "b t max 25 2026-03-21T12:00:00Z", "= t max 03 45"},
 		"an attached table in a clone": {"a CREATE TABLE facts (value numeric, at timestamptz, xact xid8 DEFAULT pg_current_xact_id()); " + attachFacts,
 			"b CREATE TABLE facts (value numeric, at timestamptz, xact xid8 DEFAULT pg_current_xact_id()); " + attachFacts,
-			"a INSERT INTO facts VALUES (80, '2026-03-10Z')", "= t sum 03 80", "copy a b", "b INSERT INTO facts VALUES (40, '2099-04-10Z')", "shard b", "= t sum 03 80, t sum 04 40"},
+			"a INSERT INTO facts VALUES (80, '2026-03-10Z')", "= t sum 03 80", "copy a b", "b INSERT INTO facts VALUES (40, now())", "shard b", inMarchAndNow()},
 		"another customer": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
 		"a customer that was deleted meanwhile": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "move a b", "b DELETE FROM weir.customers",
 			"refuse b a is A in a, but it has none in b", "a DELETE FROM weir.customers", "move b a"},
@@ -349,4 +349,15 @@ func TestRolesMayMove(t *testing.T) {
 	if _, err := (&databases.Rename{Database: f.get("b"), All: f.all, CopiedAt: time.Now()}).Plan(t.Context()); err == nil || !strings.Contains(err.Error(), "owns weir's schema") {
 		t.Errorf("want a clone to need the owner, got %v", err)
 	}
+}
+
+// inMarchAndNow returns the step that expects a sum of 80 in March, and one of 40 in the present month.
+func inMarchAndNow() string {
+	month := time.Now().UTC().Format("01")
+	if month == "03" {
+		return "= t sum 03 120"
+	}
+	lines := []string{"t sum 03 80", "t sum " + month + " 40"}
+	slices.Sort(lines)
+	return "= " + strings.Join(lines, ", ")
 }
