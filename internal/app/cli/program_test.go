@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -72,13 +71,12 @@ func TestUnreachable(t *testing.T) {
 // A relay may come up before Postgres does, so no check at its start may need the database.
 func TestRelayStartsWithoutPostgres(t *testing.T) {
 	t.Parallel()
-	listen, err := process.FreeAddress()
-	must(err)
-	c := newCLI(t, "WEIR_DATABASE_URL=postgres://u@127.0.0.1:1/d", "WEIR_HTTP_LISTEN="+listen)
+	c := newCLI(t, "WEIR_DATABASE_URL=postgres://u@127.0.0.1:1/d")
 	withStripe(t, c, sandbox.Config{})
+	listen := freeAddress(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan *result, 1)
-	go func() { done <- c.runContext(ctx, "run") }()
+	go func() { done <- c.runContext(ctx, "run", "--set", "http.listen="+listen) }()
 	defer func() {
 		cancel()
 		(<-done).wants(exitOK)
