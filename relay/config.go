@@ -72,7 +72,7 @@ type Config struct {
 // heldTies are how weir run ties a relay to its other jobs. Embedded under this name, they aren't exported.
 type heldTies = host.Held
 
-func (c *Config) ties() *host.Ties { return host.Of(c) }
+func (c *Config) ties() *host.Ties { return host.Of(&c.heldTies) }
 
 // LaneConfig configures a lane: an exporter, and the order of its items.
 type LaneConfig struct {
