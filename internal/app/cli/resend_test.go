@@ -188,7 +188,7 @@ func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
 	early := b.token("replace", id)
 	b.yes("invoices", "write-off", "--billed-by-hand", "--reason", "by hand").wants(exitOK, "This usage is written off")
 
-	b.run("replace", "--yes", "--token", early, "--reason", "fixed", "--may-bill-twice").wants(exitUsage, "nothing was done")
+	b.run("replace", "--yes", "--token", early, "--reason", "fixed", "--may-bill-twice").wants(exitUsage, "a period has closed for its usage, so nothing was done")
 	b.run("replace", id, "--may-bill-twice").wants(exitFindings, "it is settled", "Nothing to do")
 	b.run("replace", id, "--payload", `{"value": 5}`).wants(exitFindings, "it is settled")
 	b.run("doctor", "--offline").wants(exitOK, "Its usage is written off")
