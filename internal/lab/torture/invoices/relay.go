@@ -53,7 +53,7 @@ func (w *world) once(ctx context.Context, r run) error {
 	if err != nil {
 		return err
 	}
-	ctx, ended := context.WithTimeout(ctx, spread)
+	ctx, ended := context.WithTimeout(ctx, stage.Lasts(spread))
 	defer ended()
 	w.gate.mu.Lock()
 	relay, err := process.Start(process.Options{
@@ -76,7 +76,7 @@ func (w *world) once(ctx context.Context, r run) error {
 	w.gate.mu.Unlock()
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("weir run --once hasn't ended within %v", spread)
+		return fmt.Errorf("weir run --once hasn't ended within %v of the simulation's time", spread)
 	case r.fault == healthy && err != nil:
 		return fmt.Errorf("weir run --once: %w", err)
 	}

@@ -98,7 +98,7 @@ func (w *world) close(ctx context.Context) {
 // take takes each step at its time.
 func (w *world) take(ctx context.Context, steps []step) error {
 	for _, s := range steps {
-		if err := w.arena.Clock.Jump(s.at); err != nil {
+		if err := w.arena.Clock.JumpFor(s.at, spread); err != nil {
 			return err
 		}
 		if err := s.do(ctx); err != nil {

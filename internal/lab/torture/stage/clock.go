@@ -21,8 +21,12 @@ type Clock struct {
 	mu      sync.Mutex
 	at      time.Time
 	started time.Time // by the machine's clock; zero while the clock stands
-	inUse   byte      // which of the file's two offsets
+	slowsAt time.Time // by this clock; zero for never
+	inUse   byte      // which of the file's two settings
 }
+
+// slowdown is how many times slower the clock goes at the end of a step: see JumpFor.
+const slowdown = 20
 
 // Now returns the time for the sandbox.
 func (c *Clock) Now() time.Time {
@@ -31,7 +35,11 @@ func (c *Clock) Now() time.Time {
 	if c.started.IsZero() {
 		return c.at
 	}
-	return c.at.Add(time.Since(c.started))
+	now := c.at.Add(time.Since(c.started))
+	if !c.slowsAt.IsZero() && now.After(c.slowsAt) {
+		return c.slowsAt.Add(now.Sub(c.slowsAt) / slowdown)
+	}
+	return now
 }
 
 // Stop has the sandbox's time stand, so that a request has an exact second.
@@ -42,23 +50,39 @@ func (c *Clock) Stop(at time.Time) {
 }
 
 // Jump sets the time, which goes on from there. A statement that is running sees the jump.
-func (c *Clock) Jump(to time.Time) error {
+func (c *Clock) Jump(to time.Time) error { return c.set(to, time.Time{}) }
+
+// JumpFor is Jump for a step that must end within a limit, by this clock. The limit's last quarter passes slowly, so
+// a busy machine plays the same story as an idle one.
+func (c *Clock) JumpFor(to time.Time, limit time.Duration) error {
+	return c.set(to, to.Add(limit-limit/4))
+}
+
+// Lasts returns how long a limit of JumpFor lasts by the machine's clock.
+func Lasts(limit time.Duration) time.Duration { return limit - limit/4 + limit/4*slowdown }
+
+func (c *Clock) set(to, slowsAt time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.at, c.started = to, time.Now()
+	c.slowsAt = slowsAt
 	file, err := os.OpenFile(c.File, os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 	// The file is a struct clock_file of preload/clock.c.
-	const offsetSize = 8
+	const settingSize = 16
 	next := 1 - c.inUse
-	offset := binary.NativeEndian.AppendUint64(nil, uint64(to.Sub(c.started)))
-	if _, err := file.WriteAt(offset, int64(next)*offsetSize); err != nil {
+	setting := make([]byte, settingSize)
+	binary.NativeEndian.PutUint64(setting, uint64(to.Sub(c.started)))
+	if !slowsAt.IsZero() {
+		binary.NativeEndian.PutUint64(setting[8:], uint64(slowsAt.UnixNano()))
+	}
+	if _, err := file.WriteAt(setting, int64(next)*settingSize); err != nil {
 		return err
 	}
-	if _, err := file.WriteAt([]byte{next}, 2*offsetSize); err != nil {
+	if _, err := file.WriteAt([]byte{next}, 2*settingSize); err != nil {
 		return err
 	}
 	c.inUse = next
@@ -80,7 +104,8 @@ func (c *Clock) Environment() ([]string, error) {
 		}
 	}
 	library := c.File + ".so"
-	compile := exec.Command("cc", "-shared", "-fPIC", "-O2", "-DCLOCK_FILE="+strconv.Quote(c.File), "-o", library, "-x", "c", "-", "-ldl")
+	compile := exec.Command("cc", "-shared", "-fPIC", "-O2", "-DCLOCK_FILE="+strconv.Quote(c.File),
+		"-DSLOWDOWN="+strconv.Itoa(slowdown), "-o", library, "-x", "c", "-", "-ldl")
 	compile.Stdin = strings.NewReader(librarySource)
 	if output, err := compile.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("compile Postgres's clock: %w: %s", err, output)

@@ -48,4 +48,22 @@ func TestPostgresFollowsTheClock(t *testing.T) {
 			t.Errorf("after a jump to %v, the server's time went from %v to %v", to, first, last)
 		}
 	}
+
+	// A step that takes longer than its limit sees both clocks slow down alike.
+	const limit = 40 * time.Millisecond
+	to := time.Date(2030, 3, 1, 0, 0, 0, 0, time.UTC)
+	began := time.Now()
+	must(clock.JumpFor(to, limit))
+	for time.Since(began) < 2*limit {
+		before := clock.Now()
+		var seen time.Time
+		must(conn.QueryRow(t.Context(), `SELECT clock_timestamp()`).Scan(&seen))
+		after := clock.Now()
+		if seen.Before(before.Add(-time.Millisecond)) || seen.After(after.Add(time.Millisecond)) {
+			t.Fatalf("the server has %v, between %v and %v", seen, before, after)
+		}
+		if !after.Before(to.Add(limit)) && time.Since(began) < Lasts(limit) {
+			t.Fatalf("the limit has passed after %v", time.Since(began))
+		}
+	}
 }

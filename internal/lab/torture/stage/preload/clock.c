@@ -14,9 +14,15 @@
 
 #define SECOND 1000000000LL
 
-// Clock.Jump writes the offset that isn't in use, and then switches to it. So nobody reads half an offset.
+// Both are in nanoseconds.
+struct setting {
+	int64_t offset;
+	int64_t slows_at; // from this shifted time on, the clock goes SLOWDOWN times slower; 0 for never
+};
+
+// Clock.Jump writes the setting that isn't in use, and then switches to it. So nobody reads half a setting.
 struct clock_file {
-	int64_t offsets[2]; // in nanoseconds
+	struct setting settings[2];
 	uint8_t in_use;
 };
 
@@ -45,8 +51,11 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 	if (failed || (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE)) {
 		return failed;
 	}
-	int64_t offset = file->offsets[__atomic_load_n(&file->in_use, __ATOMIC_ACQUIRE)];
-	int64_t shifted = now->tv_sec * SECOND + now->tv_nsec + offset;
+	struct setting setting = file->settings[__atomic_load_n(&file->in_use, __ATOMIC_ACQUIRE)];
+	int64_t shifted = now->tv_sec * SECOND + now->tv_nsec + setting.offset;
+	if (setting.slows_at != 0 && shifted > setting.slows_at) {
+		shifted = setting.slows_at + (shifted - setting.slows_at) / SLOWDOWN;
+	}
 	now->tv_sec = shifted / SECOND;
 	now->tv_nsec = shifted % SECOND;
 	return 0;
