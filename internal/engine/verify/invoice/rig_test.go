@@ -60,7 +60,9 @@ func newRig(t *testing.T, readings sandbox.Readings) *rig { return newRigAt(t, r
 
 func newRigAt(t *testing.T, readings sandbox.Readings, age time.Duration) *rig {
 	t.Parallel()
-	r := &rig{T: t, zero: time.Now().Add(-age).Truncate(time.Minute).Add(20 * time.Second)}
+	// At least age has passed, or what a test does at that time would lie in the database's future.
+	const intoMinute = 20 * time.Second
+	r := &rig{T: t, zero: time.Now().Add(-age - intoMinute).Truncate(time.Minute).Add(intoMinute)}
 	r.sandbox = sandbox.New(sandbox.Config{
 		Start: r.zero, ProcessingDelay: time.Minute, Invoicing: sandbox.Invoicing{Readings: readings},
 		Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "seats", Formula: sandbox.FormulaLast}},
