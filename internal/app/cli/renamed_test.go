@@ -54,7 +54,7 @@ func (r *redeployed) seats(at time.Duration, meter string, n int) {
 		SELECT 'cus_c', $1, $2::int, person, $3 FROM generate_series(1, $2) person`, meter, n, r.zero.Add(at))
 }
 
-// renameUnseen leaves the database as a relay does that has started with the lane billing while Postgres was down.
+// renameUnseen leaves the database as a relay of release 0.11.0 does that has run with the lane billing.
 func (r *redeployed) renameUnseen() {
 	r.db.Exec(r.t, `UPDATE weir.meters SET exporter = 'billing';
 		INSERT INTO weir.lane_facts SELECT 'billing', mode, '', fact, value FROM weir.lane_facts`)

@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -14,14 +13,13 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/relay"
 )
 
 // This file fills weir.lane_facts, so that a new name in the settings doesn't pass for a new destination.
 
-// noteLanes returns a function that notes the facts, or refuses the lanes with errRenamedLane. Call it after the accounts
-// are inspected, and before anything is counted. A job notes new facts, since a key's account may be learnt later.
+// noteLanes returns a function that notes the facts, or refuses the lanes. Call it after the accounts are inspected,
+// and before anything is counted. A job notes new facts, since a key's account may be learnt later.
 func (w *work) noteLanes() (admit func(context.Context) error) {
 	var noted []home.LaneFact
 	note := func(ctx context.Context) error {
@@ -95,7 +93,8 @@ func metersBeside(c *config.Config, meter string) (names []string) {
 
 // refuseSecondPeak returns an error if a new meter would send its peak to an event that already gets one. weir can't
 // tell whether it is a new name for the same usage, and the provider would add them up.
-func refuseSecondPeak(ctx context.Context, db store.Queryer, c *config.Config) error {
+func (s *site) refuseSecondPeak(ctx context.Context) error {
+	c := s.Settings
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		others := slices.DeleteFunc(metersBeside(c, name), func(other string) bool {
 			o := c.Usage.Meters[other]
@@ -104,7 +103,7 @@ func refuseSecondPeak(ctx context.Context, db store.Queryer, c *config.Config) e
 		if !isPeak(m.Aggregate) || len(others) == 0 {
 			continue
 		}
-		stored, err := count.ReadStored(ctx, db)
+		stored, err := count.ReadStored(ctx, s.Pool)
 		if err != nil {
 			return err
 		}
@@ -113,7 +112,7 @@ func refuseSecondPeak(ctx context.Context, db store.Queryer, c *config.Config) e
 			return has
 		}
 		if i := slices.IndexFunc(others, isStored); i >= 0 && !isStored(name) {
-			return fmt.Errorf("usage.meters.%[1]s is new, and %[2]s already bills its peak to the event %[3]s, so customers "+
+			return refusef("usage.meters.%[1]s is new, and %[2]s already bills its peak to the event %[3]s, so customers "+
 				"would pay for both: if %[1]s is a new name, remove %[2]s, whose rows are still counted; "+
 				"otherwise give %[1]s an event of its own", name, others[i], c.Event(name))
 		}

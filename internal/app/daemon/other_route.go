@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -11,8 +10,7 @@ import (
 )
 
 // refuseOtherRoute returns an error if a lane would repeat an item by another route than an earlier release has tried.
-// Call it before this relay reports, so that the latest report always has the route of such items. If that report can't
-// be read, the relay starts: it must be able to wait for Postgres.
+// Call it before this relay reports, so that the latest report always has the route of such items.
 func (s *site) refuseOtherRoute(ctx context.Context) error {
 	for _, l := range s.sending {
 		routed, hasRoutes := l.Exporter.(exporter.Routed)
@@ -22,14 +20,17 @@ func (s *site) refuseOtherRoute(ctx context.Context) error {
 		usual, _ := routed.Routes()
 		provider := s.Settings.Billing(l.Name)
 		items, err := monitor.TriedByOtherRoute(ctx, s.Pool, l.Name, usual, provider.Remembers)
-		if err != nil || items == 0 {
+		if err != nil {
+			return err
+		}
+		if items == 0 {
 			continue
 		}
 		before := "true"
 		if usual == machine.Streamed {
 			before = "auto"
 		}
-		return fmt.Errorf("lane %s has %s that an earlier release has tried with another value of stream, and %s may bill "+
+		return refusef("lane %s has %s that an earlier release has tried with another value of stream, and %s may bill "+
 			"a repeat by the other route again: set lanes.%[1]s.%[4]s.stream to %[5]s for now. Change it once they are sent "+
 			"and weir queue lists no uncertain item, or after %[6]s",
 			l.Name, units.Plural(int(items), "item"), provider.Name, provider.Type, before, provider.Memory())

@@ -2,8 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -18,8 +16,7 @@ import (
 // late rows and corrections would still go to the old one, and nobody would check that what it has sent gets invoiced.
 // So a relay doesn't start with a lane that takes the place of another one of the same account.
 
-// errRenamedLane is wrapped by the error with which admitLanes refuses the settings. Test with errors.Is.
-var errRenamedLane = errors.New("a lane can't be renamed once it has billed")
+const keepsItsName = "a lane can't be renamed once it has billed"
 
 // admitLanes stores facts, unless they show that a lane replaces another. A refused lane leaves no trace, so it is
 // refused again.
@@ -76,9 +73,9 @@ func (r replacement) refuseMovedMeter(ctx context.Context, tx pgx.Tx, c *config.
 			return err
 		}
 		if bound {
-			return fmt.Errorf(`%[1]w: the meter %[2]s has billed through lane %[3]s, which also sends its corrections and `+
+			return refusef(`%[1]s: the meter %[2]s has billed through lane %[3]s, which also sends its corrections and `+
 				`checks its invoices, and lane %[4]s has the same account. Keep a lane named %[3]s, and give the meter `+
-				`"lane: %[3]s" again. Its usage waits meanwhile`, errRenamedLane, name, r.old, r.lane)
+				`"lane: %[3]s" again. Its usage waits meanwhile`, keepsItsName, name, r.old, r.lane)
 		}
 	}
 	return nil
@@ -93,7 +90,7 @@ func (r replacement) refuseLostLane(ctx context.Context, tx pgx.Tx, c *config.Co
 	if err != nil || !used {
 		return err
 	}
-	return fmt.Errorf("%[1]w: lanes.%[2]s is new, and has the same account as lane %[3]s, which the settings lack, so "+
+	return refusef("%[1]s: lanes.%[2]s is new, and has the same account as lane %[3]s, which the settings lack, so "+
 		"nobody would check that the items of %[3]s get invoiced. Name the lane %[3]s again. If %[2]s is a second lane, "+
-		"or producers already name it, keep both in the settings", errRenamedLane, r.lane, r.old)
+		"or producers already name it, keep both in the settings", keepsItsName, r.lane, r.old)
 }

@@ -71,7 +71,8 @@ type work struct {
 	loops   []func(context.Context)       // keep their own pace
 	enqueue []func(context.Context) error // what weir run --once calls before it sends, in this order
 
-	flushing chan struct{} // wakes the calendar, since a flush may wait for subscriptions
+	flushing      chan struct{} // wakes the calendar, since a flush may wait for subscriptions
+	schemaChecked bool
 }
 
 // atHome reports whether the database is known not to be a copy.

@@ -24,7 +24,8 @@ import (
 // newWork checks the database's schema, and joins the parts.
 func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*work, error) {
 	c, pool, accounts, log, sending := s.Settings, s.Pool, s.accounts, s.log, s.sending
-	if err := doctor.CheckSchema(ctx, pool, c, log); err != nil {
+	w := &work{site: s}
+	if err := w.checkSchema(ctx); err != nil && !errors.Is(err, doctor.ErrUnchecked) {
 		return nil, err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)
@@ -83,10 +84,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	if err != nil {
 		return nil, err
 	}
-	w := &work{site: s, state: state{relay: r}}
-	if err := refuseSecondPeak(ctx, pool, c); err != nil {
-		return nil, err
-	}
+	w.relay = r
 	admit := w.noteLanes()
 	reconcilers, err := w.reconcile(registry)
 	if err != nil {
@@ -105,14 +103,15 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
-		if err := s.refuseOtherRoute(ctx); err != nil {
-			return err
+		err := w.pass(ctx, w.checkSchema, s.refuseSecondPeak, s.refuseOtherRoute, admit)
+		if ctx.Err() != nil && !s.with.Once {
+			return nil // nothing was begun
 		}
-		if err := admit(ctx); errors.Is(err, errRenamedLane) { // after other errors, its job tries again and reports them
+		if err != nil {
 			return err
 		}
 		if len(accounts.lanes) > 0 {
-			_, _ = w.readPeriods(ctx) // likewise
+			_, _ = w.readPeriods(ctx) // its job tries again, and reports an error
 		}
 		if s.with.Once {
 			defer runner.Once(ctx, old.jobs()...)

@@ -14,9 +14,12 @@ import (
 	"github.com/weir-relay/weir/relay"
 )
 
+// ErrUnchecked is wrapped by the error of CheckSchema if the database doesn't respond. It may start later than weir.
+var ErrUnchecked = errors.New("the database doesn't respond")
+
 // CheckSchema returns an error if weir run can't work with the database: it lacks weir's schema, or the role may not use
-// it, or usage.meters doesn't fit its meters. A database that doesn't respond is no error, since it may start later than
-// weir. Other missing grants are only logged, since the relay continues once it has them.
+// it, or usage.meters doesn't fit its meters. Other missing grants are only logged, since the relay continues once it
+// has them.
 func CheckSchema(ctx context.Context, db relay.DB, c *config.Config, log *slog.Logger) error {
 	afterwards := lanes.Afterwards(c)
 	var present, reconciles, may bool
@@ -29,16 +32,14 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 	switch {
 	case pgerr.Is(err, "28", "42501", "3D000"): // a refused login, a missing privilege or database: waiting won't help
 		return fmt.Errorf("check weir's schema: %w", err)
-	case err != nil && ctx.Err() == nil:
-		log.Warn("the database doesn't respond yet; trying again", "error", err)
-	case err == nil && !present:
-		return errors.New("the database has no table weir.deliveries: run weir migrate up first")
-	case err == nil && !may:
-		return fmt.Errorf("role %s may not update weir.deliveries: run weir doctor, which says what to grant", role)
-	case err == nil && !reconciles && afterwards:
-		return errors.New("the database has no table weir.reconcilers, which reconcile.enabled, http.webhooks and usage.meters need: run weir migrate up first")
 	case err != nil:
-		return nil
+		return fmt.Errorf("%w: %w", ErrUnchecked, err)
+	case !present:
+		return errors.New("the database has no table weir.deliveries: run weir migrate up first")
+	case !may:
+		return fmt.Errorf("role %s may not update weir.deliveries: run weir doctor, which says what to grant", role)
+	case !reconciles && afterwards:
+		return errors.New("the database has no table weir.reconcilers, which reconcile.enabled, http.webhooks and usage.meters need: run weir migrate up first")
 	}
 	if err := checkVersion(ctx, db, log); err != nil {
 		return err
