@@ -94,6 +94,12 @@ const (
 	ifNewEvent = "for a new event"
 )
 
+// The two answers about a meter that was missing.
+const (
+	ifPriceIsNew = "for a new meter's outbox rows, once it has a price; write the present time for …"
+	ifPriceIsOld = "or send it with its own time: if the price is newer, weir status then asks who pays"
+)
+
 // The two answers about a meter that counts events with other values than 1.
 const (
 	ifMeantToSum   = "once the subscriptions have a price on a meter that sums; write the present time for …"
@@ -162,11 +168,12 @@ func cure(r *machine.Record) []string {
 			"If the key is right:", command(fmt.Sprintf("send it in %s mode", other), "replace %d --mode %s", r.ID, other),
 		}
 	case reason.Code == timeRefused && reason.Act == Requeue.Name:
-		return []string{says, command("send it", "requeue %d", r.ID), command("or correct its time", "replace %d %s", r.ID, changeFor("timestamp_invalid"))}
+		return []string{says, command("send it", "requeue %d", r.ID), command("or correct its time", "replace %d %s", r.ID, changeTime)}
 	case reason.Mend == mendMeter:
 		return []string{
 			says, command("for a mistyped name; write the right one for …", "replace %d %s", r.ID, changeFor(reason.Code)),
-			command("checks the account and its meters", "doctor"), command("for a new meter, once it has a price", "requeue %d", r.ID),
+			command("checks the account and its meters", "doctor"),
+			command(ifPriceIsNew, "replace %d %s", r.ID, changeTime), command(ifPriceIsOld, "requeue %d", r.ID),
 		}
 	case reason.Mend == mendCounting:
 		return []string{says, command(ifMeantToSum, "replace %d %s", r.ID, changeFor(reason.Code)), command(ifMeantToCount, "requeue %d", r.ID)}

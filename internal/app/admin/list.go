@@ -199,7 +199,7 @@ func (g Group) Filter() inspect.Filter {
 	return inspect.Filter{Attention: true, States: []machine.State{g.State}, Reasons: []string{g.Code}}
 }
 
-// Commands returns the commands that preview what the group's Mend advises: two, if it leaves a choice.
+// Commands returns the commands that preview what the group's Mend advises: several, if it leaves a choice.
 func (g Group) Commands() []string {
 	selection := " --state " + string(g.State) + " --reason-code " + sanitize.Argument(g.Code)
 	replace := "weir replace" + selection + " " + changeFor(g.Code)
@@ -213,7 +213,8 @@ func (g Group) Commands() []string {
 	case g.Mend == mendMeter:
 		return []string{
 			replace + "   # for a mistyped name; weir list shows whether all these items have the same",
-			"weir requeue" + selection + "   # for a new meter, once it has a price",
+			command(ifPriceIsNew, "replace%s %s", selection, changeTime),
+			command(ifPriceIsOld, "requeue%s", selection),
 		}
 	case g.Mend == mendCounting:
 		return []string{replace + "   # " + ifMeantToSum, "weir requeue" + selection + "   # " + ifMeantToCount}
@@ -228,13 +229,15 @@ func (g Group) Commands() []string {
 	return []string{"weir " + g.Act + selection}
 }
 
+const changeTime = `--payload '{"timestamp":"…"}'`
+
 // changeFor returns the flag with which weir replace corrects the items of a reason. A person fills in the ellipsis.
 func changeFor(code string) string {
 	switch code {
 	case "mode_mismatch":
 		return "--mode …"
 	case "no_timestamp", "timestamp_invalid", "meter_counts":
-		return `--payload '{"timestamp":"…"}'`
+		return changeTime
 	case "meter_unknown":
 		return `--payload '{"meter":"…"}'`
 	case "dimension_limit":

@@ -58,6 +58,6 @@ func printStripeMeters(w kit.Text, meters []lanes.StripeMeter, count map[string]
 	}
 	if n := count[lanes.MeterCreated]; n > 0 {
 		w.Say("\nCreated %s. Stripe bills a meter once a subscription has a price on it.\n"+
-			"If items were quarantined meanwhile, weir requeue --reason-code meter_unknown sends them.", units.Plural(n, "meter"))
+			"If items were quarantined meanwhile, weir queue says how to bill them.", units.Plural(n, "meter"))
 	}
 }

@@ -84,7 +84,7 @@ func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 	}
 	if !f.miscounted() {
 		return payload.Problemf("meter_unknown",
-			"no billable metric takes the events %s: correct the name, or create one with a price and requeue", event)
+			"no billable metric takes the events %s: correct the name, or create one with a price", event)
 	}
 	return payload.Problemf(WrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }

@@ -29,7 +29,7 @@ type Meter struct {
 func (m *Meter) Problem(name string, keys payload.MeterConfig) *payload.Problem {
 	switch {
 	case m == nil:
-		return payload.Problemf("meter_unknown", "the account has no meter %q: correct the name, or create it with a price and requeue", name)
+		return payload.Problemf("meter_unknown", "the account has no meter %q: correct the name, or create it with a price", name)
 	case !m.Active:
 		return payload.Problemf("meter_inactive", "meter %q is deactivated: reactivate it, then requeue", name)
 	case m.Window != "":
