@@ -125,3 +125,12 @@ func TestConfigCommands(t *testing.T) {
 	c.env = append(c.env, "WEIR_HTTP_LISTEN=:80")
 	c.run("config", "check").wants(exitOK, "warning: http.listen")
 }
+
+func TestAdviceAboutAnUnreadableKeyIsPrintedOnce(t *testing.T) {
+	t.Parallel()
+	c := newCLI(t, "WEIR_DATABASE_URL=postgres://u@127.0.0.1:1/d", "WEIR_STRIPE_URL=http://127.0.0.1:1",
+		"WEIR_STRIPE_KEY_FILE="+filepath.Join(t.TempDir(), "missing"))
+	if stderr := c.run("run").stderr; strings.Count(stderr, "WEIR_STRIPE_KEY_FILE=FILE") != 1 {
+		t.Error(stderr)
+	}
+}

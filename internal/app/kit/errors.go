@@ -40,6 +40,9 @@ func (a *App) complain(called *cobra.Command, err error) {
 		text = a.withoutArguments(called.Root(), text)
 	}
 	text, hint = a.Settings.Advise(text), a.Settings.Advise(hint)
+	if strings.HasSuffix(text, hint) { // some errors end with their advice
+		hint = ""
+	}
 	if !a.began {
 		hint = fmt.Sprintf("Run %s --help for usage.", called.CommandPath())
 	}
