@@ -78,3 +78,29 @@ func TestFirstBackfillNeedsNobody(t *testing.T) {
 	s.run("run", "--once", "--flush").wants(exitOK)
 	s.invoicedAtTheMonthsEnd("a[{3007}]")
 }
+
+// The first installation has billed 400 tokens of an hour that ends with 650. A person takes the whole hour for billed.
+func TestRestOfAPartlyBilledHourIsNamedAfterAReinstall(t *testing.T) {
+	pgtest.Long(t)
+	s := newMonthlyPayer(t, keyedCalls, followedCalls(""))
+	const call = `INSERT INTO calls (tokens, at) VALUES ($1, $2)`
+	hour := time.Now().Add(-3 * time.Hour).Truncate(time.Hour)
+	s.db.Exec(t, call, 400, hour.Add(10*time.Minute))
+	s.run("run", "--once", "--flush").wants(exitOK)
+	var removal struct{ Token string }
+	s.run("migrate", "remove", "--json").json(&removal)
+	s.run("migrate", "remove", "--yes", "--token", removal.Token).wants(exitOK)
+	s.db.Exec(t, call, 250, hour.Add(20*time.Minute))
+	s.sandbox.Advance(25 * time.Hour) // Stripe forgets the identifiers
+
+	configure(t, s.cli, followedCalls(sinceField(s.zero)))
+	s.run("migrate", "up").wants(exitOK)
+	s.run("run", "--once", "--flush")
+	s.env = append(s.env, "WEIR_RECONCILE_GRACE=1ms", "WEIR_RECONCILE_INTERVAL=1ms")
+	s.run("status").wants(exitOK, "recover ID --as accepted")
+	s.confirm("the first installation has sent it", "recover", "1", "--as", "accepted").wants(exitOK)
+	s.run("run", "--once")
+	s.run("run", "--once")
+	s.run("status").wants(exitOK, "Stripe lacks 250 `tokens`")
+	s.invoicedAtTheMonthsEnd("a[{400}]")
+}

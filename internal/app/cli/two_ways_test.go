@@ -1,10 +1,16 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/browser"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -153,4 +159,45 @@ func TestLargeBatchInTwoWaysIsInvoicedOnce(t *testing.T) {
 	s.has("cus_a 320", sentSQL)
 	s.answerTwoWays("same")
 	s.sendsAllWithoutAQuestion("a[{320}]")
+}
+
+func TestTwoWaysAreAnsweredInABrowser(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	var chromium browser.Browser
+	t.Cleanup(chromium.Close)
+	for verb, invoice := range map[string]string{"Bill once": "a[{1045}]", "Bill both": "a[{2090}]"} {
+		t.Run(verb, func(t *testing.T) {
+			s := newMonthlyPayer(t, twoWaysTable, twoWaysMeter)
+			s.events(100, 109, asOutboxRow+asRawUsage)
+			s.run("run", "--once")
+
+			address := freeAddress(t)
+			token := strings.Repeat("queue", 7)
+			console := *s.cli
+			console.env = append(slices.Clip(s.env), "WEIR_HTTP_CONSOLE_LISTEN="+address,
+				"WEIR_HTTP_CONSOLE_USERS=ada operate "+token, "WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m")
+			p := &atBrowser{Tab: chromium.Tab(t, "http://"+address+"/"), t: t}
+			ctx, stop := context.WithCancel(t.Context())
+			done := make(chan *result, 1)
+			go func() { done <- console.runContext(ctx, "console") }()
+			defer func() {
+				stop()
+				(<-done).wants(exitOK)
+			}()
+			comesToAnswer(t, "GET", "http://"+address+"/queue", "", http.StatusForbidden)
+
+			p.Open("http://" + address + "/queue")
+			p.Fill("Token", token)
+			p.Click("Sign in")
+			p.Wait("Meters whose events seem to be recorded twice")
+			if folder := os.Getenv("WEIR_TEST_SHOTS"); folder != "" {
+				p.Screenshot(filepath.Join(folder, "two-ways.png"))
+			}
+			p.Click("Preview: " + strings.ToLower(verb))
+			p.Wait("Nothing has changed yet", "1045")
+			p.confirms(verb, "read the code", "Done.")
+			s.sendsAllWithoutAQuestion(invoice)
+		})
+	}
 }
