@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -108,7 +107,7 @@ func twoWaysCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ er
 		all = append(all, kit.Case{
 			Subject: health.Subject{Meter: meter},
 			Why:     why.Words + ".",
-			Advice:  strings.ReplaceAll(why.ForMeter(meter).Mend, "`", ""),
+			Advice:  "If they are the same events, stop one of the two ways, and then bill them once. If they differ, bill both.",
 			Choices: []kit.Choice{
 				{Command: "bill events once", Flags: flags(sameEvents)},
 				{Command: "bill both ways", Flags: flags(differentEvents)},
