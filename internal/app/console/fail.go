@@ -3,9 +3,6 @@ package console
 import (
 	"errors"
 	"net/http"
-	"strings"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -30,11 +27,13 @@ func (c *Console) fail(w http.ResponseWriter, r *http.Request, f *frame, err err
 	if r.Context().Err() == nil {
 		c.Log.Warn("a page of the console has failed", "path", r.URL.Path, "error", pgerr.Text(err))
 	}
-	told, answered := errors.AsType[*pgconn.PgError](err)
 	f.View = &web.View{Template: "error", Title: "Failed", Status: http.StatusServiceUnavailable, Busy: f.Down && r.Method == http.MethodGet,
-		Data: failure{err, f.Down, f.Down && (!answered || strings.HasPrefix(told.Code, "57P")), c.lastSeen.Load()}}
+		Data: failure{err, f.Down, f.Down && isUnreachable(err), c.lastSeen.Load()}}
 	c.render(w, r, f)
 }
+
+// isUnreachable reports whether the database's error means that no server runs there now.
+func isUnreachable(err error) bool { return pgerr.State(err) == "" || pgerr.Is(err, "57P") }
 
 // handle returns a handler that shows the error of serve as a page.
 func (c *Console) handle(serve func(http.ResponseWriter, *http.Request) error) http.Handler {

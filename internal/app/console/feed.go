@@ -76,6 +76,7 @@ type update struct {
 	Badges map[string]string `json:"badges,omitempty"` // by the key of the menu's entry
 	Go     string            `json:"go,omitempty"`     // the page has moved there
 	Error  string            `json:"error,omitempty"`  // why nothing could be read
+	Last   bool              `json:"last,omitempty"`   // the stream ends with this error, and the page opens another
 
 	made time.Time
 }

@@ -48,7 +48,7 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page web.Route)
 		}
 		return u
 	}
-	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("Content-Type", eventStream)
 	w.Header().Set("X-Accel-Buffering", "no") // for nginx
 	sent := map[string]string{}
 	last := f.latest.Load() // it may be older than the page, so it isn't sent
@@ -71,6 +71,15 @@ func (c *Console) stream(w http.ResponseWriter, r *http.Request, page web.Route)
 		}
 		fmt.Fprintf(w, "data: %s\n\n", event)
 	}
+}
+
+const eventStream = "text/event-stream"
+
+// sayUnreachable answers a page whose session can't be looked up. It may have ended, so the page learns no more than that.
+func sayUnreachable(w http.ResponseWriter) {
+	event, _ := json.Marshal(update{Error: "no connection", Last: true}) // a text: it can't fail
+	w.Header().Set("Content-Type", eventStream)
+	fmt.Fprintf(w, "data: %s\n\n", event)
 }
 
 // updateOf reads a page for those who watch it.

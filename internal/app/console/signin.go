@@ -35,10 +35,19 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, lookup err
 		c.Log.Warn("a session of the console can't be looked up", "error", pgerr.Text(lookup))
 		form.Title = "The database doesn't confirm your session, so nothing was done. Try again, or sign in to see why."
 	}
+	down := lookup != nil && isUnreachable(lookup) && r.Method == http.MethodGet
+	if down && r.Header.Get("Accept") == eventStream {
+		sayUnreachable(w)
+		return
+	}
+	if down {
+		form.Title = "weir's database can't be reached. Nothing is lost by that. Wait for it here, or sign in to see why."
+	}
 	if r.Method == http.MethodPost || r.Header.Get("Authorization") != "" {
 		c.logRefusal(r, "It has no session and no known token.")
 	}
 	f := c.signInView(http.StatusForbidden, form)
+	f.Down = down // the page then loads itself again
 	if r.Header.Get("Sec-Fetch-Site") == "cross-site" {
 		// A browser keeps its cookie back when it follows the link in an alert. It sends it with the next request.
 		f.Forward = c.Link("/signin", "next", form.Next)

@@ -157,6 +157,7 @@
         const update = JSON.parse(event.data);
         if (update.error) {
           failure = { who: "The database", cause: "Last answer: " + update.error };
+          if (update.last) source.close();
         } else if (update.go || down !== undefined) {
           source.onmessage = null;
           location.replace(update.go ?? location.pathname + location.search);
