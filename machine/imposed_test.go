@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
-// Whatever a database or a role is given with ALTER … SET, weir reads and writes the same. The table is the
-// server's own: every parameter that a session may have, at the values that are farthest from its default.
+// Whatever a database or a role is given with ALTER … SET, weir reads and writes the same, unless that fences it.
+// The table is the server's own: every parameter that a session may have, at the values that are farthest from its default.
 func TestImposedSettingsChangeNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
@@ -67,11 +68,30 @@ SELECT name, unnest(CASE vartype
 			f.db.Exec(t, "ALTER DATABASE "+f.db.Name()+" SET idle_session_timeout = 200") // the first statement takes a while
 		}
 		tried++
-		t.Run(s.name+"="+s.value, func(t *testing.T) { f.with(t).lives(fmt.Sprintf("東京/é/%d", i)) })
+		t.Run(s.name+"="+s.value, func(t *testing.T) {
+			if s.name == "default_transaction_read_only" {
+				f.with(t).isFenced()
+				return
+			}
+			f.with(t).lives(fmt.Sprintf("東京/é/%d", i))
+		})
 		f.db.Exec(t, fmt.Sprintf("ALTER DATABASE %s RESET ALL", f.db.Name()))
 	}
 	if tried < 150 {
 		t.Errorf("tried %d settings only", tried)
+	}
+}
+
+// isFenced checks that weir writes nothing to a database that was made read-only, as an old primary is.
+func (f *fixture) isFenced() {
+	f.Helper()
+	pool, err := connect.Open(f.Context(), f.db.URL(), 1, SessionParameters())
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer pool.Close()
+	if err := pool.Ping(f.Context()); !errors.Is(err, connect.ErrFenced) {
+		f.Errorf("got %v, want %v", err, connect.ErrFenced)
 	}
 }
 
