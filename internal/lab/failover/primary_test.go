@@ -83,7 +83,11 @@ func (s *scene) awaitNewPrimary() {
 		failures = append(failures, s.holds(`SELECT count(*) = 2 FROM weir.reports WHERE at > $1`, promoted))
 		return errors.Join(failures...)
 	})
-	s.sell("cus_later") // an outbox row from before the failover's end would wait for Stripe's sums
+	// An outbox row from before the failover's end would wait for Stripe's sums, and its time is cut to a whole second.
+	s.within(patience, "the failover's last second is over", func() error {
+		return s.holds(`SELECT date_trunc('second', now()) > since FROM weir.home`)
+	})
+	s.sell("cus_later")
 }
 
 // A hosted provider makes a server read-only while its disk is full. Nothing claims that all is well meanwhile.
