@@ -38,7 +38,8 @@ const (
 	mendEither   = "If the payload is right, correct the lane's settings. Otherwise send a corrected item with weir replace"
 	mendMeter    = "If the name is mistyped, correct it with weir replace. Only if the meter is new, create it at Stripe, or a " +
 		"billable metric at Metronome, and give the subscriptions a price for it: usage without a price isn't billed. " +
-		"Nor is usage from before the price, so then give outbox rows of a sum or count the present time with weir replace"
+		"Nor is usage from before the price, so then give outbox rows of a sum or count the present time with weir replace, " +
+		"and their corrections too"
 	mendCounting = "To bill the values, deactivate the meter at Stripe, create one with the same event name and the formula sum, " +
 		"and add a price on it to each subscription. A new price bills no earlier usage, so then give what is quarantined the " +
 		"present time with weir replace. If each event is meant to be billed as 1 instead, add count_meters: [EVENT_NAME] to " +

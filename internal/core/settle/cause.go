@@ -36,6 +36,7 @@ const (
 	Unknown        Cause = "unknown"
 	NoPrice        Cause = "no_price"
 	NoSubscription Cause = "no_subscription"
+	Unmatched      Cause = "unmatched"
 )
 
 // Rule says what may become of the usage of a cause.
@@ -174,6 +175,12 @@ var rules = map[Cause]Rule{
 	NoSubscription: {
 		Gap: "no_subscription", Owed: true, Effect: NeedsPerson, Refuses: true,
 		Why: "the customer had no subscription",
+	},
+	// A correction of -100 has no price, and more is taken back than was used without one. So its original was billed at
+	// another time: before a cancellation, or with the time that a replacement has given it.
+	Unmatched: {
+		Gap: "unmatched", Owed: true, Effect: NeedsPerson, Refuses: true,
+		Why: "no price held at the correction's time: if its original was billed, refund it by hand",
 	},
 }
 

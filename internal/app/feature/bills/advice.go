@@ -35,6 +35,8 @@ func causeAdvice(code verdict.Code) string {
 		return "An invoice is still a draft: finalize it, which bills its usage."
 	case "credit":
 		return "A credit has reached no invoice: refund it, and write it off with --billed-by-hand."
+	case "unmatched":
+		return "A correction has reached no invoice: if its original was billed, refund it, and write it off with --billed-by-hand."
 	case verdict.Abandoned:
 		return "An abandoned item may have been billed: check whether its replacement was billed too."
 	case verdict.Regenerated:

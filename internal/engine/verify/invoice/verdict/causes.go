@@ -89,6 +89,7 @@ const (
 	unexplained    Code = "unexplained"
 	noPrice        Code = "no_price"
 	noSubscription Code = "no_subscription"
+	unmatched      Code = "unmatched"
 )
 
 // OldReporter is the cause of a difference that the items don't explain, in a line that another job has reported to.
@@ -121,6 +122,7 @@ var meanings = map[Code]string{
 	unexplained:    "on a line that can't be compared exactly: if the amounts of its period's invoices show the same, correct the bill by hand",
 	noPrice:        "on no line, since the subscription had no price for it",
 	noSubscription: "on no line, since the customer had no subscription",
+	unmatched:      "of a correction that is on no line",
 	Held:           "in windows that are held, and have no item yet",
 	MissedLevel:    "the line's level was never sent, since weir learnt of its period or of a change too late",
 	SharedLevel:    "several databases or meters have sent their levels, and the provider keeps only the latest",

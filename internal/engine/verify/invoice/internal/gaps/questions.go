@@ -93,9 +93,18 @@ func (a *surveyed) nearChange(at time.Time) bool {
 // addUnvouched adds usage without a subscription or a price that the application hasn't said to be owed. saidFree
 // reports that it has said the opposite.
 func (s *survey) addUnvouched(u *unlinedUsage, saidFree bool) {
+	u.saidFree = saidFree
+	if a := s.of(u.Entry.Customer, u.Entry.Meter); s.mayBeUnmatched(a, u) {
+		a.corrections = append(a.corrections, u)
+		return
+	}
+	s.addFreeOrQuestioned(u)
+}
+
+func (s *survey) addFreeOrQuestioned(u *unlinedUsage) {
 	a := s.of(u.Entry.Customer, u.Entry.Meter)
 	debt, _ := u.Cause.IfPaying()
-	isFree := saidFree || s.isAnswered(u)
+	isFree := u.saidFree || s.isAnswered(u)
 	read := cmp.Or(s.Position.Visits[u.Entry.Customer], &feeds.Visit{Read: s.now}).Read
 	deleted, isDeleted := s.Deleted[u.Entry.Customer]
 	outlasts := isDeleted && u.At.Sub(deleted) > ledger.StopTakes // no subscription can follow, so there is nothing to wait for

@@ -34,6 +34,7 @@ type surveyed struct {
 	tenants map[string]bool // with windows in a gap
 	carries []*ledger.Entry
 	unanswered
+	unmatched
 }
 
 // depth says how much of a customer's past is read, and which gaps call for more.
@@ -151,7 +152,11 @@ func (c *Surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 		if u.Cause == settle.Removed && s.isAnswered(u) && !a.wasDecided(it.At, u.Cause) {
 			u.Cause = settle.Unpriced
 		}
-		switch ifPaying, _ := u.Cause.IfPaying(); {
+		ifPaying, _ := u.Cause.IfPaying()
+		if ifPaying != u.Cause {
+			a.unpriced = a.unpriced.Add(s.usage(it).Amount)
+		}
+		switch {
 		case ifPaying == u.Cause || u.Due || a.Exempts(it.At):
 			s.add(u)
 		case mayVouch || says && !s.isAnswered(u):
@@ -165,6 +170,7 @@ func (c *Surveyor) survey(ctx context.Context, customers []string, d depth) (*su
 		return nil, err
 	}
 	err = c.addClaims(ctx, s, claims)
+	s.addCorrections()
 	s.addMinor()
 	return s, err
 }
