@@ -22,6 +22,7 @@ var heldReasons = []Reason{
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare the window with its item in `weir explain TENANT`, run `weir usage write-off`, and then bill by hand only what the item lacks, unless somebody has done so."},
 	{Code: "two_ways", Words: "The same events seem to be recorded in two of weir.outbox, weir.usage and a followed table", Mend: mendTwoWays},
+	{Code: "future", Words: "A row of a maximum is dated in the future", Mend: mendFuture},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
 	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
 	{Code: "tenant_unchecked", Words: "The tenant is new, and the databases aren't compared yet", Mend: mendUnchecked},
@@ -32,7 +33,7 @@ var heldReasons = []Reason{
 // heldWithOwnRemedy are the reasons whose fix already has a write-off, and those for which it is no remedy.
 var heldWithOwnRemedy = []string{
 	"unknown_meter", "invalid", "max_series", "late_edge", "mixed_dimensions", "tenant_key_invalid", "item_exists",
-	"item_locked", "item_refused", "window_locked", "two_ways",
+	"item_locked", "item_refused", "window_locked", "two_ways", "future",
 	"tenant_shared", "tenant_moved", "tenant_unchecked", "name_unchecked", "same_name",
 }
 
@@ -44,6 +45,10 @@ const (
 )
 
 const mendUnchecked = "If this lasts, start a relay of the first database, and see that it can reach all others."
+
+const mendFuture = "If its time is right, weir sends the maximum then. Otherwise check the producer's clock, and run " +
+	"`weir usage correct` with the row's time, which weir.usage has, and with the highest true value of its billing period: " +
+	"0 if that period hasn't begun. Then record the present value again."
 
 const mendTwoWays = "If they are the same events, stop one of the two ways, and then run " +
 	"`weir usage settle --why two_ways --meter METER --events same`: weir drops the copies, and takes back those that it has sent. " +

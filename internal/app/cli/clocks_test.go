@@ -69,9 +69,9 @@ func TestCorrectedFuturePeakRaisesNoAlarm(t *testing.T) {
 	wrong := time.Now().AddDate(1, 0, 0).Truncate(time.Second)
 	const raw = `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_a', 'tokens', 9, $1)`
 	s.db.Exec(t, raw, wrong)
-	s.run("run", "--once")
+	s.run("run", "--once", "--flush")
 	const named = "dated in the future"
-	s.run("doctor").wants(exitOK, named)
+	s.run("doctor").wants(exitFindings, named)
 
 	s.yes("usage", "correct", "--tenant", "cus_a", "--meter", "tokens", "--at", wrong.Format(time.RFC3339), "--to", "0",
 		"--reason", "a wrong year").wants(exitOK)

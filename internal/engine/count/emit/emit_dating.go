@@ -3,12 +3,13 @@ package emit
 import "time"
 
 // This file keeps one row from deciding when all usage of its window is billed. An item has the time of its latest usage,
-// with two exceptions for usage that adds up:
+// with these exceptions:
 //
 //  1. A sum isn't dated after now, and waits for its window to begin. Otherwise one row from a fast clock would take the
 //     others into the future, where they wait, or miss a cancellation.
 //  2. A flushed sum is dated before the current minute, if its window has usage from then on the same line. A flush
 //     announces a change, and the provider may end the line at the start of that change's minute.
+//  3. Unique keys aren't dated far ahead within their line. A maximum with such a row is held: it may be a planned level.
 //
 // dating.stamp then keeps the time away from the line's edges. Package divide says what an edge that is learnt
 // later does to usage that was dated ahead.
@@ -18,9 +19,10 @@ import "time"
 // emitted something, its next item joins those in quarantine: it must not go out by itself without them.
 const longestAhead = 24 * time.Hour
 
-// AheadSQL holds for a row w of weir.windows that is a sum, and waits for its beginning.
-const AheadSQL = `(w.aggregate IN ('sum', 'count') AND w.held IS NULL AND w.from_at > now()
-                   AND (w.from_at <= now() + interval '24 hours' OR w.emitted = 0 AND w.total <> 0))`
+// AheadSQL holds for a row w of weir.windows that waits for its beginning.
+const AheadSQL = `(w.held IS NULL AND w.from_at > now()
+                   AND (w.aggregate IN ('sum', 'count') AND (w.from_at <= now() + interval '24 hours' OR w.emitted = 0 AND w.total <> 0)
+                        OR w.aggregate = 'last' AND w.from_at > now() + interval '24 hours' AND w.revision = 0))`
 
 // isAhead is the same as AheadSQL. A window that is held has to be judged again, or it would stay held.
 func (w *dueWindow) isAhead(now time.Time) bool {
@@ -30,10 +32,16 @@ func (w *dueWindow) isAhead(now time.Time) bool {
 
 func (w *dueWindow) isFarAhead(now time.Time) bool { return w.from.Sub(now) > longestAhead }
 
-// waitsFarAhead reports whether the window is a sum that is far ahead, and has usage for its first item.
+// waitsFarAhead reports whether the window is a sum or a level that is far ahead, and has usage for its first item. A level
+// that was sent would hide all that come before its time.
 func (w *dueWindow) waitsFarAhead(now time.Time) bool {
-	return w.isSum() && w.isFarAhead(now) && w.emitted.IsZero() && !w.total.IsZero()
+	unsentSum := w.isSum() && w.emitted.IsZero() && !w.total.IsZero()
+	unsentLevel := w.isLevel() && w.revision == 0
+	return w.isFarAhead(now) && (unsentSum || unsentLevel)
 }
+
+// hasRowFarAhead reports whether the window's latest usage is. That of a peak may have begun long ago.
+func (w *dueWindow) hasRowFarAhead(now time.Time) bool { return w.lastAt.Sub(now) > longestAhead }
 
 // awaitBeginning puts off a window that is ahead.
 func (w *dueWindow) awaitBeginning(now time.Time) postponement {
@@ -49,6 +57,9 @@ func (w *dueWindow) itemStamp(now time.Time) time.Time {
 	if w.isSum() && w.hasBegun(now) {
 		d.usedAt = laterOf(d.usedAt, w.billedAt) // a correction goes where the items before it went
 		d.usedAt = earlierOf(d.usedAt, now)
+	}
+	if w.aggregate == "unique" && w.hasRowFarAhead(now) && w.hasBegun(now) && !w.firstAt.After(now) {
+		d.usedAt = laterOf(now, w.billedAt) // a key counts in its period, whenever it appears
 	}
 	minute := now.Truncate(time.Minute)
 	usedBefore := w.firstAt.Before(minute) && w.line.begins.Before(minute)

@@ -87,6 +87,9 @@ func (w *dueWindow) doubt(nameProblem string) string {
 	return ""
 }
 
+// heldAhead is why a maximum is held whose latest row is far ahead. weir.lower_maximum ends that, or the row's time.
+const heldAhead = "future"
+
 // tooLarge is the least value with more digits than a provider takes.
 var tooLarge = decimal.New(1, provider.ValueDigits)
 

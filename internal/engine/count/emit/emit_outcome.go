@@ -62,6 +62,9 @@ func (w *dueWindow) decide(c conditions) *outcome {
 	if reason := w.refusal(); reason != "" {
 		return w.hold(c.now, reason)
 	}
+	if w.aggregate == "max" && w.hasRowFarAhead(c.now) {
+		return w.hold(c.now, heldAhead)
+	}
 	if w.waitsFarAhead(c.now) { // it was held, so postpone has let it through
 		o := w.rest(c.now)
 		o.nextAt = w.from
@@ -135,7 +138,7 @@ func (w *dueWindow) hold(now time.Time, reason string) *outcome {
 	o.destination = w.destination
 	o.held = reason
 	o.nextAt = now.Add(heldRetry)
-	if w.tenantState == "" && !w.twoWays { // otherwise it depends on the other database, or on the answer
+	if w.tenantState == "" && !w.twoWays && reason != heldAhead { // otherwise it depends on the other database, or on the answer
 		o.owed = decimal.NewNullDecimal(w.change.Decimal)
 	}
 	return o
