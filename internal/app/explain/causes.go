@@ -61,6 +61,7 @@ var showings = map[verdict.Code]showing{
 	"credit":          {place: inNote},
 	"no_price":        {place: inNote},
 	"no_subscription": {place: inNote},
+	"unmatched":       {place: inNote},
 }
 
 // addCause adds the step of a cause.
