@@ -184,7 +184,13 @@ func TestFailoverNamesRefunds(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	m := onMetronome(t, "usage: {meters: {tokens: {lane: billing, grace: 1ms}}}\n", metronome.Summing("tokens"))
-	m.sandbox.AddCustomer(metronome.Customer{Aliases: []string{"cus_1"}})
+	customer := m.sandbox.AddCustomer(metronome.Customer{Aliases: []string{"cus_1"}})
+	begins := m.hour.Add(-24 * time.Hour)
+	product := m.sandbox.AddProduct(metronome.Product{Metric: m.sandbox.Metrics()[0].ID})
+	m.sandbox.AddRate(metronome.Rate{Card: "list", Product: product, From: begins, Entitled: true, Price: 1})
+	m.sandbox.AddContract(metronome.Contract{
+		Customer: customer, Card: "list", From: begins, Schedule: metronome.Schedule{Frequency: "WEEKLY", Day: "CONTRACT_START"},
+	})
 	m.run("run", "--once").wants(exitOK)
 	m.failsOver(nil)
 	happens(t, m.db, m.hour, "tokens", "30")

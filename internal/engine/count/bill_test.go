@@ -70,13 +70,15 @@ func TestDestinations(t *testing.T) {
 	const (
 		toA = `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', 'A')`
 		toB = `UPDATE weir.customers SET customer = 'B'` + unsubscribed
+		// A change ends windows at the next second. This keeps them open for a second change, however slow the test is.
+		soon = `; UPDATE weir.payers SET since = since + interval '1 hour'`
 		// A period that is still running, whatever today is.
 		running = `INSERT INTO weir.edges VALUES ('t', '2026-03-01Z'), ('t', '2199-01-01Z')`
 	)
 	for name, steps := range map[string][]string{
 		"a sum":   {"t sum 100 2026-03-10T12:10:00Z", "= A sum 03 100", toB, "t sum -30 2026-03-10T12:10:00Z", "t sum 5 2026-03-11T12:10:00Z", "= A sum 03 70, B sum 03 5"},
 		"a count": {"t count 7 2026-03-10T12:10:00Z\nt count 7 2026-03-10T12:10:00Z", "= A count 03 2", toB, "t count -1 2026-03-10T12:10:00Z", "= A count 03 1"},
-		"a maximum": {running, "t max 50 2026-03-10T12:10:00Z", "= A max 03 50", toB, "t max 40 2026-03-10T12:10:00.5Z", "= A max 03 50, B max 03 40",
+		"a maximum": {running, "t max 50 2026-03-10T12:10:00Z", "= A max 03 50", toB + soon, "t max 40 2026-03-10T12:10:00.5Z", "= A max 03 50, B max 03 40",
 			"t max 52 2026-03-12T12:10:00Z", "= A max 03 50, B max 03 52",
 			`UPDATE weir.customers SET customer = 'A'` + unsubscribed, "t max 53 2026-03-13T12:10:00Z", "= A max 03 53, B max 03 52"},
 		"usage in a period's first second": {running, "t max 50 2026-03-01T00:00:00Z", "= A max 03 50", toB, "t max 40 2026-03-10T12:10:00Z", "= A max 03 50, B max 03 40"},
