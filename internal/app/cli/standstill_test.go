@@ -23,7 +23,7 @@ type standstill struct {
 	doctor string // the check that fails, and some of its words: "check: words"
 	health string // words of /healthz, which answers 503
 	log    string // words of a line
-	metric string // a series that is above zero
+	metric string // a series that is above zero, or a whole line
 	status string // words of weir status
 }
 
@@ -48,7 +48,7 @@ var standstills = []standstill{
 	{"the database refuses connections, or is away", []string{`ALTER DATABASE DB ALLOW_CONNECTIONS false`, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ROLE'`},
 		"database: not currently accepting connections", "not currently accepting connections", "not currently accepting connections", `weir_trouble{exporter="",step="look"}`, "(step look) has failed"},
 	{"`database.url` leads to a standby", []string{`STANDBY`},
-		"database: standby", "standby", "standby", `weir_trouble{exporter="",step="look"}`, "TROUBLE: "},
+		"database: standby", "standby", "standby", "weir_database_reachable 0", "TROUBLE: "},
 	{"the publication dropped", []string{`DROP PUBLICATION weir`, `SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE database = 'DB'`},
 		"publication: doesn't publish", "", "not streaming; polling instead", `weir_trouble{exporter="",step="stream"}`, "(step stream) has failed"},
 	{"the publication changed while a relay streams", []string{`ALTER PUBLICATION weir DROP TABLE weir.deliveries`},
@@ -152,7 +152,7 @@ func (s *site) sees(t *testing.T, tt standstill) {
 		if tt.health == "" && code != http.StatusOK || tt.health != "" && (code != http.StatusServiceUnavailable || !strings.Contains(health, tt.health)) {
 			return fmt.Errorf("/healthz: %d %s, want %q; the log:\n%s", code, health, tt.health, s.said.String())
 		}
-		if _, metrics := s.get("/metrics"); tt.metric != "" && !positive(metrics, tt.metric) {
+		if _, metrics := s.get("/metrics"); tt.metric != "" && !positive(metrics, tt.metric) && !strings.Contains(metrics, "\n"+tt.metric+"\n") {
 			return fmt.Errorf("metrics: want %s above zero", tt.metric)
 		} else if troubled := regexp.MustCompile(`(?m)^weir_trouble.* 1$`).FindString(metrics); tt.metric == "" && troubled != "" {
 			return fmt.Errorf("metrics: %s", troubled)

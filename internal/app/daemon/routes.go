@@ -122,7 +122,7 @@ func (s *site) serveStatus(w http.ResponseWriter, r *http.Request) {
 	if now := s.now.Load(); now.relay == nil {
 		unavailable(w, r, now.err)
 	} else {
-		writeStatus(w, r, now.relay.Status())
+		writeStatus(w, r, now.status())
 	}
 }
 
@@ -141,8 +141,8 @@ func (served sites) serveStatus(w http.ResponseWriter, req *http.Request) {
 		if err != nil {
 			entries[i].Error = err.Error()
 		}
-		if r := s.now.Load().relay; r != nil {
-			entries[i].Status = new(r.Status())
+		if now := s.now.Load(); now.relay != nil {
+			entries[i].Status = new(now.status())
 		}
 	}
 	writeStatus(w, req, map[string][]entry{"databases": entries})

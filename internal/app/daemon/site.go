@@ -60,6 +60,16 @@ type state struct {
 	run      func(context.Context) error // runs the relay and all beside it; call it once
 	gatherer prometheus.Gatherer         // nil if its metrics are in the process's registry
 	err      error
+	waits    *relay.Trouble // why the relay doesn't run yet, or nil
+}
+
+// status returns that of the relay, which must exist.
+func (s *state) status() relay.Status {
+	status := s.relay.Status()
+	if s.waits != nil {
+		status.Troubles = append(status.Troubles, *s.waits)
+	}
+	return status
 }
 
 // work is the relay of a site, with everything that runs beside it. Each part adds itself to the lists.
@@ -199,8 +209,8 @@ func (s *site) run(ctx context.Context) error {
 
 // blocked reports whether the site has no relay, or one whose work with the database fails.
 func (s *site) blocked() bool {
-	r := s.now.Load().relay
-	return r == nil || slices.ContainsFunc(r.Status().Troubles, relay.Trouble.Blocks)
+	now := s.now.Load()
+	return now.relay == nil || slices.ContainsFunc(now.status().Troubles, relay.Trouble.Blocks)
 }
 
 // check returns what ask says of the site's relay, or why there is none.
@@ -208,6 +218,9 @@ func (s *site) check(ask func(*relay.Relay) error) error {
 	now := s.now.Load()
 	if now.relay == nil {
 		return now.err
+	}
+	if now.waits != nil {
+		return errors.New(now.waits.String())
 	}
 	return ask(now.relay)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/relay"
 )
 
 // A relay may start while Postgres is down. It checks its settings against the database once that answers, and counts and
@@ -41,9 +42,10 @@ func (w *work) checkSchema(ctx context.Context) error {
 	return err
 }
 
-// pass makes each check until it passes, or refuses the settings. Meanwhile the site shows no relay, but why it waits.
+// pass makes each check until it passes, or refuses the settings. Meanwhile the site says why its relay waits.
 // A check that the role may not make is left out: the log has named what the role lacks.
 func (w *work) pass(ctx context.Context, checks ...func(context.Context) error) error {
+	began := time.Now()
 	said := false
 	failures := 0
 	for len(checks) > 0 {
@@ -60,7 +62,9 @@ func (w *work) pass(ctx context.Context, checks ...func(context.Context) error) 
 		if w.with.Once {
 			return err
 		}
-		w.now.Store(&state{err: err})
+		waiting := w.state
+		waiting.waits = &relay.Trouble{Step: relay.StepLook, Since: began, Error: pgerr.Text(err), Fix: pgerr.Fix(err)}
+		w.now.Store(&waiting)
 		if pingDatabase(ctx, w.Database) == nil {
 			failures++
 		}
