@@ -22,7 +22,7 @@ var heldReasons = []Reason{
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare the window with its item in `weir explain TENANT`, run `weir usage write-off`, and then bill by hand only what the item lacks, unless somebody has done so."},
 	{Code: "two_ways", Words: "The same events seem to be recorded in two of weir.outbox, weir.usage and a followed table", Mend: mendTwoWays},
-	{Code: "future", Words: "A row of a maximum is dated in the future", Mend: mendFuture},
+	{Code: "future", Words: "A peak or a level is dated in the future", Mend: mendFuture},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
 	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
 	{Code: "tenant_unchecked", Words: "The tenant is new, and the databases aren't compared yet", Mend: mendUnchecked},
@@ -46,9 +46,9 @@ const (
 
 const mendUnchecked = "If this lasts, start a relay of the first database, and see that it can reach all others."
 
-const mendFuture = "If its time is right, weir sends the maximum then. Otherwise check the producer's clock, and run " +
-	"`weir usage correct` with the row's time, which weir.usage has, and with the highest true value of its billing period: " +
-	"0 if that period hasn't begun. Then record the present value again."
+const mendFuture = "If its time is right, weir sends it then. Otherwise check the producer's clock, and drop it with " +
+	"`weir usage write-off`, and with --tenant if others are right. For a maximum of the current billing period, run " +
+	"`weir usage correct` instead, with the row's time from weir.usage. Then record the present values or keys again."
 
 const mendTwoWays = "If they are the same events, stop one of the two ways, and then run " +
 	"`weir usage settle --why two_ways --meter METER --events same`: weir drops the copies, and takes back those that it has sent. " +

@@ -73,8 +73,7 @@ func TestCorrectedFuturePeakRaisesNoAlarm(t *testing.T) {
 	const named = "dated in the future"
 	s.run("doctor").wants(exitFindings, named)
 
-	s.yes("usage", "correct", "--tenant", "cus_a", "--meter", "tokens", "--at", wrong.Format(time.RFC3339), "--to", "0",
-		"--reason", "a wrong year").wants(exitOK)
+	s.yes("usage", "write-off", "--held", "future", "--reason", "a wrong year").wants(exitOK)
 	s.db.Exec(t, raw, time.Now())
 	s.run("run", "--once", "--flush").wants(exitOK)
 	if checks := s.run("doctor").wants(exitOK).stdout; strings.Contains(checks, named) {

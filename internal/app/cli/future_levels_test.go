@@ -70,18 +70,37 @@ func TestFutureRowOfAMaximumIsHeldUntilItIsCorrected(t *testing.T) {
 	}
 }
 
-func TestFutureLevelHidesNoRealOne(t *testing.T) {
+// The rows are dropped before or after the real 12 come, and nothing of them is left to count later.
+func TestFutureRowsCanBeDropped(t *testing.T) {
 	pgtest.Long(t)
-	s := newSeated(t, "last, repeat: true")
-	s.record(90, s.ahead)
-	s.isNamed(true)
-	s.record(5, s.ahead) // as weir advises
-	s.isNamed(false)
-	s.record(12, time.Now())
-	s.isNamed(true) // the future row would undo it
-	s.record(12, s.ahead)
-	s.isNamed(false)
-	s.invoicedAtTheMonthsEnd("a[{0}] s[{12}]")
+	for name, c := range map[string]struct {
+		aggregate string
+		years     int
+		dropFirst bool
+	}{
+		"a level in this period":   {aggregate: "last, repeat: true"},
+		"a level, dropped at once": {aggregate: "last, repeat: true", dropFirst: true},
+		"a level in a year":        {aggregate: "last, repeat: false", years: 1},
+		"a maximum in a year":      {aggregate: "max, repeat: true", years: 1},
+		"keys in a year":           {aggregate: "unique", years: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSeated(t, c.aggregate)
+			s.record(90, s.ahead.AddDate(c.years, 0, 0))
+			if !c.dropFirst {
+				s.record(12, time.Now())
+			}
+			s.run("doctor").wants(exitFindings, "dated in the future", "weir usage write-off --held future")
+			drop := []string{"usage", "write-off", "--held", "future"}
+			s.yes(append(drop, "--reason", "a wrong day")...).wants(exitOK, "90")
+			s.run(drop...).wants(exitFailed, "no held usage fits")
+			s.record(12, time.Now())
+			s.isNamed(false)
+			s.has("0", `SELECT ((SELECT count(*) FROM weir.windows WHERE last_at > now()) + count(*))::text FROM weir.seen WHERE from_at > now()`)
+			s.run("usage", "audit").wants(exitOK)
+			s.invoicedAtTheMonthsEnd("a[{0}] s[{12}]")
+		})
+	}
 }
 
 func TestFutureKeyDelaysNoOther(t *testing.T) {
@@ -89,5 +108,6 @@ func TestFutureKeyDelaysNoOther(t *testing.T) {
 	s := newSeated(t, "unique")
 	s.record(6, s.ahead)
 	s.record(12, time.Now())
+	s.isNamed(false)
 	s.invoicedAtTheMonthsEnd("a[{0}] s[{12}]")
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // flush asks for all usage of the tenant a, and checks that one pass makes the items and answers.
@@ -241,4 +242,16 @@ func TestDigitsOfAnEndedWindowStartNoChain(t *testing.T) {
 	}
 	h.useFloat(3 * time.Hour)
 	h.sends("a 1234.56789012345, a 0.000000000006")
+}
+
+// A level or a peak that is planned ahead is held, and goes out by itself when its time is near.
+func TestPlannedLevelIsSentInTime(t *testing.T) {
+	for _, meter := range []string{"last", "max"} {
+		db := pgtest.Migrated(t)
+		ahead := time.Now().AddDate(0, 3, 0).UTC()
+		play(t, db, everyAggregate, "t "+meter+" 7 "+ahead.Format(time.RFC3339), "=",
+			`DO $$ BEGIN ASSERT (SELECT held FROM weir.windows) = 'future'; END $$`,
+			`UPDATE weir.windows SET (from_at, first_at, last_at, since) = (now(), now(), now(), NULL), next_at = now()`,
+			"= t "+meter+" "+time.Now().UTC().Format("01")+" 7")
+	}
 }

@@ -111,8 +111,9 @@ func emitDue(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 		return emission{}, err
 	}
 	ready := postpone(tx, due, c.now)
+	current := ready.where(func(w *dueWindow) bool { return !w.isPremature(c.now) || !w.isBilled() }) // no other may wait for those
 	for _, step := range beforeDeciding {
-		if err := step(ctx, tx, ready); err != nil {
+		if err := step(ctx, tx, current); err != nil {
 			return emission{}, err
 		}
 	}

@@ -19,10 +19,9 @@ import "time"
 // emitted something, its next item joins those in quarantine: it must not go out by itself without them.
 const longestAhead = 24 * time.Hour
 
-// AheadSQL holds for a row w of weir.windows that waits for its beginning.
-const AheadSQL = `(w.held IS NULL AND w.from_at > now()
-                   AND (w.aggregate IN ('sum', 'count') AND (w.from_at <= now() + interval '24 hours' OR w.emitted = 0 AND w.total <> 0)
-                        OR w.aggregate = 'last' AND w.from_at > now() + interval '24 hours' AND w.revision = 0))`
+// AheadSQL holds for a row w of weir.windows that is a sum, and waits for its beginning.
+const AheadSQL = `(w.aggregate IN ('sum', 'count') AND w.held IS NULL AND w.from_at > now()
+                   AND (w.from_at <= now() + interval '24 hours' OR w.emitted = 0 AND w.total <> 0))`
 
 // isAhead is the same as AheadSQL. A window that is held has to be judged again, or it would stay held.
 func (w *dueWindow) isAhead(now time.Time) bool {
@@ -32,16 +31,19 @@ func (w *dueWindow) isAhead(now time.Time) bool {
 
 func (w *dueWindow) isFarAhead(now time.Time) bool { return w.from.Sub(now) > longestAhead }
 
-// waitsFarAhead reports whether the window is a sum or a level that is far ahead, and has usage for its first item. A level
-// that was sent would hide all that come before its time.
+// waitsFarAhead reports whether the window is a sum that is far ahead, and has usage for its first item.
 func (w *dueWindow) waitsFarAhead(now time.Time) bool {
-	unsentSum := w.isSum() && w.emitted.IsZero() && !w.total.IsZero()
-	unsentLevel := w.isLevel() && w.revision == 0
-	return w.isFarAhead(now) && (unsentSum || unsentLevel)
+	return w.isSum() && w.isFarAhead(now) && w.emitted.IsZero() && !w.total.IsZero()
 }
 
 // hasRowFarAhead reports whether the window's latest usage is. That of a peak may have begun long ago.
 func (w *dueWindow) hasRowFarAhead(now time.Time) bool { return w.lastAt.Sub(now) > longestAhead }
+
+// isPremature reports whether the window is a peak or a level that is far ahead, and has sent nothing. No later row can take
+// those back, so it is held, and weir.write_off_usage can remove it.
+func (w *dueWindow) isPremature(now time.Time) bool {
+	return (w.isPeak() || w.isLevel()) && w.isFarAhead(now) && w.revision == 0
+}
 
 // awaitBeginning puts off a window that is ahead.
 func (w *dueWindow) awaitBeginning(now time.Time) postponement {
@@ -58,7 +60,7 @@ func (w *dueWindow) itemStamp(now time.Time) time.Time {
 		d.usedAt = laterOf(d.usedAt, w.billedAt) // a correction goes where the items before it went
 		d.usedAt = earlierOf(d.usedAt, now)
 	}
-	if w.aggregate == "unique" && w.hasRowFarAhead(now) && w.hasBegun(now) && !w.firstAt.After(now) {
+	if w.aggregate == "unique" && w.hasRowFarAhead(now) && w.hasBegun(now) {
 		d.usedAt = laterOf(now, w.billedAt) // a key counts in its period, whenever it appears
 	}
 	minute := now.Truncate(time.Minute)
@@ -81,7 +83,8 @@ func (w *dueWindow) noteStamp(o *outcome, stamp, now time.Time) {
 	if w.addsUp() && w.billedAt.Before(w.line.ends) {
 		o.billedAt = laterOf(stamp, w.billedAt)
 	}
-	if w.isSum() && w.hasBegun(now) && w.firstAt.Truncate(time.Second).After(now) {
+	datedBack := w.isSum() || w.aggregate == "unique" && w.hasRowFarAhead(now)
+	if datedBack && w.hasBegun(now) && w.firstAt.Truncate(time.Second).After(now) {
 		o.firstAt = now
 	}
 }

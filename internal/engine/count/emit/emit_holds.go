@@ -87,7 +87,7 @@ func (w *dueWindow) doubt(nameProblem string) string {
 	return ""
 }
 
-// heldAhead is why a maximum is held whose latest row is far ahead. weir.lower_maximum ends that, or the row's time.
+// heldAhead is why a peak or a level is held that has a row far ahead. That ends a day before the row's time.
 const heldAhead = "future"
 
 // tooLarge is the least value with more digits than a provider takes.

@@ -53,6 +53,11 @@ func (w *dueWindow) decide(c conditions) *outcome {
 	if w.tenantState == handedOver {
 		return w.rest(c.now)
 	}
+	if w.isPremature(c.now) {
+		o := w.hold(c.now, heldAhead)
+		o.owed = decimal.NewNullDecimal(w.total)
+		return o
+	}
 	if reason := w.doubt(c.nameProblem); reason != "" {
 		return w.hold(c.now, reason)
 	}

@@ -52,7 +52,7 @@ func postpone(tx *store.Pipeline, due dueWindows, now time.Time) (ready dueWindo
 			dividing[tenantMeter{tenant: w.tenant, meter: w.meter}] = true
 		}
 	}
-	turns := levelTurns(due)
+	turns := levelTurns(due.where(func(w *dueWindow) bool { return !w.isPremature(now) }))
 
 	var later []postponement
 	for _, w := range due {
@@ -60,7 +60,7 @@ func postpone(tx *store.Pipeline, due dueWindows, now time.Time) (ready dueWindo
 		case dividing[tenantMeter{tenant: w.tenant, meter: w.meter}]:
 			then := now.Add(divisionWait)
 			later = append(later, postponement{place: w.place, nextAt: then, earlyAt: then, torn: w.isTorn()})
-		case turns.waits(w):
+		case !w.isPremature(now) && turns.waits(w):
 			later = append(later, postponement{place: w.place, nextAt: now, earlyAt: now})
 		case w.isAhead(now):
 			later = append(later, w.awaitBeginning(now))

@@ -75,8 +75,7 @@ func (w *Warning) describe(at string, number int64) {
 	case "future":
 		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s: it is missing from the current bill", whose, at)
 		w.Fix = "check the producer's clock and unit of time, then correct the usage, unless its time is right or somebody has done so: " +
-			"update the row of a followed table, or see Corrections in docs/billing/usage.md. " +
-			"For a last value, insert the present level with that future time too. Usage that stays is sent when its time comes"
+			"update the row of a followed table, or see Corrections in docs/billing/usage.md. A sum or count that stays is sent when its time comes"
 	case "max_series":
 		w.Problem = fmt.Sprintf("%s in %d series of one window, more than max_series, since %s: those windows aren't billed", whose, number, at)
 		w.Fix = "weir usage series --tenant shows them; use fewer dimensions, or raise max_series if the provider takes more"

@@ -7,9 +7,9 @@ WITH waiting AS MATERIALIZED (
       FROM weir.windows
      WHERE next_at IS NOT NULL
 ), recent AS MATERIALIZED (
-    SELECT tenant_key, meter, dimensions, aggregate, total, written_off, last_at, held FROM waiting
+    SELECT tenant_key, meter, aggregate, total, written_off, from_at, last_at, held FROM waiting
      UNION ALL
-    SELECT tenant_key, meter, dimensions, aggregate, total, written_off, last_at, held
+    SELECT tenant_key, meter, aggregate, total, written_off, from_at, last_at, held
       FROM weir.windows
      WHERE next_at IS NULL AND to_at > now() - interval '3 hours'
 ), meters AS MATERIALIZED (
@@ -32,11 +32,9 @@ WITH waiting AS MATERIALIZED (
 ), found (kind, meter, tenant_key, at, number) AS (
     SELECT 'future', meter, tenant_key, max(last_at), count(*)
       FROM recent
-     WHERE last_at > now() + interval '1 day' AND written_off IS NULL AND held IS DISTINCT FROM 'future' -- which is named as such
-       AND CASE WHEN aggregate = 'last' -- It is harmless while it would change nothing.
-                THEN total <> coalesce((SELECT level FROM weir.last_levels(tenant_key, meter, now(), 'infinity')
-                                         WHERE series = dimensions), 0)
-                ELSE total <> 0 OR aggregate IN ('unique', 'time_weighted') END
+     WHERE last_at > now() + interval '1 day' AND written_off IS NULL AND (total <> 0 OR aggregate IN ('unique', 'time_weighted'))
+       AND held IS DISTINCT FROM 'future' -- which is named as such
+       AND (aggregate <> 'unique' OR from_at > now()) -- a key of the current period is billed at once
      GROUP BY meter, tenant_key
      UNION ALL -- twice its longest pause; a few hours of usage show no rhythm yet
     SELECT 'silent', meter, '', max(at), count(*)

@@ -22,7 +22,8 @@ SELECT :source, tenant_key, meter, from_at, dimensions, max(to_at), aggregate, s
          LIMIT 1) END AS destination,
        CASE WHEN early_every IS NULL
             THEN least(now() + every, greatest(max(to_at), now()) + grace, min(send_by),
-                       -- What another database may bill too is held at once.
+                       -- A peak or a level that is far ahead is held at once, and so is what another database may bill too.
+                       CASE WHEN aggregate IN ('max', 'unique', 'last') AND max(last_at) > now() + interval '24 hours' THEN now() END,
                        CASE WHEN aggregate NOT IN ('sum', 'count') AND current_setting('weir.label', true) <> '' THEN
                        (SELECT now() FROM weir.tenants t WHERE t.tenant_key = piece.tenant_key AND t.state IN ('shared', 'moved')) END)
             -- Usage that early items can't take gathers until the end of its window or period. Late rows have missed those.
