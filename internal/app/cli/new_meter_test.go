@@ -70,13 +70,20 @@ func TestCorrectionOfUsageWithANewTimeIsNamed(t *testing.T) {
 			d.configure("usage: {" + usage + "}")
 			d.yes(append(advisedInQueue(d, "for a new meter"), "--reason", "as advised")...).wants(exitOK)
 			d.enqueueFor(70*time.Minute, "calls", "-100", "")
+			if usage != "" { // this one has an original without a price
+				d.enqueueFor(70*time.Minute, "calls", "1000", "")
+				d.enqueueFor(70*time.Minute, "calls", "-1000", "")
+			}
 			d.compareNow()
 			d.compareNow()
-			d.run("invoices", "late").wants(exitFindings, "-100", "refund it by hand")
+			d.run("invoices", "late").wants(exitFindings, " -100 ", "refund it by hand")
 			if needs := d.needs(); len(needs) != 1 {
 				t.Errorf("want one problem, got %+v", needs)
 			}
 			d.yes("invoices", "write-off", "--billed-by-hand", "--customer", "cus_c", "--meter", "calls", "--reason", "refunded").wants(exitOK)
+			if usage != "" {
+				d.enqueueFor(70*time.Minute, "calls", "300", "") // it doesn't take the refund back
+			}
 			d.compareNow()
 			d.compareNow()
 			d.asksNothing()
@@ -89,6 +96,7 @@ func TestCorrectionOfFreeUsageIsFree(t *testing.T) {
 	d := newFirstDay(t, "unbilled: {free: [no_subscription]}")
 	d.enqueueFor(time.Hour, "tokens", "500", "")
 	d.enqueueFor(2*time.Hour, "tokens", "-500", "")
+	d.enqueueFor(3*time.Hour, "tokens", "-100", "") // nothing was ever billed
 	d.compareNow()
 	d.compareNow()
 	d.asksNothing()
