@@ -1,5 +1,5 @@
-# make docker, which builds what is published, pins this image to its digest.
-ARG GO_IMAGE=golang:1.26.11-bookworm
+# make docker, which builds what is published, takes this image from the Makefile.
+ARG GO_IMAGE=golang:1.27.5-bookworm
 FROM --platform=${BUILDPLATFORM:-linux} ${GO_IMAGE} AS build
 WORKDIR /src
 COPY go.mod go.sum ./

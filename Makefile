@@ -67,8 +67,8 @@ IMAGE     ?= weir
 DOCKERBUILD ?= build
 # Flags for goreleaser. Without any, it signs and publishes: the workflow of a tag does that.
 RELEASEFLAGS ?= --snapshot --skip=sign
-# The image from which weir's own takes its compiler and its certificates, pinned to a digest. make digests updates the digest.
-GO_IMAGE  ?= golang:1.26.11-bookworm@sha256:dc40a13b61304647ed7e5d581d246b86413dfc29d63c6d018310feb93cd98fc0
+# The image from which weir's own takes its compiler and its certificates. make digests pins it to a digest.
+GO_IMAGE  ?= golang:1.27.5-bookworm
 
 # The version comes from the commit, if git knows it.
 BUILDVCS := $(shell git rev-parse --git-dir >/dev/null 2>&1 && echo true || echo false)
@@ -270,7 +270,7 @@ clean: ## Remove everything that make has built
 	rm -rf bin
 
 need-go:
-	@command -v $(GO) >/dev/null || { echo "weir is built with Go 1.26 or newer: install it from https://go.dev/dl/ and put its bin folder on the PATH" >&2; exit 1; }
+	@command -v $(GO) >/dev/null || { echo "weir is built with Go 1.27 or newer: install it from https://go.dev/dl/ and put its bin folder on the PATH" >&2; exit 1; }
 
 need-tests: need-go
 	@.ci/postgres

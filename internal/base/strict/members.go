@@ -3,9 +3,8 @@ package strict
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Members reads objects whose keys aren't known in advance. Its zero value is ready, and reuses its memory.

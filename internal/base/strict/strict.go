@@ -2,19 +2,16 @@
 //
 // encoding/json guesses where a text can be read in two ways. Of two equal keys it takes the last. "VALUE" is "value" to
 // it. It replaces whatever isn't UTF-8, and so makes one id of two. Here all of these are errors.
-//
-// The parser is the mirror of encoding/json/v2, which is in the standard library from Go 1.27 on.
 package strict
 
 import (
 	"encoding/base64"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Unmarshal reads a text that is one JSON object, as json.Unmarshal does. Each key must be there once, and be one that

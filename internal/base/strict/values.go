@@ -2,10 +2,9 @@ package strict
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Values cuts a stream into values that stand in arrays or follow each other. It checks only their syntax, so that a

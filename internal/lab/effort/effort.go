@@ -15,8 +15,8 @@ func Pick[T any](usual, full T) T {
 // parsers spend most of their time in the race detector, on memory that only they see.
 // None may call package crypto, which needs the intrinsics that Race turns off.
 var parsers = []string{
-	"compress/...", "encoding/json", "go/...", "html/...", "regexp/...", "strconv", "text/template/...", "unicode/...",
-	"github.com/go-json-experiment/...", "github.com/klauspost/...", "go.yaml.in/...",
+	"compress/...", "encoding/json/...", "go/...", "html/...", "regexp/...", "strconv", "text/template/...", "unicode/...",
+	"github.com/klauspost/...", "go.yaml.in/...",
 }
 
 // Race returns the go command's flags for the race detector. All builds that use them share their compiled packages.
