@@ -161,6 +161,33 @@ func TestLimitedTenantDelaysNoOthers(t *testing.T) {
 	})
 }
 
+func TestUnavailableTenantDelaysNoOthers(t *testing.T) {
+	withOneAndTwoRelays(t, func(t *testing.T, db *pgtest.DB, begin func(*tenantsReceiver, machine.Order)) {
+		const rounds = 3
+		receiver := newTenantsReceiver(t, 20*time.Millisecond, func(w http.ResponseWriter, tenant string) bool {
+			if tenant == "bulk" {
+				w.Header().Set("Retry-After", "30")
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			return tenant == "bulk"
+		})
+		begin(receiver, machine.BestEffort)
+		produce(20*rounds, 100*time.Millisecond, func(i int) {
+			if i%20 == 0 {
+				enqueueMessages(t, db, "bulk", 1, false)
+			} else {
+				enqueueMessages(t, db, fmt.Sprint("other", i%20), 1, false)
+			}
+		})
+		receiver.awaitOthers(t, 19*rounds, 5*time.Second)
+		receiver.mu.Lock()
+		defer receiver.mu.Unlock()
+		if refused := len(receiver.refused); refused == 0 || refused > 2 {
+			t.Errorf("the tenant that has to wait got %d calls, want one from each relay at most", refused)
+		}
+	})
+}
+
 func TestTenantWithManyKeysDelaysNoOthers(t *testing.T) {
 	for _, order := range []machine.Order{machine.BestEffort, machine.PerKey} {
 		t.Run(string(order), func(t *testing.T) {

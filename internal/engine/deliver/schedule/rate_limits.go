@@ -64,7 +64,7 @@ func (f *Flow) partyOf(e *ended) string {
 // refusedParty returns the rate limit of a refused call's party, or nil if the destination means all parties.
 func (f *Flow) refusedParty(e *ended) *rateLimit {
 	name := f.partyOf(e)
-	if name == "" || e.cause.All && !(f.limit.small() && e.cause.Code == codeTooMany) {
+	if name == "" || e.cause.All && !f.limit.small() { // no response of a webhook says whom it means
 		return nil
 	}
 	r := f.failures.of(subject{key: name}, name, e.began, e.now)

@@ -124,6 +124,55 @@ func TestLimitForAllTenantsIsRespected(t *testing.T) {
 	}
 }
 
+// unavailableFor returns a webhook's outcome of a 503 or 423 with Retry-After.
+func unavailableFor(code string, asked time.Duration) *exporter.Outcome {
+	o := inASecond
+	o.Code = code
+	o.Pause = asked
+	o.After = asked
+	return &o
+}
+
+func TestUnavailableTenantDelaysNoOthers(t *testing.T) {
+	for _, code := range []string{codeUnavailable, "http_423"} {
+		for relays := 1; relays <= 2; relays++ {
+			s := newSimulation(webhookLimits, relays, receiver{workers: many, service: 10 * ms})
+			s.fault = func(item int, _ time.Duration) *exporter.Outcome {
+				if s.items[item].tenant != "down" {
+					return nil
+				}
+				s.refused++
+				return unavailableFor(code, 30*second)
+			}
+			s.withOthers(stream("down", 1, 0, second, time.Minute), second)
+			s.run(2 * time.Minute)
+			if s.othersWait() > second || s.refused > 4*relays*webhookLimits.Initial {
+				t.Errorf("%s, %d relays: the others wait %v, with %d refusals", code, relays, s.othersWait(), s.refused)
+			}
+		}
+	}
+}
+
+// A receiver that is down for all gets a few calls, and all items soon after the time that it has named.
+func TestMaintenanceIsRespected(t *testing.T) {
+	const from, until = 10 * second, 310 * second
+	for relays := 1; relays <= 2; relays++ {
+		s := newSimulation(webhookLimits, relays, receiver{workers: many, service: 10 * ms})
+		s.fault = func(_ int, at time.Duration) *exporter.Outcome {
+			if at < from || at >= until {
+				return nil
+			}
+			s.refused++
+			return unavailableFor(codeUnavailable, until-at)
+		}
+		s.withOthers(nil, second)
+		// One call after each of the waits that double from ProbeEvery, and the jitter of the tenants that got those.
+		if s.run(time.Hour); s.refused > 12*relays || s.at > until+(until-from)/4+5*second {
+			t.Errorf("%d relays: done after %v, with %d refusals", relays, s.at, s.refused)
+		}
+	}
+}
+
 func TestManyKeysGiveATenantNoMoreTurns(t *testing.T) {
 	for relays := 1; relays <= 2; relays++ {
 		s := newSimulation(webhookLimits, relays, receiver{workers: many, service: second})
