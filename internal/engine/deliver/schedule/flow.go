@@ -63,6 +63,7 @@ type Flow struct {
 	workedFrom time.Time // when the newest call began that has succeeded
 
 	heldUntil     time.Time // no party's pause lasts longer
+	relentedAt    time.Time // when the destination last took an item that had got 429
 	unrefused     int       // successes of parties that weren't asked for fewer calls
 	refusedInARow int       // pauses of parties that have begun since the latest of those
 }

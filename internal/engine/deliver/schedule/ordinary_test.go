@@ -1,11 +1,13 @@
 package schedule
 
 import (
+	"math/rand/v2"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -44,13 +46,20 @@ func TestSlowErrorsLeaveNoTrace(t *testing.T) {
 	}
 }
 
+// A line whose first item keeps meeting a full receiver doesn't wait long after the other lines are done.
 func TestOrderedLaneWithBare429(t *testing.T) {
+	seeds := effort.Pick[uint64](25, 1000)
 	for _, r := range []receiver{{workers: 4, holds: 4, service: 200 * ms}, {workers: many, rate: 20}} {
 		r.refusal = tooMany
-		s := newSimulation(webhookLimits, 2, r)
-		s.enqueue(0, 600, 20)
-		if s.run(time.Hour); s.at > 45*second {
-			t.Errorf("%+v: 30 seconds of work took %v", r, s.at)
+		for relays := 1; relays <= 2; relays++ {
+			for seed := range seeds {
+				s := newSimulation(webhookLimits, relays, r)
+				s.random = rand.New(rand.NewPCG(seed, 2))
+				s.enqueue(0, 600, 20)
+				if s.run(time.Hour); s.at > 45*second {
+					t.Errorf("%d workers, %d relays, seed %d: 30 seconds of work took %v", r.workers, relays, seed, s.at)
+				}
+			}
 		}
 	}
 }

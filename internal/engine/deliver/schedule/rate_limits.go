@@ -92,6 +92,11 @@ func (f *Flow) rateLimited(e *ended, r *record) bool {
 	longest := o.After
 	chance := false
 	if f.limit.small() && o.Pause == 0 && e.items != nil { // it may concern only this item
+		// A receiver that takes what it has refused before limits the load. Then any item may be unlucky many times in
+		// a row, and a long wait would leave the receiver idle, with the item's whole line.
+		if f.relentedAt.After(r.failedAt) {
+			r.pause = 0
+		}
 		r.pause = min(max(2*r.pause, FirstPause), o.After)
 		o.After = f.jitter(r.pause)
 		if r.own && r.Failures > 0 {
@@ -151,6 +156,9 @@ func (f *Flow) startWaiting(e *ended, longest time.Duration, forAll bool) bool {
 func (f *Flow) partyWorked(e *ended) {
 	if !e.began.Before(f.gate.othersAt) { // the wait isn't for all
 		f.gate.wait.binding = false
+	}
+	if own := f.failures.records[e.subject(0)]; own != nil && own.Code == codeTooMany {
+		f.relentedAt = e.now
 	}
 	r := f.failures.records[subject{key: f.partyOf(e)}]
 	if r == nil || !r.asked.refused {
