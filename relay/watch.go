@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/engine/deliver/presence"
 	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
@@ -62,6 +63,7 @@ type watcher struct {
 	rested   time.Time // from then on the dear checks may run again
 	schemaAt time.Time // when the schema was last compared
 	halfSent takeover.HalfSent
+	clock    presence.Clock
 }
 
 func newWatcher(r *Relay) *watcher {
@@ -167,6 +169,9 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 		return err
 	}
 	w.halfSent.Saw(ctx, seen.HalfSent)
+	if w.clock.Leapt(asked, seen.Ahead) {
+		r.peers.Hurry()
+	}
 	r.commits(ctx, seen)
 	if try || r.trouble.fails("", StepLook) {
 		for _, l := range r.lanes {
