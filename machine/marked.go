@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/server"
 )
 
 // A claim that the client gives up may commit all the same, and then nobody has its items until their leases expire. If
@@ -31,14 +32,14 @@ func (m marked) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, e
 }
 
 // cancelMarkedSQL spares statements that only wait for a synchronous standby or for their client: no row is at fault.
-const cancelMarkedSQL = `
+var cancelMarkedSQL = `SELECT ` + server.AsLogin(`ARRAY(
 SELECT pg_cancel_backend(pid)
   FROM pg_stat_activity
  WHERE usename = session_user
    AND state = 'active'
    AND starts_with(query, $1)
    AND query_start < clock_timestamp() - $2 * interval '1 second'
-   AND coalesce(wait_event, '') NOT IN ('SyncRep', 'ClientRead', 'ClientWrite')`
+   AND coalesce(wait_event, '') NOT IN ('SyncRep', 'ClientRead', 'ClientWrite'))`)
 
 // CancelMarked cancels the statements with this mark that have run for longer than after.
 func (s *Store) CancelMarked(ctx context.Context, mark string, after time.Duration) error {

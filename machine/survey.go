@@ -14,7 +14,7 @@ type Survey struct {
 	Waits    time.Duration // for how long commits have waited for a synchronous standby
 	Standbys string
 	Staged   bool // new items get their row in weir.deliveries
-	// HalfSent names the waits of relays' sessions for the rest of a request.
+	// HalfSent names the waits of relays' sessions in the middle of a request or of its result.
 	HalfSent []string
 	// Oldest is the age of the oldest open item of each exporter that has any.
 	Oldest map[string]time.Duration
@@ -34,7 +34,7 @@ const attentionMost = 10000
 func surveySQL(lanes string) string {
 	return `
 SELECT clock_timestamp(), ` + server.WaitsSQL + `, current_setting('synchronous_standby_names'), ` + server.StagedSQL + `,
-       ARRAY(SELECT wait FROM (` + server.HalfSentSQL + `) h),
+       ` + server.HalfSentSQL + `,
        e.name, oldest.age, coalesce(oldest.id, e.start),
        a.uncertain, a.rejected, a.quarantined
   FROM ` + lanes + `

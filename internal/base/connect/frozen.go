@@ -7,7 +7,8 @@ import (
 
 // A process that is frozen keeps its connections, since its kernel answers the server's keepalives. So only a time limit
 // ends its transactions, which hold locks and keep vacuum from removing rows. The limits are on the time for which the
-// server waits for the client. A statement may take as long as it needs.
+// server waits for the client. A statement may take as long as it needs. Where these limits don't apply, as to a result on
+// a Unix socket, other relays end the session.
 const (
 	// BriefWait is the limit for a relay's transactions, which wait for nothing but the server.
 	BriefWait = 30 * time.Second

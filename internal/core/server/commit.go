@@ -20,11 +20,11 @@ func TryCommit(ctx context.Context, db fetch.Writer) error {
 }
 
 // WaitsSQL selects for how many seconds commits of this role have waited for a synchronous standby.
-const WaitsSQL = `(
+var WaitsSQL = AsLogin(`(
        SELECT coalesce(extract(epoch FROM max(clock_timestamp() - query_start)), 0)::float8
          FROM pg_stat_activity
-        WHERE usename = current_user
-          AND wait_event = 'SyncRep')`
+        WHERE usename = session_user
+          AND wait_event = 'SyncRep')`)
 
 // Unacknowledged returns how long commits of this role have waited for a synchronous standby, or 0 if none waits, and
 // the setting synchronous_standby_names. Such a commit is in the log, but nobody sees it until a standby has it too.

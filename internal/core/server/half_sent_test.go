@@ -2,6 +2,8 @@ package server_test
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,13 +21,18 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // Of the sessions that wait for the rest of a request, only a relay's is ended, and only if it hasn't gone on. The other
 // one has the same role and name, like an application that embeds a relay.
 func TestOnlyARelaysHalfSentRequestIsEnded(t *testing.T) {
-	for _, way := range []string{"direct", "pooler"} {
+	for _, way := range []string{"direct", "pooler", "role"} {
 		t.Run(way, func(t *testing.T) {
 			ctx := t.Context()
 			db := pgtest.Migrated(t)
 			url := db.URL()
-			if way == "pooler" {
+			watcher := url
+			switch way {
+			case "pooler":
 				url = pgtest.Pooler(t, url, "transaction")
+			case "role":
+				url, _ = withRole(t, db)
+				watcher = url
 			}
 			must := func(err error) {
 				t.Helper()
@@ -57,7 +64,8 @@ func TestOnlyARelaysHalfSentRequestIsEnded(t *testing.T) {
 					return waits
 				})
 			}
-			store := machine.NewStore(pgtest.Open(t, db.URL(), machine.SessionParameters()), machine.DefaultPolicy())
+			other := pgtest.Open(t, watcher, machine.SessionParameters())
+			store := machine.NewStore(other, machine.DefaultPolicy())
 			onlyWait := func() string {
 				seen, err := store.Survey(ctx, []string{"stripe"})
 				if must(err); len(seen.HalfSent) != 1 {
@@ -73,12 +81,61 @@ func TestOnlyARelaysHalfSentRequestIsEnded(t *testing.T) {
 			sendHalf(relay, pid, "SELECT 1")
 			first := onlyWait()
 			sendHalf(relay, pid, "SELECT 2")
-			if ended, err := server.EndHalfSent(ctx, db.Pool(), first); err != nil || len(ended) > 0 {
+			if ended, err := server.EndHalfSent(ctx, other, first); err != nil || len(ended) > 0 {
 				t.Errorf("ended %v, which had gone on: %v", ended, err)
 			}
-			if ended, err := server.EndHalfSent(ctx, db.Pool(), onlyWait()); err != nil || len(ended) != 1 || ended[0] != pid {
+			if ended, err := server.EndHalfSent(ctx, other, onlyWait()); err != nil || len(ended) != 1 || ended[0] != pid {
 				t.Errorf("ended %v, want %d: %v", ended, pid, err)
 			}
 		})
+	}
+}
+
+// On a Unix socket, a relay's session whose result nobody takes is ended if it locks rows. A long read goes on.
+func TestUnreadResultOnASocketIsEndedIfItLocksRows(t *testing.T) {
+	ctx := t.Context()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	cluster := pgtest.Installed(t, map[string]string{"unix_socket_directories": "."}) // its data folder
+	files := cluster.Files()
+	socket := fmt.Sprintf("host=%s port=%d user=postgres password=%s", files.Data, cluster.Port(), files.Password)
+	other := pgtest.Open(t, cluster.URL("postgres"), nil)
+	_, err := other.Exec(ctx, `CREATE TABLE public.rows AS SELECT generate_series(1, 1000) AS id`)
+	must(err)
+	leaveUnread := func(url, locking string) int32 {
+		pool, err := connect.Open(ctx, url, 1, machine.SessionParameters())
+		must(err)
+		t.Cleanup(pool.Close)
+		pool.HoldLifeLock()
+		tx, err := pool.Begin(ctx)
+		must(err)
+		pg := tx.Conn().PgConn()
+		t.Cleanup(func() {
+			pg.Conn().Close()
+			_ = tx.Rollback(ctx)
+		})
+		pg.Frontend().Send(&pgproto3.Query{String: `SELECT repeat('x', 100000) FROM public.rows ` + locking})
+		must(pg.Frontend().Flush())
+		pgtest.Eventually(t, 10*time.Second, func() (waits bool) {
+			const sql = `SELECT wait_event IS NOT DISTINCT FROM 'ClientWrite' FROM pg_stat_activity WHERE pid = $1`
+			must(other.QueryRow(ctx, sql, pg.PID()).Scan(&waits))
+			return waits
+		})
+		return int32(pg.PID())
+	}
+	leaveUnread(socket, "")
+	leaveUnread(cluster.URL("postgres"), "FOR SHARE") // tcp_user_timeout ends it, unless it moves
+	locker := leaveUnread(socket, "FOR SHARE")
+
+	var waits []string
+	if must(other.QueryRow(ctx, `SELECT `+server.HalfSentSQL).Scan(&waits)); len(waits) != 1 {
+		t.Fatalf("want one wait, got %q", waits)
+	}
+	if ended, err := server.EndHalfSent(ctx, other, waits[0]); err != nil || !slices.Equal(ended, []int32{locker}) {
+		t.Errorf("ended %v, want %d: %v", ended, locker, err)
 	}
 }

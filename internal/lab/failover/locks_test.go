@@ -6,11 +6,13 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"regexp"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -34,6 +36,65 @@ func halfABatch(s *scene) {
 	s.sell("cus_new")
 	s.within(time.Minute, "the other relay counts", func() error {
 		return s.holds(`EXISTS (SELECT FROM weir.windows WHERE tenant_key = 'cus_new')`)
+	})
+}
+
+// The same happens to relays that log in as one role, and work as another.
+func halfABatchWithARole(s *scene) {
+	s.exec(fmt.Sprintf(`CREATE ROLE deployer LOGIN NOINHERIT PASSWORD '%s' IN ROLE weir_relay`, password))
+	s.poolURL = func(hosts string) string { return url("deployer", hosts) + "&role=weir_relay" }
+	halfABatch(s)
+}
+
+// A relay on a Unix socket freezes during a claim whose result is more than the socket holds, and stays frozen.
+func frozenOnASocket(s *scene) {
+	t := s.t
+	folder := s.primary.Files().Data
+	check(t, s.primary.Set(t.Context(), "unix_socket_directories", folder))
+	check(t, s.primary.ShutDown())
+	check(t, s.primary.Restart(t.Context()))
+	s.poolURL = func(string) string {
+		return fmt.Sprintf("host=%s port=%d dbname=postgres user=weir_relay password=%s", folder, s.primary.Port(), password)
+	}
+	s.exec(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+		SELECT 'cus_' || n, gen_random_uuid(), 'test',
+		       jsonb_build_object('customer', 'cus_' || n, 'meter', 'sales', 'value', '7', 'timestamp', now(), 'note', repeat('x', 900000))
+		  FROM generate_series(1, 5) n`)
+	for n := range 5 {
+		s.used[fmt.Sprintf("cus_%d sales", n+1)] = 7
+	}
+
+	// A trigger stops the claim until the relay is frozen.
+	gate := s.connect()
+	defer gate.Close(t.Context())
+	_, err := gate.Exec(t.Context(), `
+		CREATE FUNCTION public.gate() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
+		    AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
+		CREATE TRIGGER gate BEFORE UPDATE ON weir.deliveries FOR EACH ROW EXECUTE FUNCTION public.gate();
+		SELECT pg_advisory_lock(1)`)
+	check(t, err)
+	frozen := s.start(s.primary.front, s.primary.address)
+	s.within(patience, "the relay freezes in a claim", func() error {
+		const claimWaits = `EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 1 AND NOT granted)`
+		if err := s.holds(claimWaits); err != nil {
+			return err
+		}
+		check(t, frozen.Signal(syscall.SIGSTOP))
+		err := s.holds(claimWaits)
+		if err != nil { // it had given the claim up
+			check(t, frozen.Signal(syscall.SIGCONT))
+		}
+		return err
+	})
+	check(t, gate.Close(t.Context()))
+	s.within(patience, "the claim waits for its relay", func() error {
+		return s.holds(`EXISTS (SELECT FROM pg_stat_activity a JOIN weir.deliveries d ON d.xmax = a.backend_xid
+			WHERE a.wait_event = 'ClientWrite')`)
+	})
+	s.relays = nil
+	s.start(s.primary.front, s.primary.address)
+	s.within(90*time.Second, "the other relay sends the items", func() error {
+		return s.holds(`SELECT bool_and(state IN ('accepted', 'confirmed')) FROM weir.deliveries`)
 	})
 }
 

@@ -36,6 +36,8 @@ func TestTroubleEndsByItself(t *testing.T) {
 		{"hang_pooled", true, hang},
 		{"half_a_batch", false, halfABatch},
 		{"half_a_batch_pooled", true, halfABatch},
+		{"half_a_batch_with_a_role", false, halfABatchWithARole},
+		{"frozen_on_a_socket", false, frozenOnASocket},
 		{"locked_outbox", false, lockedOutbox},
 		{"outbox_locked_for_readers", false, outboxLockedForReaders},
 	}

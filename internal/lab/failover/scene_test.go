@@ -43,6 +43,7 @@ type scene struct {
 	program string
 	config  string
 	pooled  bool // each server has a PgBouncer in transaction mode
+	poolURL func(hosts string) string
 	primary *server
 	stripe  *sandbox.Sandbox
 	env     []string
@@ -59,6 +60,7 @@ type server struct {
 
 func newScene(t *testing.T, program string, pooled bool) *scene {
 	s := &scene{t: t, program: program, pooled: pooled, used: map[string]int64{}}
+	s.poolURL = func(hosts string) string { return url("weir_relay", hosts) }
 	s.config = filepath.Join(t.TempDir(), "weir.yaml")
 	check(t, os.WriteFile(s.config, []byte(settings), 0o600))
 	s.stripe = sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "sales"}}})
@@ -109,7 +111,7 @@ func (s *scene) start(pool, stream string) *process.Relay {
 	check(t, err)
 	env := append([]string{
 		"WEIR_HTTP_LISTEN=" + listen,
-		"WEIR_DATABASE_URL=" + url("weir_relay", pool),
+		"WEIR_DATABASE_URL=" + s.poolURL(pool),
 		"WEIR_DATABASE_REPLICATION_URL=" + url("weir_stream", stream),
 	}, s.env...)
 	var log strings.Builder

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/server"
 )
 
-// HalfSent frees the locks of a relay that has vanished in the middle of a request, which no timeout of Postgres does. A
-// session may wait for its relay as long as between two statements. One goroutine may use it.
+// HalfSent frees the locks of a relay that has vanished or frozen in the middle of a request, which no timeout of
+// Postgres does. A session may wait for its relay as long as between two statements. One goroutine may use it.
 type HalfSent struct {
 	DB  fetch.Writer
 	Log *slog.Logger
