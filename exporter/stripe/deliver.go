@@ -41,6 +41,9 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 		return *held
 	}
 	outcome := e.settle(item, e.send(ctx, item, ev))
+	if outcome.Kind == exporter.Accepted {
+		e.noteAccepted(item, ev)
+	}
 	if outcome.Kind == exporter.Accepted && outcome.Code != exporter.Duplicate {
 		e.prove(ev)
 	}
@@ -88,6 +91,9 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 		return nil, held
 	}
 	if held := e.admitMeter(ctx, item, ev); held != nil && !e.sendsAnyway(item, held) {
+		return nil, held
+	}
+	if held := e.admitInOrder(ctx, item, ev); held != nil {
 		return nil, held
 	}
 	if ev.Original != "" {

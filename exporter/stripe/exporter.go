@@ -42,6 +42,7 @@ type Exporter struct {
 	wrongMode   *atomic.Bool     // set by the first response from the other mode, and never cleared
 
 	doubled func(customer, meter string, at time.Time) bool // see Holding
+	order   *levelOrder                                     // see InOrder
 }
 
 // What weir's own program and a relay take from an exporter besides delivery. Embedded under these names, neither is

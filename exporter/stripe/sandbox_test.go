@@ -210,7 +210,7 @@ func TestCheck(t *testing.T) {
 		{"keys", []sandbox.Meter{{EventName: "a", CustomerKey: "who"}, {EventName: "b", ValueKey: "n"}, {EventName: "c", ValueKey: "n"}},
 			func(c *Config) { c.Meters = map[string]payload.MeterConfig{"b": {}, "c": {ValueKey: "n"}} },
 			[]string{"warning meter_keys a", "error meter_keys b"}},
-		{"last", []sandbox.Meter{{EventName: "a", Formula: sandbox.FormulaLast}}, nil, []string{"warning meter_last a"}},
+		{"last", []sandbox.Meter{{EventName: "a", Formula: sandbox.FormulaLast}}, nil, nil},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

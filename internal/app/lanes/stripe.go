@@ -39,7 +39,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
 			connection.Of(e).Account.AddHistory(ledger.Part{DB: db, Lane: lane, Records: connection.Of(e).Records}.HasAmounts)
 			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})
-			return on.Holding(holds.Of(lane)).Sender()
+			return on.Holding(holds.Of(lane)).InOrder(db).Sender()
 		},
 		Lookup: func(db machine.DB) Lookup {
 			return &stripeLookup{Exporter: e, windows: &count.Aggregates{DB: db}, customers: map[string]bool{}}

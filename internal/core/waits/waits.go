@@ -13,9 +13,10 @@ import (
 const TwoSubscriptions = "two_subscriptions"
 
 // OnPurposeSQL reports whether the item d of weir.deliveries waits on purpose. A correction does until its original has
-// an outcome: if that is late, the original is the lag. An item that no relay looks at on time is late like any other.
+// an outcome: if that is late, the original is the lag. So does a level for the one before it. An item that no relay
+// looks at on time is late like any other.
 const OnPurposeSQL = `
-(d.open AND split_part(d.last_error, ':', 1) IN ('` + TwoSubscriptions + `', 'original_open', 'original_uncertain')
+(d.open AND split_part(d.last_error, ':', 1) IN ('` + TwoSubscriptions + `', 'original_open', 'original_uncertain', 'earlier_level')
         AND d.next_attempt_at > now() - interval '5 minutes') IS TRUE`
 
 // lagSQL reads the items that wait on purpose, and one more.

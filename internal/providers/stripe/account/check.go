@@ -215,9 +215,5 @@ func (a *Account) checkMeter(m Meter) []Issue {
 		add(severity, "meter_preaggregated", fmt.Sprintf("of all events in one %s it counts only the latest", m.Window),
 			"use a meter without event_time_window: items add up, they don't replace each other")
 	}
-	if m.Formula == "last" && a.Needs(m.Event) == "" { // each level of raw usage is dated after the one before
-		add(Warning, "meter_last", "it counts only the latest value, and events may arrive out of order after a retry",
-			"have the lane keep the order of each key, or use a meter that sums")
-	}
 	return issues
 }

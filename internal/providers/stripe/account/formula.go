@@ -44,6 +44,19 @@ func (a *Account) Adds(event string) (adds, known bool) {
 	return false, !a.read.IsZero() || !a.tried.IsZero() && a.failed == nil
 }
 
+// BillsLast reports whether a meter bills the last of its events. It is known as for Adds. If the key may not read
+// meters, the settings of raw usage tell.
+func (a *Account) BillsLast(event string) (last, known bool) {
+	_, known = a.Adds(event)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if m := a.meters[event]; m != nil {
+		return m.Formula == "last", true
+	}
+	needs := a.Needs(event)
+	return needs == "last", known || needs != ""
+}
+
 // needsFormula reports whether Stripe would accept the event and bill it wrongly if its meter had the wrong formula.
 func needsFormula(ev *payload.Event) bool { return ev.Window || strings.HasPrefix(ev.Value, "-") }
 
