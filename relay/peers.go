@@ -28,6 +28,7 @@ func newPresence(r *Relay) *presence.Presence {
 		StartedAt: time.Now().Truncate(time.Microsecond),
 		Lanes:     map[string]home.Lane{},
 		Meters:    c.ties().Meters,
+		Unnamed:   c.ties().NeedsHome && c.Home == "",
 	}
 	for _, l := range c.Lanes {
 		lane := Describe(l.Type, l.Exporter)

@@ -36,6 +36,9 @@ func announced(f *Flow) (all []health.Problem) {
 			if sendsElsewhere(l) {
 				fix := "Correct the settings of the relay that is wrong. " +
 					"If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)
+				if l.Aside == home.NeedsName {
+					fix = home.NameAdvice
+				}
 				all = append(all, health.New("trouble.destination", health.Bad, fix,
 					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}

@@ -20,7 +20,7 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
 SELECT 'acme', 'request:' || i, $1,
        jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', 100, 'timestamp', now() - interval '3 hours')
   FROM generate_series(1, 2) i`, mode)
-		c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_" + mode + "_weir"})
+		c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_" + mode + "_weir", "WEIR_HOME=production"})
 		c.run("run", "--once").wants(exitOK, "accepted=2")
 	}
 	send("test")

@@ -26,7 +26,7 @@ SELECT 't', $1::text || g, $2, $3, jsonb_build_object('customer', 'cus_' || g, $
 }
 
 func stripeLaneFile(url, key, more string) string {
-	return fmt.Sprintf("lanes:\n  stripe:\n    type: stripe\n    stripe: {url: %q, key: %s, %s}\n", url, key, more)
+	return fmt.Sprintf("home: production\nlanes:\n  stripe:\n    type: stripe\n    stripe: {url: %q, key: %s, %s}\n", url, key, more)
 }
 
 // In a rolling deploy, the old relay leaves to the new one what only that can send, from the moment it is ready.

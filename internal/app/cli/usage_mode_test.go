@@ -45,7 +45,7 @@ func TestDoctorBeforeGoingLive(t *testing.T) {
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "calls"}}})
 	configure(t, c, "usage: {meters: {calls: {}}}\n")
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('calls', 'sum', 'test')`)
-	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir"})
+	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir", "WEIR_HOME=production"})
 	c.run("doctor").wants(exitFindings, "weir usage mode live")
 	c.yes("usage", "mode", "live").wants(exitOK)
 	c.run("doctor").wants(exitOK)

@@ -22,7 +22,7 @@ func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
 	configure(t, c, "usage: {interval: 10ms, meters: {tokens: {grace: 1ms}}}")
 	other := *c
 	other.env = override(other.env, []string{"WEIR_STRIPE_KEY=sk_test_weir", "WEIR_RELAY_OWNER=other"})
-	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir", "WEIR_RELAY_OWNER=first"})
+	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir", "WEIR_HOME=production", "WEIR_RELAY_OWNER=first"})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	hour := time.Now().UTC().Truncate(time.Hour).Add(-5 * time.Hour)

@@ -18,7 +18,7 @@ import (
 // Config holds all settings.
 type Config struct {
 	// Name of this deployment, such as production. Relays send nothing from a database that belongs to another name, so a copy
-	// that staging uses can't bill production's customers. Empty: any database.
+	// that staging uses can't bill production's customers. A new installation sends nothing live without it.
 	Home          string               `yaml:"home"`
 	Database      Database             `yaml:"database"`
 	Databases     map[string]Listed    `yaml:"databases"`

@@ -72,6 +72,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	}
 	*host.Of(&relaying) = host.Ties{
 		Meters:    describeMeters(c, laneModes(sending)),
+		NeedsHome: true,
 		Missing:   func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
 		Servers:   &s.with.servers,
 		LeaderLag: func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },

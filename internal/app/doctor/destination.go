@@ -37,6 +37,9 @@ func (d *Doctor) destination(ctx context.Context, l provider) {
 		d.add(check, Fail, home.MoveAdvice(name), "a relay with this configuration sends nothing: %s", why)
 		return
 	}
+	if d.Config.Home == "" && known.AwaitsName(name, ours) {
+		d.add(check, Fail, home.NameAdvice, "a relay with this configuration sends nothing: %s", home.NeedsName)
+	}
 	if scoped, has := e.(exporter.Scoped); has && scoped.Scope().Mode == "live" {
 		d.testMeters(ctx, name)
 	}

@@ -29,6 +29,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"The comparison of followed tables", checkComparisons},
 		{"Accepted items", checkUnconfirmable},
 		{"Verification", checkVerification},
+		{"The database's home", checkHomeName},
 		{"Unused slots", checkSlots},
 	}, in.Checks...))
 }

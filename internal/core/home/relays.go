@@ -25,6 +25,8 @@ type Relay struct {
 	Meters json.RawMessage `json:"meters,omitempty"`
 	// Destinations are those that Glance or Present has read for this relay.
 	Destinations Destinations `json:"-"`
+	// Unnamed reports that the relay lacks the setting home: see Destinations.AwaitsName.
+	Unnamed bool `json:"-"`
 }
 
 // Lane is what a relay sends for one exporter: the scope says which items those are.
@@ -184,11 +186,14 @@ SELECT owner, version, started_at, seen_at, lanes, meters::text
 
 // Yield returns the relay's lanes, and sets Aside in those that it leaves to another relay: both could send the same
 // usage, but to different places, and whoever sent first continues. A relay that stands aside itself blocks nobody.
-// A relay also stands aside if the lane has sent live items to another place than its own.
+// A relay also stands aside if the lane has sent live items to another place than its own, or awaits a home.
 func (r Relay) Yield(others []Relay) map[string]Lane {
 	lanes := maps.Clone(r.Lanes)
 	for name, ours := range lanes {
 		ours.Aside = r.Destinations.Forbids(name, ours)
+		if r.Unnamed && r.Destinations.AwaitsName(name, ours) {
+			ours.Aside = NeedsName
+		}
 		for _, other := range others {
 			theirs, both := other.Lanes[name]
 			if ours.Aside != "" || !both || theirs.Aside != "" || !ours.Overlaps(theirs.Scope) {

@@ -166,7 +166,7 @@ func (c *business) initialize(ctx context.Context) error {
 	password, _ := database.User.Password()
 	database.User = url.UserPassword(companyRole, password)
 	role := fmt.Sprintf("CREATE ROLE %s SUPERUSER LOGIN PASSWORD '%s'", companyRole, password)
-	addresses := fmt.Appendf(nil, "database: {url: %q}\nhttp: {listen: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
+	addresses := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nhttp: {listen: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
 		database, c.listen, stage.Key, c.api.URL)
 	if c.young { // no payments have earned it any requests yet
 		addresses = fmt.Appendf(addresses, "reconcile: {read_allowance: %d}\n", 500*c.payers)

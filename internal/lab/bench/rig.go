@@ -274,7 +274,8 @@ func (r *rig) launch(ctx context.Context, c relay) (*process.Relay, error) {
 // writeSettings writes a relay's settings, and returns the file's path.
 func (r *rig) writeSettings(c relay, listen string) (string, error) {
 	config := r.path("weir.yaml")
-	text := fmt.Sprintf(`database:
+	text := fmt.Sprintf(`home: production
+database:
   url: %s
 replication:
   enabled: %t

@@ -89,6 +89,7 @@ func openCompany(b *testing.B, customers int, every time.Duration, provider stri
 	c.must(err)
 	// The allowance is that of customers who have each paid an invoice.
 	c.must(os.WriteFile(filepath.Join(c.server.Folder, "weir.yaml"), fmt.Appendf(nil, `
+home: production
 database: {url: %q, replication_url: %q}
 http: {listen: "off", webhooks: "127.0.0.1:0"}
 lanes: {billing: %s}

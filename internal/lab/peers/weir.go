@@ -59,7 +59,7 @@ func startWeir(o options, database, url string, more ...string) (*process.Relay,
 		lane = "type: stripe\n    stripe:\n      key: rk_live_peers\n      url: " + url
 	}
 	config := filepath.Join(o.dir, "weir.yaml")
-	text := fmt.Sprintf("database:\n  url: %s\nhttp:\n  listen: %s\nlanes:\n  stripe:\n    %s\n", database, listen, lane)
+	text := fmt.Sprintf("home: production\ndatabase:\n  url: %s\nhttp:\n  listen: %s\nlanes:\n  stripe:\n    %s\n", database, listen, lane)
 	if err := os.WriteFile(config, []byte(text+strings.Join(more, "\n")), 0o600); err != nil {
 		return nil, err
 	}

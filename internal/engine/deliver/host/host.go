@@ -16,6 +16,8 @@ import (
 type Ties struct {
 	// Meters is what the configuration says about meters of raw usage, in JSON. Other relays compare it with theirs.
 	Meters json.RawMessage
+	// NeedsHome keeps a database's first live items from a provider until the relay has a Home.
+	NeedsHome bool
 	// Missing returns what somebody has dropped from the database's schema, or "". Without it, the relay doesn't check.
 	Missing func(ctx context.Context) (string, error)
 	// LeaderLag returns how far the relay that streams is behind, so that the others can say how old its counts are. If

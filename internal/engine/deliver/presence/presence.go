@@ -106,6 +106,8 @@ func (p *Presence) Holds(lane string) (why string, changed <-chan struct{}) {
 	switch {
 	case timeout.Left(p.until) <= 0:
 		why = "another relay may send this lane's usage elsewhere, since weir.relays can't be read and written"
+	case p.me.Lanes[lane].Aside == home.NeedsName:
+		why = home.NeedsName + ": " + home.NameAdvice
 	case keyaccount.IsUnread(p.me.Lanes[lane].Aside):
 		why = p.me.Lanes[lane].Aside
 	case p.me.Lanes[lane].Aside != "" && p.me.Destinations.Forbids(lane, p.me.Lanes[lane]) != "":

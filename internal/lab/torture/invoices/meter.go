@@ -103,7 +103,8 @@ func (p *plan) config(at time.Time, database, url, hooks string) string {
 		pace = fmt.Sprint(", requests_per_hour: ", stage.DayInOneRound(p.learnEvery))
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, `database: {url: %q, pool_size: 3}
+	fmt.Fprintf(&text, `home: production
+database: {url: %q, pool_size: 3}
 replication: {enabled: false}
 http: {listen: "off"}
 reconcile: {interval: %v, grace: %v, read_allowance: %d%s}

@@ -88,6 +88,7 @@ func openBusyMonth(t *testing.T, start time.Time) *busyMonth {
 		m.must(m.stripe.Call(http.MethodPost, "/v1/subscriptions", form, &struct{}{}))
 	}
 	m.must(os.WriteFile(m.config, fmt.Appendf(nil, `
+home: production
 database: {url: %q}
 replication: {enabled: false}
 http: {listen: "off"}

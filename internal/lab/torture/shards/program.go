@@ -17,7 +17,8 @@ import (
 )
 
 // settings shorten weir's waits, which would be most of a seed's time.
-const settings = `database: {pool_size: 4}
+const settings = `home: production
+database: {pool_size: 4}
 http: {listen: "off"}
 policy: {lease: 4s, backoff_base: 200ms, backoff_max: 2s}
 reconcile: {interval: 2s, grace: 2s%s}

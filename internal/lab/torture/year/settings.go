@@ -59,7 +59,8 @@ func (w *world) propose(ctx context.Context) (files []string, _ error) {
 // their defaults, but see once.
 func (w *world) configure(ctx context.Context, url string) (err error) {
 	path := filepath.Join(w.server.Folder, "weir.yaml")
-	text := fmt.Appendf(nil, `database: {url: %q, pool_size: 3}
+	text := fmt.Appendf(nil, `home: production
+database: {url: %q, pool_size: 3}
 replication: {enabled: false}
 http: {listen: "off"}
 lanes:
