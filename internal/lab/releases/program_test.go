@@ -110,8 +110,8 @@ func TestStripeLaneOfTheManual(t *testing.T) {
 
 	db := pgtest.Migrated(t)
 	enqueue(t, db, outbox.Item{
-		TenantKey: "acme", SubjectRef: "req_1", Mode: "test", MappingVersion: "1",
-		Payload: map[string]any{"customer": "cus_Q1", "meter": "tokens", "value": "1734", "timestamp": time.Now().Unix()},
+		TenantKey: "acme", SubjectRef: "usage:request:req_7", Mode: "test",
+		Payload: map[string]any{"customer": "cus_Q1", "meter": "tokens", "value": "1734", "timestamp": time.Now()},
 	})
 	_, err = embed(t, db, relay.LaneConfig{Name: "stripe", Exporter: e}, nil).Drain(t.Context())
 	must(t, err)
@@ -131,6 +131,22 @@ func TestUsageOfTheManual(t *testing.T) {
 			usage.Event{TenantKey: "cus_Q1", Meter: "tokens", Value: "1700"},
 			usage.Event{TenantKey: "cus_Q1", Meter: "tokens", Value: "34"},
 		)
+		return err
+	}))
+	w.AssertBilled("cus_Q1", "tokens", 1734)
+}
+
+func TestOutboxRowsOfTheManualNeedNoSettings(t *testing.T) {
+	w := weirtest.New(t, pgtest.Migrated(t).URL(), "")
+	ctx := t.Context()
+	conn, err := pgx.Connect(ctx, w.URL)
+	must(t, err)
+	defer conn.Close(ctx)
+	must(t, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		_, err := outbox.Enqueue(ctx, tx, outbox.Item{
+			TenantKey: "acme", SubjectRef: "usage:request:req_7", Mode: "test",
+			Payload: map[string]any{"customer": "cus_Q1", "meter": "tokens", "value": "1734", "timestamp": time.Now()},
+		})
 		return err
 	}))
 	w.AssertBilled("cus_Q1", "tokens", 1734)

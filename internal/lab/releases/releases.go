@@ -41,7 +41,14 @@ const LastWithoutRoutes = "8d47a2b0"
 // commits lists the releases, the oldest first.
 var commits = []string{
 	first, second, third, fourth, FirstWithTables, "9116c703", "fe0b7ab1", eighth, "1ed8bd27", "c83cba24", LastWithoutRoutes,
+	"8a05a80f",
 }
+
+// withoutRoutes lists the releases up to LastWithoutRoutes.
+var withoutRoutes = commits[:slices.Index(commits, LastWithoutRoutes)+1]
+
+// KeepsRunning reports whether the relays of a release may run during an upgrade, and on the new schema.
+func KeepsRunning(commit string) bool { return !slices.Contains(withoutRoutes, commit) }
 
 // Latest returns the commit of the latest release.
 func Latest() string { return commits[len(commits)-1] }

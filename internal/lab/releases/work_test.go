@@ -133,7 +133,8 @@ UPDATE weir.deliveries SET state = 'uncertain', from_state = state, lease_owner 
 	s.confirm("slot drop")
 }
 
-// runRelay runs a relay until it has confirmed one item and found the surplus. Meanwhile now must refuse to upgrade.
+// runRelay runs a relay until it has confirmed one item and found the surplus. Meanwhile now must refuse to upgrade,
+// unless the release's relays may keep running.
 func (s *site) runRelay(now build) {
 	r, err := process.Start(process.Options{Program: s.program, Config: s.config, Home: s.TempDir(), Listen: s.listen, Log: s.Output()})
 	must(s.T, err)
@@ -145,7 +146,7 @@ func (s *site) runRelay(now build) {
 	pgtest.Eventually(s, 2*time.Minute, s.countsNoOpenItem)
 
 	const versionSQL = `SELECT max(version_id) FROM weir.migrations`
-	if version := s.count(versionSQL); slices.Index(commits, s.release) <= slices.Index(commits, LastWithoutRoutes) {
+	if version := s.count(versionSQL); !KeepsRunning(s.release) {
 		refused := now.run(s.T, []string{"WEIR_CONFIG=" + s.withNewNames()}, "migrate", "up")
 		if refused.code != 1 || !strings.Contains(refused.stderr, "relays are running") || s.count(versionSQL) != version {
 			s.Fatalf("migrate up beside a relay: %+v", refused)

@@ -28,13 +28,14 @@ import (
 // TestRollout follows docs/upgrading.md with the real programs. All the while the application enqueues items and writes
 // to a followed table. None of its writes may fail, and Stripe must bill each of them once.
 //
-// The full run also starts from a release whose upgrade locks followed tables.
+// The full run also starts from a release whose relays must be stopped, and from one whose upgrade locks followed tables.
 func TestRollout(t *testing.T) {
 	if os.Getenv("WEIR_TEST_ITEMS") == "" {
 		t.Skip("needs git's history: run make rollout")
 	}
 	current := releases.Build(t, "")
-	for _, commit := range effort.Pick([]string{releases.Latest()}, []string{releases.Latest(), releases.FirstWithTables}) {
+	all := []string{releases.Latest(), releases.LastWithoutRoutes, releases.FirstWithTables}
+	for _, commit := range effort.Pick(all[:1], all) {
 		t.Run(commit, func(t *testing.T) {
 			released := releases.Build(t, commit)
 			d := install(t, released)
@@ -44,25 +45,22 @@ func TestRollout(t *testing.T) {
 			d.must(oldRelay.AwaitStreaming(d.deadline()))
 			d.awaitProgress(app)
 
-			d.refused(current, "owner", "relays are running: "+d.relayName(), "migrate", "up")
-			if got := d.count(versionSQL); got != schema {
-				t.Fatalf("the schema has gone from version %d to %d beside an old relay", schema, got)
+			if !releases.KeepsRunning(commit) {
+				d.checkUpgradeIsRefused(current, app)
+				d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
 			}
-			d.awaitProgress(app)
-			d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
-
 			waitedFor := d.migrate(current, app)
 			if commit == releases.FirstWithTables && !slices.Contains(waitedFor, lockOfFollowedTable) {
 				t.Errorf("the migrations have waited only for %q: this run doesn't test a lock of a followed table", waitedFor)
 			}
-			d.awaitWrites(app) // with its old privileges
-			d.weir(current, "owner", "migrate", "roles", "--producer", "app")
-			d.checkKeptOut(released, app)
-			newRelay := d.startRelay("new relay", current, freeTier)
-			d.must(newRelay.AwaitStreaming(d.deadline()))
-			d.awaitProgress(app)
 
-			if commit == releases.LastWithoutRoutes {
+			var newRelay *process.Relay
+			if releases.KeepsRunning(commit) {
+				newRelay = d.replaceRunning(oldRelay, current, released, app)
+			} else {
+				newRelay = d.replaceStopped(current, released, app)
+			}
+			if commit != releases.FirstWithTables {
 				d.must(errors.Join(newRelay.Ended(), newRelay.Stop()))
 				d.rollBack(current, released, schema, app)
 				d.upgradeAfterKill(current, released, app)
@@ -83,6 +81,50 @@ const versionSQL = `SELECT max(version_id) FROM weir.migrations`
 func (d *deployment) relayName() (name string) {
 	d.must(d.owner.QueryRow(d.Context(), `SELECT owner FROM weir.relays`).Scan(&name))
 	return name
+}
+
+// checkUpgradeIsRefused tries to migrate beside a relay that must be stopped first.
+func (d *deployment) checkUpgradeIsRefused(current string, app *application) {
+	schema := d.count(versionSQL)
+	d.refused(current, "owner", "relays are running: "+d.relayName(), "migrate", "up")
+	if got := d.count(versionSQL); got != schema {
+		d.Fatalf("the schema has gone from version %d to %d beside an old relay", schema, got)
+	}
+	d.awaitProgress(app)
+}
+
+// replaceRunning takes the steps after the migration while an old relay runs, and returns the new one. An old relay must
+// work on the new schema: before the new privileges, beside a new relay, and after a restart.
+func (d *deployment) replaceRunning(old *process.Relay, current, released string, app *application) *process.Relay {
+	d.awaitProgress(app)
+	d.weir(current, "owner", "migrate", "roles", "--producer", "app")
+	relay := d.startRelay("new relay", current, freeTier)
+	d.awaitProgress(app)
+	d.must(errors.Join(old.Ended(), old.Stop()))
+	d.must(relay.AwaitStreaming(d.deadline()))
+	d.awaitProgress(app)
+
+	old = d.startRelay("old relay on the new schema", released)
+	d.must(errors.Join(relay.Ended(), relay.Stop()))
+	d.must(old.AwaitStreaming(d.deadline()))
+	d.awaitProgress(app)
+
+	relay = d.startRelay("second new relay", current, freeTier)
+	d.must(errors.Join(old.Ended(), old.Stop()))
+	d.must(relay.AwaitStreaming(d.deadline()))
+	d.awaitProgress(app)
+	return relay
+}
+
+// replaceStopped takes the steps after the migration while no relay runs, and returns the new one.
+func (d *deployment) replaceStopped(current, released string, app *application) *process.Relay {
+	d.awaitWrites(app) // with its old privileges
+	d.weir(current, "owner", "migrate", "roles", "--producer", "app")
+	d.checkKeptOut(released, app)
+	relay := d.startRelay("new relay", current, freeTier)
+	d.must(relay.AwaitStreaming(d.deadline()))
+	d.awaitProgress(app)
+	return relay
 }
 
 // checkKeptOut starts an old relay on the new schema, as a supervisor may. It must say what to do, and bill nothing.
