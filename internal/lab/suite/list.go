@@ -39,28 +39,56 @@ func (s selection) tests(module string) (tests []test) {
 	return tests
 }
 
-// readList reads a file with lines such as "./relay TestTwoRelays -race". Its packages keep the order in which they
-// first appear.
-func readList(file string) (all []selection, err error) {
+// entry is a line of a list.
+type entry struct {
+	folder, name string
+	race         bool
+	after        []string // if set, the test runs only after a change in one of these folders
+}
+
+// readList reads a file with lines such as "./relay TestTwoRelays -race" and "./cli TestKafkaPage after ./kafka".
+func readList(file string) (all []entry, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
 	for line := range strings.Lines(string(text)) {
-		fields := strings.Fields(line)
-		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
-		race := len(fields) == 3 && fields[2] == "-race"
-		if len(fields) != 2 && !race {
-			return nil, fmt.Errorf("%s: %q: write a package's folder, a test's name, and perhaps -race", file, strings.TrimSpace(line))
+		test, after, _ := strings.Cut(line, " after ")
+		test, race := strings.CutSuffix(test, " -race")
+		fields := strings.Fields(test)
+		if len(fields) != 2 {
+			return nil, fmt.Errorf(`%s: %q: write a package's folder, a test's name, perhaps -race, and perhaps "after" with folders`, file, line)
 		}
-		i := slices.IndexFunc(all, func(s selection) bool { return s.folder == fields[0] && s.race == race })
-		if i < 0 {
-			i = len(all)
-			all = append(all, selection{folder: fields[0], race: race})
-		}
-		all[i].names = append(all[i].names, fields[1])
+		all = append(all, entry{folder: fields[0], name: fields[1], race: race, after: strings.Fields(after)})
 	}
 	return all, nil
+}
+
+// choose divides a list into the tests that have to run, and those whose folders are unchanged.
+func choose(list []entry, c changes) (due, spared []entry) {
+	for _, e := range list {
+		if len(e.after) == 0 || c.mayTouch(e.after) {
+			due = append(due, e)
+		} else {
+			spared = append(spared, e)
+		}
+	}
+	return due, spared
+}
+
+// selections groups tests by their packages, which keep the order in which they first appear.
+func selections(list []entry) (all []selection) {
+	for _, e := range list {
+		i := slices.IndexFunc(all, func(s selection) bool { return s.folder == e.folder && s.race == e.race })
+		if i < 0 {
+			i = len(all)
+			all = append(all, selection{folder: e.folder, race: e.race})
+		}
+		all[i].names = append(all[i].names, e.name)
+	}
+	return all
 }

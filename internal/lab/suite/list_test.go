@@ -14,9 +14,10 @@ func TestReadList(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return readList(file)
+		list, err := readList(file)
+		return selections(list), err
 	}
-	got, err := read("# why\n./b TestOne\n\n./a TestTwo -race\n./b TestThree\n./a TestFour\n")
+	got, err := read("# why\n./b TestOne\n\n./a TestTwo -race after ./c\n./b TestThree after ./c ./d\n./a TestFour\n")
 	want := []selection{
 		{folder: "./b", names: []string{"TestOne", "TestThree"}},
 		{folder: "./a", race: true, names: []string{"TestTwo"}},
@@ -34,11 +35,18 @@ func TestReadList(t *testing.T) {
 func TestListedTestsExist(t *testing.T) {
 	t.Chdir("../../..")
 	for _, list := range []string{".ci/long-tests", ".ci/copies"} {
-		selections, err := readList(list)
+		entries, err := readList(list)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, s := range selections {
+		for _, e := range entries {
+			for _, folder := range e.after {
+				if _, err := os.Stat(folder); err != nil || !strings.HasPrefix(folder, "./") || strings.HasSuffix(folder, "/") {
+					t.Errorf("%s names no folder such as ./relay: correct the line of %s in %s", folder, e.name, list)
+				}
+			}
+		}
+		for _, s := range selections(entries) {
 			source := testSource(t, s.folder)
 			for _, name := range s.names {
 				if !strings.Contains(source, "\nfunc "+name+"(") {

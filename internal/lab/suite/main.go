@@ -4,6 +4,7 @@
 //	suite -skips count -- -short ./...
 //	suite -skips fail -allow FILE -- -race ./relay
 //	suite -skips fail -only FILE
+//	suite -only FILE -changed -until 1800000000
 package main
 
 import (
@@ -13,19 +14,24 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/releases"
 )
 
 func main() {
 	r := &report{out: os.Stdout}
 	only := flag.String("only", "", "run only the tests that this `file` lists, and fail if one doesn't exist")
+	changed := flag.Bool("changed", false, "instead of the tests of -only, run the other long tests in the files that have changed since the latest release")
+	until := flag.Int64("until", 0, "with -changed, stop at this Unix `time`, and name the tests that are left out")
 	times := flag.String("times", "", "write the time of every test to this `file`")
 	slow := flag.Duration("slow", 5*time.Second, "print the tests that take this long")
 	skips := flag.String("skips", "show", "what to do about a skip that isn't allowed: count, show or fail")
@@ -37,16 +43,29 @@ func main() {
 	r.verbose = slices.Contains(args, "-v")
 
 	began := time.Now()
+	var list []entry
+	if *only != "" {
+		var err error
+		if list, err = readList(*only); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+	}
 	env, removeServer, err := pgtest.Prepare(context.Background())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "prepare the tests' Postgres:", err)
 		os.Exit(1)
 	}
 	r.env = env
-	if *only != "" {
-		err = runListed(r, *only, *parallel, args)
-	} else {
-		err = goTest(r, append([]string{"-p", fmt.Sprint(*parallel)}, args...))
+	switch {
+	case *changed:
+		err = limited(*until, func(ctx context.Context) error {
+			return runChanged(ctx, r, changesSince(releases.Latest(), r.module), list, *parallel, args)
+		})
+	case *only != "":
+		err = runListed(r, changesSince(releases.Latest(), r.module), list, *parallel, args)
+	default:
+		err = goTest(context.Background(), r, append([]string{"-p", fmt.Sprint(*parallel)}, args...))
 	}
 	err = errors.Join(err, removeServer(), r.printTimes(*slow, *times))
 	if *skips != "count" {
@@ -68,49 +87,78 @@ func main() {
 	}
 }
 
-// runListed runs the tests that the file lists. Each package gets its own go test, since names repeat among packages.
-func runListed(r *report, file string, parallel int, args []string) error {
-	selections, err := readList(file)
+// limited calls run with a context that ends at a Unix time, unless that is 0. It also ends at a signal, which is an error.
+func limited(until int64, run func(context.Context) error) error {
+	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	ctx := interrupted
+	if until != 0 {
+		var cancel func()
+		ctx, cancel = context.WithDeadline(ctx, time.Unix(until, 0))
+		defer cancel()
+	}
+	return errors.Join(run(ctx), context.Cause(interrupted))
+}
+
+// runListed runs the tests of a list, except for those that wait for a change of their folders.
+func runListed(r *report, c changes, list []entry, parallel int, args []string) error {
+	due, spared := choose(list, c)
+	if c.unknown != nil {
+		fmt.Fprintf(r.out, "All listed tests run: %v.\n", c.unknown)
+	}
+	for _, e := range spared {
+		fmt.Fprintf(r.out, "left out, since its folders are as in the latest release: %s %s\n", e.folder, e.name)
+	}
+	tests, err := runSelections(context.Background(), r, selections(due), parallel, args)
 	if err != nil {
-		return err
-	}
-	list := exec.Command("go", "list", "-m")
-	list.Dir = r.module
-	module, err := list.Output()
-	if err != nil {
-		return fmt.Errorf("go list -m: %w", err)
-	}
-	var tests []test
-	var group errgroup.Group
-	group.SetLimit(max(parallel, 1))
-	for _, s := range selections {
-		tests = append(tests, s.tests(strings.TrimSpace(string(module)))...)
-		group.Go(func() error { return goTest(r, slices.Concat(args, s.args())) })
-	}
-	if err := group.Wait(); err != nil {
 		return err
 	}
 	return r.ran(tests)
 }
 
-func goTest(r *report, args []string) error {
+// runSelections gives each package its own go test, since names repeat among packages. It returns the selected tests.
+func runSelections(ctx context.Context, r *report, all []selection, parallel int, args []string) (tests []test, err error) {
+	list := exec.Command("go", "list", "-m")
+	list.Dir = r.module
+	module, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list -m: %w", err)
+	}
+	var group errgroup.Group
+	group.SetLimit(max(parallel, 1))
+	for _, s := range all {
+		tests = append(tests, s.tests(strings.TrimSpace(string(module)))...)
+		group.Go(func() error { return goTest(ctx, r, slices.Concat(args, s.args())) })
+	}
+	return tests, group.Wait()
+}
+
+// goTest runs go test. If ctx ends first, that is no error, and the unfinished tests get no result.
+func goTest(ctx context.Context, r *report, args []string) error {
 	if i := slices.Index(args, "-race"); i >= 0 {
 		args = slices.Concat(args[:i], effort.Race(), args[i+1:])
 	}
-	command := exec.Command("go", append([]string{"test", "-json", "-vet=off"}, args...)...)
+	command := exec.CommandContext(ctx, "go", append([]string{"test", "-json", "-vet=off"}, args...)...)
 	command.Dir, command.Stderr = r.module, os.Stderr
 	command.Env = append(command.Environ(), r.env...)
 	if slices.Contains(args, "-race") {
 		command.Env = append(command.Environ(), "CGO_ENABLED=1")
 	}
+	killRest := func() {}
+	if ctx.Done() != nil { // otherwise it stays in this process's group, where Ctrl-C reaches it
+		killRest = endAsGroup(command)
+		command.WaitDelay = time.Second
+	}
 	events, err := command.StdoutPipe()
 	if err != nil {
 		return err
 	}
-	if err := command.Start(); err != nil {
-		return err
+	if err = command.Start(); err == nil {
+		if err = errors.Join(r.read(ctx, events), command.Wait()); ctx.Err() != nil {
+			killRest()
+		}
 	}
-	if err := errors.Join(r.read(events), command.Wait()); err != nil {
+	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("go test: %w", err)
 	}
 	return nil

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -60,15 +61,17 @@ func (r *report) allow(file string) error {
 	return err
 }
 
-// read follows the output of go test -json to its end.
-func (r *report) read(events io.Reader) error {
+// read follows the output of go test -json to its end. It ignores what comes after ctx has ended.
+func (r *report) read(ctx context.Context, events io.Reader) error {
 	for lines := bufio.NewReader(events); ; {
 		line, err := lines.ReadBytes('\n')
 		var e event
 		if json.Unmarshal(line, &e) != nil {
 			e = event{Action: "build-output", Output: string(line)}
 		}
-		r.add(e)
+		if ctx.Err() == nil {
+			r.add(e)
+		}
 		if err == io.EOF {
 			return nil
 		} else if err != nil {
@@ -149,11 +152,26 @@ func (r *report) count() (sum tally) {
 // ran returns an error if one of the tests has no result.
 func (r *report) ran(tests []test) error {
 	for _, t := range tests {
-		if !slices.ContainsFunc(r.results, func(e result) bool { return e.test == t }) {
+		if !r.hasResult(t) {
 			return fmt.Errorf("%v didn't run: correct its name in the list", t)
 		}
 	}
 	return nil
+}
+
+func (r *report) hasResult(t test) bool {
+	return slices.ContainsFunc(r.results, func(e result) bool { return e.test == t })
+}
+
+// printLeftOut names those of the tests that have no result.
+func (r *report) printLeftOut(tests []test) {
+	left := slices.DeleteFunc(slices.Clone(tests), r.hasResult)
+	if len(left) > 0 {
+		fmt.Fprintf(r.out, "\nLEFT OUT, since the time is up: %d of %d tests:\n", len(left), len(tests))
+	}
+	for _, t := range left {
+		fmt.Fprintf(r.out, "  %v\n", t)
+	}
 }
 
 // printTimes prints the slow tests, slowest first, and writes the times of all tests to file, unless that is "".

@@ -2,7 +2,6 @@ package main
 
 import (
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -36,17 +35,14 @@ func TestNothingGoesUnseen(t *testing.T) {
 	if err := first.allow("skips"); err != nil {
 		t.Fatal(err)
 	}
-	if err := goTest(first, []string{"-short", "-vet=off", "./..."}); err == nil || !strings.Contains(out.String(), "the reason") {
+	if err := goTest(t.Context(), first, []string{"-short", "-vet=off", "./..."}); err == nil || !strings.Contains(out.String(), "the reason") {
 		t.Errorf("want the failure and its output, got %v and\n%s", err, &out)
 	}
 	if got, want := first.count(), (tally{passed: 2, failed: 1, skipped: 2, packagesFailed: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	list := filepath.Join(t.TempDir(), "list")
-	if err := os.WriteFile(list, []byte(". TestLacks\n. TestLong\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := runListed(second, list, 2, []string{"-vet=off"}); err != nil {
+	list := []entry{{folder: ".", name: "TestLacks"}, {folder: ".", name: "TestLong"}, {folder: ".", name: "TestBroken", after: []string{"./a"}}}
+	if err := runListed(second, changes{}, list, 2, []string{"-vet=off"}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
