@@ -2,7 +2,6 @@ package relay
 
 import (
 	"context"
-	"maps"
 	"time"
 
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
@@ -47,7 +46,7 @@ func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, ca
 	defer cancel()
 	state := &c.overflowing
 	meters := c.sender.overflow.stream.Meters()
-	if (state.meters == nil || !maps.Equal(meters, state.meters)) && c.due.Sorted() { // some of those may overflow now
+	if c.due.Sorted() && (state.meters == nil || c.due.SortedFor(added(meters, state.meters))) { // those may overflow now
 		c.due.Discard()
 		c.due.Sweep(due.Overflows)
 	}
@@ -86,4 +85,14 @@ func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, ca
 		return got, err
 	}
 	return claimed{more: !turnsFirst}, nil
+}
+
+// added returns the meters of the names that are new.
+func added(now, before map[string]string) (meters []string) {
+	for name, meter := range now {
+		if before[name] != meter {
+			meters = append(meters, meter)
+		}
+	}
+	return meters
 }

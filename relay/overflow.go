@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
@@ -19,9 +18,9 @@ import (
 // overflow sends the items that a claim has given to the provider's stream, since they would have waited for a single call.
 // It is beside the lane's flow: if the stream fails, it closes, and the lane goes on with single calls.
 //
-//	from    event                                       to
+//	from    event                                         to
 //	closed  an item waits, and the stream passes a check  open
-//	open    a batch fails, or hangs                       closed, each time for twice as long
+//	open    a batch fails, or hangs                       closed, and checked as often as a paused lane
 //
 // Items gather for the next batch only while the stream's rate or all its calls are used up. It is safe for concurrent use.
 // A nil overflow is always closed.
@@ -35,13 +34,16 @@ type overflow struct {
 
 	answered moment // when a batch was last accepted
 	noted    moment // when the database was last told that the stream is in use
+	heeded   moment // when it was last asked whether the error reports are refused
 
 	mu        sync.Mutex
 	running   bool // only Run has an overflow
 	open      bool
 	waiting   []streamedItem
-	failures  int       // since a batch was last accepted
+	reports   reportsAccess
+	failing   time.Time // the first failure since a batch was last accepted; zero if there is none
 	refusal   string    // the latest of them
+	unreached time.Time // when the latest check failed; zero if it passed
 	notBefore time.Time // the next check
 }
 
@@ -56,12 +58,9 @@ const (
 	overflowMost = schedule.MaxClaim
 	// overflowPatience is how long a batch may hang while no other is accepted. Until then, further items begin their horizons.
 	overflowPatience = 3 * time.Second
-	// closedLongest ends the doubling of the time for which a stream that fails stays closed.
-	closedLongest = 5 * time.Minute
-	// repeatDelay is how long an item waits that has to be repeated on the stream, while that fails.
-	repeatDelay = 15 * time.Second
-	// noteStreamingEvery is how often a lane that overflows records that, so that error reports are read.
-	noteStreamingEvery = time.Hour
+	// overflowPause is the longest pause between two checks of a closed stream, and between two claims of an item that has
+	// to be repeated there.
+	overflowPause = 2 * schedule.FirstPause
 )
 
 func newOverflow(s *sender, stream exporter.Overflow) *overflow {
@@ -83,7 +82,7 @@ func (o *overflow) room() (items int, open bool) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return max(0, overflowMost-len(o.waiting)), o.open
+	return max(0, overflowMost-len(o.waiting)), o.open && o.reports.works
 }
 
 // state returns what the lane's status says about it.
@@ -93,7 +92,7 @@ func (o *overflow) state() (open bool, refusal string) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.open, o.refusal
+	return o.open && o.reports.works, cmp.Or(o.reports.failure, o.refusal)
 }
 
 // want says that items wait which might overflow. A lane whose items never do leaves the stream alone.
@@ -134,13 +133,13 @@ func (o *overflow) take(ctx context.Context, items []machine.Item, on lease) (ot
 // handBack hands back the items that wait for a batch. Those that were never sent may then take either route.
 func (o *overflow) handBack() {
 	o.mu.Lock()
-	waiting, failures := o.waiting, o.failures
+	waiting, pause := o.waiting, o.pause()
 	o.waiting = nil
 	o.mu.Unlock()
 	for _, w := range waiting {
 		var delay time.Duration
 		if !w.item.Untried {
-			delay = min(schedule.FirstPause<<min(failures, 4), repeatDelay)
+			delay = max(pause, schedule.FirstPause)
 		}
 		w.item.FirstAttempt = w.item.Untried
 		o.sender.finishUnsent(w.item, handedBack(delay, "its route is the provider's stream, which takes nothing now"))
@@ -224,7 +223,7 @@ func (o *overflow) send(batch []streamedItem) {
 	hangs := time.AfterFunc(overflowPatience, func() {
 		defer crash.End()
 		if o.answered.get().Before(began) {
-			o.close("no response in " + overflowPatience.String())
+			o.close("no response in "+overflowPatience.String(), 0)
 		}
 	})
 	outcomes := s.deliverTo(calling, o.stream, items)
@@ -232,7 +231,7 @@ func (o *overflow) send(batch []streamedItem) {
 	e := s.endCall(ctx, items, outcomes, on, Interval{began, time.Now()})
 	s.observers.emit(callJudged{e, o.learn(items, outcomes)})
 	s.finish(items, outcomes)
-	o.noteStreaming(ctx)
+	o.keepReportsRead(ctx)
 }
 
 // learn closes the stream if a batch has failed as a whole. Items that it provably hasn't got can go another way at once.
@@ -240,7 +239,7 @@ func (o *overflow) learn(items []machine.Item, outcomes []exporter.Outcome) sche
 	if i := slices.IndexFunc(outcomes, func(out exporter.Outcome) bool { return out.Kind == exporter.Accepted }); i >= 0 {
 		o.answered.set(time.Now())
 		o.mu.Lock()
-		o.failures = 0
+		o.failing = time.Time{}
 		o.refusal = ""
 		o.mu.Unlock()
 		return schedule.News{Cause: &outcomes[i]}
@@ -248,7 +247,7 @@ func (o *overflow) learn(items []machine.Item, outcomes []exporter.Outcome) sche
 	cause := &outcomes[0]
 	for i := range outcomes {
 		out := &outcomes[i]
-		if !failed(out) {
+		if !failsBatch(out) {
 			continue
 		}
 		cause = out
@@ -257,26 +256,39 @@ func (o *overflow) learn(items []machine.Item, outcomes []exporter.Outcome) sche
 			out.After = time.Nanosecond
 		}
 	}
-	if failed(cause) {
-		o.close(machine.Cause{Code: cause.Code, Detail: cause.Detail}.String())
+	if failsBatch(cause) {
+		o.close(machine.Cause{Code: cause.Code, Detail: cause.Detail}.String(), cause.Pause)
 	}
 	return schedule.News{Cause: cause}
 }
 
-// close closes a stream that is open.
-func (o *overflow) close(why string) {
+// failsBatch reports whether the stream was asked, and hasn't taken an item.
+func failsBatch(out *exporter.Outcome) bool {
+	return failed(out) || out.Kind == exporter.Retry && out.Health == exporter.Healthy
+}
+
+// close closes a stream that is open, for at least as long as the provider has asked.
+func (o *overflow) close(why string, asked time.Duration) {
 	o.mu.Lock()
 	if o.open {
 		o.open = false
-		o.failLocked(why)
+		o.failLocked(why, asked)
 	}
 	o.mu.Unlock()
 	o.handBack()
 }
 
-func (o *overflow) failLocked(why string) {
-	o.notBefore = time.Now().Add(min(schedule.ProbeEvery<<min(o.failures, 12), closedLongest))
-	o.failures++
+// pause returns the time between checks: a quarter of the trouble so far, as for a paused lane. It needs mu.
+func (o *overflow) pause() time.Duration {
+	if o.failing.IsZero() {
+		return schedule.ProbeEvery
+	}
+	return max(schedule.ProbeEvery, min(time.Since(o.failing)/4, overflowPause))
+}
+
+func (o *overflow) failLocked(why string, asked time.Duration) {
+	o.failing = cmp.Or(o.failing, time.Now())
+	o.notBefore = time.Now().Add(max(o.pause(), asked))
 	o.refusal = why
 	o.sender.log.Debug("the provider's stream takes nothing; going on with single calls", "cause", why)
 }
@@ -285,35 +297,43 @@ func (o *overflow) failLocked(why string) {
 func (o *overflow) opening() job.Job {
 	return job.Job{First: job.Never, Every: job.Never, Wake: o.wanted, Run: job.Infallible(func(ctx context.Context) {
 		o.mu.Lock()
-		due := !o.open && !time.Now().Before(o.notBefore)
+		open, due := o.open, !time.Now().Before(o.notBefore)
 		o.mu.Unlock()
-		if !due {
-			return
+		if open || due && o.check(ctx) {
+			o.readReports(ctx)
 		}
-		ctx, cancel := context.WithTimeout(ctx, timeout.Check)
-		defer cancel()
-		err := o.stream.Probe(ctx)
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		if err != nil {
-			o.failLocked(o.sender.failedCheck(err).Detail)
-			return
-		}
-		o.open = o.running
-		o.sender.flow.Free()
 	})}
 }
 
-// noteStreaming records now and then that the stream is in use. If that fails, the next batch tries again.
-func (o *overflow) noteStreaming(ctx context.Context) {
-	if time.Since(o.noted.get()) < noteStreamingEvery {
-		return
-	}
-	o.noted.set(time.Now())
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout.Check)
+// check opens the stream if it passes a check, and reports whether it has.
+func (o *overflow) check(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	if err := audit.NoteStreaming(ctx, o.sender.config.Pool, o.sender.name); err != nil {
-		o.sender.log.Debug("the use of the stream isn't recorded", "error", err)
-		o.noted.set(time.Time{})
+	err := o.stream.Probe(ctx)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if err != nil {
+		failure := o.sender.failedCheck(err)
+		o.failLocked(failure.Detail, failure.Pause)
+		o.unreached = time.Now()
+		return false
 	}
+	o.unreached = time.Time{}
+	o.open = o.running
+	o.sender.flow.Free()
+	return true
+}
+
+// unreachedFor returns for how long the stream has taken nothing, if items want it and it fails its checks. Otherwise it
+// returns 0.
+func (o *overflow) unreachedFor() time.Duration {
+	if o == nil {
+		return 0
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.failing.IsZero() || time.Since(o.unreached) > 2*overflowPause+timeout.Check {
+		return 0
+	}
+	return time.Since(o.failing)
 }

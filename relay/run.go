@@ -69,7 +69,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		if o := l.sender.overflow; o != nil {
 			o.start()
 			lanes.Go(func() { o.run(claiming) })
-			jobs = append(jobs, o.opening())
+			jobs = append(jobs, o.opening(), o.recordingLapses())
 		}
 		lanes.Go(func() { givenUp.Add(int64(l.run(claiming, r.config.Grace).givenUp)) })
 		jobs = append(jobs, l.sender.rechecking(), l.sender.awaitingAccount())

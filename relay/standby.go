@@ -65,6 +65,12 @@ func (l standbyLane) Check(ctx context.Context) error {
 	return nil
 }
 
+func (l standbyLane) OverflowUnreached() time.Duration { return l.sender.overflow.unreachedFor() }
+
+func (l standbyLane) CheckOverflow(ctx context.Context) bool {
+	return l.sender.overflow != nil && l.sender.overflow.check(ctx)
+}
+
 func (l standbyLane) Streaming() bool { return l.dueLanes.Streaming() }
 
 // TurnChanged wakes the claimer. A new sender doesn't go by the failures of its last turn.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -85,9 +86,18 @@ func appendJSON(b []byte, s string) []byte {
 
 // batchKey returns the Idempotency-Key of a batch. An error report may name the key instead of the event, so the key of
 // a single event ends with its identifier.
-func batchKey(batch []member, body []byte) string {
-	sum := sha256.Sum256(body)
-	key := "weir_batch_" + hex.EncodeToString(sum[:])
+//
+// Under a key that has succeeded, v2 does nothing for 30 days. So the key has each item's generation, and a batch gets the
+// same one again only after a call without a response.
+func (g *generations) batchKey(batch []member, body []byte) string {
+	sum := sha256.New()
+	sum.Write(body)
+	generations := make([]byte, 0, 8*len(batch))
+	for _, m := range batch {
+		generations = binary.BigEndian.AppendUint64(generations, uint64(g.of(m.item)))
+	}
+	sum.Write(generations)
+	key := "weir_batch_" + hex.EncodeToString(sum.Sum(nil))
 	if len(batch) == 1 {
 		key += "-" + batch[0].item.Identifier()
 	}

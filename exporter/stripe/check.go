@@ -58,7 +58,10 @@ func (s *Stream) Probe(ctx context.Context) error {
 	if halt := s.e.halt(); halt != nil {
 		return verdict.OfProbe(*pauseLane(halt))
 	}
-	o, _ := s.post(ctx, nil)
+	o, a := s.post(ctx, nil)
+	if a != nil && o.Health == exporter.Healthy && !s.takesBatches(a) {
+		o.Health = exporter.Unreachable
+	}
 	if err := verdict.OfProbe(o); err != nil {
 		return err
 	}

@@ -106,7 +106,9 @@ var rules = []rule{
 	{"credentials refused", unauthorized,
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "", backoff, unchanged},
 	{"no such endpoint: the URL is wrong",
-		func(a *response) bool { return a.status == http.StatusNotFound && a.code() == "" },
+		func(a *response) bool {
+			return a.status == http.StatusNotFound && (a.code() == "" || a.kind == streaming)
+		},
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "", backoff, unchanged},
 
 	// Not now. Stripe sends a 429 before it does or stores anything, and a 409 while it works on another attempt.
@@ -138,7 +140,7 @@ var rules = []rule{
 	{"no active meter: create or reactivate it, and requeue", refused(textNoMeter, "no_meter", "archived_meter"),
 		exporter.Quarantined, exporter.Healthy, machine.Counted, "meter_inactive", backoff, fresh},
 	{"no such customer: create it, and requeue", refused(guessNoCustomer, "meter_event_customer_not_found"),
-		exporter.Quarantined, exporter.Healthy, machine.Counted, "customer_not_found", backoff, fresh},
+		exporter.Quarantined, exporter.Healthy, machine.Counted, codeNoSuchCustomer, backoff, fresh},
 	{"the meter reads another key for the customer: correct Config.Meters, and requeue",
 		refused("", "meter_event_no_customer_defined", "payload_no_customer_defined"),
 		exporter.Quarantined, exporter.Healthy, machine.Counted, "no_customer", backoff, fresh},

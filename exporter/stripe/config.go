@@ -39,9 +39,10 @@ type Config struct {
 	// validates, so accepted only means received.
 	Stream bool
 	// Overflow lets a running relay send those items by the stream that would wait for a single call: positive integers
-	// for a meter that adds up, once Stripe has accepted one. Set it only if something reads Stripe's error reports.
+	// for a meter that adds up, while Stripe accepts single calls for it. It has no effect in test mode, or with
+	// Connect. Set it only if something reads Stripe's error reports.
 	Overflow bool
-	// Address of the stream. Empty: url if it is set, else Stripe's.
+	// Address of the stream. Empty: url if that is a proxy or weir sandbox, else Stripe's.
 	StreamURL string `yaml:"stream_url"`
 	// Maximum number of calls in flight. 0: 64, and more if slow calls need it to reach the rate.
 	Concurrency int `yaml:"concurrency"`
@@ -115,7 +116,7 @@ func Defaults() Config { return Config{Timeout: 30 * time.Second, RateLimitDelay
 
 func (c Config) withDefaults() Config {
 	c.Concurrency = cmp.Or(c.Concurrency, defaultConcurrency)
-	if c.StreamURL == "" {
+	if c.StreamURL == "" && host(c.URL) != stripesHosts { // Stripe's API doesn't serve the stream
 		c.StreamURL = c.URL
 	}
 	c.Rate = cmp.Or(c.Rate, c.defaultRate(c.Stream))

@@ -40,13 +40,12 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 	if held != nil {
 		return *held
 	}
+	began := e.now()
 	outcome := e.settle(item, e.send(ctx, item, ev))
 	if outcome.Kind == exporter.Accepted {
 		e.noteAccepted(item, ev)
 	}
-	if outcome.Kind == exporter.Accepted && outcome.Code != exporter.Duplicate {
-		e.prove(ev)
-	}
+	e.hear(ev, outcome, began)
 	return outcome
 }
 
@@ -249,13 +248,17 @@ func newGenerations() *generations {
 // key returns the Idempotency-Key for sending item now. It begins with the identifier, so that an error report that
 // names either leads to the item.
 func (g *generations) key(item *machine.Item, identifier string) string {
+	return identifier + "-" + strconv.FormatInt(g.of(item), 10)
+}
+
+// of returns the generation for sending item now.
+func (g *generations) of(item *machine.Item) int64 {
 	g.mu.Lock()
-	generation, ok := g.open[item.Identity]
-	g.mu.Unlock()
-	if !ok {
-		generation = item.Token
+	defer g.mu.Unlock()
+	if generation, ok := g.open[item.Identity]; ok {
+		return generation
 	}
-	return identifier + "-" + strconv.FormatInt(generation, 10)
+	return item.Token
 }
 
 // settle records which generation the next attempt gets.

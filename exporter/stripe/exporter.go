@@ -32,7 +32,7 @@ type Exporter struct {
 	mode        payload.Mode
 	api         *api.Client
 	stream      *Stream
-	proven      *provenMeters
+	vouching    *vouching
 	rotation    *rotation
 	generations *generations
 	stretches   bool // the user has left concurrency to weir
@@ -102,7 +102,7 @@ func New(cfg Config) (*Exporter, error) {
 	e.heldConnection = connection.Hold(&connection.Connection{Account: e.account, Records: records, Reader: &e.reader})
 	e.heldSums = sums.Hold(reconcile.Config{Records: records})
 	e.stream = newStream(e)
-	e.proven = &provenMeters{}
+	e.vouching = newVouching(cfg.Mapping.Features)
 	e.rotation = &rotation{exporter: e, client: calls}
 	return e, nil
 }

@@ -73,7 +73,7 @@ var codes = []string{
 	"payload_invalid", "period_buffered", "timestamp_window",
 	// Waiting, or not sent again.
 	"combinations_unread", "meters_unread", "original_open", "original_uncertain", "original_unread", "paced", "past_horizon", "timestamp_ahead",
-	"earlier_level", "order_unread", "two_subscriptions",
+	"earlier_level", "order_unread", "two_subscriptions", codeUnvouched,
 	// Stripe's own.
 	"account_invalid", "api_key_expired", "idempotency_key_in_use", "lock_timeout", "parameter_invalid_empty", "parameter_missing",
 	"parameter_unknown", "rate_limit", "resource_missing", "secret_key_required",

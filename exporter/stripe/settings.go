@@ -20,8 +20,8 @@ type Settings struct {
 	Key    exporter.Secret `yaml:"key"`
 	Config `yaml:",inline"`
 	// Which items go to Stripe's meter event stream, in batches of up to 100, instead of in a call each. auto: those that
-	// would wait for their customer's turn or for the rate. true: all. false: none. Stripe validates a batch only after
-	// it has responded, so weir then reads its error reports.
+	// would wait for their customer's turn or for the rate, with a live key and without connect. true: all. false: none.
+	// Stripe validates a batch only after it has responded, so weir then reads its error reports.
 	Streaming string `yaml:"stream"`
 	// Whether the relay refuses to start if Stripe says that the key, the account or a configured meter isn't right.
 	// false: it starts, reports the problem, and quarantines the items of unsafe meters. The relay always starts if it
@@ -55,7 +55,9 @@ func (s *Settings) Streams() bool {
 }
 
 // Overflows reports whether the settings allow Config.Overflow.
-func (s *Settings) Overflows() bool { return !s.Stream && cmp.Or(s.Streaming, auto) == auto }
+func (s *Settings) Overflows() bool { return s.isAuto() && s.streamHasOwnLimit(Key(s.Key.Reveal())) }
+
+func (s *Settings) isAuto() bool { return !s.Stream && cmp.Or(s.Streaming, auto) == auto }
 
 // Validate implements exporter.Settings.
 func (s *Settings) Validate() error {
@@ -67,7 +69,7 @@ func (s *Settings) Validate() error {
 	errors.As(c.Validate(), &wrong)
 	wrong.Check(err == nil, "key", "%v", err)
 	_, err = strconv.ParseBool(s.Streaming)
-	wrong.Check(err == nil || s.Overflows() || s.Stream, "stream", "%s: must be auto, true or false", s.Streaming)
+	wrong.Check(err == nil || s.isAuto() || s.Stream, "stream", "%s: must be auto, true or false", s.Streaming)
 	err = s.WebhookSecret.Require(checkWebhookSecret)
 	wrong.Check(err == nil, "webhook_secret", "%v", err)
 	return wrong.Err()

@@ -169,7 +169,8 @@ func TestNextState(t *testing.T) {
 		// The stream
 		{name: "batch received", stream: true, serve: responds(200, `{}`), want: row{machine.Accepted, "", 1, true, 0}},
 		{name: "batch answered by nothing", stream: true, serve: responds(200, ``), want: pending("unreadable", 1, true, 5*time.Second)},
-		{name: "batch refused", stream: true, serve: responds(400, refusal("payload_invalid", "odd")), want: row{machine.Quarantined, "payload_invalid", 0, false, 0}},
+		{name: "batch refused", stream: true, serve: forEvents(responds(400, refusal("payload_invalid", "odd"))), want: row{machine.Quarantined, "payload_invalid", 0, false, 0}},
+		{name: "any batch refused", stream: true, serve: responds(400, refusal("payload_invalid", "odd")), want: pending("payload_invalid", 0, false, 5*time.Second)},
 		{name: "batch limited", stream: true, serve: responds(429, refusal("rate_limit", "slow down"), "Retry-After", "60"), want: pending("rate_limit", 0, false, time.Minute)},
 		{name: "batch lost", stream: true, serve: cuts("", true), want: pending("connection_lost", 1, true, 5*time.Second)},
 		{name: "session never good", stream: true, serve: expired, want: pending("billing_meter_event_session_expired", 0, false, 5*time.Second)},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -32,6 +33,8 @@ type Stream struct {
 	limits  exporter.Limits
 	session sessions
 	pace    *rate.Limiter // of all requests, including halves of refused batches
+
+	refusesAll atomic.Pointer[blanketRefusal] // the latest; nil if there was none
 }
 
 var _ interface {
@@ -101,6 +104,8 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 	defer cancel()
 	outcomes := make([]exporter.Outcome, len(items))
 	batch := make([]member, 0, len(items))
+	var awaiting []member // for news about their customers
+	began := s.e.now()
 	admitting, cancel := s.e.boundAdmission(ctx)
 	defer cancel()
 	for i := range items {
@@ -111,11 +116,25 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 		case ev.Cancel != nil || !s.e.streams(&items[i]):
 			outcomes[i] = s.e.settle(&items[i], s.e.send(ctx, &items[i], ev))
 		default:
-			batch = append(batch, member{&items[i], ev, &outcomes[i]})
+			m := member{&items[i], ev, &outcomes[i]}
+			held, awaitsCustomer := s.e.vouching.withhold(m, began)
+			if held == nil {
+				batch = append(batch, m)
+				continue
+			}
+			outcomes[i] = *held
+			if awaitsCustomer {
+				awaiting = append(awaiting, m)
+			}
 		}
 	}
 	if len(batch) > 0 {
-		s.deliver(ctx, batch, false, &search{})
+		var found search
+		s.deliver(ctx, batch, false, &found)
+		s.excuse(ctx, &found)
+	}
+	if len(awaiting) > 0 {
+		s.e.vouching.awaitCustomers(ctx, awaiting, began)
 	}
 	for i := range items {
 		outcomes[i] = guardEarlier(&items[i], outcomes[i])
@@ -128,8 +147,9 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 // twice, even if it took some in spite of the refusal. Since it may have, an event that was part of a refused batch
 // (resent) never gets its horizon back.
 func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found *search) {
-	o, blamed := s.post(ctx, batch)
-	if blamed && len(batch) > 1 && !found.all() {
+	o, a := s.post(ctx, batch)
+	refused := o.Kind == exporter.Quarantined || o.Kind == exporter.Rejected
+	if (refused || o.Health == exporter.Blocked) && len(batch) > 1 && !found.all() {
 		s.deliver(ctx, batch[:len(batch)/2], true, found)
 		s.deliver(ctx, batch[len(batch)/2:], true, found)
 		return
@@ -137,6 +157,13 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 	found.worked = found.worked || o.Kind == exporter.Accepted
 	if o.Health == exporter.Blocked {
 		found.blocked++
+	}
+	if refused {
+		found.refused = append(found.refused, batch...)
+		found.refusal = a
+		if len(found.refused) == enoughRefusals && !found.worked {
+			found.blanket = s.refusesEmptyAlike(ctx, a)
+		}
 	}
 	if resent && o.Cost == machine.Unsent {
 		o.Cost = machine.Waived
@@ -150,24 +177,34 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 type search struct {
 	worked  bool // Stripe took some events
 	blocked int  // calls that something in front of Stripe refused, and that were not halved
+
+	refused []member  // in calls that were refused with an error like Stripe's, and not halved
+	refusal *response // to the latest of those
+	blanket bool      // an empty batch is refused alike
 }
 
+// enoughRefusals is how many calls must be refused, and none taken, before the search may end.
+const enoughRefusals = 4
+
 // all reports whether every call seems to be refused, whatever it carries: then halving would only cause more calls.
-func (f *search) all() bool { return !f.worked && f.blocked >= 4 }
+func (f *search) all() bool { return !f.worked && (f.blanket || f.blocked >= enoughRefusals) }
 
 // post sends a batch, a second time if its session had expired: then Stripe took nothing of the first. It returns the
-// outcome for each of the items, and whether the batch was refused for its content.
-func (s *Stream) post(ctx context.Context, batch []member) (o exporter.Outcome, blamed bool) {
+// outcome for each of the items, and the response, which is nil if the batch wasn't sent.
+func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *response) {
 	for renewed := false; ; renewed = true {
 		token, refused := s.session.token(ctx)
 		if refused != nil {
-			return s.unopened(refused), false
+			return s.unopened(refused), nil
 		}
 		if err := s.pace.Wait(ctx); err != nil {
-			return *postpone("paced", "no time left to send it within the rate limit", 0), false
+			return *postpone("paced", "no time left to send it within the rate limit", 0), nil
 		}
 		a := s.e.postBatch(ctx, token, batch)
-		o, _ = s.e.classify(a)
+		o, rule := s.e.classify(a)
+		for _, m := range batch {
+			s.e.generations.settle(m.item, rule.next)
+		}
 		if o.Health == exporter.Unauthorized { // a session may keep the permissions that the key had when it was opened
 			s.session.drop(token)
 		}
@@ -177,12 +214,12 @@ func (s *Stream) post(ctx context.Context, batch []member) (o exporter.Outcome, 
 		if o.Kind == exporter.Accepted {
 			o.Ref = strings.TrimSpace("stream " + a.requestID())
 		}
-		return o, o.Kind == exporter.Quarantined || o.Kind == exporter.Rejected || o.Health == exporter.Blocked
+		return o, a
 	}
 }
 
-// postBatch makes the call. The same batch has the same Idempotency-Key again. Stripe doesn't document whether the
-// stream respects it; the identifiers guard each event anyway.
+// postBatch makes the call. Stripe doesn't document whether the stream respects its Idempotency-Key; the identifiers guard
+// each event anyway.
 func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) *response {
 	r := request{kind: streaming}
 	if len(batch) == 1 {
@@ -195,7 +232,7 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 		if url == "" {
 			url = streamHost
 		}
-		posted, err := newPost(ctx, url+streamPath, token, batchKey(batch, body), body)
+		posted, err := newPost(ctx, url+streamPath, token, e.generations.batchKey(batch, body), body)
 		if err != nil {
 			return ack{}, err
 		}

@@ -59,6 +59,17 @@ func streamed(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// forEvents returns a handler that refuses an empty batch in its own words, as Stripe does, and lets serve respond to others.
+func forEvents(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "identifier") {
+			serve(w, r)
+			return
+		}
+		responds(400, refusal("", "Missing required param: events."))(w, r)
+	}
+}
+
 func newItems(n int) []machine.Item {
 	items := make([]machine.Item, n)
 	for i := range items {
@@ -160,8 +171,10 @@ func TestStreamResponses(t *testing.T) {
 		{"502 html", responds(502, html), retry(unreachable, machine.Counted, "http_502", 0)},
 		{"lost", cuts("", true), retry(unreachable, machine.Counted, "connection_lost", 0)},
 		{"cut short", cuts("HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\n{", false), retry(unreachable, machine.Counted, "unreadable", 0)},
-		{"400, each alone too", responds(400, v2("brand_new", "invalid_request_error", "odd")), final(exporter.Quarantined, "brand_new")},
-		{"400, a duplicate of something else", responds(400, refusal("", "An event already exists with identifier weir_00.")), final(exporter.Quarantined, "http_400")},
+		{"400, each alone too", forEvents(responds(400, v2("brand_new", "invalid_request_error", "odd"))), final(exporter.Quarantined, "brand_new")},
+		{"400, a duplicate of something else", forEvents(responds(400, refusal("", "An event already exists with identifier weir_00."))), final(exporter.Quarantined, "http_400")},
+		{"400, an empty batch too", responds(400, v2("bad_request", "", "no")), retry(unreachable, machine.Unsent, "bad_request", 0)},
+		{"404 with a code", responds(404, v2("not_found", "", "no")), retry(unreachable, machine.Unsent, "not_found", 0)},
 		{"413 of a proxy", responds(413, html), retry(blocked, machine.Counted, "http_413", 0)},
 	}
 	for _, tt := range tests {
@@ -236,6 +249,28 @@ func TestStreamResponseLost(t *testing.T) {
 	}
 }
 
+// A key that has succeeded does nothing. So only a batch without a response gets the same one again.
+func TestBatchThatIsSentAgainOnPurposeHasANewKey(t *testing.T) {
+	keys := make(chan string, 3)
+	var calls atomic.Int32
+	stream := newStreamTo(t, newServer(t, streamed(func(w http.ResponseWriter, r *http.Request) {
+		keys <- r.Header.Get("Idempotency-Key")
+		if calls.Add(1) == 1 {
+			cuts("", true)(w, r)
+			return
+		}
+		responds(200, `{}`)(w, r)
+	})).URL, nil)
+	items := newItems(2)
+	for range 3 {
+		stream.Deliver(t.Context(), items)
+		items = []machine.Item{again(items[0]), again(items[1])}
+	}
+	if lost, repeated, purposely := <-keys, <-keys, <-keys; repeated != lost || purposely == repeated {
+		t.Errorf("the keys are %s, %s and %s", lost, repeated, purposely)
+	}
+}
+
 // Cancellations are sent apart from the batch.
 func TestStreamCancels(t *testing.T) {
 	s, base := newSandbox(t, sandbox.Config{})
@@ -256,7 +291,7 @@ func TestStreamCancels(t *testing.T) {
 
 // In the stream too, a refusal is uncertain if Stripe may have taken an earlier attempt.
 func TestStreamDoubts(t *testing.T) {
-	stream := newStreamTo(t, newServer(t, streamed(responds(400, refusal("", "odd")))).URL, nil)
+	stream := newStreamTo(t, newServer(t, streamed(forEvents(responds(400, refusal("", "odd"))))).URL, nil)
 	items := newItems(2)
 	items[1] = again(items[1])
 	o := stream.Deliver(t.Context(), items)
@@ -298,7 +333,7 @@ func TestStreamHalvesKeepTheRate(t *testing.T) {
 		calls := 0
 		serve := streamed(func(w http.ResponseWriter, r *http.Request) {
 			calls++
-			responds(400, refusal("", "odd"))(w, r)
+			forEvents(responds(400, refusal("", "odd")))(w, r)
 		})
 		stream := newStreamTo(t, "http://stripe.invalid", func(c *Config) {
 			c.Rate, c.Timeout = 20, time.Second

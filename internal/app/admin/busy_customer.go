@@ -17,6 +17,9 @@ import (
 const (
 	// busyCustomerAfter is the age of an item from which the limit is worth a word.
 	busyCustomerAfter = 30 * time.Second
+	// streamFailsAfter is the age from which it needs a person if the stream fails. By then a relay that can reach the
+	// stream would have taken over.
+	streamFailsAfter = time.Minute
 	// busyCustomerBacklog is how many seconds of work are a backlog, and not a few items that wait for a retry.
 	busyCustomerBacklog = 10
 	// fullRate is the share of its rate from which that is what limits a lane.
@@ -62,21 +65,28 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 	}
 	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+
 		"customer and meter. Record raw usage, which weir adds up before it sends. Or let the items take Stripe's stream: "+
-		"by default, only positive integers for a sum or a count do, and only while weir reads the error reports.", deref(l.Sent))
+		"by default, only positive integers for a sum or a count do, with a live key, and while weir reads the error reports.", deref(l.Sent))
+	level := health.Info
 	if failure := l.streamFailure(); failure != "" {
 		wait := "Its items wait for single calls, since Stripe's meter event stream takes none"
 		if l.Streamed {
 			wait = "Items that have gone to Stripe's meter event stream must be repeated there, since a single call could " +
 				"bill them twice, and the stream takes none"
 		}
-		advice = wait + " (`" + failure + "`). Give the lane a key that may use the stream, and let the relays reach its " +
-			"host. They then go on by themselves."
+		advice = wait + " (`" + failure + "`). Give the lane a key that may use the stream and read events, and let the " +
+			"relays reach the stream's host. They then go on by themselves."
+		if age >= streamFailsAfter {
+			level = health.Warn
+		}
 	}
 	switch {
 	case l.Delay != nil && l.Delay.Code == "delayed.behind":
 		l.Delay.Fix = advice + " " + l.Delay.Fix
+		if l.Delay.Level == health.Info {
+			l.Delay.Level = level
+		}
 	case l.Delay == nil && l.Waiting != nil:
-		problem := health.New("delayed.behind", health.Info, advice,
+		problem := health.New("delayed.behind", level, advice,
 			"Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
 		l.Delay = &Delay{Problem: problem.In(l.Lane), Brief: "behind"}
 	}

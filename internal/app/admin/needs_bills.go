@@ -137,6 +137,7 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 		all = append(all, health.Problem{Code: "drift.dropped", Level: health.Warn, Broken: true, Text: "Stripe has dropped " + agreeing(s.Dropped, "event", "events") + " after accepting.",
 			Fix: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
 	}
+	all = append(all, streamProblems(s)...)
 	for _, held := range byCause(s.Held) {
 		all = append(all, heldProblem(s, held))
 	}

@@ -49,6 +49,7 @@ const (
 	mendOrderKey = "Abandon it. Enqueue it again with another order_key and a new subject_ref, unless somebody has done so"
 	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
 	mendRejected = "Change the payload or the destination as the item's last error asks, and send it again with weir replace"
+	mendMissing  = "Send it again with weir replace, unless somebody has billed it in another way"
 	mendUnknown  = "Ask whoever runs its producer or destination what the code means. Then send it with weir requeue, or give it up with weir abandon"
 	mendRepeat   = "If the row was set back to pending, abandon the item. If it is a new event, send it with weir requeue. " +
 		"To let weir recognise an unchanged row, set the subscription's key to the event's own id, or give the table a " +
@@ -167,6 +168,9 @@ func ReasonFor(state machine.State, code string) Reason {
 		}
 		if code == reconcile.UnknownCustomer {
 			r.Mend = mendCustomer
+		}
+		if code == "missing_at_provider" {
+			r.Mend = mendMissing
 		}
 	case code == machine.Held:
 		r.Act = Release.Name

@@ -52,6 +52,8 @@ func (o *Overview) harm() string {
 		return "Items were deleted from the outbox, and may be lost."
 	case len(o.Usage.Uncounted()) > 0:
 		return "Some usage isn't counted or billed."
+	case o.Safety != nil && len(o.Safety.Unvouched) > 0:
+		return mayBeDropped(o.Safety.Unvouched)
 	}
 	return ""
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
@@ -59,6 +60,10 @@ func configShowCommand() *kit.Command {
 			w := a.Result(settings)
 			t := kit.Text{Writer: w.Writer}.Table("KEY", "VALUE", "FROM") // these keys are no advice
 			for _, s := range settings {
+				lane, isPolling := strings.CutSuffix(strings.TrimPrefix(s.Path, "lanes."), ".stripe.poll_error_reports")
+				if isPolling && a.Settings.Polling(lane) != "" {
+					s.Origin += ": the lane polls " + a.Settings.Polling(lane)
+				}
 				t.Row(s.Path, s.Value, s.Origin)
 			}
 			t.Print()

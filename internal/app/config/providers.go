@@ -77,6 +77,17 @@ func (c *Config) PollsWhileStreaming(lane string) bool {
 	return unset && (a.streams || a.overflows) && !c.takesReports(lane) && c.Confirms(lane)
 }
 
+// Polling says when relays ask for a lane's error reports although poll_error_reports shows false, or returns "".
+func (c *Config) Polling(lane string) string {
+	switch {
+	case !c.PollsWhileStreaming(lane):
+		return ""
+	case c.Account(lane).streams:
+		return "always, since stream is true"
+	}
+	return "while its items take the stream"
+}
+
 // readsReports reports whether anything would learn that Stripe has dropped an event of a lane's stream.
 func (c *Config) readsReports(lane string) bool {
 	return c.takesReports(lane) || c.Account(lane).pollsReports || c.PollsWhileStreaming(lane)

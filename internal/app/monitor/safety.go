@@ -7,10 +7,12 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/unbilled"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -39,6 +41,10 @@ type Safety struct {
 	Agree  int64        `json:"agree"` // in the last 48 hours
 	// Dropped is how many events the provider has reported as failed whose items may still be accepted.
 	Dropped int64 `json:"dropped,omitempty"`
+	// Unvouched is the usage that Stripe's stream may have dropped, until the sums have told.
+	Unvouched []unvouched.Usage `json:"unvouched,omitempty"`
+	// ReportsRefused has the lanes whose keys may not read Stripe's error reports.
+	ReportsRefused []audit.ReportsRefusal `json:"reports_refused,omitempty"`
 	// Compared are the lanes that are compared with their provider, and Unconfirmed is when the first item was accepted
 	// that waits for it.
 	Compared    []string   `json:"compared"`
@@ -156,7 +162,10 @@ SELECT (SELECT at FROM latest) AS audited,
                    AND (exporter, mode, meter, customer, hour) NOT IN (SELECT exporter, mode, meter, customer, hour FROM drifts)
                  ORDER BY hour
                  LIMIT $1::integer) b) AS agree,
-       (SELECT sum(greatest(events, 1)) FROM (SELECT events FROM weir.suspects WHERE settled_at IS NULL LIMIT $1::integer) s) AS dropped,
+       (SELECT sum(greatest(events, 1))
+          FROM (SELECT events FROM weir.suspects s WHERE settled_at IS NULL AND NOT ` + unvouched.RowSQL + ` LIMIT $1::integer) s) AS dropped,
+       (` + unvouched.UsageSQL + `) AS unvouched,
+       (` + audit.ReportsRefusalsSQL + `) AS reports_refused,
        ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,
        (SELECT min(oldest) FROM (SELECT oldest FROM weir.awaiting ORDER BY id LIMIT $1::integer) a) AS unconfirmed,
        pg_relation_size('weir.followed_meters') + pg_relation_size('weir.waiting_usage') > 0 AS follows_tables,

@@ -61,6 +61,8 @@ type Turn struct {
 	Term int64 `json:"term"`
 	// Unable reports that its calls or its claims have failed, so that another relay should take over if it can.
 	Unable bool `json:"unable,omitempty"`
+	// NoOverflow reports that items wait since it can't reach the provider's stream, which another relay may.
+	NoOverflow bool `json:"no_overflow,omitempty"`
 	// Slot is the replication slot that the relay reads if it can, or "".
 	Slot string `json:"slot,omitempty"`
 }

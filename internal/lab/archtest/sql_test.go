@@ -38,6 +38,7 @@ var owners = []struct {
 	{"internal/app/purpose", "lane_controls", "it reads which lanes bill, in one statement with their types"},
 	{"internal/core/action", "", "it keeps previews, and records what people have confirmed"},
 	{"internal/core/inspect", "", "it only reads items, for people"},
+	{"internal/core/unvouched", "", "it records which accepted items Stripe's stream may have dropped"},
 	{"internal/core/waits", "", "it only reads which open items wait on purpose"},
 	{"internal/core/home", "", "it finds out which copy of the database this is"},
 	{"internal/engine/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/machine"
@@ -11,6 +12,14 @@ import (
 
 // A claim with a machine.Overflow takes any number of items that may overflow. So those need no turns, and this file sorts
 // only the others.
+
+// SortedFor reports whether items of one of the meters wait for the turns of their keys.
+func (l *Lane) SortedFor(meters []string) bool {
+	return len(meters) > 0 && l.queue.WaitsFor(func(key string) bool {
+		_, meter, _ := strings.Cut(key, "\x00")
+		return slices.Contains(meters, meter)
+	})
+}
 
 // MissedOrLeft is Missed for such a claim. The items that it has left out wait for the turns of their keys.
 func (l *Lane) MissedOrLeft(ctx context.Context, store *machine.Store, claimant machine.Claimer, wakes map[int64]Wake, filter Filter) error {

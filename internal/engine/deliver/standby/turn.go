@@ -41,6 +41,10 @@ type Lane interface {
 	HasDue(ctx context.Context) (bool, error)
 	// Check returns nil if the destination would take items from this relay.
 	Check(ctx context.Context) error
+	// OverflowUnreached returns for how long items have waited since this relay can't reach the provider's stream, or 0.
+	OverflowUnreached() time.Duration
+	// CheckOverflow reports whether it can reach that stream now.
+	CheckOverflow(ctx context.Context) bool
 	// Streaming reports whether this relay reads the WAL.
 	Streaming() bool
 	// TurnChanged is called after StandsBy has changed.
@@ -75,6 +79,9 @@ type Turn struct {
 	failedAt     time.Time // when a check last failed
 	nextCheck    time.Time
 	dueSince     time.Time // items have been due since, and the sender silent; zero if not
+
+	overflowFailed    bool // at the standby's latest check of the provider's stream
+	nextOverflowCheck time.Time
 }
 
 // New returns a turn that takes no part before Join.
@@ -193,6 +200,8 @@ func (t *Turn) step(ctx context.Context) time.Duration {
 			return job.Never
 		}
 		t.setUnable(t.isUnable(ctx))
+		noOverflow := t.config.Lane.OverflowUnreached() >= patience
+		t.change(func(offer *home.Turn) { offer.NoOverflow = noOverflow })
 		if !changed && !t.config.Lane.Busy() {
 			return lookUsually
 		}
@@ -285,17 +294,25 @@ func (t *Turn) watch(ctx context.Context, sender rival, silent bool) (pause time
 	case t.dueSince.IsZero():
 		t.dueSince = time.Now()
 	}
+	readsWAL := t.config.Lane.Streaming() && (sender.Slot == "" || sender.Slot == t.config.Slot)
+	offer := t.Offer()
+	leftForOverflow := offer != nil && offer.NoOverflow && !sender.NoOverflow
 	why := ""
+	awaitsOverflow := false
 	switch {
 	case sender.Unable:
 		why = "the other can't send"
 	case due && time.Since(t.dueSince) >= silentAfter:
 		why = "the other is silent"
-	case t.config.Lane.Streaming() && (sender.Slot == "" || sender.Slot == t.config.Slot):
+	case readsWAL:
 		why = "it reads the WAL"
+		awaitsOverflow = leftForOverflow && !t.reachesOverflow(ctx)
+	case sender.NoOverflow:
+		why = "the other can't reach the provider's stream"
+		awaitsOverflow = !t.reachesOverflow(ctx)
 	}
 	switch {
-	case why != "" && t.isAble(ctx):
+	case why != "" && !awaitsOverflow && t.isAble(ctx):
 		t.change(func(offer *home.Turn) { *offer = home.Turn{Term: sender.Term + 1, Slot: offer.Slot} })
 		t.send(why)
 	case t.Watches() && !silent:
@@ -323,6 +340,20 @@ func (t *Turn) isAble(ctx context.Context) bool {
 		return true
 	}
 	return false
+}
+
+// reachesOverflow reports whether a standby would get items to the provider's stream. After a failure it takes two checks,
+// since the stream may have been down for all.
+func (t *Turn) reachesOverflow(ctx context.Context) bool {
+	if time.Now().Before(t.nextOverflowCheck) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, silentAfter)
+	defer cancel()
+	failedBefore := t.overflowFailed
+	t.overflowFailed = !t.config.Lane.CheckOverflow(ctx)
+	t.nextOverflowCheck = time.Now().Add(patience)
+	return !t.overflowFailed && !failedBefore
 }
 
 func (t *Turn) setUnable(unable bool) { t.change(func(offer *home.Turn) { offer.Unable = unable }) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 	"github.com/weir-relay/weir/machine"
 )
@@ -123,6 +124,7 @@ SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.rep
   LEFT JOIN weir.outbox o ON o.identity = ANY (ARRAY[s.identity])
   LEFT JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
  WHERE ($2 OR s.settled_at IS NULL)
+   AND NOT `+unvouched.RowSQL+`
    AND ($1 = '' OR s.exporter = $1)
  ORDER BY s.id
  LIMIT $3`, l.Exporter, l.Resolved, l.Limit)

@@ -18,6 +18,8 @@
 //   - Only items that a report names are rejected, and only accepted ones.
 //   - A report of a duplicate event rejects nothing: Stripe has counted the event.
 //
+// If Stripe refuses the reports to the key, that is noted in weir.audits, where weir doctor and the relay that sends find it.
+//
 // # What a report doesn't settle
 //
 // Reports name only samples of the failed events, and a sample may name a whole batch of the stream. A failure is

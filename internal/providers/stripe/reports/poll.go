@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -77,11 +78,27 @@ func (p *Poller) Poll(ctx context.Context, budget int) (made int, err error) {
 		}
 		more, err := p.ask(ctx, m, budget-made)
 		made += more
+		if api.Refused(err, http.StatusForbidden) { // the sums can still be compared
+			return made, noteRefusal(ctx, orOnly(p.Databases, p.DB), p.Lane, !p.OnlyAfterStreaming)
+		}
 		if err != nil {
 			return made, fmt.Errorf("poll error reports of meter %s: %w", m.Meter, err)
 		}
 	}
-	return made, nil
+	if len(due) == 0 {
+		return made, nil
+	}
+	return made, noteRead(ctx, orOnly(p.Databases, p.DB), p.Lane)
+}
+
+// noteRefusal records that the lane's key may not read error reports. That ends the overflow of whichever relay sends.
+func noteRefusal(ctx context.Context, all []reconcile.Database, lane string, needed bool) error {
+	return all[0].Wrap(audit.NoteReportsRefused(ctx, all[0].DB, lane, needed))
+}
+
+// noteRead records that it may.
+func noteRead(ctx context.Context, all []reconcile.Database, lane string) error {
+	return all[0].Wrap(audit.NoteReportsRead(ctx, all[0].DB, lane))
 }
 
 // reportsWithin is how long after an event relays still ask for its report. With many meters, each has its turn only rarely.

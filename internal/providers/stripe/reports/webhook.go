@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
@@ -109,10 +110,16 @@ func (h *handler) handle(w http.ResponseWriter, r *http.Request) (status int, er
 		return http.StatusServiceUnavailable, fmt.Errorf("too many reports at once: %w", context.Cause(ctx))
 	}
 	report, err := connection.Of(lane.Exporter).Records.ErrorReport(ctx, event.ID)
+	if api.Refused(err, http.StatusForbidden) {
+		err = errors.Join(err, noteRefusal(ctx, h.all, lane.Name, true))
+	}
 	if err != nil {
 		return http.StatusBadGateway, err
 	}
 	if err := applyEverywhere(ctx, h.all, connection.Of(lane.Exporter).Destination(lane.Name), report, h.log); err != nil {
+		return http.StatusServiceUnavailable, err
+	}
+	if err := noteRead(ctx, h.all, lane.Name); err != nil {
 		return http.StatusServiceUnavailable, err
 	}
 	return 0, nil

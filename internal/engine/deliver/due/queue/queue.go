@@ -366,3 +366,15 @@ func (q *Queue) Waits() bool {
 	defer q.mu.Unlock()
 	return q.turns.len() > 0
 }
+
+// WaitsFor is Waits for the keys that match.
+func (q *Queue) WaitsFor(matches func(key string) bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for key := range q.turns.keys {
+		if matches(key) {
+			return true
+		}
+	}
+	return false
+}

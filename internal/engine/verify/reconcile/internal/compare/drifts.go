@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
@@ -70,6 +71,6 @@ SELECT exporter, sum(provider)::bigint, sum(weir)::bigint, sum(unclear)::bigint,
          WHERE resolved_at IS NULL
          UNION ALL
         SELECT exporter, 0, 0, 0, 1
-          FROM weir.suspects
-         WHERE settled_at IS NULL) AS noted (exporter, provider, weir, unclear, suspects)
+          FROM weir.suspects s
+         WHERE settled_at IS NULL AND NOT ` + unvouched.RowSQL + `) AS noted (exporter, provider, weir, unclear, suspects)
  GROUP BY exporter`

@@ -16,8 +16,12 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// correct repairs an hour that differs because of lost commits. It returns whether the hour's items are confirmed now.
-func (r *Repairer) correct(ctx context.Context, f *compare.Comparison) (confirmed bool, err error) {
+// correct repairs an hour that differs because of lost commits, or rejects what the stream has dropped. It returns whether
+// the hour agrees now.
+func (r *Repairer) correct(ctx context.Context, f *compare.Comparison) (agrees bool, err error) {
+	if agrees, err = r.rejectDropped(ctx, f); agrees || err != nil {
+		return agrees, err
+	}
 	if r.Config.Correct == nil {
 		return false, nil
 	}

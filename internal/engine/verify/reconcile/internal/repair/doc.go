@@ -1,6 +1,7 @@
 // Package repair bills the difference of an hour in which the provider's sum isn't what weir has sent. Relays do that by
 // themselves after lost commits (automatic.go). A person can have it done for usage that the provider has dropped
 // (shortfall.go). This package reads the facts and writes the result; package proof decides what relays may bill.
+// Items that Stripe's stream has dropped are only rejected here (dropped.go).
 //
 // A failover may lose commits whose items were already sent. The new primary then makes items with the same identifiers,
 // perhaps with other values, and the provider keeps the first ones. Such an item is in doubt.

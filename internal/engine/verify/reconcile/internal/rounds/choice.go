@@ -90,6 +90,9 @@ func (r *Round) rank(ctx context.Context) (askable []lane.Response, candidates m
 	if err := repair.HurryInDoubt(ctx, r.Run, s, candidates); err != nil {
 		return nil, nil, nil, err
 	}
+	if err := repair.HurryUnvouched(ctx, r.Run, s, candidates); err != nil {
+		return nil, nil, nil, err
+	}
 	if err := compare.SkipInFlight(ctx, r.Shards, candidates, skip); err != nil {
 		return nil, nil, nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
@@ -20,6 +21,8 @@ UPDATE weir.suspects s
                    JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
                   WHERE o.identity = s.identity
                     AND d.state NOT IN ('rejected', 'confirmed'))
+            WHEN ` + unvouched.RowSQL + `
+            THEN NOT EXISTS (SELECT FROM ` + unvouched.ItemSQL + `)
             ELSE s.reported_at < $2
              AND NOT EXISTS (
                  SELECT FROM weir.deliveries d

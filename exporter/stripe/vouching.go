@@ -1,0 +1,303 @@
+package stripe
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/machine"
+)
+
+// The stream responds with 200 to anything. So A METER OVERFLOWS ONLY WHILE SINGLE CALLS VOUCH FOR IT:
+//
+//	a single call for the meter        then
+//	is accepted                        its items may overflow for vouchLasts
+//	is refused for the meter           none do until the next acceptance
+//	is refused for its customer        that customer's don't, until one of them is accepted
+//	is refused for an unknown reason   none do until the next acceptance
+//
+// What was streamed just before a refusal is an exporter.Lapse, and the provider's sums decide about it.
+
+const (
+	// vouchLasts is how long an acceptance counts.
+	vouchLasts = 5 * time.Second
+	// validatedWithin is how long the stream is taken to need until it validates an event.
+	validatedWithin = 2 * time.Second
+	// verdictPatience is how long an item of a refused customer waits for the response to that customer's next single call.
+	verdictPatience = time.Second
+	// mostRefused limits the refused customers that are remembered.
+	mostRefused = 10_000
+)
+
+// vouching has what the latest single calls say about meters and customers. It is safe for concurrent use.
+type vouching struct {
+	features map[string]Feature
+	lapsed   chan struct{} // has a token if lapses has entries
+
+	mu        sync.Mutex
+	meters    map[string]*meterRecord // those that add up their events, and have had an acceptance
+	customers map[string]refusedCall  // that Stripe doesn't know
+	verdict   chan struct{}           // is closed and replaced when customers changes
+	lapses    map[lapseKey]*exporter.Lapse
+
+	byName  map[string]string // as in machine.Overflow; never changed, only replaced
+	validTo time.Time         // byName is right until then; zero after a change
+}
+
+// meterRecord has the latest single calls of a meter.
+type meterRecord struct {
+	began, accepted time.Time   // the latest call that was accepted
+	refused         refusedCall // the latest refusal, unless a call that began after it was accepted
+}
+
+func (m *meterRecord) vouched(now time.Time) bool {
+	return m.refused.at.IsZero() && now.Sub(m.accepted) < vouchLasts
+}
+
+type refusedCall struct {
+	at      time.Time
+	outcome exporter.Outcome
+}
+
+// lapseKey joins the lapses that one statement can record.
+type lapseKey struct {
+	meter  string
+	forAll bool
+}
+
+func newVouching(features map[string]Feature) *vouching {
+	return &vouching{
+		features:  features,
+		lapsed:    make(chan struct{}, 1),
+		meters:    map[string]*meterRecord{},
+		customers: map[string]refusedCall{},
+		verdict:   make(chan struct{}),
+		lapses:    map[lapseKey]*exporter.Lapse{},
+	}
+}
+
+// hear learns from the outcome of a single call.
+func (e *Exporter) hear(ev *payload.Event, o exporter.Outcome, began time.Time) {
+	if !e.cfg.overflows() || ev.Cancel != nil {
+		return
+	}
+	switch {
+	case o.Kind == exporter.Quarantined:
+		e.vouching.refuse(ev, refusedCall{at: e.now(), outcome: o})
+	case o.Kind == exporter.Accepted && o.Code != exporter.Duplicate && fitsTheStream(ev):
+		adds, _ := e.account.Adds(ev.Meter)
+		e.vouching.accept(ev, adds, began, e.now())
+	}
+}
+
+// accept records an acceptance. It ends only the refusals that came before its call began. A meter that was replaced may
+// have ceased to add up.
+func (v *vouching) accept(ev *payload.Event, adds bool, began, now time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if r, refused := v.customers[ev.Customer]; refused && began.After(r.at) {
+		delete(v.customers, ev.Customer)
+		v.announce()
+	}
+	m := v.meters[ev.Meter]
+	if !adds {
+		if m != nil {
+			delete(v.meters, ev.Meter)
+			v.validTo = time.Time{}
+		}
+		return
+	}
+	if m == nil {
+		m = &meterRecord{}
+		v.meters[ev.Meter] = m
+	}
+	if began.Before(m.refused.at) {
+		return
+	}
+	if !m.vouched(now) {
+		v.validTo = time.Time{}
+	}
+	*m = meterRecord{began: began, accepted: now}
+}
+
+// refuse records a refusal, and the lapse that the first one in a row shows.
+func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	m := v.meters[ev.Meter]
+	if m == nil { // nothing of it has overflowed
+		return
+	}
+	if r.outcome.Code == codeNoSuchCustomer {
+		v.refuseCustomer(ev, r)
+		return
+	}
+	switch {
+	case !concernsMeter(r.outcome.Code):
+		v.addLapse(ev.Meter, []string{ev.Customer}, r.at.Add(-vouchLasts), r)
+	case !concernsMeter(m.refused.outcome.Code):
+		v.addLapse(ev.Meter, nil, m.began, refusedCall{at: earlier(r.at, m.accepted.Add(vouchLasts)), outcome: r.outcome})
+	}
+	m.refused = r
+	v.validTo = time.Time{}
+}
+
+func (v *vouching) refuseCustomer(ev *payload.Event, r refusedCall) {
+	if _, known := v.customers[ev.Customer]; !known {
+		if len(v.customers) >= mostRefused {
+			clear(v.customers) // their next single calls tell again
+		}
+		for meter := range v.meters {
+			v.addLapse(meter, []string{ev.Customer}, r.at.Add(-vouchLasts), r)
+		}
+	}
+	v.customers[ev.Customer] = r
+	v.announce()
+}
+
+// codeNoSuchCustomer is the code of the rule for a customer that Stripe doesn't know.
+const codeNoSuchCustomer = "customer_not_found"
+
+// concernsMeter reports whether the code of a refusal says that Stripe takes no event of the meter.
+func concernsMeter(code string) bool {
+	return code == "meter_inactive" || code == "no_customer" || code == "no_value"
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+func (v *vouching) announce() {
+	close(v.verdict)
+	v.verdict = make(chan struct{})
+}
+
+// addLapse notes that the stream may have dropped events between a time and a refusal.
+func (v *vouching) addLapse(meter string, customers []string, from time.Time, r refusedCall) {
+	from = from.Add(-validatedWithin)
+	key := lapseKey{meter: meter, forAll: customers == nil}
+	l := v.lapses[key]
+	if l == nil {
+		l = &exporter.Lapse{Names: v.namesOf(meter), From: from}
+		v.lapses[key] = l
+	}
+	if len(l.Customers) < mostRefused { // a relay that only drains never takes them
+		l.Customers = append(l.Customers, customers...)
+	}
+	l.From = earlier(l.From, from)
+	l.Until = r.at
+	l.Cause = machine.Cause{Code: r.outcome.Code, Detail: r.outcome.Detail}
+	select {
+	case v.lapsed <- struct{}{}:
+	default:
+	}
+}
+
+func (v *vouching) takeLapses() (all []exporter.Lapse) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for l := range maps.Values(v.lapses) {
+		all = append(all, *l)
+	}
+	clear(v.lapses)
+	return all
+}
+
+// namesOf returns the names by which payloads refer to a meter.
+func (v *vouching) namesOf(meter string) []string {
+	names := []string{meter}
+	for name, feature := range v.features {
+		if feature.Meter == meter {
+			names = append(names, "feature "+name)
+		}
+	}
+	return names
+}
+
+// names returns the meter for each name whose items may overflow now.
+func (v *vouching) names(now time.Time) map[string]string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if now.Before(v.validTo) {
+		return v.byName
+	}
+	v.byName = map[string]string{}
+	v.validTo = now.Add(vouchLasts)
+	for meter, m := range v.meters {
+		if !m.vouched(now) {
+			continue
+		}
+		v.validTo = earlier(v.validTo, m.accepted.Add(vouchLasts))
+		for _, name := range v.namesOf(meter) {
+			v.byName[name] = meter
+		}
+	}
+	return v.byName
+}
+
+// withhold returns the outcome of a member that the stream must not get now, or nil. If awaitsCustomer is true, the member's
+// customer is refused, and awaitCustomer may know better.
+//
+// An item that the stream may have already has no other way. So only a refusal of its meter holds it back: then a repeat
+// would be dropped, and count as accepted.
+func (v *vouching) withhold(m member, now time.Time) (held *exporter.Outcome, awaitsCustomer bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	meter := v.meters[m.event.Meter]
+	_, customerRefused := v.customers[m.event.Customer]
+	switch {
+	case meter == nil: // another relay has chosen its route
+		return nil, false
+	case !m.item.Untried && concernsMeter(meter.refused.outcome.Code):
+		return postpone(codeUnvouched, "it must be repeated on the stream, and Stripe refuses its meter", vouchLasts), false
+	case !m.item.Untried:
+		return nil, false
+	case !meter.vouched(now):
+		return postpone(codeUnvouched, "no single call has lately been accepted for its meter", time.Millisecond), false
+	case customerRefused:
+		return postpone(codeUnvouched, "Stripe has refused a single call for its customer", verdictPatience), true
+	}
+	return nil, false
+}
+
+// codeUnvouched is the code of an item that was claimed for the stream, and isn't sent there.
+const codeUnvouched = "unvouched"
+
+// awaitCustomers gives members of refused customers the outcome of the single call that made them overflow, if that is a
+// refusal too, and came after their claim. Otherwise a large backlog would only leave by one item a claim.
+func (v *vouching) awaitCustomers(ctx context.Context, members []member, claimed time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, verdictPatience)
+	defer cancel()
+	for {
+		v.mu.Lock()
+		members = slices.DeleteFunc(members, func(m member) bool {
+			r, refused := v.customers[m.event.Customer]
+			switch {
+			case !refused:
+				m.out.After = time.Millisecond
+			case r.at.After(claimed):
+				*m.out = *quarantine(payload.Problemf(r.outcome.Code, "%s", r.outcome.Detail))
+			default:
+				return false
+			}
+			return true
+		})
+		verdict := v.verdict
+		v.mu.Unlock()
+		if len(members) == 0 {
+			return
+		}
+		select {
+		case <-verdict:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
