@@ -27,6 +27,7 @@ var rows = map[string]map[string]string{
 	"suspects":     {"exporter": "'stripe'", "event_id": "'evt_1'", "code": "'archived_meter'", "detail": "'archived_meter'", "events": "1"},
 	"combinations": {"mode": "'test'", "meter": "'m'", "customer": "'c'", "digests": "'{}'"},
 	"polls":        {"exporter": "'stripe'", "meter": "'mtr_1'"},
+	"releases":     {"at": "'2026-01-01Z'", "whose": "'acme'"},
 	"acknowledgements": {"actor": "'a'", "reason": "'r'", "exporter": "'stripe'", "mode": "'test'", "meter": "'m'", "customer": "'c'",
 		"hour": "'2026-11-30T10:00:00Z'", "expected": "1", "found": "2", "events": "0", "value": "1"},
 	"proofs":      {"preview": "'p'", "item_id": "1", "lease_token": "1", "identity": "'i'", "to_state": "'accepted'", "why": "'w'"},
@@ -204,6 +205,7 @@ var violations = map[string][]string{
 	"buckets_last_check": {insert("buckets", "last_at = now()"), insert("buckets", "last_value = 1")},
 
 	"polls_pkey":                    {twice(insert("polls"))},
+	"releases_pkey":                 {twice(insert("releases"))},
 	"attention_pkey":                {twice(insert("attention"))},
 	"previews_pkey":                 {twice(insert("previews"))},
 	"sessions_pkey":                 {twice(insert("sessions"))},

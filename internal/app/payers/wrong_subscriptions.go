@@ -21,14 +21,14 @@ const (
 	DoubledCode = "payers." + TwoSubscriptions
 
 	doubledNamed = 20
+	othersToo    = "; other customers have such prices too"
 )
 
 // Doubled returns a problem for each of the first customers who have got a second subscription or price on one meter,
-// and one note for all whose plan has two prices. It leaves out what somebody has dismissed.
+// and one note for each kind that needs no answer. It leaves out what somebody has dismissed.
 func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.Problem, _ error) {
 	overlaps, err := s.OpenOverlaps(ctx, db)
-	onePlan := func(o periods.Overlap) bool { return o.OnePlan }
-	doubled := slices.DeleteFunc(slices.Clone(overlaps), onePlan)
+	doubled := slices.DeleteFunc(slices.Clone(overlaps), func(o periods.Overlap) bool { return !o.NeedsAnswer() })
 	for _, o := range doubled[:min(len(doubled), doubledNamed)] {
 		all = append(all, DoubledWarning(s.Lane, o))
 	}
@@ -37,12 +37,16 @@ func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.
 			"%d customers have two subscriptions or prices on one meter, and only %d are named", len(doubled), doubledNamed)
 		all = append(all, p.In(s.Lane))
 	}
-	if i := slices.IndexFunc(overlaps, onePlan); i >= 0 {
-		p := DoubledWarning(s.Lane, overlaps[i])
-		if len(overlaps)-len(doubled) > 1 {
-			p.Text += "; other customers have such prices too"
+	notes := map[periods.SpareReason]int{} // where each is in all
+	for _, o := range overlaps {
+		switch i, named := notes[o.Spare.Why]; {
+		case o.NeedsAnswer():
+		case !named:
+			notes[o.Spare.Why] = len(all)
+			all = append(all, DoubledWarning(s.Lane, o))
+		case !strings.HasSuffix(all[i].Text, othersToo):
+			all[i].Text += othersToo
 		}
-		all = append(all, p)
 	}
 	return all, err
 }
@@ -56,6 +60,11 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 			"if that is your plan, run `"+dismiss+" --all-customers` once, and weir accepts such invoices; otherwise remove one price",
 			"customer %s has two prices for %s in one subscription, and each bills all of the usage",
 			o.Customer, strings.Join(o.Meters, ", "))
+		p.Subject = subject
+		return p
+	}
+	if !o.NeedsAnswer() {
+		p := spareNote(o, dismiss)
 		p.Subject = subject
 		return p
 	}
@@ -80,6 +89,21 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 	return p
 }
 
+// spareNote describes an overlap with a subscription that is unpaid, or that runs out by itself.
+func spareNote(o periods.Overlap, dismiss string) health.Problem {
+	meters := strings.Join(o.Meters, ", ")
+	if o.Spare.Why == periods.Unpaid {
+		return health.New(DoubledCode, health.Info,
+			"cancel the unpaid one, "+o.Spare.Subscription+", in Stripe without `invoice_now`, and don't finalize its drafts: "+
+				"if it is paid again, both bill the same usage",
+			"customer %s has an unpaid subscription for %s beside another, which gets all of the usage", o.Customer, meters)
+	}
+	return health.New(DoubledCode, health.Info,
+		"nothing, unless both are meant to bill that usage; then say so before it ends: `"+dismiss+"`",
+		"customer %s has a subscription for %s that is ending, %s, beside a newer one; once it has ended, only the newer one "+
+			"bills the usage since its start%s", o.Customer, meters, o.Spare.Subscription, doubledAmounts(o))
+}
+
 // DoubledRemedy says how to end an overlap that is a mistake.
 func DoubledRemedy(o periods.Overlap) string {
 	subscriptions, prices := newcomers(o)
@@ -91,6 +115,15 @@ func DoubledRemedy(o periods.Overlap) string {
 	if prices != nil {
 		return "remove the newer price, " + strings.Join(prices, " and ") + ", in Stripe at once, without proration; " +
 			"relays then send what waits by themselves; to change the price after that, put the new one on the item that is left"
+	}
+	if spare := o.Spare.Subscription; spare != "" {
+		state := "ending"
+		if o.Spare.Why == periods.Overdue {
+			state = "unpaid"
+		}
+		return "cancel the one that is " + state + ", " + spare + ", in Stripe at once, without `invoice_now` or proration, and " +
+			"void any invoice of it that has the same usage; relays then send what waits by themselves; if only that one " +
+			"has the earlier usage, bill it with `weir invoices carry` once weir names it, within a day or so"
 	}
 	return "cancel the newer one, " + strings.Join(subscriptions, " and ") + ", in Stripe at once, without `invoice_now` or " +
 		"proration, and void any invoice of it that has the same usage; relays then send what waits by themselves; " +

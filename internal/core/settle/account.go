@@ -65,12 +65,19 @@ type Verdict struct {
 	OnlyAboveLimit bool
 	// NoRemainder means that a person is asked, and that only the choice Waive would have the rest written off.
 	NoRemainder bool
+	// WasHeld means that a person is asked, and that no setting would have the rest written off.
+	WasHeld bool
+	// Elsewhere is the part of the write-off that another line bills.
+	Elsewhere decimal.Decimal
+	// With has the indexes of the later debts that the items of this carry settle too. Record them all at once.
+	With []int
 }
 
-// These end the Why of a verdict that is OnlyAboveLimit or NoRemainder.
+// These end the Why of a verdict that is OnlyAboveLimit, NoRemainder or WasHeld.
 const (
 	AboveLimit         = "the meter's write_off_up_to is too low for relays to write it off"
 	MoreThanARemainder = "it is more than the late remainder of a bill, so relays don't write it off unasked"
+	HeldByWeir         = "it is late because it has waited in weir, so relays never write it off"
 )
 
 // Why tells users why the rest isn't carried, or is "".
@@ -84,6 +91,9 @@ func (v Verdict) Why() string {
 	}
 	if v.NoRemainder {
 		parts = append(parts, MoreThanARemainder)
+	}
+	if v.WasHeld {
+		parts = append(parts, HeldByWeir)
 	}
 	return strings.Join(parts, "; ")
 }

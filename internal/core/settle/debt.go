@@ -53,6 +53,8 @@ type Decision struct {
 	Intent     Intent          `json:"intent,omitempty"`
 	// Dated is the time of the earlier carry that Carried corrects on its line. Zero: it goes to the open line.
 	Dated time.Time `json:"dated,omitzero"`
+	// Apart means that Dated is the open line's Apart instead.
+	Apart bool `json:"apart,omitempty"`
 	// Cost is the most that Carried could add to the open line, if the policy has relied on that.
 	Cost decimal.NullDecimal `json:"cost,omitzero"`
 	// OwnCost is what Carried would have cost on its own line. It is 0 if that wasn't recorded.

@@ -11,32 +11,56 @@ import (
 // was decided about those before it: their carries are on the open line, and their write-offs count towards the limit.
 func Decide(a Account, p Policy, now time.Time) (verdicts []Verdict, made []Decision) {
 	a = a.clone()
-	for i := range a.Debts {
-		d := &a.Debts[i]
-		s := newSettlement(&a, d, p, now)
-		if slices.ContainsFunc(made, func(earlier Decision) bool { return d.Used.Has(earlier.Dated) }) {
+	verdicts = make([]Verdict, len(a.Debts))
+	made = make([]Decision, len(a.Debts))
+	decided := make([]bool, len(a.Debts))
+	begin := func(i int) *settlement {
+		s := newSettlement(&a, i, p, now)
+		if slices.ContainsFunc(made, func(earlier Decision) bool { return !earlier.Apart && s.debt.Used.Has(earlier.Dated) }) {
 			s.obstacles = append(s.obstacles, lineChanging)
 		}
-		s.verdict.State, s.verdict.Obstacle = s.decide()
-		if s.verdict.State == Unread {
-			s.made = Decision{}
+		return s
+	}
+	for i := range a.Debts {
+		if decided[i] {
+			continue
 		}
-		d.Decisions = append(slices.Clip(d.Decisions), s.made)
-		verdicts = append(verdicts, s.verdict)
-		made = append(made, s.made)
+		var group []*settlement
+		if len(a.Open.Others) > 0 {
+			group = a.decideShared(i, decided, begin)
+		} else {
+			group = append(group, begin(i))
+			group[0].run()
+		}
+		for _, s := range group {
+			a.Open.For(s.debt).Quote = s.open.Quote
+			s.debt.Decisions = append(slices.Clip(s.debt.Decisions), s.made)
+			verdicts[s.index] = s.verdict
+			made[s.index] = s.made
+			decided[s.index] = true
+		}
 	}
 	return verdicts, made
 }
 
-// clone returns an account whose debts and open line may be changed. Its Open isn't nil.
+// clone returns an account whose debts and open lines may be changed. Its Open isn't nil.
 func (a Account) clone() Account {
 	a.Debts = slices.Clone(a.Debts)
 	var open Opening
 	if a.Open != nil {
 		open = *a.Open
 	}
+	open.Others = slices.Clone(open.Others)
 	a.Open = &open
 	return a
+}
+
+// run fills in the decision and the verdict. It changes nothing of the account.
+func (s *settlement) run() {
+	s.verdict.State, s.verdict.Obstacle = s.decide()
+	if s.verdict.State == Unread {
+		s.made = Decision{}
+	}
 }
 
 // decide fills in the decision, and returns what becomes of the rest of the debt.
@@ -48,12 +72,16 @@ func (s *settlement) decide() (State, Obstacle) {
 	if obstacle == belowZero && s.owed.IsNegative() && s.policy.Limit.Valid {
 		return s.askForRefund(Obstacle{})
 	}
+	if obstacle == billedNext {
+		s.verdict.Until = d.Findings.BilledNext.Add(DraftLag)
+	}
 	if obstacle.Effect.halts() {
 		return s.conclude(obstacle.Effect.state(), obstacle)
 	}
 
 	// 2. Earlier decisions are corrected if their grounds have changed: see reversal.go and amends.go.
 	s.followCorrections()
+	s.leaveToOtherLine()
 	carried, overpaid := s.account.overpaid(d)
 	if overpaid.GreaterThan(s.overpaid) {
 		if d.Own == nil {
@@ -72,7 +100,8 @@ func (s *settlement) decide() (State, Obstacle) {
 	// 3. What is owed now may be a person's to decide, or it may be too early.
 	mayBeInItem := d.Cause == Unknown && d.Findings.EventsKnown && s.owed.IsPositive()
 	if s.policyShare().IsZero() {
-		if mayBeInItem && d.Own == nil { // even without a policy, nobody is called for a pending invoice item
+		mayBeOnOtherLine := d.Lined && d.Findings.Held && s.owed.IsPositive()
+		if (mayBeInItem || mayBeOnOtherLine) && d.Own == nil { // even without a policy, nobody is called for those
 			return Unread, Obstacle{}
 		}
 		return s.conclude(Asking, outsidePolicy)
@@ -97,6 +126,15 @@ func (s *settlement) decide() (State, Obstacle) {
 		s.reopenFree()
 	}
 	return s.settleOwed(obstacle)
+}
+
+// leaveToOtherLine writes off the usage that another price bills in this one's place. That needs no policy.
+func (s *settlement) leaveToOtherLine() {
+	amount := Common(s.owed, s.debt.Findings.Elsewhere.Sub(s.waived))
+	if amount.IsPositive() {
+		s.waive(amount)
+		s.verdict.Elsewhere = amount
+	}
 }
 
 // causeObstacle returns the obstacle of the debt's cause, unless the seller has chosen to carry such usage.
@@ -189,6 +227,9 @@ func (s *settlement) settleOwed(obstacle Obstacle) (State, Obstacle) {
 			obstacle = s.carry(amount)
 		}
 	}
+	if obstacle == carriedTogether {
+		return s.conclude(Delayed, obstacle)
+	}
 	if d.Own.Tiers != nil { // what would have cost nothing is free, even if it can't be carried
 		rest := s.policyShare()
 		s.record(Bound(rest, d.ownLine(rest, s.balance), nil))
@@ -233,7 +274,7 @@ func (s *settlement) carriable() decimal.Decimal {
 
 // staysOnItsLine reports whether the usage was too old to send, and its own line is still open. It then needs no bound.
 func (s *settlement) staysOnItsLine() bool {
-	return s.debt.Cause == Expired && s.debt.Used.End.After(s.account.Open.Start)
+	return s.debt.Cause == Expired && s.debt.Used.End.After(s.open.Start)
 }
 
 // carryObstacle returns the worst of a debt's own obstacle, and those of the settings, the open line and the prices.
@@ -248,7 +289,7 @@ func (s *settlement) carryObstacle(obstacle Obstacle, amount decimal.Decimal) Ob
 	if obstacle.Effect >= NoCarry { // so the open line doesn't matter
 		return obstacle
 	}
-	open := s.account.Open
+	open := s.open
 	obstacle = worst(obstacle, open.Obstacle)
 	if s.staysOnItsLine() || open.Obstacle.Refuses {
 		return obstacle
@@ -269,14 +310,19 @@ func (s *settlement) duplicateObstacle(amount decimal.Decimal) Obstacle {
 
 // priceObstacle returns why the price of the debt's own line or of the open line is unknown, or none.
 func (s *settlement) priceObstacle() Obstacle {
-	return worst(s.debt.Own.obstacle(), s.account.Open.Quote.obstacle())
+	return worst(s.debt.Own.obstacle(), s.open.Quote.obstacle())
 }
 
 // carry carries as much of an amount as the bound allows. It returns why it doesn't carry the rest, or none.
 func (s *settlement) carry(amount decimal.Decimal) Obstacle {
 	own := s.debt.ownLine(amount, s.balance)
-	open := s.debt.reliable(s.account.Open.Quote.Line)
+	open := s.debt.reliable(s.open.Quote.Line)
 	split := Bound(amount, own, &open)
+	room := s.most.Decimal.Sub(s.made.Carried)
+	limited := s.most.Valid && split.Fits.Abs().GreaterThan(room.Abs())
+	if limited {
+		split = Bound(split.Free.Add(room), own, &open)
+	}
 	if !split.Fits.IsZero() {
 		s.noteGrounds(split, own, open)
 	}
@@ -286,6 +332,8 @@ func (s *settlement) carry(amount decimal.Decimal) Obstacle {
 	switch {
 	case rest.IsZero():
 		return Obstacle{}
+	case limited:
+		return carriedTogether
 	case split.Fits.IsPositive(): // with those units, the open line may have reached a cheaper tier
 		return s.carry(rest)
 	case own.hasOtherBalance(open):
@@ -298,7 +346,7 @@ func (s *settlement) carry(amount decimal.Decimal) Obstacle {
 // noteGrounds notes what a carry that is about to be recorded relies on, so that later rounds can check it.
 func (s *settlement) noteGrounds(split Split, own, open Line) {
 	if floor := open.floor(split.Fits); floor.IsPositive() {
-		carriedBefore := s.debt.policyCarriesIn(s.account.Open.span()).Carried.Add(s.made.Carried)
+		carriedBefore := s.debt.policyCarriesIn(s.open.span()).Carried.Add(s.made.Carried)
 		s.made.Floor = decimal.Max(s.made.Floor, floor.Sub(carriedBefore))
 	}
 	cost := open.AddsAtMost(split.Fits)
@@ -317,7 +365,7 @@ const patience = 80 * day
 // it off, or asks.
 func (s *settlement) settleRest(obstacle Obstacle) State {
 	d := s.debt
-	open := s.account.Open
+	open := s.open
 	if obstacle.Effect == AwaitsTier { // the wait ends with the line for which it began
 		lastDay := open.Closes.Add(-day)
 		if s.verdict.LastDay.IsZero() || lastDay.Before(s.verdict.LastDay) {
@@ -347,7 +395,8 @@ func (s *settlement) settleRest(obstacle Obstacle) State {
 	case d.Cause == Unknown && s.policy.Carry && open.Subscribed: // a permission may be all that is missing
 		return Asking
 	case !s.mayWriteOff():
-		if s.owed.IsPositive() && s.policy.ChoiceFor(d.Cause) != Ask {
+		s.verdict.WasHeld = s.owed.IsPositive() && s.lostByHold()
+		if s.owed.IsPositive() && s.policy.ChoiceFor(d.Cause) != Ask && !s.verdict.WasHeld {
 			s.verdict.OnlyAboveLimit = s.onlyRemainder()
 			s.verdict.NoRemainder = !s.verdict.OnlyAboveLimit
 		}
@@ -364,14 +413,22 @@ func (s *settlement) mayWriteOff() bool {
 		// and April hasn't, the customer has paid for them only once.
 		return s.owed.Add(s.waived).GreaterThanOrEqual(s.debt.Shifted)
 	}
+	if s.lostByHold() {
+		return false
+	}
 	switch s.policy.ChoiceFor(s.debt.Cause) {
 	case Ask:
 		return false
 	case Waive:
 		return true
 	default:
-		return s.debt.Findings.OwedElsewhere || s.withinLimit()
+		return s.withinLimit()
 	}
+}
+
+// lostByHold reports whether the usage may have missed its line only because weir held it.
+func (s *settlement) lostByHold() bool {
+	return s.debt.Findings.Held && s.debt.Cause.Rule().Choice == Late
 }
 
 // withinLimit reports whether the customer owes a remainder, and the period stays within the limit if that is written
@@ -381,7 +438,7 @@ func (s *settlement) withinLimit() bool {
 	if !s.owed.IsPositive() || !s.onlyRemainder() {
 		return false
 	}
-	total := s.waived.Add(s.owed).Mul(decimal.NewFromInt(max(s.debt.Unit, 1)))
+	total := s.givenUp().Add(s.owed).Mul(decimal.NewFromInt(max(s.debt.Unit, 1)))
 	for i := range s.account.Debts {
 		other := &s.account.Debts[i]
 		if other == s.debt || !other.inPeriodOf(&s.debt.Place) || s.policy.ChoiceFor(other.Cause) == Waive {

@@ -77,7 +77,7 @@ func TestPeriodIsKnownBeforeItsInvoice(t *testing.T) {
 		Meter: "seats", Price: "old", Next: "new", Kind: PricedTerm, Start: began, End: began.Add(9 * day), PeriodEnd: renewed,
 	}
 	h := History{Meter: "seats", Known: Span{Start: began, End: now}, Subscriptions: []Subscription{{
-		Started: began, Renewed: renewed, Terms: []Term{old}, Periods: []Span{{Start: renewed, End: renewed.Add(30 * day)}},
+		Started: began, Renewed: renewed, Terms: []Term{old}, Periods: []Item{{Start: renewed, End: renewed.Add(30 * day)}},
 	}}}
 	before := h.Place(Usage{At: began.Add(day)}, now)
 	after := h.Place(Usage{At: began.Add(20 * day)}, now)
@@ -203,7 +203,7 @@ func TestKeyThatIsSentAgainIsOwedOnce(t *testing.T) {
 	end := change.Add(day)
 	s := Survey{Now: end.Add(day), History: History{
 		Lines:         []Invoiced{{Span: Span{Start: change, End: end}, Period: start}},
-		Subscriptions: []Subscription{{Renewed: end, Periods: []Span{{Start: end}}}},
+		Subscriptions: []Subscription{{Renewed: end, Periods: []Item{{Start: end}}}},
 	}}
 	gap := s.Add(Usage{At: start, Amount: one}, Place{Cause: Unprorated, Period: start, Closes: end})
 	count := func(at time.Time, n int64) Count {

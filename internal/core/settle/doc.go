@@ -27,6 +27,7 @@
 //	obstacle.go  all else that speaks against a carry
 //	surplus.go   usage that the application may have reported again itself
 //	decide.go    the policy, in four steps; preview.go is the same for a person
+//	shared.go    a carry that two prices would bill
 //	remainder.go what the limit for write-offs covers
 //	bound.go     how much of a debt is free, and how much the open line may bill
 //	proceeds.go  what a carry has brought in; it decides nothing
@@ -46,6 +47,7 @@
 //     invoiced.
 //   - The cause decides what the policy may do. An unknown term is never free or carried.
 //   - Without the seller's choice for its cause, no usage is waived that the provider had in time.
+//   - Usage that is late because weir has held it is never waived by the policy.
 //   - The most that a carry can add to the open line <= what it and the free usage would have added to their own. A
 //     price that rounds to packs may exceed that by one pack for the whole line. A credit is the mirror image.
 //   - If a correction then puts that line into another tier, the customer is owed what the carry has cost beyond that.

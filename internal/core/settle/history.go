@@ -16,7 +16,19 @@ type History struct {
 	Lines         []Invoiced
 	Bare          []Invoiced // the invoice items that show no meter or quantity
 	Drafts        []Draft
-	Known         Span // no term that has ended in this time is missing
+	Known         Span  // no term that has ended in this time is missing
+	Meant         Meant // only Opening needs it; nil if no two prices are
+}
+
+// Meant reports whether the seller has said that two prices, each with its subscription, both bill the same usage.
+type Meant func(subscriptions, prices [2]string) bool
+
+// Item is a price of a subscription, and its current period.
+type Item struct {
+	Span
+	ID, Price string    // "" if the provider doesn't tell
+	Added     time.Time // zero likewise
+	Free      bool      // the price is 0
 }
 
 // Subscription is the present state of a subscription, and the terms that have ended before.
@@ -26,7 +38,7 @@ type Subscription struct {
 	Trial, Pause   Span
 	Renewed        time.Time // when the period began whose invoice is the next or the last one
 	Length         time.Duration
-	Periods        []Span    // the current one of each item with a price for the meter
+	Periods        []Item    // the current one of each item with a price for the meter
 	Added          time.Time // the oldest such item
 	Terms          []Term    // of the meter and of all meters, by their end
 

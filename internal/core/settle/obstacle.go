@@ -1,6 +1,11 @@
 package settle
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+
+	"github.com/shopspring/decimal"
+)
 
 // This file has the reasons for which usage isn't carried, apart from its cause: see cause.go for those. Package
 // invoice only reports Findings. What they mean is decided here, for the policy and for a person's preview alike.
@@ -70,6 +75,7 @@ type Findings struct {
 	MaybeTrial      bool   // it has answered, but doesn't show that
 	BelowZero       bool   // corrections exceed the line's usage, and the provider has billed 0
 	Unexplained     bool   // a part of the difference has a cause that no policy settles
+	Held            bool   // weir has held some of the usage. Reading the debt anew may find that too
 	HiddenFraction  bool   // the line may bill a fraction of a unit that it doesn't show
 
 	// Only a relay's round sets these.
@@ -83,9 +89,12 @@ type Findings struct {
 	DatabasesUncompared bool      // there are several databases, and the line was compared with only one
 	Restored            bool      // a database was restored or has failed over since the usage
 	RivalLine           bool      // another line or gap accounts for some of the same time
-	OwedElsewhere       bool      // the line of a subscription that goes on has the very same debt
 	Surplus             bool      // the provider has counted more than weir has sent, since Debt.SurplusSince
 	Item                ItemState // of an invoice item that may bill the usage, while its subscription goes on
+
+	// Two prices that aren't meant to bill the same usage are owed it only once.
+	Elsewhere  decimal.Decimal // how much of the debt the other price's line bills, or owes
+	BilledNext time.Time       // when the other price's period ends that has some of it, if that isn't invoiced yet
 }
 
 // ItemState says whether an invoice item waits for an invoice.
@@ -118,12 +127,14 @@ func (d *Debt) obstacles() []Obstacle {
 				"check with weir reconcile that the provider has no more than weir sent",
 		})
 	}
-	// Two subscriptions overlap, and both lines lack the same 700. Carrying both would bill 1,400. If one of them has
-	// ended since, the other's line owes the 700.
-	if found.OwedElsewhere {
+	if !found.BilledNext.IsZero() {
+		all = append(all, billedNext)
+	}
+	// Two subscriptions overlap, and the line of the other has the 700, or lacks them too and goes on.
+	if b := d.balance(); b.owed.IsPositive() && found.Elsewhere.GreaterThan(b.waived) {
 		all = append(all, Obstacle{
-			Name: "owed_elsewhere", Effect: NoCarry, Refuses: true,
-			Why: "the subscription that goes on lacks the same usage, and owes it: write this off, and don't bill it by hand",
+			Name: "owed_elsewhere", Effect: NoEffect, Refuses: true,
+			Why: "another price bills " + found.Elsewhere.String() + " of it: relays write that off, so don't bill it by hand",
 		})
 	}
 	if found.RivalLine && !d.Void {
@@ -311,6 +322,14 @@ var (
 	lineChanging = Obstacle{
 		Name: "line_changing", Effect: SkipsRound, Quiet: true,
 		Why: "this round has sent a correction to a finalized line, which must be compared again",
+	}
+	billedNext = Obstacle{
+		Name: "billed_next", Effect: AwaitsProvider, Refuses: true,
+		Why: "the next invoice of another subscription has this usage, so don't bill it by hand",
+	}
+	carriedTogether = Obstacle{
+		Name: "carried_together", Effect: SkipsRound, Quiet: true,
+		Why: "this round has carried what another price's line lacks too",
 	}
 	outsidePolicy = Obstacle{
 		Name: "outside_policy", Effect: NeedsPerson, Quiet: true,

@@ -25,7 +25,7 @@ func TestWindowThatSentNothingBelongsToItsGap(t *testing.T) {
 		Subscriptions: []Subscription{{
 			Started: start,
 			Renewed: start,
-			Periods: []Span{{Start: start, End: end}},
+			Periods: []Item{{Start: start, End: end}},
 			Terms: []Term{
 				{Meter: "seats", Price: "a", Next: "b", Kind: PricedTerm, Start: start, End: second, PeriodEnd: end},
 				{Meter: "seats", Price: "b", Next: "c", Kind: PricedTerm, Start: start, End: third, PeriodEnd: end},

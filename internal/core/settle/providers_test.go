@@ -156,7 +156,7 @@ func (b *stripeBooks) history() settle.History {
 	for _, s := range b.Subscriptions {
 		sub := settle.Subscription{
 			ID: s.ID, Started: s.Created, Ended: s.Ended, Trial: settle.Span{Start: s.Created, End: s.TrialEnd},
-			Renewed: s.Start, Periods: []settle.Span{{Start: s.Start, End: s.End}}, Added: s.Created, Flexible: s.Flexible,
+			Renewed: s.Start, Periods: []settle.Item{{Start: s.Start, End: s.End}}, Added: s.Created, Flexible: s.Flexible,
 		}
 		if s.Status == invoicing.Paused {
 			sub.Pause = settle.Span{Start: s.Start, End: b.w.now.Add(day)}
@@ -276,7 +276,7 @@ func (b *metronomeBooks) history() settle.History {
 			s.Renewed = in.From
 			s.Length = max(s.Length, in.To.Sub(in.From))
 			if len(in.Items) > 0 {
-				s.Periods = append(s.Periods, settle.Span{Start: in.From, End: in.To})
+				s.Periods = append(s.Periods, settle.Item{Start: in.From, End: in.To})
 			}
 		}
 	}

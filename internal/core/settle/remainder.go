@@ -16,6 +16,8 @@ import (
 //	there is no invoice, though the provider has had the 45,000 in time                   asked about
 //
 // Whatever else no line can take needs the seller's Choice for its cause, or a person.
+//
+// Usage that weir has held is never a remainder, and the choice for late usage doesn't cover it either.
 
 const (
 	// lastMinutes is how long before a line closes usage may be accepted, and still miss it.
@@ -57,7 +59,10 @@ func (s *Survey) noteRemainder(g *Gap, u Usage, p *Place) {
 // all that is owed.
 func (s *settlement) onlyRemainder() bool {
 	d := s.debt
-	waived := s.waived
+	if d.Findings.Held {
+		return false
+	}
+	waived := s.givenUp()
 	for _, made := range d.Decisions {
 		if made.Manual && made.Intent == Waived {
 			waived = waived.Sub(made.WrittenOff).Add(made.Free).Add(made.Stuck)

@@ -31,7 +31,7 @@ func (s *settlement) reopenFree() {
 // anew. 700 were carried under a coupon of 50 %, and the coupon is removed: -700 go to the same line.
 func (s *settlement) recallCarry() {
 	d := s.debt
-	open := s.account.Open
+	open := s.open
 	if open.Obstacle.Refuses || s.account.CountsEvents {
 		return
 	}
@@ -87,7 +87,7 @@ const backdating = 30 * day
 // carry. They cancel the rise, whether both reach the invoice or both miss it.
 func (s *settlement) shrinkCarriedPeak() {
 	d := s.debt
-	if !d.Peak || !s.made.Carried.IsZero() || s.awaitsRefund() {
+	if !d.Peak || !s.made.Carried.IsZero() || s.awaitsRefund() || len(s.account.Open.Others) > 0 {
 		return
 	}
 	carry := d.policyCarriesIn(Span{Start: later(d.Period, s.now.Add(-backdating)), End: d.Closes})

@@ -9,7 +9,10 @@ import (
 // settlement is the work on one debt.
 type settlement struct {
 	account   *Account
+	index     int // of the debt in the account
 	debt      *Debt
+	open      *Opening            // a copy of the debt's
+	most      decimal.NullDecimal // that may be carried: see decideShared
 	policy    Policy
 	now       time.Time
 	obstacles []Obstacle // of the debt's findings
@@ -19,10 +22,13 @@ type settlement struct {
 	verdict Verdict
 }
 
-func newSettlement(a *Account, d *Debt, p Policy, now time.Time) *settlement {
+func newSettlement(a *Account, index int, p Policy, now time.Time) *settlement {
+	d := &a.Debts[index]
 	return &settlement{
 		account:   a,
+		index:     index,
 		debt:      d,
+		open:      new(*a.Open.For(d)),
 		policy:    p,
 		now:       now,
 		obstacles: d.obstacles(),
@@ -39,6 +45,11 @@ func (s *settlement) waive(amount decimal.Decimal) {
 	s.owed = s.owed.Sub(amount)
 }
 
+// givenUp returns what is waived, apart from the usage that another line bills.
+func (s *settlement) givenUp() decimal.Decimal {
+	return s.waived.Sub(Common(s.waived, s.debt.Findings.Elsewhere))
+}
+
 // record adds free and carried usage to the decision, and the carried usage to the open line.
 func (s *settlement) record(split Split) {
 	s.made.Carried = s.made.Carried.Add(split.Fits)
@@ -49,7 +60,7 @@ func (s *settlement) record(split Split) {
 	s.free = s.free.Add(split.Free)
 	s.owed = s.owed.Sub(split.Fits).Sub(split.Free)
 
-	open := &s.account.Open.Quote
+	open := &s.open.Quote
 	open.Quantity = open.Quantity.Add(split.Fits)
 }
 

@@ -44,6 +44,8 @@ type Term struct {
 	Next      string    `json:"next,omitempty"`      // the price that has replaced it; "" if none has
 	Discounts []string  `json:"discounts,omitempty"` // at its end
 
+	// Item tells apart the prices that a subscription has on the meter at once. It may be "".
+	Item string `json:"-"`
 	// OtherFormula means that its price was on an earlier meter with the same event name, which counted in other units.
 	OtherFormula bool `json:"-"`
 }

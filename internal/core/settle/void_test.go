@@ -10,7 +10,7 @@ func TestUsageOfAVoidInvoice(t *testing.T) {
 	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	cancelled := start.Add(2 * day)
 	now := cancelled.Add(day)
-	month := []Span{{Start: start, End: start.Add(30 * day)}}
+	month := []Item{{Start: start, End: start.Add(30 * day)}}
 	h := History{
 		Meter:         "tokens",
 		Known:         Span{Start: start, End: now},

@@ -189,12 +189,17 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	var plans []*store.Settlement
 	var result action.Changes[store.Decision]
 	for _, l := range lines {
+		if slices.ContainsFunc(plans, func(p *store.Settlement) bool { return p.Settles(&l.Stored) }) {
+			continue
+		}
 		p, err := s.plan(ctx, a.DB, &l.Stored)
 		if err != nil {
 			return fmt.Errorf("%s: %w", act.Name, err)
 		}
 		plans = append(plans, p)
-		result.Changes = append(result.Changes, p.Decision)
+		for _, part := range p.All() {
+			result.Changes = append(result.Changes, part.Decision)
+		}
 	}
 	if !slices.ContainsFunc(result.Changes, func(d store.Decision) bool { return d.Refused == "" }) {
 		printDecisions(a.Result(result), result.Changes, s.done)

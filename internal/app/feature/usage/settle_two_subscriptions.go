@@ -87,7 +87,7 @@ func overlapsDesk() kit.Desk {
 
 func overlapCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
 	overlaps, err := openOverlaps(ctx, db)
-	overlaps = slices.DeleteFunc(overlaps, func(o laneOverlap) bool { return o.OnePlan })
+	overlaps = slices.DeleteFunc(overlaps, func(o laneOverlap) bool { return !o.NeedsAnswer() })
 	for _, o := range overlaps[:min(len(overlaps), kit.MostCases)] {
 		p := payers.DoubledWarning(o.lane, o.Overlap)
 		flags := url.Values{"why": {payers.TwoSubscriptions}, "customer": {o.Customer}, "dismiss": {"true"}}

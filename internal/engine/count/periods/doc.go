@@ -46,9 +46,9 @@
 // # Two subscriptions on one meter
 //
 // Each round looks for them among the customers whose subscriptions have changed, and at least hourly among all. It
-// asks Stripe once a period whether each of them is a trial or paused. Of Metronome's contracts, only those count whose
-// invoices have the meter, unless usage filters divide it among them. See overlaps.go. The lane holds such a customer's
-// usage: see holds.go.
+// asks Stripe once a period whether each of them collects anything: see standing.go. Of Metronome's contracts, only those
+// count whose invoices have the meter, unless usage filters divide it among them. See overlaps.go. The lane holds such a
+// customer's usage: see holds.go.
 //
 // Each round also looks for subscriptions whose price is on a meter that was replaced: see replaced.go. And it
 // notes the subscribers who were deleted: see deleted.go.

@@ -91,6 +91,25 @@ func (s *State) Holds() []Hold {
 	return all
 }
 
+// noteReleases records the customers whose hold has ended in this round. It must come before relays hear of that.
+func (r *round) noteReleases(ctx context.Context, before []Hold) error {
+	held := map[string]bool{}
+	for _, hold := range r.state.Holds() {
+		held[hold.Customer+"/"+hold.Event] = true
+	}
+	var customers []string
+	for _, hold := range before {
+		if !held[hold.Customer+"/"+hold.Event] {
+			customers = append(customers, hold.Customer)
+		}
+	}
+	if customers == nil {
+		return nil
+	}
+	_, err := r.DB.Exec(ctx, `INSERT INTO weir.releases (whose) SELECT unnest($1::text[]) ON CONFLICT DO NOTHING`, customers)
+	return fetch.Wrap("record that held usage is released", err)
+}
+
 // Holds is a relay's copy of the holds of all lanes, so that sending needs no statement. It is safe for concurrent use.
 type Holds struct {
 	since atomic.Pointer[map[[3]string]time.Time] // by lane, customer and event

@@ -55,9 +55,9 @@ type State struct {
 	Meters json.RawMessage `json:"meters,omitempty"`
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
-	// Overlaps are those that nobody had dismissed. Idle has the subscriptions that were asked about for them.
-	Overlaps []Overlap           `json:"overlaps,omitempty"`
-	Idle     map[string]Idleness `json:"idle,omitempty"`
+	// Overlaps are those that nobody had dismissed. Standings has the subscriptions that were asked about.
+	Overlaps  []Overlap `json:"overlaps,omitempty"`
+	Standings Standings `json:"standings,omitempty"`
 	// Replaced has the deactivated meters that subscriptions still bill.
 	Replaced []Replaced `json:"replaced,omitempty"`
 	// Deleted has when each subscriber was deleted, for about a day.
@@ -144,7 +144,9 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 // learnAndGive does the work of a round, notes its outcome in the state, and returns the time until the next round.
 // If the relay is stopped meanwhile, the next round is due at once.
 func (r *round) learnAndGive(ctx context.Context, retry time.Duration) time.Duration {
+	held := r.state.Holds()
 	err := r.run(ctx)
+	err = cmp.Or(err, r.noteReleases(ctx, held))
 	if err != nil && stopped(ctx) {
 		r.noteStop()
 		return 0

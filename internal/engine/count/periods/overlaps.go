@@ -36,7 +36,12 @@ type Overlap struct {
 	// Renewed is when one of the periods last ended. Over means that only its draft invoice still overlaps.
 	Renewed time.Time `json:"renewed,omitzero"`
 	Over    bool      `json:"over,omitempty"`
+	// Spare is the subscription that should go, if its state tells.
+	Spare Spare `json:"spare,omitzero"`
 }
+
+// NeedsAnswer reports whether somebody must end the overlap, or say that it is meant.
+func (o Overlap) NeedsAnswer() bool { return o.Holds && o.Spare.Why != RunsOut }
 
 // Doubled is a meter that has got a second subscription, or a second price.
 type Doubled struct {
@@ -128,7 +133,7 @@ func (s State) OpenOverlaps(ctx context.Context, db machine.DB) ([]Overlap, erro
 }
 
 const (
-	// maxOverlaps limits those of one plan, and those that get amounts.
+	// maxOverlaps limits those that hold nothing, and those that get amounts.
 	maxOverlaps = 20
 	// changeTakes is how long an application may need to cancel a subscription after it has created the next.
 	changeTakes = 5 * time.Minute
@@ -136,8 +141,8 @@ const (
 	together = time.Minute
 	// handover is how long a subscription with a known end may outlast the start of the one that replaces it.
 	handover = time.Hour
-	// maxIdleQuestions limits the requests of a round about subscriptions that may be idle.
-	maxIdleQuestions = 100
+	// maxQuestions limits the requests of a round about the standing of subscriptions.
+	maxQuestions = 100
 )
 
 // runningItem is an item's running span.
@@ -275,7 +280,7 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
-	r.forgetIdle(doubled, all)
+	r.forgetStandings(doubled, all)
 	if len(doubled) == 0 {
 		r.state.Overlaps, err = r.withDrafts(ctx, nil)
 		return err
@@ -290,30 +295,30 @@ func (r *round) findOverlaps(ctx context.Context, all bool) error {
 	}
 	known := byCustomer(r.state.Overlaps)
 	var overlaps []Overlap
-	plans := 0
+	notes := 0
 	leftAtFirst := r.left
 	for customer, items := range sorted.Map(doubled) {
 		o, found := overlapOf(items, names)
-		if !found || dismissed.cover(r.Lane, o) || o.OnePlan && plans == maxOverlaps {
+		if !found || dismissed.cover(r.Lane, o) || o.OnePlan && notes == maxOverlaps {
 			continue
 		}
-		if leftAtFirst-r.left >= maxIdleQuestions { // a later round asks
+		if leftAtFirst-r.left >= maxQuestions { // a later round asks
 			if before, was := known[customer]; was {
 				overlaps = append(overlaps, before)
 			}
 			continue
 		}
-		billing, err := r.withoutIdle(ctx, items)
-		if err != nil {
+		if err := r.askStandings(ctx, items); err != nil {
 			return err
 		}
-		if o, found := overlapOf(billing, names); found && !dismissed.cover(r.Lane, o) {
-			o.Holds = !o.OnePlan
-			o.Contracts = r.Schedules != nil
-			overlaps = append(overlaps, o)
-			if o.OnePlan {
-				plans++
-			}
+		o, found = r.state.Standings.overlapOf(items, names)
+		if !found || dismissed.cover(r.Lane, o) || !o.Holds && notes == maxOverlaps {
+			continue
+		}
+		o.Contracts = r.Schedules != nil
+		overlaps = append(overlaps, o)
+		if !o.Holds {
+			notes++
 		}
 	}
 	r.addAmounts(ctx, overlaps)
@@ -333,7 +338,7 @@ func byCustomer(overlaps []Overlap) map[string]Overlap {
 func (r *round) addAmounts(ctx context.Context, overlaps []Overlap) {
 	left := maxOverlaps
 	for _, o := range overlaps {
-		if o.OnePlan || left == 0 {
+		if !o.Holds || left == 0 {
 			continue
 		}
 		left--
@@ -351,55 +356,4 @@ func (r *round) forgetDismissed(ctx context.Context) error {
 	dismissed, err := readDismissals(ctx, r.DB)
 	r.state.Overlaps = slices.DeleteFunc(r.state.Overlaps, func(o Overlap) bool { return dismissed.cover(r.Lane, o) })
 	return err
-}
-
-// idleReader is a Provider whose subscriptions can run without billing.
-type idleReader interface {
-	// Idle reports whether a subscription is in a trial, or paused. It makes one request.
-	Idle(ctx context.Context, subscription string) (bool, error)
-}
-
-// Idleness is what the provider has said about a subscription.
-type Idleness struct {
-	Idle  bool      `json:"idle,omitempty"`
-	Asked time.Time `json:"asked"`
-}
-
-// withoutIdle leaves out the items of idle subscriptions. A new plan often has a trial until the old one ends.
-func (r *round) withoutIdle(ctx context.Context, items []runningItem) (billing []runningItem, err error) {
-	provider, hasTrials := r.Provider.(idleReader)
-	if !hasTrials {
-		return items, nil
-	}
-	if r.state.Idle == nil {
-		r.state.Idle = map[string]Idleness{}
-	}
-	for _, it := range items {
-		known := r.state.Idle[it.Subscription]
-		if known.Asked.Before(it.Begins) { // a trial ends with its period
-			if err := r.spend(ctx); err != nil {
-				return nil, err
-			}
-			known.Asked = r.now
-			if known.Idle, err = provider.Idle(ctx, it.Subscription); err != nil {
-				return nil, err
-			}
-			r.state.Idle[it.Subscription] = known
-		}
-		if !known.Idle {
-			billing = append(billing, it)
-		}
-	}
-	return billing, nil
-}
-
-// forgetIdle removes from State.Idle the subscriptions that have changed, and with all those that aren't doubled.
-func (r *round) forgetIdle(doubled map[string][]runningItem, all bool) {
-	running := map[string]bool{}
-	for _, items := range doubled {
-		for _, it := range items {
-			running[it.Subscription] = true
-		}
-	}
-	maps.DeleteFunc(r.state.Idle, func(id string, _ Idleness) bool { return r.changes[id] != nil || all && !running[id] })
 }

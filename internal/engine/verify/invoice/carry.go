@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -13,11 +14,12 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // PlanCarry reads a line's invoice and the customer's subscriptions again, stores the result, and returns the decision
 // to carry the usage that missed it into the current period. c.Provider must be a Feed.
-func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, b *feeds.Budget) (*store.Settlement, error) {
+func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, budget *feeds.Budget) (*store.Settlement, error) {
 	feed, ok := c.Provider.(feeds.Feed)
 	if !ok {
 		return nil, errors.New("invoice: the provider is no Feed")
@@ -27,7 +29,7 @@ func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, b *feeds.Bu
 	}
 
 	// Read, as a round does.
-	p, err := plannerForPerson(ctx, &c, feed, b)
+	p, err := plannerForPerson(ctx, &c, feed, budget)
 	if err != nil {
 		return nil, err
 	}
@@ -44,14 +46,61 @@ func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, b *feeds.Bu
 	case !line.Unsettled:
 		return store.Refuse(&line, cmp.Or(line.Why, "the line is settled")), nil
 	}
-	read := &debts.Books{Account: settle.Account{Debts: []settle.Debt{line.Debt()}}, Lines: []store.Stored{line}}
-	if err := p.ExamineBooks(ctx, read, []*store.Stored{&line}, compared); err != nil {
+	b, err := examineForPerson(ctx, p, []store.Stored{line}, compared)
+	if err == nil && len(b.Open.Others) > 0 {
+		b, err = examineWithPartners(ctx, p, line)
+	}
+	if err != nil {
 		return nil, err
 	}
 
 	// Decide. Settlement.Apply writes, once the person has confirmed.
-	preview := settle.PreviewCarry(read.Debts[0], *read.Open)
-	return store.PlanPreviewed(ctx, &c, &line, preview, read.Open, p.Now)
+	var first *store.Settlement
+	for _, preview := range settle.PreviewCarry(b.Account, 0) {
+		plan, err := store.PlanPreviewed(ctx, &c, &b.Lines[preview.Debt], preview, b.OpenFor(preview.Debt), p.Now)
+		switch {
+		case err != nil:
+			return nil, err
+		case first == nil:
+			first = plan
+		default:
+			first.Include(plan)
+		}
+		if first.Refused != "" {
+			break
+		}
+	}
+	return first, nil
+}
+
+// examineForPerson returns the books of some lines that were just compared.
+func examineForPerson(ctx context.Context, p *debts.Planner, lines []store.Stored, compared []verdict.Result) (*debts.Books, error) {
+	b := &debts.Books{Lines: lines}
+	var all []*store.Stored
+	for i := range lines {
+		b.Debts = append(b.Debts, lines[i].Debt())
+		all = append(all, &lines[i])
+	}
+	return b, p.ExamineBooks(ctx, b, all, compared)
+}
+
+// examineWithPartners returns the books of a line, and after it of its account's other unsettled lines.
+func examineWithPartners(ctx context.Context, p *debts.Planner, line store.Stored) (*debts.Books, error) {
+	others, err := store.ListDebts(ctx, p.DB, p.Lane, line.Mode, verdict.Account{Customer: line.Customer, Meter: line.Meter})
+	if err != nil {
+		return nil, err
+	}
+	others = slices.DeleteFunc(others, func(o store.Stored) bool { return o.ID == line.ID || !o.Unsettled })
+	lines := append([]store.Stored{line}, others...)
+	since := slices.MinFunc(lines, func(a, b store.Stored) int { return a.Start.Compare(b.Start) }).Start
+	compared, err := p.CompareAgain(ctx, feeds.Query{Customer: line.Customer, Since: since})
+	for i := 0; i < len(lines) && err == nil; i++ {
+		lines[i], err = store.Reload(ctx, p.DB, lines[i].ID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return examineForPerson(ctx, p, lines, compared)
 }
 
 // plannerForPerson returns a planner that begins with the relays' progress, and has read the events since.

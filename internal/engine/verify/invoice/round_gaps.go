@@ -28,6 +28,9 @@ func (r *round) searchAll(ctx context.Context) error {
 		r.SweptAt = r.now
 		r.SweepBegan = time.Time{}
 		r.SweepsUntilListing--
+		if err := store.TrimReleases(ctx, &r.config); err != nil {
+			r.noteProblem(err)
+		}
 	}
 	if !r.Surveying() {
 		return nil

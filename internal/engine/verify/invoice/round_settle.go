@@ -80,19 +80,13 @@ func (r *round) settleAccount(ctx context.Context, of verdict.Account, waits map
 	}
 
 	// Write.
-	for i, v := range verdicts {
-		line := &b.Lines[i]
+	for i := range b.Lines {
 		if !made[i].Empty() {
-			plan, unsendable, err := store.PlanDecision(ctx, &r.config, line, made[i], v, b.Open, p.Now)
-			if err != nil {
-				return err
-			}
-			if obstacle := unsendable.Obstacle(); obstacle.Refuses {
-				v = v.StoppedBy(obstacle)
-			} else if err := r.writeDecision(ctx, line, plan, made[i], v); err != nil {
+			if err := r.writeDecision(ctx, b, i, verdicts, made, p.Now); err != nil {
 				return err
 			}
 		}
+		line, v := &b.Lines[i], verdicts[i]
 		if line.Unsettled && (v.State == settle.Waiting || v.State == settle.Asking) {
 			waits[line.ID], err = r.writeVerdict(ctx, line, v)
 			if err != nil {
@@ -138,19 +132,48 @@ func (r *round) readBooksAnew(ctx context.Context, p *debts.Planner, of verdict.
 	if err := p.ExamineBooks(ctx, b, some, compared); err != nil {
 		return nil, err
 	}
+	if all := b.Partners(some); len(all) > len(some) {
+		return r.readBooksAnew(ctx, p, of, all)
+	}
 	return b, nil
 }
 
-// writeDecision records a decision of the policy, adds it to the round's outcome, and reads its line again.
-func (r *round) writeDecision(ctx context.Context, line *store.Stored, plan *store.Settlement, made settle.Decision, v settle.Verdict) error {
-	err := plan.ApplyForPolicy(ctx, r.DB, made, v, r.policy(plan.Meter))
-	if err != nil {
-		return err
+// writeDecision records the policy's decision about a debt, with those that share its carry, and takes them out of
+// made. It adds them to the round's outcome, and reads their lines again. If their items can't be made, it changes
+// their verdicts instead.
+func (r *round) writeDecision(ctx context.Context, b *debts.Books, first int, verdicts []settle.Verdict, made []settle.Decision, now time.Time) error {
+	group := append([]int{first}, verdicts[first].With...)
+	defer func() {
+		for _, i := range group {
+			made[i] = settle.Decision{}
+		}
+	}()
+	var plans []*store.Settlement
+	for _, i := range group {
+		line := &b.Lines[i]
+		plan, unsendable, err := store.PlanDecision(ctx, &r.config, line, made[i], verdicts[i], r.policy(line.Meter), b.OpenFor(i), now)
+		if err != nil {
+			return err
+		}
+		if obstacle := unsendable.Obstacle(); obstacle.Refuses {
+			for _, i := range group {
+				verdicts[i] = verdicts[i].StoppedBy(obstacle)
+			}
+			return nil
+		}
+		plans = append(plans, plan)
 	}
-	r.carried = appendPart(r.carried, plan.Decision, made.Carried)
-	r.free = appendPart(r.free, plan.Decision, made.Free)
-	r.writtenOff = appendPart(r.writtenOff, plan.Decision, made.WrittenOff.Sub(made.Free))
-	*line, err = store.Reload(ctx, r.DB, line.ID)
+	for _, plan := range plans[1:] {
+		plans[0].Include(plan)
+	}
+	err := plans[0].ApplyForPolicy(ctx, r.DB)
+	for n := 0; n < len(group) && err == nil; n++ {
+		i := group[n]
+		r.carried = appendPart(r.carried, plans[n].Decision, made[i].Carried)
+		r.free = appendPart(r.free, plans[n].Decision, made[i].Free)
+		r.writtenOff = appendPart(r.writtenOff, plans[n].Decision, made[i].WrittenOff.Sub(made[i].Free))
+		b.Lines[i], err = store.Reload(ctx, r.DB, b.Lines[i].ID)
+	}
 	return err
 }
 

@@ -84,7 +84,7 @@ func (r *invoices) missingLine(ctx context.Context, t settle.Term, b *feeds.Budg
 	}
 	known := coupons{}
 	current := s.Discounts
-	it := itemOf(s, t.Meter)
+	it := itemOf(s, t.Meter, t.Item)
 	if it != nil {
 		current = slices.Concat(current, it.Discounts)
 	}
@@ -124,7 +124,7 @@ func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term
 	if err != nil {
 		return open, err
 	}
-	it := itemOf(s, t.Meter)
+	it := itemOf(s, t.Meter, t.Item)
 	if it == nil {
 		return open, feeds.ErrChanged
 	}
@@ -158,12 +158,13 @@ func (r *invoices) OpenLine(ctx context.Context, customer string, t *settle.Term
 	return open, nil
 }
 
-func itemOf(s *sdk.Subscription, meterID string) *sdk.SubscriptionItem {
+// itemOf returns the item of a meter that has an id, or for "" the first.
+func itemOf(s *sdk.Subscription, meterID, id string) *sdk.SubscriptionItem {
 	if s.Items == nil {
 		return nil
 	}
 	for _, it := range s.Items.Data {
-		if it.Price != nil && it.Price.Recurring != nil && it.Price.Recurring.Meter == meterID {
+		if it.Price != nil && it.Price.Recurring != nil && it.Price.Recurring.Meter == meterID && settle.MayMatch(it.ID, id) {
 			return it
 		}
 	}

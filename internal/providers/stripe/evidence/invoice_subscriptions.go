@@ -89,15 +89,18 @@ func expectations(s *sdk.Subscription) feeds.Subscription {
 	out.Items = slices.Grow(out.Items, len(s.Items.Data))
 	for _, it := range s.Items.Data {
 		item := feeds.SubscriptionItem{Period: feeds.Span{Start: time.Unix(it.CurrentPeriodStart, 0), End: time.Unix(it.CurrentPeriodEnd, 0)}}
+		item.ID = it.ID
+		item.Free = isFree(it.Price)
 		if it.Created > 0 {
 			item.Added = time.Unix(it.Created, 0)
 		}
 		if it.Price != nil && it.Price.Recurring != nil {
 			item.MeterID = interned(it.Price.Recurring.Meter)
+			item.Price = interned(it.Price.ID)
 		}
 		out.Plan = append(out.Plan, planOf(it.Price)...)
-		if p := s.PauseCollection; p != nil && item.MeterID != "" {
-			out.Uncollected = out.Uncollected || p.ResumesAt == 0 || p.ResumesAt >= it.CurrentPeriodEnd
+		if item.MeterID != "" && pausesCollectionAt(s, it.CurrentPeriodEnd) {
+			out.Uncollected = true
 		}
 		out.Items, latest = append(out.Items, item), max(latest, it.CurrentPeriodStart)
 	}

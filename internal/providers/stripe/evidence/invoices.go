@@ -206,6 +206,7 @@ func (r *invoices) metered(ctx context.Context, b *feeds.Budget, in *invoiceJSON
 		l.MeterID = price.MeterID
 		l.DivideBy = price.DivideBy
 		l.RoundUp = price.RoundUp
+		l.Costless = price.Free != nil && *price.Free
 		lines = append(lines, l)
 	}
 	return append(lines, r.bare(in)...), unpriced
@@ -301,7 +302,7 @@ func (r *invoices) deletedPrice(ctx context.Context, b *feeds.Budget, l *feeds.L
 
 func (r *invoices) price(ctx context.Context, b *feeds.Budget, l *feeds.Line) (feeds.Price, error) {
 	price, known := r.prices[l.Price]
-	if known {
+	if known && (price.Free != nil || price.MeterID == "") {
 		return price, nil
 	}
 	read := &sdk.Price{}
@@ -318,6 +319,7 @@ func (r *invoices) price(ctx context.Context, b *feeds.Budget, l *feeds.Line) (f
 	if t := read.TransformQuantity; t != nil {
 		price.DivideBy, price.RoundUp = t.DivideBy, t.Round == sdk.PriceTransformQuantityRoundUp
 	}
+	price.Free = new(isFree(read))
 	r.prices[l.Price] = price
 	return price, nil
 }

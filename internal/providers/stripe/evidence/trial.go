@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -29,13 +30,48 @@ func (r subscriptions) OnlyTrial(ctx context.Context, id string) (bool, error) {
 	return len(items) > 0 && !slices.ContainsFunc(items, mayBePaid), nil
 }
 
-// Idle tells package periods whether a subscription bills nothing now, since it is in a trial or paused.
-func (r subscriptions) Idle(ctx context.Context, id string) (bool, error) {
-	var s subscriptionJSON
+// Standing tells package periods whether a subscription collects anything, and whether it is to end.
+func (r subscriptions) Standing(ctx context.Context, id string) (periods.Standing, error) {
+	var s sdk.Subscription
 	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
 	if api.Refused(err, http.StatusNotFound) {
-		return true, nil
+		return periods.Standing{Idle: true}, nil
 	}
-	idle := s.Status == sdk.SubscriptionStatusTrialing || s.Status == sdk.SubscriptionStatusPaused
-	return idle, permitted(err, "subscription_read")
+	if err != nil || s.Items == nil {
+		return periods.Standing{}, permitted(err, "subscription_read")
+	}
+	standing := periods.Standing{
+		Idle:    s.Status == sdk.SubscriptionStatusTrialing || s.Status == sdk.SubscriptionStatusPaused,
+		Unpaid:  s.Status == sdk.SubscriptionStatusUnpaid,
+		Overdue: s.Status == sdk.SubscriptionStatusPastDue,
+	}
+	var renews int64
+	for _, it := range s.Items.Data {
+		renews = max(renews, it.CurrentPeriodEnd)
+		if isFree(it.Price) {
+			standing.Free = append(standing.Free, it.Price.ID)
+		}
+	}
+	if s.CancelAt > 0 || s.CancelAtPeriodEnd {
+		standing.Ends = second(cmp.Or(s.CancelAt, renews))
+	}
+	switch {
+	case !pausesCollectionAt(&s, renews):
+	case s.PauseCollection.Behavior == sdk.SubscriptionPauseCollectionBehaviorKeepAsDraft:
+		standing.Unpaid = true
+	default:
+		standing.Idle = true
+	}
+	return standing, nil
+}
+
+// pausesCollectionAt reports whether the invoice of a renewal at a time wouldn't be collected, on purpose.
+func pausesCollectionAt(s *sdk.Subscription, renews int64) bool {
+	p := s.PauseCollection
+	return p != nil && (p.ResumesAt == 0 || p.ResumesAt >= renews)
+}
+
+// isFree reports whether a price charges 0 for each unit. Stripe shows tiers only on request, so those never count.
+func isFree(p *sdk.Price) bool {
+	return p != nil && p.BillingScheme == sdk.PriceBillingSchemePerUnit && p.UnitAmountDecimal == 0 && p.UnitAmount == 0
 }

@@ -68,6 +68,8 @@ type Line struct {
 	// it or marks it uncollectible. If it is void, set Skip too, but not Void. The line's own usage
 	// is no debt, but what was carried to it is.
 	Forgiven bool `json:"-"`
+	// Costless means that its price is 0.
+	Costless bool `json:"-"`
 }
 
 // Names returns all names by which items may mean the line's customer.
@@ -97,6 +99,9 @@ func (l *Line) Revoked() bool { return l.Void || l.ReplacedBy != "" }
 
 // BillsNothing reports whether the line's invoice is void without a replacement, or was never meant to be paid.
 func (l *Line) BillsNothing() bool { return l.Void || l.Forgiven }
+
+// Collects reports whether the customer is meant to pay anything for the line's usage.
+func (l *Line) Collects() bool { return !l.BillsNothing() && !l.Costless }
 
 // Terms are the reasons for which a line may differ from its period's usage.
 type Terms struct {

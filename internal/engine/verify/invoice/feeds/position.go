@@ -50,6 +50,7 @@ type Price struct {
 	MeterID  string `json:"meter,omitempty"` // "" if it isn't metered
 	DivideBy int64  `json:"divide_by,omitempty"`
 	RoundUp  bool   `json:"round_up,omitempty"`
+	Free     *bool  `json:"free,omitempty"` // it is 0; nil if an earlier release has read the price
 }
 
 // Ids returns the customer that each alias means.

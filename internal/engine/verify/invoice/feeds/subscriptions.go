@@ -34,6 +34,9 @@ type SubscriptionItem struct {
 	Period  Span   // the current one
 	// Added is when the item was added, perhaps with another price; zero if the provider doesn't tell.
 	Added time.Time `json:",omitzero"`
+	// ID and Price are as Line.Item and Line.Price, or "" if the provider doesn't tell.
+	ID, Price string `json:",omitempty"`
+	Free      bool   `json:",omitempty"` // the price is 0
 }
 
 // Lasts reports whether the subscription has begun by a time, and hasn't ended.
@@ -62,7 +65,9 @@ func (s *Subscription) Of(meterID string, terms []settle.Term) settle.Subscripti
 		renewed := ledger.Later(invoiced, it.Period.Start)
 		if it.MeterID == meterID {
 			renewed = it.Period.Start
-			out.Periods = append(out.Periods, settle.Span(it.Period))
+			out.Periods = append(out.Periods, settle.Item{
+				Span: settle.Span(it.Period), ID: it.ID, Price: it.Price, Added: it.Added, Free: it.Free,
+			})
 			out.Added = ledger.Earlier(cmp.Or(out.Added, it.Added), it.Added)
 		}
 		out.Renewed = ledger.Earlier(cmp.Or(out.Renewed, renewed), renewed)

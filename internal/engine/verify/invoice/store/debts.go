@@ -32,7 +32,7 @@ func (s *Stored) Debt() settle.Debt {
 		Findings: s.findings(),
 	}
 	if d.Lined {
-		term := settle.Term{Subscription: s.Subscription, Meter: f.Line.MeterID, Price: s.Price}
+		term := settle.Term{Subscription: s.Subscription, Item: s.Item, Meter: f.Line.MeterID, Price: s.Price}
 		d.Place = settle.Place{Term: term, Cause: settle.Late, Period: f.Line.Period(), Closes: s.End}
 		d.Invoiced = s.Quantity
 	}
@@ -111,6 +111,7 @@ func (s *Stored) findings() settle.Findings {
 		TrialUnread:     s.Invoice != "" && s.Status == verdict.Differs && f.Terms == nil,
 		MaybeTrial:      f.Terms != nil && f.Terms.MaybeTrial,
 		BelowZero:       s.HasCause(verdict.Swallowed),
+		Held:            f.Waited,
 		HiddenFraction:  f.Rounded,
 	}
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -57,12 +59,7 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 		return nil
 	}
 	if s.items != nil {
-		made := settle.Decision{Carried: s.Amount}
-		if s.OwnCost.Currency != "" && s.OwnCost.Currency == s.NewCost.Currency {
-			made.OwnCost = s.OwnCost.Amount
-			made.Onto = s.onto
-		}
-		return s.record(ctx, tx, made, by)
+		return s.record(ctx, tx, by)
 	}
 	d := s.line.Debt()
 	made := d.WriteOff(settle.Intent(s.Intent))
@@ -71,12 +68,12 @@ func (s *Settlement) Apply(ctx context.Context, tx pgx.Tx, by machine.Operator) 
 	if !made.Stuck.IsZero() {
 		s.until = s.End.Add(Recent)
 	}
-	return s.record(ctx, tx, made, by)
+	s.made = &made
+	return s.record(ctx, tx, by)
 }
 
-// record adds a decision to the line, and enqueues the plan's items.
-func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, by machine.Operator) error {
-	l := s.line
+// record adds the decisions to their lines, and enqueues the plan's items.
+func (s *Settlement) record(ctx context.Context, tx pgx.Tx, by machine.Operator) error {
 	change := func(rows int64, sql string, args ...any) error {
 		tag, err := tx.Exec(ctx, sql, args...)
 		if err == nil && tag.RowsAffected() != rows {
@@ -84,15 +81,27 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 		}
 		return fetch.Wrap("settle an invoice line", err)
 	}
-	text, _ := json.Marshal(d) // texts, a time and numbers: it can't fail
-	err := change(1, settleSQL, l.ID, d.Carried, d.WrittenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried,
-		by.Actor, by.Reason, d.Free, string(text), s.byHand, s.until)
-	if err != nil || s.items == nil {
-		return err
+	var refs []string
+	for _, part := range s.All() {
+		l, d := part.line, part.made
+		text, _ := json.Marshal(d) // texts, a time and numbers: it can't fail
+		err := change(1, settleSQL, l.ID, d.Carried, d.WrittenOff, l.Lacks, l.carries, l.WrittenOff, l.Carried,
+			by.Actor, cmp.Or(part.reason, by.Reason), d.Free, string(text), part.byHand, part.until)
+		if err != nil {
+			return err
+		}
+		refs = append(refs, fmt.Sprint(l.CarryRef(), l.carries+1))
+	}
+	if s.items == nil {
+		return nil
+	}
+	ref := strings.Join(refs, verdict.AlsoFor)
+	if s.made.Apart {
+		ref += verdict.Apart
 	}
 	var made int64
 	for _, it := range *s.items {
-		err := change(it.copies, carrySQL, it.TenantKey, fmt.Sprint(l.CarryRef(), l.carries+1), string(it.Payload),
+		err := change(it.copies, carrySQL, it.TenantKey, ref, string(it.Payload),
 			it.copies, by.Actor, by.Reason, it.Exporter, it.Account, it.Mode, it.MappingVersion, made)
 		if err != nil {
 			return err
@@ -103,9 +112,9 @@ func (s *Settlement) record(ctx context.Context, tx pgx.Tx, d settle.Decision, b
 }
 
 // ApplyForPolicy records a result of PlanDecision, in a transaction of its own.
-func (s *Settlement) ApplyForPolicy(ctx context.Context, db scope.DB, made settle.Decision, v settle.Verdict, p settle.Policy) error {
-	by := machine.Operator{Actor: PolicyActor, Reason: reason(s, v, made, p)}
-	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return s.record(ctx, tx, made, by) })
+func (s *Settlement) ApplyForPolicy(ctx context.Context, db scope.DB) error {
+	by := machine.Operator{Actor: PolicyActor, Reason: s.reason}
+	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return s.record(ctx, tx, by) })
 }
 
 // reason says why the policy has made a decision.
@@ -129,7 +138,10 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 	if free := made.Free.Sub(made.Amends); !free.IsZero() {
 		parts = append(parts, fmt.Sprintf("%s is free: it would have cost nothing in its own period", free))
 	}
-	if v.Reversed == "" && !made.WrittenOff.Equal(made.Free) {
+	if !v.Elsewhere.IsZero() {
+		parts = append(parts, fmt.Sprintf("%s isn't owed on this line, since another price bills it", v.Elsewhere))
+	}
+	if v.Reversed == "" && !made.WrittenOff.Equal(made.Free.Add(v.Elsewhere)) {
 		setting := "write_off_up_to is " + p.Limit.Decimal.String()
 		if cause := plan.line.Debt().Cause; p.ChoiceFor(cause) == settle.Waive {
 			setting = "usage.unbilled." + string(cause.Rule().Choice) + " is waive"

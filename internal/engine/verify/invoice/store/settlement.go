@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,11 +35,32 @@ type Decision struct {
 // Settlement is a Decision that isn't applied yet.
 type Settlement struct {
 	Decision
-	line   *Stored        // as it was when this was planned
-	items  *[]carriedItem // nil for a write-off; a pointer keeps Settlement comparable
-	until  time.Time      // the decision may be taken back until then: the column review_until
-	onto   *settle.Line   // the open line, if a person carries usage to it
-	byHand bool           // the customer may have paid for what is written off: see openSQL
+	line   *Stored          // as it was when this was planned
+	items  *[]carriedItem   // nil for a write-off; a pointer keeps Settlement comparable
+	until  time.Time        // the decision may be taken back until then: the column review_until
+	byHand bool             // the customer may have paid for what is written off: see openSQL
+	with   *Settlement      // of another line, which the same items settle; it may have a further one
+	made   *settle.Decision // nil for a person's write-off
+	reason string           // the policy's
+}
+
+// Include lets the items of a carry settle another line too, whose own plan has the same amount.
+func (s *Settlement) Include(other *Settlement) {
+	other.with = s.with
+	s.with = other
+}
+
+// All returns the settlement, and those that it includes.
+func (s *Settlement) All() (all []*Settlement) {
+	for ; s != nil; s = s.with {
+		all = append(all, s)
+	}
+	return all
+}
+
+// Settles reports whether the settlement is about a line, or includes one that is.
+func (s *Settlement) Settles(line *Stored) bool {
+	return slices.ContainsFunc(s.All(), func(part *Settlement) bool { return part.line.ID == line.ID })
 }
 
 // carriedItem is enqueued once, or once for each event that a meter counts.
@@ -94,9 +116,13 @@ func PlanPreviewed(ctx context.Context, c *scope.Config, s *Stored, preview sett
 	plan.OwnCost = Cost(preview.OwnCost)
 	plan.NewCost = Cost(preview.NewCost)
 	plan.Warning = strings.Join(preview.Warnings, "; ")
-	plan.onto = &open.Quote.Line
 	plan.until = open.Closes
-	unsendable, err := makeItems(ctx, c, plan, now)
+	plan.made = &settle.Decision{Carried: plan.Amount, Dated: preview.Apart, Apart: !preview.Apart.IsZero()}
+	if plan.OwnCost.Currency != "" && plan.OwnCost.Currency == plan.NewCost.Currency {
+		plan.made.OwnCost = plan.OwnCost.Amount
+		plan.made.Onto = &open.Quote.Line
+	}
+	unsendable, err := makeItems(ctx, c, plan, cmp.Or(preview.Apart, now))
 	plan.Refused = unsendable.Obstacle().Why
 	return plan, err
 }
@@ -104,12 +130,14 @@ func PlanPreviewed(ctx context.Context, c *scope.Config, s *Stored, preview sett
 // PlanDecision returns the settlement for a decision of the policy, or why its items can't be made. open may be nil
 // if nothing is carried.
 func PlanDecision(ctx context.Context, c *scope.Config, s *Stored, made settle.Decision, v settle.Verdict,
-	open *settle.Opening, now time.Time,
+	p settle.Policy, open *settle.Opening, now time.Time,
 ) (*Settlement, settle.Unsendable, error) {
 	plan := newSettlement(s)
 	plan.Amount = made.Carried
 	plan.byHand = made.Amends.IsPositive()
+	plan.made = &made
 	if made.Carried.IsZero() {
+		plan.reason = reason(plan, v, made, p)
 		return plan, settle.Unsendable{}, nil
 	}
 	plan.until = open.Closes
@@ -118,6 +146,7 @@ func PlanDecision(ctx context.Context, c *scope.Config, s *Stored, made settle.D
 	}
 	plan.OwnCost = Cost{Amount: v.OwnCost, Currency: open.Quote.Currency}
 	plan.NewCost = Cost{Amount: v.NewCost, Currency: open.Quote.Currency}
+	plan.reason = reason(plan, v, made, p)
 	unsendable, err := makeItems(ctx, c, plan, cmp.Or(made.Dated, now))
 	return plan, unsendable, err
 }

@@ -42,6 +42,7 @@ type Facts struct {
 	Swallowed decimal.Decimal `json:"Swallowed,omitzero"`  // see settle.Invoiced
 	Dividing  bool            `json:"Dividing,omitempty"`  // a window across a bound is about to be divided
 	Rounded   bool            `json:"Rounded,omitempty"`   // the line may have a fraction that it doesn't show
+	Waited    bool            `json:"Waited,omitempty"`    // weir has kept an item waiting that the line lacks
 	Shares    []Share         `json:"Shares,omitempty"`    // see Result.uncarried
 	Gap       settle.Gap      `json:"Gap,omitzero"`        // of a line, only CarriedIn, and Peak if it lacks timely usage
 	Missed    feeds.Span      `json:"Missed,omitzero"`     // when the usage was that a line may have missed
@@ -100,6 +101,7 @@ type LineFacts struct {
 	Bare         bool            `json:"Bare,omitempty"`
 	Void         bool            `json:"Void,omitempty"`
 	Forgiven     bool            `json:"Forgiven,omitempty"`
+	Costless     bool            `json:"Costless,omitempty"`
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.

@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -59,6 +60,33 @@ func fate(it *ledger.Entry, l *feeds.Line) group {
 		return group{code: JustBefore, draft: true}
 	}
 	return group{}
+}
+
+const (
+	// longWait is more than an item needs to be sent, unless weir holds it or can't send at all.
+	longWait = 10 * time.Minute
+	// young is an age at which every provider takes an item.
+	young = 30 * 24 * time.Hour
+)
+
+// hasWaited reports whether weir had an item long before the provider got it, or until it was too old.
+func hasWaited(it *ledger.Entry) bool {
+	if expired(it) {
+		return it.InsertedAt.Sub(it.At) < young
+	}
+	return it.Accepted.Sub(ledger.Later(it.InsertedAt, it.At)) > longWait
+}
+
+// Itemized reports whether the line's causes tell of each item whether the line has it.
+func (r *Result) Itemized() bool {
+	vague := func(c Cause) bool { return c.Possible || c.Code == LessAtProvider || c.Code == MoreAtProvider }
+	return r.Status != NotCompared && !slices.ContainsFunc(r.Causes, vague)
+}
+
+// Misses reports whether an Itemized line lacks an item of its period.
+func (r *Result) Misses(it *ledger.Entry) bool {
+	g := fate(it, (*feeds.Line)(&r.Facts.Line))
+	return g.sure || g.code != "" && r.HasCause(g.code)
 }
 
 // TotalOf returns all that an entry stands for. Only a level needs its time, and keeping the latest values takes a search.

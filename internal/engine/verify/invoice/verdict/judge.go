@@ -86,6 +86,7 @@ func judge(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 	if explained {
 		t.Facts.Missed = cmp.Or(t.timeOf(causes), t.Facts.Missed)
 	}
+	t.Facts.Waited = t.Facts.Waited && !equal
 	t.foreign = len(t.cells) == 0
 	t.Facts.Divided = r.divided || t.Roundings > 0
 	for _, c := range t.Causes {

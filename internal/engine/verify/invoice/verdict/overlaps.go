@@ -29,7 +29,7 @@ func pair(a, b *Tally) {
 	b.sharedWith = append(b.sharedWith, a.Key())
 	// A revision or a removed price continues the same item.
 	sameItem := a.Subscription == b.Subscription && settle.MayMatch(a.Item, b.Item)
-	if sameItem || a.Unbillable || b.Unbillable {
+	if sameItem || a.Unbillable || b.Unbillable || !a.Collects() || !b.Collects() {
 		return
 	}
 	if cmp.Or(a.End.Compare(b.End), a.Start.Compare(b.Start), cmp.Compare(a.Key(), b.Key())) < 0 {

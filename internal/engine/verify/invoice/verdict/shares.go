@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -72,9 +74,28 @@ func (r *Result) uncarried() []Share {
 // CarryRef begins the subject_ref of the items that carry a line's usage. The number of the carry and that of the item follow.
 func (r *Result) CarryRef() string { return r.Customer + "/" + r.Invoice + "/" + r.Part() + "/" }
 
+// These may follow the number of a carry.
+const (
+	// AlsoFor precedes the CarryRef and the number of another line's carry, which the same items make.
+	AlsoFor = "/+"
+	// Apart marks items that are dated into another subscription's invoiced period, so that only one line bills them.
+	Apart = "/apart"
+)
+
+var carryNumbers = regexp.MustCompile(`/\d+(/\+.*|` + Apart + `)?/[^/]*$`)
+
+// CarrySource returns the CarryRef, without its last slash, with which the subject_ref of a carry begins.
+func CarrySource(it *ledger.Entry) string { return carryNumbers.ReplaceAllString(it.SubjectRef, "") }
+
+// isSparedFrom reports whether an item was dated into the line's period because the line takes no more usage.
+func (r *Result) isSparedFrom(it *ledger.Entry) bool {
+	return it.SubjectKind == ledger.Carry && r.Fixed.Before(it.InsertedAt) && strings.HasSuffix(path.Dir(it.SubjectRef), Apart)
+}
+
 // NoteCarry adds an item to what was carried of the line, if it is one of those. One that replaces such an item isn't.
 func (r *Result) NoteCarry(it *ledger.Entry) {
-	if rest, its := strings.CutPrefix(it.SubjectRef, r.CarryRef()); its && !strings.Contains(rest, "~") {
+	_, rest, its := strings.Cut(AlsoFor+it.SubjectRef, AlsoFor+r.CarryRef())
+	if its && !strings.Contains(rest, "~") {
 		var carry int
 		if _, err := fmt.Sscanf(rest, "%d/", &carry); err == nil {
 			r.CarriedByItems = r.CarriedByItems.Add(it.Value)

@@ -74,7 +74,7 @@ func (t *Tally) add(it *ledger.Entry) {
 		t.noteWithdrawn(it)
 	}
 	switch {
-	case StandsAlone(it), neverSent(it), t.leavesToNamesake(it), !it.At.Before(t.End.Add(t.Margin())):
+	case StandsAlone(it), neverSent(it), t.isSparedFrom(it), t.leavesToNamesake(it), !it.At.Before(t.End.Add(t.Margin())):
 		return
 	case it.At.Before(t.Start):
 		if !it.At.Before(t.from()) && !takenBack {
@@ -128,6 +128,7 @@ func (t *Tally) addAs(k class, it *ledger.Entry) {
 		if cause := t.groups[k.usage]; cause != nil {
 			cause.shares.add(it, t.formula, 1)
 			t.Facts.Missed = t.Facts.Missed.Including(it.At)
+			t.Facts.Waited = t.Facts.Waited || hasWaited(it)
 		}
 	}
 	t.offer(it)

@@ -33,6 +33,7 @@ func (r *Result) AddUnlined(it *ledger.Entry) {
 		c.add(it)
 		c.shares.add(it, r.Facts.Formula, 1)
 		r.offer(it)
+		r.Facts.Waited = r.Facts.Waited || hasWaited(it)
 	}
 }
 

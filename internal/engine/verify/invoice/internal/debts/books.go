@@ -48,3 +48,29 @@ func Read(ctx context.Context, c *scope.Config, saved *progress.Progress, of ver
 	}
 	return b, nil
 }
+
+// OpenFor returns the line that would bill a carry of a debt, or nil if the provider wasn't asked.
+func (b *Books) OpenFor(debt int) *settle.Opening {
+	if b.Open == nil {
+		return nil
+	}
+	return b.Open.For(&b.Debts[debt])
+}
+
+// Partners returns some examined lines, and the others that must be examined with them since they may share a carry.
+func (b *Books) Partners(some []*store.Stored) []*store.Stored {
+	if len(b.Open.Others) == 0 {
+		return some
+	}
+	var all []*store.Stored
+	for i := range b.Lines {
+		if s := &b.Lines[i]; s.Unsettled || s.Provisional || includes(some, s) {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func includes(lines []*store.Stored, s *store.Stored) bool {
+	return slices.ContainsFunc(lines, func(other *store.Stored) bool { return other.ID == s.ID })
+}

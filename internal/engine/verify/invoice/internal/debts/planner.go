@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
@@ -62,23 +63,28 @@ func credited(s *store.Stored, compared []verdict.Result) bool {
 
 // ExamineBooks gives an account its open line, and examines the debts of some lines that Refresh has compared.
 func (p *Planner) ExamineBooks(ctx context.Context, b *Books, some []*store.Stored, compared []verdict.Result) (err error) {
-	b.Open, err = p.openLine(ctx, some[0])
+	intended, err := periods.Intended(ctx, p.DB, p.Lane)
+	if err != nil {
+		return err
+	}
+	meant := func(subscriptions, prices [2]string) bool { return intended(some[0].Customer, subscriptions, prices) }
+	b.Open, err = p.openLine(ctx, some[0], meant)
 	if err != nil {
 		return err
 	}
 	for i := range b.Lines {
 		s := &b.Lines[i]
-		if !slices.ContainsFunc(some, func(asked *store.Stored) bool { return asked.ID == s.ID }) {
+		if !includes(some, s) {
 			continue
 		}
 		d := &b.Debts[i]
 		d.Credited = credited(s, compared)
-		if err := p.examine(ctx, s, d, b.Open); err != nil {
+		if err := p.examine(ctx, s, d, b.Open, meant); err != nil {
 			return err
 		}
 		mayCharge := s.Missed().IsPositive() || s.Carried.IsPositive()
 		if mayCharge && !b.Open.Obstacle.Refuses {
-			d.Findings.Surplus, err = p.HasSurplus(ctx, s, d.SurplusSince(b.Open))
+			d.Findings.Surplus, err = p.HasSurplus(ctx, s, d.SurplusSince(b.OpenFor(i)))
 			if err != nil {
 				return err
 			}
@@ -88,14 +94,17 @@ func (p *Planner) ExamineBooks(ctx context.Context, b *Books, some []*store.Stor
 }
 
 // examine gives a debt its own line, and the findings that only the provider and the other lines show.
-func (p *Planner) examine(ctx context.Context, s *store.Stored, d *settle.Debt, open *settle.Opening) error {
-	found, err := store.FindRival(ctx, p.Config, s, open.Subscription)
+func (p *Planner) examine(ctx context.Context, s *store.Stored, d *settle.Debt, open *settle.Opening, meant settle.Meant) error {
+	missed, err := p.missedItems(ctx, s)
 	if err != nil {
 		return err
 	}
-	d.Findings.RivalLine = found.Rival || open.HasRivalOf(d)
-	d.Findings.OwedElsewhere = found.Yields
-	d.Findings.Restored = found.Restored
+	if err := p.findRivals(ctx, s, d, missed, open, meant); err != nil {
+		return err
+	}
+	if err := p.findHold(ctx, d, missed); err != nil {
+		return err
+	}
 	d.Findings.DatabasesUncompared = p.Several() && s.Facts.Shared == nil
 	d.Findings.Item, err = p.pendingItem(ctx, s, d)
 	if err != nil {

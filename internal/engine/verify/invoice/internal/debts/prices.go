@@ -38,13 +38,23 @@ func (p *Planner) ownLine(ctx context.Context, s *store.Stored, d *settle.Debt) 
 }
 
 // openLine returns the line that would bill a line's usage now.
-func (p *Planner) openLine(ctx context.Context, s *store.Stored) (*settle.Opening, error) {
-	open, err := p.Opening(ctx, verdict.Account{Customer: s.Customer, Meter: s.Meter})
+func (p *Planner) openLine(ctx context.Context, s *store.Stored, meant settle.Meant) (*settle.Opening, error) {
+	open, err := p.Opening(ctx, verdict.Account{Customer: s.Customer, Meter: s.Meter}, meant)
 	if err != nil {
 		return nil, err
 	}
+	for _, line := range open.Lines() {
+		if err := p.quoteOpen(ctx, s, line); err != nil {
+			return nil, err
+		}
+	}
+	return &open, nil
+}
+
+// quoteOpen gives an open line of a line's account its price, and the quantity that it has reached.
+func (p *Planner) quoteOpen(ctx context.Context, s *store.Stored, open *settle.Opening) (err error) {
 	if open.Obstacle.Refuses {
-		return &open, nil
+		return nil
 	}
 	term := open.Term
 	term.Price = ""
@@ -52,14 +62,14 @@ func (p *Planner) openLine(ctx context.Context, s *store.Stored) (*settle.Openin
 		return reader.OpenLine(ctx, s.Customer, &term, p.Budget)
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	line := &open.Quote.Line
 	quantityMatters := len(line.Tiers) > 1 || !line.Allowance.IsZero()
 	providerShowsQuantity := term.Price == ""
 	startKnown := term.Price == open.Price // otherwise no event has told of the price yet
 	if !quantityMatters || providerShowsQuantity || !startKnown {
-		return &open, nil
+		return nil
 	}
 	// The line will bill at least what has arrived, with all corrections and carries that are under way.
 	_, err = p.EachEntry(ctx, open.Start, ledger.OfCustomers(s.Names()), func(it *ledger.Entry) {
@@ -68,5 +78,5 @@ func (p *Planner) openLine(ctx context.Context, s *store.Stored) (*settle.Openin
 			line.Quantity = line.Quantity.Add(verdict.UnitsOf(it, s.Facts.Formula))
 		}
 	})
-	return &open, err
+	return err
 }

@@ -74,13 +74,15 @@ type records struct {
 }
 
 // Opening returns the line that would bill an account's usage now, without its price.
-func (c *Surveyor) Opening(ctx context.Context, of verdict.Account) (settle.Opening, error) {
+func (c *Surveyor) Opening(ctx context.Context, of verdict.Account, meant settle.Meant) (settle.Opening, error) {
 	known, err := c.read(ctx, []string{of.Customer}, c.Now.Add(-store.Recent))
 	if err != nil {
 		return settle.Opening{}, err
 	}
 	known.namesakes = nil // a price on a deactivated meter bills no new usage
-	return known.survey(of).Opening(c.Now), nil
+	history := known.survey(of)
+	history.Meant = meant
+	return history.Opening(c.Now), nil
 }
 
 // read returns the records of some customers, with the lines that are unsettled or end at since or later.

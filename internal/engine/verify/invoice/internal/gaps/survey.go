@@ -296,7 +296,7 @@ func carriedFrom(e *ledger.Entry) string {
 	if e.SubjectKind != ledger.Carry {
 		return ""
 	}
-	return strings.TrimPrefix(path.Dir(path.Dir(e.SubjectRef)), path.Join(e.Customer, e.Meter)+"/")
+	return strings.TrimPrefix(verdict.CarrySource(e), path.Join(e.Customer, e.Meter)+"/")
 }
 
 // coverMisdated takes the corrections out of a gap that the next price's line already lists.

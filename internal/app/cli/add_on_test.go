@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// holdOverRenewal gives a customer a second price on the last evening of its period. Its usage since then is held
+// beyond the invoice. It returns the new item.
+func (d *invoicedDay) holdOverRenewal(record func(*invoicedDay, time.Duration, string, int), priceForm string) stripeObject {
+	d.configure("usage: {" + readmeMeters + "}")
+	sub := d.subscribe(0, "c", "flexible", "tokens")
+	record(d, time.Hour, "c", 1000)
+	d.sendAt(2 * time.Hour)
+	item := d.ask(21*time.Hour, http.MethodPost, "/v1/subscription_items", "subscription="+sub.ID+"&price="+d.price("tokens"))
+	if priceForm != "" {
+		price := d.ask(21*time.Hour, http.MethodPost, "/v1/prices", priceForm)
+		d.ask(26*time.Hour, http.MethodPost, "/v1/subscription_items/"+item.ID, "price="+price.ID)
+	}
+	record(d, 22*time.Hour, "c", 30000)
+	d.db.Exec(d.t, relistSQL)
+	d.work()
+	d.compareNow()
+	d.has("cus_c 1000", sentSQL)
+	return item
+}
+
+func (d *invoicedDay) sayBothAreMeant() {
+	answer := advised(d.need("payers.two_subscriptions", "30000 of tokens waits"), "`weir (usage settle .*?)`")
+	d.yes(append(strings.Fields(answer), "--reason", "an add-on")...).wants(exitOK, "dismissed")
+}
+
+// release lets relays send what they no longer hold, and settle it.
+func (d *invoicedDay) release() {
+	d.db.Exec(d.t, retrySQL)
+	d.work()
+	d.compareNow()
+	d.compareNow()
+}
+
+func TestSecondPriceIsAnsweredAfterARenewal(t *testing.T) {
+	pgtest.Long(t)
+	for name, record := range waysIn {
+		t.Run("an add-on with "+name, func(t *testing.T) {
+			d := newInvoicedDay(t, sandbox.Readings{})
+			d.holdOverRenewal(record, "")
+			d.sayBothAreMeant()
+			d.release()
+			d.asksNothing()
+			d.invoiced("c[{1000} {0}] c[{30000} {30000}]")
+		})
+	}
+	t.Run("a slip", func(t *testing.T) {
+		d := newInvoicedDay(t, sandbox.Readings{})
+		item := d.holdOverRenewal((*invoicedDay).enqueueTokens, "")
+		d.ask(time.Since(d.zero)-time.Minute, http.MethodDelete, "/v1/subscription_items/"+item.ID+"?proration_behavior=none", "")
+		d.release()
+		d.asksNothing()
+		d.invoiced("c[{1000} {0}] c[{30000}]")
+	})
+	t.Run("the add-on has become dearer", func(t *testing.T) {
+		d := newInvoicedDay(t, sandbox.Readings{})
+		d.holdOverRenewal((*invoicedDay).enqueueTokens, tokenPrice+"&unit_amount=2")
+		d.sayBothAreMeant()
+		d.release()
+		d.has("0", `SELECT sum(written_off)::text FROM weir.invoice_lines`)
+		d.run("invoices", "late").wants(exitFindings, "30000", "relays never write it off")
+	})
+}
+
+const tokenPrice = "currency=usd&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&" +
+	"recurring[meter]=mtr_test_tokens"
+
+func TestOnlyASubscriptionThatCollectsHoldsUsage(t *testing.T) {
+	pgtest.Long(t)
+	d := newFirstDay(t, readmeMeters)
+	post := func(at time.Duration, path, form string) stripeObject { return d.ask(at, http.MethodPost, path, form) }
+	d.sandbox.SetTime(d.zero.Add(-24 * 24 * time.Hour))
+	fee := post(-24*24*time.Hour, "/v1/prices", "currency=usd&unit_amount=500&product_data[name]=p&recurring[interval]=day")
+	old := map[string]stripeObject{}
+	for customer, age := range []time.Duration{24 * 24 * time.Hour, 2 * 24 * time.Hour} {
+		name := []string{"unpaid", "overdue"}[customer]
+		old[name] = post(-age, "/v1/subscriptions", "customer=cus_"+name+"&items[0][price]="+d.price("tokens")+"&items[1][price]="+fee.ID)
+		post(-age, "/v1/subscriptions/"+old[name].ID, "default_payment_method=pm_card_chargeCustomerFail")
+	}
+	post(0, "/v1/subscriptions", "customer=cus_free&items[0][price]="+post(0, "/v1/prices", tokenPrice+"&unit_amount=0").ID)
+	for name, form := range map[string]string{"voided": "pause_collection[behavior]=void", "ending": "cancel_at_period_end=true"} {
+		old[name] = d.subscribe(0, name, "flexible", "tokens")
+		post(0, "/v1/subscriptions/"+old[name].ID, form)
+	}
+	for _, name := range []string{"unpaid", "overdue", "free", "voided", "ending"} {
+		d.subscribe(2*time.Hour, name, "flexible", "tokens")
+		d.enqueueTokens(3*time.Hour, name, 730)
+	}
+	d.work()
+	d.has("cus_free 730, cus_unpaid 730, cus_voided 730", sentSQL)
+	d.need("payers.two_subscriptions", "cus_overdue", "cancel the one that is unpaid, "+old["overdue"].ID)
+
+	d.ask(time.Since(d.zero)-time.Minute, http.MethodDelete, "/v1/subscriptions/"+old["overdue"].ID, "")
+	d.release()
+	d.asksNothing()
+	d.has("cus_free 730, cus_overdue 730, cus_unpaid 730, cus_voided 730", sentSQL)
+	d.run("doctor").wants(exitOK, "cancel the unpaid one, "+old["unpaid"].ID, "that is ending, "+old["ending"].ID)
+}
