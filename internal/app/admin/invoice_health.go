@@ -104,15 +104,15 @@ var sharedFaults = map[verdict.Code]lineFault{
 	"dropped": {
 		what: "isn't billed, since a new price in classic billing mode has dropped it",
 		fix: "To have Stripe bill such usage, change prices in flexible billing mode, or at the end of a period. " +
-			carryOrWaive + "`usage.unbilled.dropped`" + toWaive,
+			carryOrWaive + "`usage.unbilled.dropped`" + toWaive + upToAmount,
 	},
 	lateUsage: {
 		what: "came too late for its invoice",
-		fix:  carryOrWaive + "`usage.unbilled.late`" + toWaive,
+		fix:  carryOrWaive + "`usage.unbilled.late`" + toWaive + upToAmount,
 	},
 	onVoid: {
 		what: "isn't billed, since its invoice is void, as after an upgrade whose payment was declined",
-		fix:  carryOrWaive + "`usage.unbilled.void`" + toWaive,
+		fix:  carryOrWaive + "`usage.unbilled.void`" + toWaive + upToAmount,
 	},
 	onDraft: {
 		what: "is on an invoice that remains a draft",
@@ -142,7 +142,8 @@ const (
 		"If you give up all such usage, set "
 	toWaive      = " to waive: relays then write off any amount, for each meter that has a limit for write-offs."
 	orByCustomer = " to waive or carry, or settle each customer that `weir invoices late` lists, " +
-		"as in `weir invoices write-off --waived %[1]s`."
+		"as in `weir invoices write-off --waived %[1]s`." + upToAmount
+	upToAmount = " To be asked only about more than 500 cents, set it to `waive up to 500`."
 )
 
 // wrongBill is the unsettled lines of one meter that have the same fault, and unless that is shared, one customer.

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/count"
 )
 
@@ -116,15 +117,15 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 		"is set besides usage.customers_from: keep one of them")
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
 		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, and late usage needs its window", c.Usage.KeepWindows)
-	choices := []string{"", "waive", "carry", "ask"}
 	unbilled := c.Usage.Unbilled
-	const noChoice = "%s: need waive, carry or ask"
-	wrong.Check(slices.Contains(choices, unbilled.Unprorated), "usage.unbilled.unprorated", noChoice, unbilled.Unprorated)
-	wrong.Check(slices.Contains(choices, unbilled.Uninvoiced), "usage.unbilled.uninvoiced", noChoice, unbilled.Uninvoiced)
-	waivable := map[string]string{"dropped": unbilled.Dropped, "late": unbilled.Late, "void": unbilled.Void, "draft": unbilled.Draft}
-	for cause, choice := range sorted.Map(waivable) {
-		known := slices.Contains([]string{"", "waive", "ask"}, choice)
-		wrong.Check(known, setting.Path("usage.unbilled."+cause), "%s: need waive or ask", choice)
+	choices := map[string]string{
+		"unprorated": unbilled.Unprorated, "uninvoiced": unbilled.Uninvoiced, "dropped": unbilled.Dropped,
+		"late": unbilled.Late, "void": unbilled.Void, "draft": unbilled.Draft,
+	}
+	for name, choice := range sorted.Map(choices) {
+		cause := settle.Cause(name)
+		wrong.Check(settle.Choice(choice).Suits(cause), setting.Path("usage.unbilled."+name), "%s: need %s",
+			choice, setting.Text(settle.ChoicesFor(cause)))
 	}
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		at := setting.Path("usage.meters." + name)

@@ -17,16 +17,6 @@ type Account struct {
 	Unbalanced bool
 }
 
-// Choice is what a seller wants for all unbilled usage of one cause.
-type Choice string
-
-// The choices. Without one, the remainder of a bill is written off within the limit, and a person is asked about more.
-const (
-	Waive Choice = "waive" // write off what the cause doesn't let a line take, whatever the limit is
-	Carry Choice = "carry" // carry it like late usage; only for Unprorated and Uninvoiced
-	Ask   Choice = "ask"   // ask a person, however little it is, unless it is free
-)
-
 // Policy is what may be decided without a person.
 type Policy struct {
 	Carry bool // the setting carry_forward
@@ -36,9 +26,6 @@ type Policy struct {
 	Limit   decimal.NullDecimal
 	Choices map[Cause]Choice // by Rule.Choice
 }
-
-// ChoiceFor returns the seller's choice for the usage of a cause, or "".
-func (p Policy) ChoiceFor(c Cause) Choice { return p.Choices[c.Rule().Choice] }
 
 // State is what becomes of the undecided part of a debt.
 type State int

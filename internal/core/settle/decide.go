@@ -422,7 +422,7 @@ func (s *settlement) mayWriteOff() bool {
 	case Waive:
 		return true
 	default:
-		return s.withinLimit()
+		return s.withinLimit() || s.withinAmount()
 	}
 }
 

@@ -27,6 +27,7 @@
 //	obstacle.go  all else that speaks against a carry
 //	surplus.go   usage that the application may have reported again itself
 //	decide.go    the policy, in four steps; preview.go is the same for a person
+//	choice.go    the seller's standing answer for a cause
 //	shared.go    a carry that two prices would bill
 //	remainder.go what the limit for write-offs covers
 //	bound.go     how much of a debt is free, and how much the open line may bill

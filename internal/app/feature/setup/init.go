@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
 func initCommand() *kit.Command {
@@ -98,18 +99,16 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 var quantity = regexp.MustCompile(`^(\d+(\.\d+)?)?$`)
 
 func check(a propose.Answers) error {
-	choices := []string{"", "waive", "carry", "ask"}
-	uncarried := []string{"", "waive", "ask"}
 	expireAfter, noDuration := units.ParseDuration(cmp.Or(a.ExpireAfter, "0"))
 	switch {
 	case noDuration != nil || expireAfter != 0 && expireAfter < time.Minute:
 		return action.Inputf("--expire-after: write a duration of 1m or more, such as 8h, or 0")
 	case a.Key+a.ExpireAfter != "" && (a.Aggregate != "time_weighted" || a.Until != ""):
 		return action.Inputf("--key and --expire-after are for readings: use --aggregate time_weighted, without --until")
-	case !slices.Contains(choices, a.Unprorated), !slices.Contains(choices, a.Uninvoiced):
-		return action.Inputf("--unprorated and --uninvoiced: write waive, carry or ask")
-	case !slices.Contains(uncarried, a.Dropped), !slices.Contains(uncarried, a.Void):
-		return action.Inputf("--dropped and --void: write waive or ask")
+	case !settle.Choice(a.Unprorated).Suits(settle.Unprorated), !settle.Choice(a.Uninvoiced).Suits(settle.Uninvoiced):
+		return action.Inputf("--unprorated and --uninvoiced: write %s", settle.ChoicesFor(settle.Unprorated))
+	case !settle.Choice(a.Dropped).Suits(settle.Dropped), !settle.Choice(a.Void).Suits(settle.Voided):
+		return action.Inputf("--dropped and --void: write %s", settle.ChoicesFor(settle.Dropped))
 	case !slices.Contains([]string{"", "yes", "no"}, a.OldJob):
 		return action.Inputf("--old-job: write yes or no")
 	case !slices.Contains([]string{"", "sum", "max", "last", "time_weighted"}, a.Aggregate):

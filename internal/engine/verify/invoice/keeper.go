@@ -41,7 +41,7 @@ type Keeper struct {
 	// WriteOffUpTo is as in scope.Config.
 	WriteOffUpTo map[string]decimal.Decimal
 	// Unprorated and Uninvoiced say what the standing policy does with usage that a change without proration, or a
-	// cancellation without an invoice, has left unbilled: "waive", "carry" or "ask". "": it asks, except about a
+	// cancellation without an invoice, has left unbilled: see settle.Choice. "": it asks, except about a
 	// late remainder within its limit.
 	Unprorated, Uninvoiced string
 	// These are the same, without "carry", for usage that a classic change of price has dropped or that came late, if no

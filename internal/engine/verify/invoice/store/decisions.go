@@ -143,8 +143,13 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 	}
 	if v.Reversed == "" && !made.WrittenOff.Equal(made.Free.Add(v.Elsewhere)) {
 		setting := "write_off_up_to is " + p.Limit.Decimal.String()
-		if cause := plan.line.Debt().Cause; p.ChoiceFor(cause) == settle.Waive {
-			setting = "usage.unbilled." + string(cause.Rule().Choice) + " is waive"
+		cause := plan.line.Debt().Cause.Rule().Choice
+		switch choice := p.Choices[cause]; choice {
+		case "", settle.Carry:
+		case settle.Waive:
+			setting = "usage.unbilled." + string(cause) + " is waive"
+		default:
+			setting += ", usage.unbilled." + string(cause) + " is " + string(choice)
 		}
 		waiver := setting + ", and " + shortfall
 		if v.Why() != "" {
