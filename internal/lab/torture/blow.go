@@ -45,6 +45,9 @@ func drawBlow(seed uint64, o Options) *Plan {
 	}
 	minor := func() Strike { return p.strike(r, pick(r, minorStrikes...)) }
 	p.Tracks = [][]Strike{append(append([]Strike{minor(), minor()}, middle...), minor())}
+	if b.kind == "none" {
+		p.Tracks[0] = append([]Strike{p.strike(r, meterGoesAway)}, p.Tracks[0]...)
+	}
 	return p
 }
 

@@ -65,6 +65,9 @@
 // close to their defaults, producers use the manual's statements, and Postgres and the provider share a clock that
 // leaps by days.
 //
+// A seed without a blow begins with a meter that is deactivated while its rows overflow. Once the operator has followed
+// weir's advice, each of them must be billed once.
+//
 // # What is checked
 //
 // Package judge, which shares no code with weir, checks README's promises in every run. If records make no progress,

@@ -56,6 +56,9 @@ func newProvider(p *Plan, now func() time.Time) (*provider, error) {
 	for _, name := range meters {
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
 	}
+	if p.Blow != "" {
+		config.Meters = append(config.Meters, sandbox.Meter{EventName: fleetingMeter})
+	}
 	// The shortest times that the policy allows for: whatever is repeated later is billed twice.
 	config.UniquenessWindow = p.Horizon + 2*lease
 	if p.Blow != "" || p.BadDay != nil {

@@ -58,13 +58,17 @@ func (r *relay) configure(lane laneConfig) error {
 // yaml returns a configuration with two ways to the database, and with caller's key for the provider.
 func (w *world) yaml(url, replicationURL, listen string, caller int, lane laneConfig) string {
 	p := w.plan
+	home := ""
+	if p.Live {
+		home = "home: production\n"
+	}
 	if p.Blow != "" {
-		return w.blowYAML(url, replicationURL, listen, caller)
+		return home + w.blowYAML(url, replicationURL, listen, caller)
 	}
 	if p.BadDay != nil {
-		return w.badDayYAML(url, replicationURL, listen, caller) + p.usageYAML()
+		return home + w.badDayYAML(url, replicationURL, listen, caller) + p.usageYAML()
 	}
-	return fmt.Sprintf(`database:
+	return home + fmt.Sprintf(`database:
   url: %s
   replication_url: %s
 replication:

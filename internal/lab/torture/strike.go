@@ -94,6 +94,7 @@ func (w *world) strike(ctx context.Context, s Strike) error {
 
 		// These belong to plans with a blow.
 		"freeze-long":  func() error { return w.freezeLong(r, time.Duration(s.N)*longLease/3200) },
+		meterGoesAway:  func() error { return w.loseMeter(ctx, s) },
 		"cut-all":      func() error { return cut(ctx, w.front, s.For) },
 		"storm":        func() error { return w.storm(ctx, s) },
 		"slow-answers": func() error { return w.slowAnswers(ctx) },
