@@ -9,7 +9,8 @@ import (
 // the sums clear the item (T13), or it was meant for the stream, and is handed back or quarantined before any attempt
 // (T3, T6).
 //
-// A lost history may have chosen a route for an item that has none here. Age.LostRoute says what becomes of it.
+// A lost history may have chosen a route for an item that has none here, or freed one whose first claim is unsettled here.
+// The next claim leaves either without a route, and Age.LostRoute says what becomes of it.
 
 // Route is the way by which an item goes to its provider.
 type Route uint8

@@ -325,11 +325,11 @@ func TestLostRoutesAreClearedBySums(t *testing.T) {
 	use(t, promoted, "quiet", 3, "cus_quiet", "tokens", "1", lost)
 	use(t, promoted, "fraction", 1, "cus_fraction", "tokens", "0.5", lost)
 
-	eventually(t, promoted, map[machine.State]int{machine.Accepted: 68, machine.Uncertain: 20})
+	eventually(t, promoted, map[machine.State]int{machine.Accepted: 88})
 	box.streamed(88)
 	rows, err := promoted.Query(t.Context(), `
 SELECT DISTINCT regexp_replace(subject_ref, '\d', '', 'g') || ' ' || split_part(last_error, ':', 1)
-  FROM weir.items WHERE state = 'uncertain' OR subject_ref = 'fraction1' AND id IN (SELECT id FROM weir.deliveries WHERE cleared_at IS NOT NULL)
+  FROM weir.items WHERE starts_with(last_error, 'already_counted') OR subject_ref = 'fraction1' AND id IN (SELECT id FROM weir.deliveries WHERE cleared_at IS NOT NULL)
  ORDER BY 1`)
 	var held []string
 	var one string
@@ -382,7 +382,7 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 	pool.Reset()
 	pgtest.Eventually(t, time.Minute, func() bool { return r.home.LostUntil().After(lost) })
 	use(t, pool, "again", 10, "cus_again", "tokens", "1", lost)
-	eventually(t, pool, map[machine.State]int{machine.Accepted: 60, machine.Uncertain: 10})
+	eventually(t, pool, map[machine.State]int{machine.Accepted: 70})
 	box.streamed(70)
 }
 

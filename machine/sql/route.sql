@@ -2,7 +2,14 @@
 -- row in weir.outbox.
 
 -- part: note_route when routes
-       streamed = coalesce(d.streamed, :new_route),
+       streamed = coalesce(:stored_route, :new_route),
+
+-- part: stored_route
+d.streamed
+
+-- part: stored_route when lost_routes
+-- The lost history may have handed a first claim for the stream back, and then sent the item as a single call.
+CASE WHEN NOT (d.streamed AND d.state = 'leased' AND d.attempts = 1 AND :route_may_be_lost) THEN d.streamed END
 
 -- part: new_route
 :chosen_route

@@ -52,10 +52,14 @@ type Clearer interface {
 // Cleared is the result of Clear.
 type Cleared struct {
 	Cleared   int // items that are due now
+	Credited  int // items that are accepted unsent, since the provider's sum has their amount
 	Uncertain int // items that wait for a person now
 	// Again is when to call Clear again, since old items remain. It is zero if none does.
 	Again time.Duration
 }
+
+// Changed returns how many items were decided.
+func (c Cleared) Changed() int { return c.Cleared + c.Credited + c.Uncertain }
 
 // Other is another database that bills to the same account.
 type Other struct {

@@ -45,7 +45,7 @@ func (k *Keeper) clearing(first time.Duration) job.Job {
 				return job.ErrNotDue
 			}
 			done, err = k.clear(ctx)
-			if err != nil || done.Cleared+done.Uncertain == 0 {
+			if err != nil || done.Changed() == 0 {
 				_ = wait.For(ctx, time.Second)
 			}
 			return job.Reported(err)
@@ -74,7 +74,7 @@ func (k *Keeper) clear(ctx context.Context) (sums.Cleared, error) {
 		return sums.Cleared{Again: time.Second}, nil
 	}
 	done, err := k.sums.Clear(ctx, store, k.ageIn(store.Home()))
-	if done.Cleared+done.Uncertain > 0 {
+	if done.Changed() > 0 {
 		k.lane.Sweep()
 	}
 	logCleared(k.lane.Log, done)
@@ -85,6 +85,9 @@ func (k *Keeper) clear(ctx context.Context) (sums.Cleared, error) {
 func logCleared(log *slog.Logger, done sums.Cleared) {
 	if done.Cleared > 0 {
 		log.Info("the provider doesn't have these old items; sending them", "items", done.Cleared)
+	}
+	if done.Credited > 0 {
+		log.Info("the provider's sums have the amount of these items from before the failover; not sending them", "items", done.Credited)
 	}
 	if done.Uncertain > 0 {
 		log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor",

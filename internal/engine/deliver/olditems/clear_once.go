@@ -31,7 +31,7 @@ func (k *Keeper) ClearShared(ctx context.Context) {
 	for ctx.Err() == nil {
 		done, err := k.sums.ClearShared(ctx, store, age)
 		logCleared(k.lane.Log, done)
-		if err != nil || done.Cleared+done.Uncertain == 0 {
+		if err != nil || done.Changed() == 0 {
 			return
 		}
 	}
@@ -56,7 +56,7 @@ func (k *Keeper) ClearNow(ctx context.Context) (changed int, err error) {
 	}
 	for {
 		done, err := k.clear(ctx)
-		changed += done.Cleared + done.Uncertain
+		changed += done.Changed()
 		switch {
 		case err != nil:
 			return changed, fmt.Errorf("old items wait for the next run: %w", err)

@@ -69,7 +69,7 @@ func (k *Keeper) clearOthers(ctx context.Context) (again time.Duration) {
 			failure, again = cmp.Or(failure, fanout.Wrap(d.Label, err)), min(again, othersRetry)
 		case done.Again == 0:
 			delete(o.clearing, d.Label)
-		case done.Cleared+done.Uncertain == 0:
+		case done.Changed() == 0:
 			again = min(again, max(done.Again, time.Second))
 		default:
 			again = min(again, done.Again)

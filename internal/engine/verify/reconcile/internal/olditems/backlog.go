@@ -31,7 +31,11 @@ type oldBucket struct {
 	leased  bool                    // one of the old items is; likewise
 
 	unrouted []unroutedItem // those of the old items that are young, but have lost their routes
+	divided  bool           // it has accepted items that the sums have cleared or credited; only account sets it
 }
+
+// isUnrouted reports whether all its old items have only lost their routes.
+func (b *oldBucket) isUnrouted() bool { return len(b.unrouted) == len(b.ids) }
 
 // unroutedItem is an item for which machine.Age.LostRoute holds.
 type unroutedItem struct {
@@ -195,6 +199,7 @@ func accountItem(d *lane.Shard, b *oldBucket, e *ledger.Entry, age machine.Age) 
 	accepted := e.State == machine.Accepted
 	counted := accepted && e.Accepted.Before(d.Limit)
 	event := lane.EventOf(e)
+	b.divided = b.divided || accepted && (e.Route == machine.NoRoute || e.ClearedAt.After(age.LostUntil))
 	switch exposed, unrouted := exposure(d, e, age); {
 	case !exposed.IsZero() && d.Label == d.Config.Label:
 		b.add(e, exposed, unrouted)

@@ -91,7 +91,10 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	}
 	var refused apart.RowErrors
 	if done.Cleared, err = apply(ctx, store, age, store.Clear, c.clear); refused.Keep(err) == nil {
-		done.Uncertain, err = apply(ctx, store, age, store.Distrust, c.distrust)
+		done.Credited, err = apply(ctx, store, age, store.Credit, c.credit)
+		if refused.Keep(err) == nil {
+			done.Uncertain, err = apply(ctx, store, age, store.Distrust, c.distrust)
+		}
 	}
 	if refused.Keep(err) != nil {
 		return done, r.clearing.waste(err)

@@ -24,8 +24,8 @@ type clearance struct {
 	found    backlog // all buckets with old items
 	old      backlog // the buckets that aren't decided yet
 
-	clear, distrust []machine.Finding
-	starved         bool // buckets wait for the allowance
+	clear, credit, distrust []machine.Finding
+	starved                 bool // buckets wait for the allowance
 }
 
 const (
@@ -103,20 +103,12 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 			case found.Verdict == proof.NotCounted:
 				cleared.IDs = append(cleared.IDs, b.ids...)
 				delete(c.old, k)
-			case found.Verdict == proof.Counted:
+			case b.isUnrouted() && found.Surplus.IsPositive() && (!b.Moving || rested >= mostRests):
+				cleared.IDs = append(cleared.IDs, c.makeUp(k, b, a.Meter.Formula, found)...)
+			case found.Verdict == proof.Counted && !b.isUnrouted():
 				c.leave(k, b, machine.CodeAlreadyCounted, lane.Describe(k)+": "+found.Why)
-			case found.Later && rested < mostRests:
+			case (found.Later || b.isUnrouted()) && rested < mostRests:
 				c.clearing.rests[k] = rest{c.Now.Add(max(c.Config.Grace, time.Second)<<rested + time.Second), rested + 1, 0}
-			case found.Lacks.IsPositive() && len(b.unrouted) == len(b.ids):
-				var lacking []int64
-				lacking, b.ids = b.divide(a.Meter.Formula, found.Lacks)
-				cleared.IDs = append(cleared.IDs, lacking...)
-				if len(lacking) > 0 && len(b.ids) > 0 && rested < mostRests { // the provider may take some for repeats
-					c.old[k].ids = b.ids
-					c.clearing.rests[k] = rest{until: c.Now.Add(c.Config.Grace + time.Second), times: rested}
-					continue
-				}
-				c.leave(k, b, machine.CodeAlreadyCounted, lane.Describe(k)+": "+found.Why)
 			default:
 				c.leave(k, b, machine.CodeUnverified, lane.Describe(k)+": "+found.Why)
 			}
@@ -125,6 +117,21 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 	slices.Sort(cleared.IDs)
 	c.clear = append(c.clear, cleared)
 	return nil
+}
+
+// makeUp decides a bucket whose sum may have some of its unrouted items. It returns those that make up what the sum lacks.
+// The others are credited once those are counted, since the provider may take some for repeats.
+func (c *clearance) makeUp(k lane.Key, b *oldBucket, formula ledger.Formula, found proof.OldFinding) (lacking []int64) {
+	lacking, counted := b.divide(formula, found.Surplus)
+	if len(lacking) > 0 && len(counted) > 0 {
+		c.old[k].ids = counted
+		c.clearing.rests[k] = rest{until: c.Now.Add(c.Config.Grace + time.Second), times: c.clearing.rests[k].times}
+		return lacking
+	}
+	cause := machine.Cause{Code: machine.CodeAlreadyCounted, Detail: lane.Describe(k) + ": " + found.Why}
+	c.credit = append(c.credit, machine.Finding{IDs: counted, At: c.Now, Exposed: b.exposed, Cause: cause})
+	delete(c.old, k)
+	return lacking
 }
 
 // refusedRest is how long the bucket of an item rests whose row the database has refused to change.

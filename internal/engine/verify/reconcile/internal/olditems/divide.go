@@ -10,21 +10,35 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
-// An hour's sum has some of its unrouted items, and nothing says which. A lost history has sent the older ones, except
-// for a few that were in flight. If it has sent others instead, the hour still isn't billed more than weir has of it.
+// An hour's sum has a surplus: some of its unrouted items, or usage that the database has lost, and nothing says which. A
+// lost history has sent the older items, except for a few that were in flight. If it has sent others instead, the hour
+// still isn't billed more than was used.
 
-// divide returns new items that make up what the sum lacks, or else as much of it as fits, and the other items.
-func (b *oldBucket) divide(formula ledger.Formula, lacks decimal.Decimal) (lacking, counted []int64) {
+// divide returns the items to send, and those that count as a part of the surplus.
+//
+// It sends new items that make up what the sum lacks. If none do, the rest of the surplus is usage that the database has
+// lost: so it keeps back the largest amount that can be in the surplus. That no longer follows once the hour was divided,
+// and it then sends as much as fits.
+func (b *oldBucket) divide(formula ledger.Formula, excess decimal.Decimal) (lacking, counted []int64) {
 	slices.SortFunc(b.unrouted, func(x, y unroutedItem) int { return cmp.Or(y.at.Compare(x.at), cmp.Compare(y.id, x.id)) })
-	want := decimal.Min(lacks, largestSum).IntPart()
-	weights := make([]int64, len(b.unrouted))
+	weights, places := make([]int64, len(b.unrouted)), make([]int, len(b.unrouted))
+	var total decimal.Decimal
 	for i, it := range b.unrouted {
-		weights[i] = 1
-		if formula != ledger.Count {
-			weights[i] = decimal.Min(it.value, largestSum.Add(largestSum)).IntPart()
+		weight := it.value
+		if formula == ledger.Count {
+			weight = decimal.New(1, 0)
+		}
+		total = total.Add(weight)
+		weights[i] = decimal.Min(weight, largestSum.Add(largestSum)).IntPart()
+		places[i] = i
+	}
+	want := decimal.Min(total.Sub(excess), largestSum).IntPart()
+	spared := surplus(weights, want)
+	if spared == nil && want > 0 && !b.divided && total.LessThanOrEqual(largestSum) {
+		if most, _, searchedAll := addUpTo(weights, places, excess.Ceil().IntPart()); searchedAll {
+			spared, want = most, total.IntPart()
 		}
 	}
-	spared := surplus(weights, want)
 	for i, it := range b.unrouted {
 		if spared[i] || weights[i] > want {
 			counted = append(counted, it.id)
@@ -59,32 +73,33 @@ func surplus(weights []int64, want int64) map[int]bool {
 			continue
 		}
 		tries++
-		if places, found := addUpTo(weights, candidates[max(0, len(candidates)-mostHoles):], sum-want); found {
+		if places, reached, _ := addUpTo(weights, candidates[max(0, len(candidates)-mostHoles):], sum-want); reached == sum-want {
 			return places
 		}
 	}
 	return nil
 }
 
-// addUpTo returns some of the places whose weights add up to want, the last ones by preference.
-func addUpTo(weights []int64, places []int, want int64) (map[int]bool, bool) {
+// addUpTo returns some of the places whose weights add up to want or as little less as it finds, the last ones by
+// preference. isBest reports that no others come nearer.
+func addUpTo(weights []int64, places []int, want int64) (taken map[int]bool, reached int64, isBest bool) {
 	reachedBy := map[int64]int{0: -1}
+	isBest = true
 	for _, place := range slices.Backward(places) {
-		if _, found := reachedBy[want]; found || len(reachedBy) > mostSums {
+		if reached == want || len(reachedBy) > mostSums {
+			isBest = reached == want
 			break
 		}
 		for _, sum := range slices.Collect(maps.Keys(reachedBy)) {
 			if _, known := reachedBy[sum+weights[place]]; !known && sum+weights[place] <= want {
 				reachedBy[sum+weights[place]] = place
+				reached = max(reached, sum+weights[place])
 			}
 		}
 	}
-	if _, found := reachedBy[want]; !found {
-		return nil, false
+	taken = map[int]bool{}
+	for left := reached; left > 0; left -= weights[reachedBy[left]] {
+		taken[reachedBy[left]] = true
 	}
-	taken := map[int]bool{}
-	for ; want > 0; want -= weights[reachedBy[want]] {
-		taken[reachedBy[want]] = true
-	}
-	return taken, true
+	return taken, reached, isBest
 }

@@ -27,8 +27,9 @@ type OldFinding struct {
 	Finding
 	// Later reports that the sum may tell once weir's other items of the hour have arrived.
 	Later bool
-	// Lacks is how much of the old items the sum lacks, if it has a part of them, and nothing else is undecided.
-	Lacks decimal.Decimal
+	// Surplus is how much more the sum has than it surely contains, if each open and old item can only raise it. The old
+	// items that have arrived add up to no more.
+	Surplus decimal.Decimal
 }
 
 // Judge returns whether the old items have arrived.
@@ -37,6 +38,14 @@ func (h OldHour) Judge(formula ledger.Formula, found decimal.Decimal) OldFinding
 		return h.judgeLevel(formula, found)
 	}
 	s := h.weigh(formula, found)
+	result := h.judgeSum(s)
+	if s.rising && !h.Cancels && s.surplus.IsPositive() {
+		result.Surplus = s.surplus
+	}
+	return result
+}
+
+func (h OldHour) judgeSum(s oldSums) OldFinding {
 	why := fmt.Sprintf("the provider has %s, and weir has sent %s", s.found, s.expected)
 	switch {
 	case h.awaitsCancel():
@@ -50,11 +59,7 @@ func (h OldHour) Judge(formula ledger.Formula, found decimal.Decimal) OldFinding
 	case s.rising && s.surplus.IsPositive() && s.old.n == 1:
 		why += "; if a copy of the database has sent a part of it, recover it as accepted, and the rest shows as a drift"
 	}
-	partial := OldFinding{Finding: Finding{Verdict: CannotTell, Why: why}}
-	if s.rising && s.open.n == 0 && s.surplus.IsPositive() && s.surplus.LessThan(s.old.sum) {
-		partial.Lacks = s.old.sum.Sub(s.surplus)
-	}
-	return partial
+	return OldFinding{Finding: Finding{Verdict: CannotTell, Why: why}}
 }
 
 // judgeLevel is for a meter that keeps one event. An old one that it hides can't change the bill by arriving again.
