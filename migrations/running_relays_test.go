@@ -201,7 +201,7 @@ func TestRollbackWaitsForRelaysAndStreamedItems(t *testing.T) {
 	db := pgtest.Migrated(t)
 	me := join(t, db)
 	refusedFor(t, migrations.Down(t.Context(), db.URL()), "new (version 1.0.0)")
-	succeeds(t, home.Leave(t.Context(), db.Pool(), me))
+	succeeds(t, home.Leave(t.Context(), db.Pool(), me, ""))
 
 	db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)

@@ -166,12 +166,12 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room c
 		got.ahead = max(0, firsts(got.items)-room.Items)
 	}
 	got.probe = room.Probe
+	if !c.home.Claimed(got.items) {
+		got = claimed{lease: got.lease, more: true}
+	}
 	if len(got.items) > 0 {
 		c.progress.claimed.set(time.Now())
 		c.sieving.claimed(got.items)
-		if last := &got.items[len(got.items)-1]; last.Route != machine.NoRoute {
-			c.home.Claimed(last)
-		}
 		c.foundRuns = len(got.items) >= 2*firsts(got.items)
 	} else if room.Probe {
 		c.flow.CancelProbe()

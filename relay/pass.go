@@ -72,6 +72,9 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	if c.items, err = store.SweepApart(ctx, l.claimant(), n); err != nil {
 		return PassResult{}, err
 	}
+	if !l.home.Claimed(c.items) {
+		return PassResult{}, nil
+	}
 	l.sender.send(ctx, c)
 	// The items may have been sent, so their outcomes are written even if ctx has ended.
 	ctx = context.WithoutCancel(ctx)

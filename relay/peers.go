@@ -60,6 +60,7 @@ func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) 
 }
 
 func (h presenceHost) Saw(me home.Relay, others []home.Relay) {
+	h.relay.home.Saw(others)
 	for _, l := range h.relay.lanes {
 		l.turn.Saw(me, others)
 	}
@@ -89,6 +90,8 @@ func (h presenceHost) Reported(err error) {
 }
 
 func (h presenceHost) ScopesChanged() { h.relay.due.Sweep(due.RelaysChanged) }
+
+func (h presenceHost) ClaimedIn() string { return h.relay.home.ClaimedIn() }
 
 // waits returns why the lane's items wait, and what to do, or "" if they don't.
 func (l *lane) waits() string {

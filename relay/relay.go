@@ -70,6 +70,7 @@ func New(c Config) (*Relay, error) {
 	}
 	r.home = newHomeWatch(c, r.store)
 	r.peers = newPresence(r)
+	r.home.StartedAt = r.peers.Self().StartedAt
 	r.lifeline = newLifeline(c)
 	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}

@@ -87,6 +87,11 @@ func (c *claimer) standBy(ctx context.Context) {
 	}
 	for c.turn.StandsBy() && ctx.Err() == nil {
 		c.standAside()
+		if store := c.home.Current(); store != nil { // the sender may have changed in a failover
+			if err := c.freeLostClaims(ctx, store); err != nil {
+				c.log.Debug("the items of a lost claim still wait", "error", err)
+			}
+		}
 		if c.due.Discard() {
 			c.turn.SawItems()
 		}

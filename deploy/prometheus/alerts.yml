@@ -27,7 +27,7 @@ groups:
           unless on (database) weir_problems{code="paused.deadline", level="fail"}
 
       - record: weir:lane:awaiting_sums
-        # After a failover, a few items wait for Stripe's sums, for up to two hours. The lane's age then says nothing, so
+        # After lost commits, a few items wait for Stripe's sums, for up to two hours. The lane's age then says nothing, so
         # relays tell whether other items are late, the sums can't be read, or an invoice is near.
         expr: |
           max by (database, exporter) (weir_oldest_open_age_seconds) < 3 * 3600

@@ -10,10 +10,11 @@ import (
 // failoverEchoes is how long after a failover the relays may still report its effects.
 const failoverEchoes = 10 * time.Minute
 
-// noteFailoverEffects makes mere notes of what a recent failover explains. Its own warning says what to do.
+// noteFailoverEffects makes mere notes of what a recent failover explains. Its own warning or note says what to do.
 func (f *Flow) noteFailoverEffects(all []health.Problem) {
 	recent := func(p health.Problem) bool {
-		return p.Code == "doubt.lost_commits" && p.Level == health.Warn && p.Since != nil && f.Age(*p.Since) < failoverEchoes
+		tellsOfOne := p.Code == "doubt.lost_commits" && p.Level == health.Warn || p.Code == "slot.former_primary"
+		return tellsOfOne && p.Since != nil && f.Age(*p.Since) < failoverEchoes
 	}
 	if !slices.ContainsFunc(all, recent) {
 		return

@@ -50,8 +50,12 @@ func TestStepsForPgUpgrade(t *testing.T) {
 	c.env = override(c.env, []string{"WEIR_DATABASE_URL=" + upgraded.URL("postgres")})
 	running, stop := context.WithCancel(ctx)
 	done := make(chan *result, 1)
-	// The item waits for Stripe's sums, since the old server may have gone on and streamed it.
-	go func() { done <- c.runContext(running, "run", "--set", "reconcile.grace=1s") }()
+	go func() { done <- c.runContext(running, "run") }()
 	defer func() { stop(); (<-done).wants(exitOK) }()
 	pgtest.Eventually(t, time.Minute, func() bool { return billed(stripe)["cus_1"] == "5" })
+	var hasGap bool
+	must(pgtest.Open(t, upgraded.URL("postgres"), nil).QueryRow(ctx, `SELECT gaps <> '{}' FROM weir.home`).Scan(&hasGap))
+	if hasGap {
+		t.Error("weir takes the upgrade for a loss of commits")
+	}
 }

@@ -20,14 +20,14 @@ type lostTime struct {
 }
 
 const lostTimesSQL = `
-SELECT lower(g), upper(g), coalesce(CASE WHEN upper(g) = upper(h.gaps) THEN h.adopted_as END, '')
+SELECT lower(g), upper(g), coalesce(CASE WHEN upper(g) = upper(h.gaps) AND (upper(g) <= h.forked_after) IS NOT TRUE THEN h.adopted_as END, '')
   FROM weir.home h, unnest(h.gaps) g
  WHERE NOT lower_inf(g)
    AND upper(g) > now() - $1::float8 * interval '1 second'
  ORDER BY g DESC
  LIMIT 5`
 
-// lostTimes gives one warning for each recent failover or restore.
+// lostTimes gives one warning for each recent failover or restore, and a note for a switchover that has lost nothing.
 func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error {
 	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, doubt.LostTimeNotice.Seconds())
 	namesSlot := in.Settings.Replication.Enabled
@@ -39,13 +39,32 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 		text := lost.condition() + ", items may have been sent that this database doesn't know"
 		fix := lost.advice(lanes)
 		if namesSlot && lost.mayBeFailover() { // relays see only the primary, so they can neither find that slot nor drop it
-			text += ". The former primary may still have the slot `" + in.Slot + "`, and keep all WAL for it"
-			fix = "Run this on the former primary: `SELECT pg_drop_replication_slot('" + in.Slot + "');` " + fix
+			text += ". The " + in.formerSlot()
+			fix = in.dropFormerSlot() + " " + fix
 			namesSlot = false
 		}
 		in.Add("doubt.lost_commits", level, fix, "%s", text).Since = &lost.To
 	}
+	if err != nil || !namesSlot {
+		return err
+	}
+	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, doubt.LostTimeNotice.Seconds())
+	if switched != nil {
+		in.Add("slot.former_primary", health.Info, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
+			inUTC(*switched), in.formerSlot()).Since = switched
+	}
 	return err
+}
+
+const switchedSQL = `
+SELECT max(since) FROM weir.home WHERE adopted_as = '` + string(home.Failover) + `' AND since > now() - $1::float8 * interval '1 second'`
+
+func (in *Inspection) formerSlot() string {
+	return "former primary may still have the slot `" + in.Slot + "`, and keep all WAL for it"
+}
+
+func (in *Inspection) dropFormerSlot() string {
+	return "Run this on the former primary: `SELECT pg_drop_replication_slot('" + in.Slot + "');`"
 }
 
 func (l lostTime) mayBeFailover() bool { return l.Cause == home.Failover || l.Cause == "" }
@@ -62,7 +81,7 @@ func (l lostTime) condition() string {
 func (l lostTime) advice(lanes purpose.Lanes) string {
 	var sentences []string
 	if l.mayBeFailover() {
-		sentences = append(sentences, "No commit is lost in a planned switchover, or if the standby was synchronous.")
+		sentences = append(sentences, "No commit is lost in a planned switchover, or if the standby was synchronous; not all relays could confirm that.")
 	}
 	sentences = append(sentences,
 		"If commits were lost, compare what the destination received in that time with `weir list`, "+

@@ -27,6 +27,8 @@
 // since producers report again what is missing. Inside the horizon the provider still knows what it received; past it
 // the item is uncertain, and weir recover settles it by evidence.
 //
+// A promotion or an upgrade leaves no gap if the relays find all their claims in the new history: see [Looker.Testify].
+//
 // # Invariants
 //
 //   - A relay is recorded in the row before it sends anything, so that no copy looks like one of an idle database.

@@ -81,7 +81,7 @@ func (k Kind) Goes() bool {
 var explanations = map[Kind]string{
 	Same:       "is the one that weir knows",
 	Unattended: "is a copy of one in which no relay had worked",
-	Failover:   "is a standby that was promoted: its latest commits may be lost",
+	Failover:   "is a standby that was promoted",
 	Upgrade:    "moved to another server with pg_upgrade",
 	Rewound:    "may be an old copy of itself: it was started after no relay had worked in it for a while, or it has forgotten a relay",
 	Restore:    "was restored to an earlier point in time",
@@ -121,6 +121,8 @@ type Record struct {
 	SeenAt  time.Time // when a relay last worked, roughly; zero if none ever did
 	Gaps    string    // when other histories may have gone on without this one, as in machine.Home
 	Lost    string    // as in machine.Home
+	// LostUntil is as in machine.Home.
+	LostUntil time.Time
 	// Absent is as in machine.Home. It includes the time since SeenAt, if that is long.
 	Absent machine.Span
 	// Addresses are those by which recent relays were configured to reach the database, each as host:port.

@@ -46,6 +46,7 @@ func absentSQL(pause string) string {
 var readSQL = `
 SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''), h.since, h.seen_at, coalesce(h.gaps::text, '{}'),
        coalesce((SELECT range_agg(g)::text FROM unnest(h.gaps) g WHERE NOT lower_inf(g)), '{}'),
+       (SELECT max(upper(g)) FROM unnest(h.gaps) g WHERE NOT lower_inf(g)),
        ` + machine.HistorySQL + `, clock_timestamp(), pg_postmaster_start_time(),
        CASE WHEN h.seen_at IS NULL THEN coalesce(` + edgesSQL + ` < h.since, false) ELSE false END,
        ` + absentSQL("$1::float8") + `, h.addresses
@@ -58,7 +59,7 @@ func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 	var was, is string
 	err = fetch.Rows(ctx, l.DB, "home", readSQL, pause(l.Horizon).Seconds()).
 		One(&was, &r.Copied, &r.Name, (*zeronull.Timestamptz)(&r.Since), (*zeronull.Timestamptz)(&r.SeenAt),
-			&r.Gaps, &r.Lost, &is, &s.Now, &s.Started, &s.Foreign, &absent, &r.Addresses)
+			&r.Gaps, &r.Lost, (*zeronull.Timestamptz)(&r.LostUntil), &is, &s.Now, &s.Started, &s.Foreign, &absent, &r.Addresses)
 	if err != nil {
 		return r, s, err
 	}
@@ -83,19 +84,17 @@ func (l Looker) addresses() []string {
 
 // Home returns the part of the row that a store needs.
 func (r Record) Home() machine.Home {
-	h := machine.Home{History: r.History.String(), Gaps: r.Gaps, Lost: r.Lost, Absent: r.Absent}
-	if r.Lost != "" && r.Lost != "{}" {
-		h.LostUntil = r.Since
-	}
-	return h
+	return machine.Home{History: r.History.String(), Gaps: r.Gaps, Lost: r.Lost, LostUntil: r.LostUntil, Absent: r.Absent}
 }
 
-// The other history may have continued alone since a relay was last seen here. If none ever was, the other history may
-// have sent its rows at any time. Usage may be missing here only if the rows surely came from elsewhere.
+// The other history may have continued alone since a relay was last seen here, until $10 or now. If none ever was, the
+// other history may have sent its rows at any time. Usage may be missing here only if the rows surely came from elsewhere.
+// With $9, it has sent nothing that is unknown here.
 var adoptSQL = `
 INSERT INTO weir.home AS h (history, name, seen_at, gaps, adopted_as, adopted_by, adopt_reason)
-SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
-            ELSE tstzmultirange(tstzrange(CASE WHEN seen IS NOT NULL THEN least(seen, now) WHEN $4 = '` + string(Dump) + `' THEN first END, now)) END,
+SELECT $2, $3, now, CASE WHEN $9 OR seen IS NULL AND first IS NULL THEN '{}'
+            ELSE tstzmultirange(tstzrange(CASE WHEN seen IS NOT NULL THEN least(seen, now) WHEN $4 = '` + string(Dump) + `' THEN first END,
+                                          least($10::timestamptz, now))) END,
        $4, nullif($5, ''), nullif($6, '')
   FROM (SELECT clock_timestamp() AS now, $7::timestamptz AS seen, ` + edgesSQL + ` AS first) gap
  WHERE ` + machine.HistorySQL + ` = $2
@@ -104,7 +103,8 @@ SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
        name = CASE WHEN excluded.name = '' THEN h.name ELSE excluded.name END,
        since = excluded.since,
        gaps = h.gaps + excluded.gaps,
-       absent = ` + absentSQL("CASE WHEN h.seen_at IS NULL THEN $8::float8 ELSE 0 END") + `,
+       absent = ` + absentSQL("CASE WHEN $9 OR h.seen_at IS NULL THEN $8::float8 ELSE 0 END") + `,
+       forked_after = h.seen_at,
        seen_at = excluded.seen_at,
        adopted_as = excluded.adopted_as,
        adopted_by = excluded.adopted_by,
@@ -113,12 +113,27 @@ SELECT $2, $3, now, CASE WHEN seen IS NULL AND first IS NULL THEN '{}'
  WHERE h.history = $1
    AND h.seen_at IS NOT DISTINCT FROM $7`
 
-// Adopt makes the history that Look found the home: what was inserted until now came with the old one.
+// Adopt makes the history that Look found the home: what was inserted until now came with the old one. It records a gap.
 //
 // Errors: ErrMoved.
 func (l Looker) Adopt(ctx context.Context, f Finding, by machine.Operator) error {
+	return l.adopt(ctx, f, by, Witness{}, MayLack)
+}
+
+// Continue is Adopt for a relay, after Testify. It records no gap if the history lacks no claim.
+//
+// Errors: ErrMoved.
+func (l Looker) Continue(ctx context.Context, f Finding, w Witness, loss Loss) error {
+	return l.adopt(ctx, f, machine.Operator{}, w, loss)
+}
+
+func (l Looker) adopt(ctx context.Context, f Finding, by machine.Operator, w Witness, loss Loss) error {
+	until, err := l.lostUntil(ctx, f, w)
+	if err != nil {
+		return err
+	}
 	tag, err := l.DB.Exec(ctx, adoptSQL, f.Record.History.String(), f.Server.History.String(), l.Name, string(f.Kind), by.Actor, by.Reason,
-		zeronull.Timestamptz(f.Record.SeenAt), pause(l.Horizon).Seconds())
+		zeronull.Timestamptz(f.Record.SeenAt), pause(l.Horizon).Seconds(), loss == LacksNone, zeronull.Timestamptz(until))
 	switch {
 	case err != nil:
 		return fmt.Errorf("home: adopt: %w", err)
@@ -182,21 +197,15 @@ func (l Looker) Look(ctx context.Context) (Finding, error) {
 			return f, err
 		}
 	}
-	if it := l.Claimed; it != nil && it.InsertedAt.Before(f.Server.Started) {
-		f.Server.LostClaim, err = fetch.Value[bool](ctx, l.DB, "home", lostClaimSQL, it.ID, it.InsertedAt, it.Token)
-		if err != nil {
+	// Retention removes no such item within a day.
+	if it := l.Claimed; it != nil && it.InsertedAt.Before(f.Server.Started) && f.Server.Now.Sub(it.InsertedAt) < 24*time.Hour {
+		if f.Server.LostClaim, err = l.lacksClaim(ctx, it); err != nil {
 			return f, err
 		}
 	}
 	f.Kind = Judge(f.Record, f.Server, l.Name, l.Horizon)
 	return f, nil
 }
-
-// lostClaimSQL reports whether the item $1 lacks its claim number $3. Retention removes no such item within a day.
-const lostClaimSQL = `
-SELECT $2::timestamptz > now() - interval '1 day' AND NOT EXISTS (
-       SELECT FROM weir.outbox o, LATERAL (SELECT lease_token FROM weir.deliveries WHERE id = o.id OFFSET 0) d
-        WHERE (o.id, o.inserted_at) = ($1, $2) AND d.lease_token >= $3)`
 
 // servedSQL returns the longest time without a new row between $1 and $2; without $1, from the first row on. It
 // searches for the first row after $1, and takes up to 4,096 of those that follow, evenly by id: any gap lies between

@@ -98,6 +98,11 @@ VALUES ($1, $2, $3, $4::text::jsonb, coalesce(nullif($5, '')::jsonb, '[]'))
     ON CONFLICT (owner) DO UPDATE
    SET version = excluded.version, started_at = excluded.started_at, seen_at = excluded.seen_at, lanes = excluded.lanes, meters = excluded.meters`
 
+// awaitedSQL returns the names of the relays whose testimony a new history may need. A successor must not take their rows.
+const awaitedSQL = `
+SELECT ARRAY(SELECT owner FROM (` + listedSQL + `) r
+              WHERE started_at <> $2 AND EXISTS (SELECT FROM weir.home WHERE history <> ` + machine.HistorySQL + `))`
+
 // Present records that me is alive, and returns me and the other relays that are. In lanes whose usage another relay
 // sends elsewhere, me stands aside: the returned Aside says why. tx is a transaction; me may send once it is committed.
 //
@@ -113,8 +118,15 @@ func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, erro
 	if me.Destinations, err = ReadDestinations(ctx, tx); err != nil {
 		return me, nil, err
 	}
+	taken, err := fetch.Value[[]string](ctx, tx, "home: relays", awaitedSQL, PresentFor, me.StartedAt)
+	if err != nil {
+		return me, nil, err
+	}
+	for _, other := range others {
+		taken = append(taken, other.Owner)
+	}
 	name := me.Owner
-	for n := 2; slices.ContainsFunc(others, func(r Relay) bool { return r.Owner == name }); n++ {
+	for n := 2; slices.Contains(taken, name); n++ {
 		name = fmt.Sprintf("%s (%d)", me.Owner, n)
 	}
 	me.Owner = name
@@ -167,9 +179,11 @@ func Others(ctx context.Context, db machine.DB, me Relay) ([]Relay, error) {
 	return slices.DeleteFunc(all, func(r Relay) bool { return r.StartedAt.Equal(me.StartedAt.Truncate(time.Microsecond)) }), err
 }
 
-// Leave records that the relay has ended.
-func Leave(ctx context.Context, db machine.DB, me Relay) error {
-	_, err := db.Exec(ctx, `DELETE FROM weir.relays WHERE owner = $1 AND started_at = $2`, me.Owner, me.StartedAt)
+// Leave records that the relay has ended. claimedIn is the history of its latest claims, or "". In another one, its row
+// stays, since those claims may be missing there.
+func Leave(ctx context.Context, db machine.DB, me Relay, claimedIn string) error {
+	_, err := db.Exec(ctx, `DELETE FROM weir.relays WHERE owner = $1 AND started_at = $2 AND $3 IN ('', `+machine.HistorySQL+`)`,
+		me.Owner, me.StartedAt, claimedIn)
 	return fetch.Wrap("home: relays", err)
 }
 

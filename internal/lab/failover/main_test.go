@@ -18,11 +18,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 // Each trouble ends by itself in time, and afterwards Stripe bills exactly what was used.
 func TestTroubleEndsByItself(t *testing.T) {
 	pgtest.Long(t)
-	program := filepath.Join(t.TempDir(), "weir")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program, "../../../cmd/weir")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build weir: %v\n%s", err, out)
-	}
+	program := build(t)
 	stories := []struct {
 		name   string
 		pooled bool
@@ -52,6 +48,16 @@ func TestTroubleEndsByItself(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+// build compiles weir, and returns its path.
+func build(t *testing.T) string {
+	program := filepath.Join(t.TempDir(), "weir")
+	compile := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program, "../../../cmd/weir")
+	if out, err := compile.CombinedOutput(); err != nil {
+		t.Fatalf("build weir: %v\n%s", err, out)
+	}
+	return program
 }
 
 func check(t *testing.T, err error) {

@@ -33,9 +33,8 @@ func switchover(s *scene) {
 	s.within(patience, "the relays work", s.relaysWork)
 }
 
-// Outbox rows are committed on both sides of a switchover. They wait for Stripe's sums, which needs nobody.
+// Outbox rows are committed on both sides of a switchover. None waits for Stripe's sums.
 func salesDuringSwitchover(s *scene) {
-	s.env = append(s.env, "WEIR_RECONCILE_GRACE=20s")
 	promote := s.startWithStandby()
 	check(s.t, s.primary.Set(s.t.Context(), "default_transaction_read_only", "on"))
 	s.within(patience, "the relays have stopped", func() error {
@@ -50,18 +49,8 @@ func salesDuringSwitchover(s *scene) {
 	promote()
 	s.sell("cus_steady")
 	s.sell("cus_during")
-	const awaitsSums = `EXISTS (SELECT FROM weir.deliveries WHERE open AND starts_with(last_error, 'awaiting_sums'))`
-	s.within(patience, "rows wait for the sums", func() error { return s.holds(awaitsSums) })
-	s.sell("cus_steady")
-	s.within(patience, "status has one warning, while rows wait", func() error {
-		s.exec(`DELETE FROM weir.audits WHERE kind = 'problems'`) // status would show what a relay found earlier
-		out, err := s.weir(url("weir_relay", s.primary.front), "status")
-		for _, want := range []string{"Usage flows. One thing needs you, but it can wait", "a standby became the primary", "waiting for the provider's sums"} {
-			if err != nil || !strings.Contains(out, want) {
-				return fmt.Errorf("weir status ends with %v, and says:\n%s", err, out)
-			}
-		}
-		return nil
+	s.within(30*time.Second, "the rows are sent", func() error {
+		return s.holds(`SELECT bool_and(state IN ('accepted', 'confirmed')) FROM weir.items WHERE subject_kind <> 'window'`)
 	})
 }
 
@@ -82,10 +71,6 @@ func (s *scene) awaitNewPrimary() {
 		}
 		failures = append(failures, s.holds(`SELECT count(*) = 2 FROM weir.reports WHERE at > $1`, promoted))
 		return errors.Join(failures...)
-	})
-	// An outbox row from before the failover's end would wait for Stripe's sums, and its time is cut to a whole second.
-	s.within(patience, "the failover's last second is over", func() error {
-		return s.holds(`SELECT date_trunc('second', now()) > since FROM weir.home`)
 	})
 	s.sell("cus_later")
 }

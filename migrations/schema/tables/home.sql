@@ -18,6 +18,7 @@ CREATE TABLE weir.home (
     absent       tstzrange,
     destinations jsonb NOT NULL DEFAULT '{}'::jsonb,
     addresses    text[] NOT NULL DEFAULT '{}'::text[],                       -- each host:port in the URLs of recent relays, the latest first
+    forked_after timestamptz,                                                -- seen_at as the latest adoption found it
 
     CONSTRAINT home_pkey PRIMARY KEY (one),
     CONSTRAINT home_one_check CHECK (one)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
@@ -37,18 +38,21 @@ func (s Status) String() string {
 // history regularly, and whenever somebody suspects a change.
 type Watch struct {
 	Looker home.Looker
+	// StartedAt identifies the relay in weir.relays. Set it before the first check.
+	StartedAt time.Time
 
 	base   *machine.Store
 	log    *slog.Logger
 	signal chan struct{} // wakes the job
 
 	suspected atomic.Bool // the next run of the job has to check
+	met       atomic.Bool // the relay has met another since it last attended
 
-	mu       sync.Mutex
-	store    *machine.Store // nil if the relay may not send, or doesn't know yet
-	status   Status
-	changed  chan struct{} // closed at the next change of store
-	attended time.Time     // the time that this relay last wrote to weir.home
+	mu      sync.Mutex
+	store   *machine.Store // nil if the relay may not send, or doesn't know yet
+	status  Status
+	changed chan struct{} // closed at the next change of store
+	memory  memory
 
 	claimed atomic.Pointer[machine.Item] // the last one with a route
 	witness atomic.Pointer[machine.Item] // what claimed was when a change was first suspected
@@ -58,7 +62,10 @@ type Watch struct {
 
 // New returns a watch that hasn't checked yet. It binds copies of base to the histories that it finds.
 func New(looker home.Looker, base *machine.Store, log *slog.Logger) *Watch {
-	return &Watch{Looker: looker, base: base, log: log, signal: make(chan struct{}, 1), changed: make(chan struct{})}
+	return &Watch{
+		Looker: looker, base: base, log: log, signal: make(chan struct{}, 1), changed: make(chan struct{}),
+		memory: memory{claims: map[string]machine.Item{}},
+	}
 }
 
 // Current returns the store with which to claim and settle, or nil if there is none.
@@ -95,6 +102,10 @@ func (h *Watch) Latest() Status {
 // Suspect requests a check, since connections broke, or due rows couldn't be claimed.
 func (h *Watch) Suspect() {
 	h.witness.CompareAndSwap(nil, h.claimed.Swap(nil))
+	h.checkSoon()
+}
+
+func (h *Watch) checkSoon() {
 	h.suspected.Store(true)
 	select {
 	case h.signal <- struct{}{}:
@@ -102,16 +113,11 @@ func (h *Watch) Suspect() {
 	}
 }
 
-// Claimed notes an item whose claim has stored a route. weir.home is updated too seldom to expose a backup that is only
-// seconds old, and the items that it lacks may have taken either route.
-func (h *Watch) Claimed(it *machine.Item) {
-	h.claimed.Store(&machine.Item{ID: it.ID, Token: it.Token, InsertedAt: it.InsertedAt})
-}
-
 // These are the pauses between two checks.
 const (
 	Interval      = time.Minute            // while the relay may send
 	awayInterval  = 2 * time.Second        // while it may not, since a person may adopt the database at any time
+	awaitInterval = 250 * time.Millisecond // while it awaits the other relays in a new history
 	leastInterval = 100 * time.Millisecond // in any case
 )
 
@@ -134,8 +140,11 @@ func (h *Watch) Job(worked func() bool, checked func(error)) job.Job {
 				checked(err)
 			}
 		}
-		if failed || h.Current() == nil {
+		switch {
+		case failed || h.Latest().Away:
 			return awayInterval
+		case h.Current() == nil:
+			return awaitInterval
 		}
 		return leastInterval + attendEvery(h.base.Policy())
 	})
@@ -143,13 +152,16 @@ func (h *Watch) Job(worked func() bool, checked func(error)) job.Job {
 
 // attend records in weir.home that a relay works here.
 func (h *Watch) attend(ctx context.Context, at machine.Home) error {
+	met := h.met.Swap(false)
 	seen, err := h.Looker.Attend(ctx, at)
+	if err != nil {
+		h.met.CompareAndSwap(false, met)
+		return err
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err == nil {
-		h.attended = seen
-	}
-	return err
+	h.memory.attended = seen
+	return nil
 }
 
 // attendEvery returns how often weir.home is updated: often enough for a short horizon.
@@ -161,7 +173,7 @@ func (h *Watch) check(ctx context.Context) error {
 	defer cancel()
 	looker := h.Looker
 	h.mu.Lock()
-	looker.Attended = h.attended
+	looker.Attended = h.memory.attended
 	h.mu.Unlock()
 	looker.Claimed = h.witness.Load()
 	found, err := looker.Look(ctx)
@@ -176,22 +188,16 @@ func (h *Watch) check(ctx context.Context) error {
 		h.Update(nil, status)
 		return nil
 	}
+	witness := h.leave(status)
 	if found.Kind != home.Same {
-		h.Suspect() // check again after the adoption
-		err := h.Looker.Adopt(ctx, found, machine.Operator{})
-		if errors.Is(err, home.ErrMoved) { // another relay was first
-			return nil
-		} else if err != nil {
-			return err
-		}
-		h.witness.Store(nil)
-		h.log.Warn("this database "+found.Kind.String()+"; weir continues", "history", status.History,
-			"hint", "items that an earlier copy may have sent too long ago become uncertain: run weir recover")
-		return nil
+		return h.adopt(ctx, found, witness)
+	}
+	if recorded, err := h.arrive(ctx, found, witness); recorded || err != nil {
+		return err
 	}
 	h.witness.CompareAndSwap(looker.Claimed, nil)
 	at := found.Record.Home()
-	if found.NewAddress() || found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
+	if found.NewAddress() || h.met.Load() || found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
 		// This comes before any item is sent, so that a copy made a moment later shows that a relay worked here.
 		if err := h.attend(ctx, at); errors.Is(err, home.ErrMoved) {
 			h.Suspect() // check again
@@ -200,8 +206,8 @@ func (h *Watch) check(ctx context.Context) error {
 			return err
 		}
 	}
-	if at.Lost != "{}" {
-		h.lostUntil.Store(found.Record.Since.Unix())
+	if !at.LostUntil.IsZero() {
+		h.lostUntil.Store(at.LostUntil.Unix())
 	}
 	h.Update(h.base.At(at), status)
 	return nil
@@ -221,6 +227,9 @@ func (h *Watch) Now(ctx context.Context) (*machine.Store, error) {
 		}
 		if status := h.Latest(); status.Away {
 			return nil, fmt.Errorf("relay: nothing is sent: %v", status)
+		}
+		if err := wait.For(ctx, leastInterval); err != nil {
+			return nil, err
 		}
 	}
 }

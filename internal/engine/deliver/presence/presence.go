@@ -54,6 +54,8 @@ type Host interface {
 	// ScopesChanged is called when items that were left to other relays may be this relay's: their scopes have changed,
 	// or one of them has gone.
 	ScopesChanged()
+	// ClaimedIn returns the history of the relay's latest claims, or "".
+	ClaimedIn() string
 }
 
 // New returns the presence of the relay me, which hasn't joined yet.

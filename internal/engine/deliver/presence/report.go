@@ -57,7 +57,7 @@ func (p *Presence) Run(ctx context.Context, next time.Time) {
 	job.Run(ctx, p.log, job.Paced(job.Job{Wake: p.news, Least: glanceEvery}, step))
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_ = home.Leave(ctx, p.db, p.Self()) // if it fails, the others notice after home.PresentFor
+	_ = home.Leave(ctx, p.db, p.Self(), p.host.ClaimedIn()) // if it fails, the others notice after home.PresentFor
 }
 
 // Hurry makes the next report come soon.

@@ -17,6 +17,7 @@ type idleHost struct{}
 func (idleHost) Describe(context.Context, map[string]home.Lane) {}
 func (idleHost) Saw(home.Relay, []home.Relay)                   {}
 func (idleHost) Reported(error)                                 {}
+func (idleHost) ClaimedIn() string                              { return "" }
 func (idleHost) ScopesChanged()                                 {}
 
 // A relay that couldn't say that it is alive sends as long as it can see that nobody sends elsewhere.

@@ -45,10 +45,12 @@ UPDATE weir.relays
                   FROM jsonb_each(lanes) AS l (name, lane))
  WHERE owner = $1
    AND started_at = $2
-   AND NOT lanes @? '$.*.takeover.done'`
+   AND NOT lanes @? '$.*.takeover.done'
+   AND $3 IN ('', ` + machine.HistorySQL + `)`
 
-// markTakenOver marks the row of a dead relay. It returns false if another relay was first.
-func markTakenOver(ctx context.Context, db machine.DB, dead Relay) (marked bool, err error) {
-	done, err := db.Exec(ctx, markSQL, dead.Owner, dead.StartedAt)
+// markTakenOver marks the row of a dead relay. It returns false if another relay was first, or if the database has left
+// the history: a new one may lack that relay's claims.
+func markTakenOver(ctx context.Context, db machine.DB, dead Relay, history string) (marked bool, err error) {
+	done, err := db.Exec(ctx, markSQL, dead.Owner, dead.StartedAt, history)
 	return done.RowsAffected() == 1, fetch.Wrap("mark a dead relay", err)
 }

@@ -128,7 +128,7 @@ func (w *Watch) takeOver(ctx context.Context, dead Relay) error {
 		items += len(ids)
 		w.Freed(name, ids, delay)
 	}
-	marked, err := markTakenOver(ctx, w.DB, dead)
+	marked, err := markTakenOver(ctx, w.DB, dead, store.Home().History)
 	if marked || items > 0 {
 		w.Log.Info("a relay has no connection any more; taking over its items", "relay", dead.Owner, "items", items)
 	}
