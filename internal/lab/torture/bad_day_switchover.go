@@ -19,6 +19,8 @@ const switchover = "switchover"
 const (
 	// afterSwitchover allows for the relays' new connections, and for adopting the new primary.
 	afterSwitchover = 15 * time.Second
+	// awaitsDeadRelay is how long the others wait for a relay that has died in it.
+	awaitsDeadRelay = 15 * time.Second
 	// warningDays is how many of the calendar's days outlast weir's warning.
 	warningDays = 3
 )
@@ -38,6 +40,9 @@ func (p *Plan) planSwitchover() {
 	p.Pooler = ""           // it would lead to the former primary
 	p.At = p.At.Add(-warningDays * day)
 }
+
+// losesARelay reports whether a relay dies during the switchover. Nobody then knows whether a claim is lost.
+func (p *Plan) losesARelay() bool { return p.BadDay.Quiet }
 
 // runBadDay gives a switchover servers of its own, with a clock that begins some days ago.
 func (a *Arena) runBadDay(ctx context.Context, p *Plan) error {
@@ -100,6 +105,11 @@ func (w *world) switchOverInTraffic(ctx context.Context) error {
 		return err
 	}
 	release()
+	if w.plan.losesARelay() {
+		if err := inTurn(w.relays[0].kill, w.relays[0].start); err != nil {
+			return err
+		}
+	}
 	if err := standby.Promote(ctx); err != nil {
 		return err
 	}
@@ -129,12 +139,15 @@ func (w *world) synchronousStandby(ctx context.Context) (*postgres.Cluster, erro
 
 // allArrive waits until each committed item is accepted, and the receiver has taken it.
 func (w *world) allArrive(ctx context.Context) error {
-	began := time.Now()
+	began, limit := time.Now(), afterSwitchover
+	if w.plan.losesARelay() {
+		limit += awaitsDeadRelay
+	}
 	for {
-		late := w.stopwatch.since(began) > afterSwitchover
+		late := w.stopwatch.since(began) > limit
 		err := w.missingItem(ctx)
 		if err == nil || late || wait.For(ctx, 2*tick) != nil {
-			w.journal.note("time: waited %v for %d items, of %v", w.stopwatch.since(began), w.truth.size(), afterSwitchover)
+			w.journal.note("time: waited %v for %d items, of %v", w.stopwatch.since(began), w.truth.size(), limit)
 			return err
 		}
 	}
@@ -177,7 +190,7 @@ func (w *world) failoverWarnings(ctx context.Context) (warnings []finding, err e
 		case f.Check == "clock": // weir's processes have the machine's time
 		case f.Level == "fail":
 			return nil, fmt.Errorf("weir doctor fails: %s", f.What)
-		case f.Code == "doubt.lost_commits", f.Code == "doubt.items":
+		case f.Code == "doubt.lost_commits", f.Code == "doubt.items", f.Code == "slot.former_primary":
 			warnings = append(warnings, f)
 		}
 	}
@@ -190,8 +203,12 @@ func (w *world) onlyWarning(ctx context.Context) (warning finding, err error) {
 		if err != nil {
 			return err
 		}
-		if len(warnings) != 1 || warnings[0].Level != "warn" {
-			return fmt.Errorf("want one warning: %+v", warnings)
+		level := "note"
+		if w.plan.losesARelay() {
+			level = "warn"
+		}
+		if len(warnings) != 1 || warnings[0].Level != level {
+			return fmt.Errorf("want one %s: %+v", level, warnings)
 		}
 		warning = warnings[0]
 		return nil
@@ -229,9 +246,13 @@ func (w *world) outliveWarning(ctx context.Context) error {
 		onlyInDoubt = `SELECT coalesce(bool_and(` + doubt.SQL + ` IS TRUE), false) FROM weir.deliveries d`
 		noItems     = `SELECT count(*) = 0 FROM weir.deliveries`
 	)
+	kept := noItems
+	if w.plan.losesARelay() {
+		kept = onlyInDoubt
+	}
 	return inTurn(
 		func() error { return w.arena.calendar.leap((warningDays - 1) * day) },
-		func() error { return w.holds(ctx, w.arena.cluster, onlyInDoubt) },
+		func() error { return w.holds(ctx, w.arena.cluster, kept) },
 		func() error {
 			_, err := w.onlyWarning(ctx)
 			return err

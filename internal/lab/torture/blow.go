@@ -39,6 +39,7 @@ func drawBlow(seed uint64, o Options) *Plan {
 		p.Poisoned, p.Deleted = 1, false
 	case "failover":
 		p.Relays, p.Calls = max(p.Relays, 2), 0 // one has calls in flight, the other finds the later items
+		middle = append(middle, Strike{Kind: "planned-switchover"})
 		fallthrough
 	default:
 		middle = append(middle, p.strike(r, b.kind))

@@ -29,6 +29,7 @@ func (w *world) playBlow(ctx context.Context) {
 		w.fail("producers can't enqueue any more: %w", err)
 	}
 	w.checkPromises(ctx, w.arena.options.Patience)
+	w.checkLargeCustomer(ctx, w.arena.options.Patience)
 	if !w.failed() && w.plan.Days > 0 {
 		if err := w.morning(ctx); err != nil {
 			w.fail("the next day: %w", err)

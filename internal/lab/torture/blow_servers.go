@@ -15,20 +15,21 @@ import (
 
 // This file has the blows that move to another server.
 
+const standbyStreams = `SELECT count(*) = 1 FROM pg_stat_replication WHERE application_name = 'walreceiver' AND state = 'streaming'`
+
 // failover promotes an asynchronous standby that lacks the last commits, while calls for them are in flight. The new
 // primary's sequences assign their ids to other items.
 func (w *world) failover(ctx context.Context, s Strike) error {
 	const (
-		streaming = `SELECT count(*) = 1 FROM pg_stat_replication WHERE application_name = 'walreceiver' AND state = 'streaming'`
-		alone     = `SELECT count(*) = 0 FROM pg_stat_replication WHERE application_name = 'walreceiver'`
-		drained   = `SELECT count(*) = 0 FROM weir.items WHERE state IN ('pending', 'leased')`
+		alone   = `SELECT count(*) = 0 FROM pg_stat_replication WHERE application_name = 'walreceiver'`
+		drained = `SELECT count(*) = 0 FROM weir.items WHERE state IN ('pending', 'leased')`
 	)
 	primary := w.arena.cluster
 	standby, err := w.arena.keep(primary.Standby(ctx, nil))
 	if err != nil {
 		return err
 	}
-	if err := inTurn(func() error { return w.holds(ctx, primary, streaming) }, func() error { return wait.For(ctx, s.For) }); err != nil {
+	if err := inTurn(func() error { return w.holds(ctx, primary, standbyStreams) }, func() error { return wait.For(ctx, s.For) }); err != nil {
 		return err
 	}
 	w.weather()
@@ -40,8 +41,10 @@ func (w *world) failover(ctx context.Context, s Strike) error {
 	_ = w.holds(bounded, primary, drained) // the items of a failing customer stay open
 	since, slow := time.Now().Add(-500*time.Millisecond), sluggish(longLease/2-200*time.Millisecond)
 	return inTurn(
+		func() error { return w.overflow(ctx) },
 		func() error { return standby.Set(ctx, "primary_conninfo", "") },
 		func() error { return w.holds(ctx, primary, alone) },
+		func() error { return w.overflow(ctx) },
 		func() error { return w.burst(ctx, 40, false) }, // a sequence is 32 values ahead on the standby
 		func() error { return w.lull(ctx, 200*time.Millisecond) },
 		func() error { w.weather(slow...); return w.burst(ctx, 50, false) },
@@ -49,6 +52,7 @@ func (w *world) failover(ctx context.Context, s Strike) error {
 		primary.Crash,
 		func() error { return standby.Promote(ctx) },
 		func() error { w.truth.journal.Lose(since); return w.moveTo(ctx, standby) },
+		func() error { return w.sellMuch(ctx, s.N%150) },
 		func() error {
 			// A relay that mistakes an old response for a new item's wouldn't send that item again.
 			w.weather(append([]fault.Rule{often(50, unavailable)}, slow...)...)

@@ -47,7 +47,7 @@ func (w *world) verdict(ctx context.Context) (judge.Verdict, error) {
 		Ledger: func() map[string]int {
 			bills := map[string]int{}
 			for e := range w.provider.Entries() {
-				if e.Billed > 0 {
+				if e.Billed > 0 && e.Customer != largeCustomer {
 					bills[w.plan.mark(e.Identifier, e.Value)] += e.Billed
 				}
 			}

@@ -44,9 +44,10 @@
 // a round trip of 2 or 5 ms away from Postgres, and the bounds are the same.
 //
 // One more day is a switchover, on servers of its own: the primary shuts down cleanly during a call to a webhook, and its
-// synchronous standby is promoted. All items must arrive within 15 s. weir doctor must pass with one warning about it,
-// whose statement drops the former primary's slot. Then Postgres's clock leaps by three days: the warning must end, and
-// retention must remove the items in doubt, but no sooner.
+// synchronous standby is promoted. All items must arrive within 15 s. weir doctor must pass with only a note, whose
+// statement drops the former primary's slot. In a quiet lane a relay dies meanwhile, so the others wait 15 s for
+// it, and the note is a warning. Then Postgres's clock leaps by three days: either must end, and retention must remove the
+// items in doubt, but no sooner.
 //
 // On the other days, the relays are scraped each second. Their lag must be the wait of the oldest event since its producer's commit, and
 // each bucket of their latency must agree with the receiver's times. One seed in twenty has a further day for that,
@@ -63,7 +64,7 @@
 // a failover that loses commits, a restore, a cutover, a copy of the database, or a day without a database. Its tens
 // digit selects the variant, and an odd one adds a customer for whom the provider always fails. weir's settings are
 // close to their defaults, producers use the manual's statements, and Postgres and the provider share a clock that
-// leaps by days.
+// leaps by days. A planned switchover comes before the failover, and during both a large customer's rows overflow.
 //
 // A seed without a blow begins with a meter that is deactivated while its rows overflow. Once the operator has followed
 // weir's advice, each of them must be billed once.

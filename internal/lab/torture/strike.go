@@ -104,6 +104,8 @@ func (w *world) strike(ctx context.Context, s Strike) error {
 		"staging":      func() error { return w.staging(ctx) },
 		"copy-back":    func() error { return w.copyBack(ctx) },
 		"night":        func() error { return w.night(ctx, s) },
+
+		"planned-switchover": func() error { return w.plannedSwitchover(ctx) },
 	}
 	if do := strikes[s.Kind]; do != nil {
 		return do()

@@ -33,6 +33,7 @@ type world struct {
 	operator  string                       // configuration file of the operator's commands
 	lane      laneConfig                   // of the operator, and of all relays outside a trial
 	provider  *provider
+	large     largeSales
 	relays    []*relay
 	truth     *truth
 	metered   metered
