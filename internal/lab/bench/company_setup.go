@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
@@ -19,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/lab/localhttp"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
@@ -48,7 +48,7 @@ type business struct {
 	young  bool // see CompanyOptions
 	clock  *stage.Clock
 	stripe stage.Stripe
-	api    *httptest.Server
+	api    *localhttp.Server
 	listen string
 	relay  *process.Relay
 }
@@ -78,7 +78,7 @@ func openCompany(ctx context.Context, o Options, payers int) (_ *business, err e
 		return nil, err
 	}
 	c.stripe.Sandbox = sandbox.New(sandbox.Config{Clock: c.clock.Now})
-	c.api = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	c.api = localhttp.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Date", c.clock.Now().Format(http.TimeFormat)) // relays check their database's clock by it
 		c.stripe.Handler().ServeHTTP(w, r)
 	}))

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/localhttp"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
@@ -80,7 +80,7 @@ func (s liveStripe) billed() ([]receivedUsage, error) {
 // metronomeUsage is Metronome's sandbox as a usageProvider.
 type metronomeUsage struct {
 	sandbox *metronome.Sandbox
-	server  *httptest.Server
+	server  *localhttp.Server
 	latency time.Duration
 	down    atomic.Bool
 }
@@ -91,7 +91,7 @@ func serveMetronome(latency time.Duration, customers int) *metronomeUsage {
 		config.Aliases = append(config.Aliases, customerName(i))
 	}
 	m := &metronomeUsage{sandbox: metronome.New(config), latency: latency}
-	m.server = httptest.NewServer(http.HandlerFunc(m.respond))
+	m.server = localhttp.Serve(http.HandlerFunc(m.respond))
 	return m
 }
 
@@ -101,8 +101,7 @@ func (m *metronomeUsage) respond(w http.ResponseWriter, r *http.Request) {
 	if m.down.Load() {
 		panic(http.ErrAbortHandler) // net/http's way to break the connection
 	}
-	response := httptest.NewRecorder()
-	m.sandbox.ServeHTTP(response, r)
+	response := localhttp.Record(m.sandbox, r)
 	if err := wait.For(r.Context(), m.latency); err != nil {
 		return
 	}

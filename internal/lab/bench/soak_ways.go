@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/localhttp"
 )
 
 // soakWay is a way of events into weir, with their destination.
@@ -66,7 +66,7 @@ func awaitOrGiveUp(ctx context.Context, done func() (bool, error)) error {
 type soakMessages struct {
 	rig      *rig
 	options  SoakOptions
-	receiver *httptest.Server
+	receiver *localhttp.Server
 
 	mu       sync.Mutex
 	received map[int64]timedEvent // by their numbers
@@ -89,7 +89,7 @@ func (r *rig) openMessages(ctx context.Context, o SoakOptions) (soakWay, error) 
 		}
 	}
 	w := &soakMessages{rig: r, options: o, received: map[int64]timedEvent{}}
-	w.receiver = httptest.NewServer(http.HandlerFunc(w.receive))
+	w.receiver = localhttp.Serve(http.HandlerFunc(w.receive))
 	return w, nil
 }
 

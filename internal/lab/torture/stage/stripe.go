@@ -4,12 +4,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/lab/localhttp"
 )
 
 // Key is the sandbox's live key.
@@ -20,15 +20,21 @@ type Stripe struct{ *sandbox.Sandbox }
 
 // Call makes a request, and reads its response into result.
 func (s Stripe) Call(method, path string, form url.Values, result any) error {
-	r := httptest.NewRequest(method, path+"?"+form.Encode(), nil)
+	query, body := "?"+form.Encode(), ""
 	if method == http.MethodPost {
-		r = httptest.NewRequest(method, path, strings.NewReader(form.Encode()))
+		query, body = "", form.Encode()
+	}
+	r, err := http.NewRequest(method, "http://127.0.0.1"+path+query, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	if method == http.MethodPost {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
 	r.Header.Set("Authorization", "Bearer "+Key)
-	w := httptest.NewRecorder()
-	if s.Handler().ServeHTTP(w, r); w.Code != http.StatusOK {
-		return fmt.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
+	w := localhttp.Record(s.Handler(), r)
+	if w.Code != http.StatusOK {
+		return fmt.Errorf("%s %s: %d %s", method, path, w.Code, &w.Body)
 	}
 	return json.Unmarshal(w.Body.Bytes(), result)
 }
