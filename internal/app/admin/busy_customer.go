@@ -75,7 +75,8 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 		}
 		advice = wait + " (`" + failure + "`). Give the lane a key that may use the stream and read events, and let the " +
 			"relays reach the stream's host. They then go on by themselves."
-		if age >= streamFailsAfter {
+		hasBacklog := float64(deref(l.Waiting)) > busyCustomerBacklog*max(deref(l.Sent), 1)
+		if age >= streamFailsAfter && (hasBacklog || l.Streamed) {
 			level = health.Warn
 		}
 	}

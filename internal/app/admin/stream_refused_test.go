@@ -18,3 +18,17 @@ func TestStatusSaysWhichRouteAnItemWaitsFor(t *testing.T) {
 		}
 	}
 }
+
+// A backlog that a failing stream causes needs a person. A few items that wait for a retry meanwhile don't.
+func TestBacklogWithoutTheStreamNeedsAPerson(t *testing.T) {
+	for waiting, want := range map[int64]int{2: 0, 3000: 1} {
+		o := overviewOf(func(s *situation) {
+			s.lane.Since = s.ago(90 * time.Second)
+			s.lane.Waiting = &waiting
+			s.sends.StreamFailure = "unreachable"
+		})
+		if len(o.Needy()) != want {
+			t.Errorf("with %d items: got %+v", waiting, o.Needs)
+		}
+	}
+}
