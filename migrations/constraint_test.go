@@ -55,6 +55,7 @@ var rows = map[string]map[string]string{
 	"compared_rows":      {"pass": "gen_random_uuid()"},
 	"row_differences":    {"pass": "gen_random_uuid()", "key": "'k'", "at": "now()", "value": "1", "lacking": "1", "cause": "'differs'"},
 	"billed_rows":        {"at": "now()", "row_hash": "1", "tenant_hash": "1", "value": "1"},
+	"deleted_rows":       {"at": "now()", "source": "'s'", "meter": "'m'"},
 	"billed_rows_cursor": {"snapshot": "'1:1:'", "caught_up_at": "now()", "complete_from": "now()"},
 	"repeated_usage":     {"source": "'s'", "meter": "'m'", "key": "'k'", "at": "now()", "tenant_key": "'t'", "dimensions": "'{}'", "value": "1", "taken_at": "now()"},
 	"spans":              {"meter": "'m'", "key": "'k'"},

@@ -22,10 +22,10 @@ func sinceField(t time.Time) string { return "since: " + t.UTC().Format(time.RFC
 // The table is so large that its last comparison has used up the budget for the next hours.
 func TestReloadedFreshRowsAreInvoicedOnce(t *testing.T) {
 	pgtest.Long(t)
-	for name, c := range map[string]struct{ latest, remove, waiting string }{
-		"truncated":     {`date_trunc('second', now()) + '1 us'`, `TRUNCATE calls`, "0"},
-		"deleted":       {`date_trunc('second', now()) + '1 us'`, `DELETE FROM calls`, "0"},
-		"whole seconds": {`date_trunc('second', now())`, `DELETE FROM calls`, "300"},
+	for name, c := range map[string]struct{ latest, remove string }{
+		"truncated":     {`date_trunc('second', now()) + '1 us'`, `TRUNCATE calls`},
+		"deleted":       {`date_trunc('second', now()) + '1 us'`, `DELETE FROM calls`},
+		"whole seconds": {`date_trunc('second', now())`, `DELETE FROM calls`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newMonthlyPayer(t, keyedCalls, followedCalls(""))
@@ -38,7 +38,7 @@ func TestReloadedFreshRowsAreInvoicedOnce(t *testing.T) {
 
 			s.db.Exec(t, `INSERT INTO calls (tokens, account, at) SELECT tokens, account, at FROM backup`)
 			s.run("run", "--once", "--flush")
-			s.has(c.waiting, `SELECT count(*)::text FROM weir.waiting_usage WHERE reason = 'loaded'`)
+			s.has("300", `SELECT count(*)::text FROM weir.waiting_usage WHERE reason = 'reinserted'`)
 			s.invoicedAtTheMonthsEnd("a[{3000}]")
 		})
 	}

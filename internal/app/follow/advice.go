@@ -179,18 +179,23 @@ var reasons = map[string]reason{
 		},
 		causes: map[string]cause{
 			"returned": {
-				what:   "rows have the key and time of billed ones, but another value or tenant",
+				what:   "rows have the key and time of billed ones, but their tenant has changed",
 				advice: "Their first bill stands, and billing adds a second one. If they were restored, dismiss it.",
-			},
-			"copied": {
-				what:   "rows were inserted at the very times for which their tenants are billed already",
-				advice: "If they were restored or copied, dismiss it. Bill it only if they are new usage.",
 			},
 			"returned_counter": {
 				what: "billed counters were deleted, and inserted again with at least half of their value",
 				advice: "If they were restored, dismiss it. Billing charges their whole value once more. If the application " +
 					"resets counters by deleting them, set `rows` to `restarting_counters`.",
 			},
+		},
+	},
+	reinserted: {
+		title: "New rows may replace deleted ones",
+		general: cause{
+			what: "new rows have the tenant and time of billed rows that were deleted",
+			advice: "Say once what that means, in the table's entry of usage.tables. `reinserted: adds` bills this amount: " +
+				"choose it if each row is further usage, as in a queue. `reinserted: replaces` doesn't: choose it if rows " +
+				"are saved anew, recomputed or restored. " + ownerMigrates + " That settles all that has waited.",
 		},
 	},
 	"old": {
@@ -200,9 +205,9 @@ var reasons = map[string]reason{
 			"before_setup": {what: "new rows are dated before weir began to bill the table"},
 			"backfill":     {what: "1,000 or more old events were written in a burst"},
 			"rescaled": {
-				what: "one statement has multiplied the quantities of many events by the same factor",
+				what: "the quantities of 20 or more events have moved over fivefold together",
 				advice: "If their unit has changed, correct the meter's `value` in usage.tables, run `weir migrate up`, and " +
-					"dismiss this. Bill it only if the usage has really changed.",
+					"dismiss this. Bill it only if the usage has really changed: weir then takes changes of that size for ordinary.",
 			},
 		},
 	},
@@ -376,6 +381,9 @@ func (b Backlog) fix() string {
 	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
 	if b.Cause != "" {
 		command += " --cause " + sanitize.Argument(b.Cause)
+	}
+	if b.Reason == reinserted {
+		return fmt.Sprintf("%s To decide only about these rows, run `%s`, with `--dismiss` if they replace.", b.Advice(), command)
 	}
 	if b.Billable() {
 		return fmt.Sprintf("%s `%s` previews the bill. Adding `--dismiss` %s.", b.Advice(), command, b.Loss())

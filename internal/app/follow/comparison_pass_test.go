@@ -122,7 +122,7 @@ func TestChangesDuringAPass(t *testing.T) {
 func TestRelaysTakeARepeatBackOnce(t *testing.T) {
 	a := newApp(t, plain)
 	a.follow(events)
-	a.exec(fourJobs + ";" + reinsert)
+	a.exec(fourJobs + ";" + backUp + `TRUNCATE jobs; INSERT INTO jobs TABLE backup`)
 	stalled := a.beginPass()
 	a.exec(`SELECT weir.continue_comparison(` + stalled + `, 100)`)
 	a.must(a.comparer().All(t.Context()))
@@ -227,18 +227,18 @@ func TestComparisonSumsDeletedRows(t *testing.T) {
 	a.is(`SELECT result ->> 'deleted' FROM weir.comparisons`, "107")
 }
 
-func TestRowsThatMayBeRepeatedWaitForAPerson(t *testing.T) {
-	a := newApp(t, plain)
-	a.follow(events)
-	a.exec(`INSERT INTO jobs SELECT generate_series(1, 6), 2`)
-	a.exec(reinsert)
-	a.follow(sumOf("coalesce(n, 0)"))
-	for range 2 {
-		a.compare()
-		a.is(`SELECT DISTINCT usage ->> 'cause' FROM weir.waiting_usage`, "maybe_repeated")
-		a.bills("a 24 !missed")
+func TestRowsThatReturnBeforeNewSettingsAreTakenBack(t *testing.T) {
+	for _, remove := range []string{`DELETE FROM jobs`, `TRUNCATE jobs`} {
+		t.Run(remove, func(t *testing.T) {
+			a := newApp(t, plain)
+			a.follow(events)
+			a.exec(`INSERT INTO jobs SELECT generate_series(1, 6), 2`)
+			a.exec(backUp + remove + `; INSERT INTO jobs TABLE backup`)
+			a.follow(sumOf("coalesce(n, 0)"))
+			for range 2 {
+				a.compare()
+				a.bills("a 12")
+			}
+		})
 	}
-	a.decide("missed", true)
-	a.compare()
-	a.bills("a 12")
 }

@@ -29,13 +29,10 @@ type lastPass struct {
 	// altered, or the last pass has found it in another unit.
 	Surplus bool
 	Doubled bool // a row's usage has come again, even if that was a false lead before
-	// Refilled means that new events have the times, tenants and values of earlier ones, as after a reload with new ids.
-	Refilled bool
-	Twins    bool // the same, even if that was a false lead before
 }
 
 // lastPassesSQL takes repeated usage for no surplus if it was a false lead within the last day: the application's rows
-// then double by themselves. Likewise for twins, which the application's events then have by themselves.
+// then double by themselves.
 const lastPassesSQL = `
 SELECT source, meter, began_at, coalesce(now() - began_at, '0'), coalesce(took, '0'), coalesce(pages, 0),
        settings IS DISTINCT FROM weir.settings_digest(m),
@@ -55,14 +52,7 @@ SELECT source, meter, began_at, coalesce(now() - began_at, '0'), coalesce(took, 
        OR EXISTS (SELECT FROM pg_attribute a
                    WHERE attrelid = m.relation AND m.columns ? attname
                      AND age(a.xmin) BETWEEN 0 AND age(pg_snapshot_xmax(snapshot)::xid))),
-       new_usage AND EXISTS (SELECT FROM weir.audits a WHERE kind = concat_ws('/', 'surplus', m.source, m.meter) AND a.at > began_at),
-       new_usage AND
-       EXISTS (SELECT FROM weir.audits a, CAST(a.result ->> 'before' AS timestamptz) before
-                WHERE kind = concat_ws('/', 'twins', m.source, m.meter) AND a.at > began_at
-                  AND ((before > a.at - interval '1 day') IS NOT TRUE
-                       OR EXISTS (SELECT FROM weir.row_notes n
-                                   WHERE note = 'copied' AND noted_at > before - interval '5 min' AND n.meter = m.meter))),
-       new_usage AND EXISTS (SELECT FROM weir.audits a WHERE kind = concat_ws('/', 'twins', m.source, m.meter) AND a.at > began_at)
+       new_usage AND EXISTS (SELECT FROM weir.audits a WHERE kind = concat_ws('/', 'surplus', m.source, m.meter) AND a.at > began_at)
   FROM weir.followed_meters m
   LEFT JOIN weir.comparisons USING (source, meter),
        coalesce((SELECT max(xact) FROM weir.usage) >= pg_snapshot_xmin(snapshot), false) new_usage,
@@ -76,13 +66,13 @@ func readLastPasses(ctx context.Context, db fetch.DB) ([]lastPass, error) {
 }
 
 // due reports whether it is time for the next pass. Passes beyond the daily one must fit into the budget: with
-// 10 minutes a day, a pass of one minute is followed by 2.4 hours of rest. One for a surplus or a refill needn't,
+// 10 minutes a day, a pass of one minute is followed by 2.4 hours of rest. One for a surplus needn't,
 // since an invoice may be made at any moment.
 func (p lastPass) due(budget time.Duration) bool {
 	if p.NewSettings || p.Age >= day || p.Age < -time.Hour { // the clock may have been set back
 		return true
 	}
-	if (p.Surplus || p.Refilled) && !p.Unfinished && p.Age >= 2*p.Took {
+	if p.Surplus && !p.Unfinished && p.Age >= 2*p.Took {
 		return true
 	}
 	earned := budget.Seconds() * p.Age.Seconds() / day.Seconds()
@@ -101,7 +91,7 @@ func (p lastPass) due(budget time.Duration) bool {
 	if p.InvoiceNear && (p.NewUsage || p.Age >= 6*time.Hour) {
 		return true
 	}
-	return (p.Watched || p.Twins) && p.Age >= time.Hour
+	return p.Watched && p.Age >= time.Hour
 }
 
 // small reports whether a pass costs about as little as starting a relay does.

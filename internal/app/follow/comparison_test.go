@@ -139,9 +139,9 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		rebill → a count 2, a 200`},
 	"a row with a price returns with another quantity": {tables: rateTables, entry: byRate, lines: `
 		INSERT INTO jobs VALUES (1, 100) → a 300
-		WITH t AS (DELETE FROM jobs RETURNING *) INSERT INTO jobs SELECT id, 120, account, at FROM t → a 660 !missed
-		SELECT → a 660 !missed
-		bill missed → a 360
+		WITH t AS (DELETE FROM jobs RETURNING *) INSERT INTO jobs SELECT id, 120, account, at FROM t → a 360 !reinserted
+		SELECT → a 360 !reinserted
+		dismiss reinserted → a 360
 		UPDATE rates SET rate = 1 → a 360`},
 	"the application's trigger doubles a new row": {entry: byRate, tables: rateTables + `
 		CREATE FUNCTION twice() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE jobs SET n = n * 2; RETURN NULL; END';
@@ -193,11 +193,11 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		bill missed → a 105, b 7`},
 	"a refill with new ids": {lines: `
 		` + fourJobs + ` → a 400
-		INSERT INTO jobs SELECT id + 500, n, account, at FROM jobs; DELETE FROM jobs WHERE id < 500 → a 400 !taken_back
-		SELECT → a 400 !taken_back
-		UPDATE jobs SET ok = id <> 501 → a 300 !taken_back
-		rebill jobs:2 → a 400 !taken_back
-		SELECT → a 400 !taken_back`},
+		INSERT INTO jobs SELECT id + 500, n, account, at FROM jobs; DELETE FROM jobs WHERE id < 500 → a 400 !reinserted
+		SELECT → a 400 !reinserted
+		UPDATE jobs SET ok = id <> 501 → a 300 !reinserted
+		follow reinserted: adds, ` + events + ` → a 700
+		SELECT → a 700`},
 	"columns get other types": {lines: `
 		` + fourJobs + ` → a 400
 		ALTER TABLE jobs ALTER at TYPE timestamptz(0) → a 400
@@ -251,7 +251,8 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 	"refunds, cache hits and queued jobs": {lines: `
 		INSERT INTO jobs SELECT generate_series(1, 30), 1, 'a', now() - interval '2d' → a 30
 		INSERT INTO jobs SELECT i, 1, 'a', now() - i * interval '10 min' FROM generate_series(31, 70) i → a 70
-		UPDATE jobs SET n = 0 WHERE id > 30 → a 30
+		UPDATE jobs SET n = 0 WHERE id > 30 → a 70 !old
+		bill old → a 30
 		INSERT INTO jobs SELECT generate_series(101, 150), 0, 'a', now() - interval '4h' → a 30
 		DELETE FROM jobs WHERE id > 100; INSERT INTO jobs SELECT generate_series(201, 250) → a 30
 		UPDATE jobs SET at = at - interval '4h' WHERE id > 200 → a 30 !stopped`},
@@ -289,7 +290,7 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 		INSERT INTO chats VALUES ('z', 'c') →`},
 	"differences from before the upgrade": {lines: `
 		INSERT INTO jobs VALUES (1, 100) → a 100
-		` + reinsert + `; UPDATE weir.followed_meters SET upgraded_at = clock_timestamp() → a 200 !before_upgrade
+		` + reinsert + `; DELETE FROM weir.deleted_rows; UPDATE weir.followed_meters SET upgraded_at = clock_timestamp() → a 200 !before_upgrade
 		dismiss before_upgrade → a 200`},
 	"rows from before the upgrade are moved after it": {lines: `
 		INSERT INTO jobs VALUES (1, 100) → a 100

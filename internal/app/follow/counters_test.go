@@ -21,7 +21,8 @@ var counterScripts = map[string]script{
 		UPDATE jobs SET n = 70 → a 70
 		UPDATE jobs SET ok = false → a 70 !reset
 		bill reset →`},
-	"a day without a primary key": {tables: plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey`, entry: dailyCounters, lines: `
+	"a day without a primary key": {tables: plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey`,
+		entry: "reinserted: adds, " + dailyCounters, lines: `
 		INSERT INTO jobs VALUES (1, 500, 'a'), (1, 7, 'b') → a 500, b 7
 		UPDATE jobs SET n = 100 WHERE account = 'a' → a 500, b 7
 		upkeep → a 100, b 7`},

@@ -15,10 +15,11 @@
 //     that, weir.row_shares does. Where neither can, the change waits.
 //   - A trigger reads neither weir.usage nor weir.row_shares, and a lookup gives way to a lock. Upkeep does the rest.
 //     Its work follows the changes and the running rows, but for one reading of weir.usage after new settings.
-//   - What may have been billed before is never billed without a person. Upkeep notes each row's bill in
-//     weir.billed_rows, and an inserted row that is found there waits. Only an event of the last hour isn't looked up:
-//     Upkeep sees its usage come again, and that makes the comparison due, which takes the second bill back.
-//     So it does for a copy under a new key, unless that is over three days old, and so waits.
+//   - weir takes a charge back by itself only for the same row: the same primary key, time of day and value. Any other
+//     row that follows a deleted one of its tenant and time goes by the table's setting reinserted, or waits for it.
+//   - A trigger notes deletions in weir.deleted_rows, but never reads them. So it bills a new row in advance, unless its
+//     key is in weir.billed_rows, and Upkeep takes back what the row replaces. The comparison does so for a row that no
+//     trigger has seen go.
 //
 // SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
 package follow

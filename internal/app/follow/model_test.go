@@ -145,10 +145,10 @@ func TestBillAgreesWithTheModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			a := newApp(t, []string{plain, partitioned}[seed%2])
 			entry := []string{
-				"at: at, tenant: account",
+				"at: at, reinserted: adds, tenant: account",
 				"rows: restarting_counters, tenant: account",
 				"rows: counters, tenant: account",
-				"at: at, tenant: SELECT team FROM public.chats WHERE team = jobs.account",
+				"at: at, reinserted: adds, tenant: SELECT team FROM public.chats WHERE team = jobs.account",
 			}[seed/2%4] + ", where: ok, meters: {sum: {value: n%d}}"
 			isCounters := strings.Contains(entry, "counters")
 			restarts := strings.Contains(entry, "restarting")

@@ -20,7 +20,8 @@ const (
 // settleLate lets a relay find that no more late rows are coming, and then look once more.
 func (a *app) settleLate() {
 	a.Helper()
-	a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min'`)
+	a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min';
+		UPDATE weir.deleted_rows SET deleted_at = deleted_at - interval '3 min'`)
 	a.upkeep()
 	a.upkeep()
 }
@@ -80,22 +81,20 @@ func TestRestoreByCopy(t *testing.T) {
 
 func TestDoubtfulRestoreWaitsForAPerson(t *testing.T) {
 	pgtest.Long(t)
-	const noKey = plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey`
-	for name, c := range map[string]struct{ tables, age, restore, advice string }{
-		"other values":       {plain, "10 days", `SELECT id, 7, account, at FROM backup`, "another value or tenant"},
-		"another tenant":     {plain, "2 days", `SELECT id, n, 'b', at FROM backup`, "another value or tenant"},
-		"new ids":            {plain, "10 days", `SELECT -id, n, account, at FROM backup`, "at the very times"},
-		"no primary key":     {noKey, "10 days", `TABLE backup`, "at the very times"},
-		"older than 36 days": {plain, "40 days", `TABLE backup`, "at the very times"},
+	for name, c := range map[string]struct{ tables, age, restore, reason string }{
+		"other values":       {plain, "10 days", `DELETE FROM jobs; INSERT INTO jobs SELECT id, 7, account, at FROM backup`, "reinserted"},
+		"another tenant":     {plain, "2 days", `DELETE FROM jobs; INSERT INTO jobs SELECT id, n, 'b', at FROM backup`, "loaded"},
+		"new ids":            {plain, "10 days", `DELETE FROM jobs; INSERT INTO jobs SELECT -id, n, account, at FROM backup`, "reinserted"},
+		"no primary key":     {noKey, "10 days", `DELETE FROM jobs; INSERT INTO jobs TABLE backup`, "reinserted"},
+		"older than 36 days": {plain, "40 days", `DELETE FROM jobs; INSERT INTO jobs SELECT -id, n, account, at FROM backup`, "reinserted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newBilledApp(t, c.tables, events, c.age)
-			a.exec(`DELETE FROM jobs; INSERT INTO jobs ` + c.restore)
+			a.exec(c.restore)
 			a.exec(`INSERT INTO jobs SELECT 1000 + id, 1, 'c', at FROM backup WHERE id <= 50`)
 			a.settleLate()
-			a.bills("a 3000, c 50 !loaded")
-			a.advises(c.advice)
-			a.decide("loaded", false)
+			a.bills("a 3000, c 50 !" + c.reason)
+			a.decide(c.reason, false)
 			a.bills("a 3000, c 50")
 		})
 	}
@@ -110,7 +109,12 @@ func TestRestoreOfRowsThatWereNeverRemembered(t *testing.T) {
 	a.bills("a 3500")
 	a.exec(`DELETE FROM jobs; INSERT INTO jobs TABLE backup`)
 	a.settleLate()
-	a.bills("a 3500 !loaded")
+	a.bills("a 3500")
+	a.reports("taken_back")
+
+	a.exec(`TRUNCATE jobs, weir.billed_rows; INSERT INTO jobs TABLE backup`)
+	a.settleLate()
+	a.bills("a 3500 !reinserted")
 }
 
 // Devices report whole hours, so their rows differ only in their ids.
@@ -182,7 +186,7 @@ var restoreScripts = map[string]script{
 		` + reinsert + ` → b count 1, b 200
 		upkeep → b count 1, b 200
 		UPDATE plans SET price = 3; ` + reinsert + ` → b count 1, b 200
-		upkeep → b count 1, b 200 !loaded`},
+		upkeep → b count 1, b 200`},
 	"running rows": {entry: spans, lines: `
 		INSERT INTO jobs VALUES (1, 1, 'a', now() - interval '9h', NULL), (2, 1, 'b', now() - interval '9d', now() - interval '8d') → a 9, b 24
 		` + reinsert + ` → a 9, b 24
@@ -205,7 +209,8 @@ var restoreScripts = map[string]script{
 		INSERT INTO jobs VALUES (2, 1); INSERT INTO jobs VALUES (3, 100); UPDATE jobs SET n = n + 1 → a 224`},
 	"a forgotten weir.moving": {lines: `
 		INSERT INTO jobs SELECT i, i, 'a', now() - interval '3h' FROM generate_series(1, 20) i → a 210
-		UPDATE jobs SET n = n * 1000 → a 210 !old
+		UPDATE jobs SET n = n * 1000 → a 210
+		upkeep → a 210 !old
 		follow ` + sumOf("n / 1000") + ` → a 210 !old
 		dismiss old → a 210
 		UPDATE jobs SET n = n + 1000 → a 210

@@ -245,8 +245,8 @@ var scripts = map[string]script{
 		UPDATE jobs SET total = n WHERE id = 1 → a 105 !reset`},
 	"new rows with an early time": {lines: `
 		INSERT INTO jobs VALUES (3, 100, 'a', now() - interval '1h') → a 100
-		UPDATE jobs SET n = n + 1000 WHERE id > 1 → a 1100
-		UPDATE jobs SET n = n + 1 WHERE id > 1 → a 1101
+		UPDATE jobs SET n = n + 1000 WHERE id > 1 → a 100
+		UPDATE jobs SET n = n + 1 WHERE id > 1 → a 101
 		upkeep → a 1101
 		UPDATE jobs SET ok = false WHERE id > 1 →
 		INSERT INTO jobs VALUES (4, 7, 'a', now() - interval '2d') → !old
@@ -468,7 +468,8 @@ func (s script) play(t *testing.T) {
 		case "upkeep":
 			a.must((&Upkeep{DB: a.relay}).Once(t.Context()))
 		case "pause":
-			a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min'`)
+			a.exec(`UPDATE weir.waiting_usage SET noted_at = noted_at - interval '3 min';
+				UPDATE weir.deleted_rows SET deleted_at = deleted_at - interval '3 min'`)
 			a.upkeep()
 		case "trim":
 			a.trim()

@@ -49,6 +49,9 @@ type Table struct {
 	TimeZone string `yaml:"time_zone"`
 	// SQL condition for the rows that are billed. An event that stops meeting it is refunded.
 	Where string `yaml:"where" form:"sql"`
+	// What a new row means if a billed row of its tenant and time was deleted. adds: it is further usage. replaces: only
+	// what the rows of that time now exceed their bill by is. Empty: that usage waits, and weir asks.
+	Reinserted string `yaml:"reinserted" oneof:"adds replaces"`
 	// SQL of a row's dimensions, as in jsonb_build_object('model', model).
 	Dimensions string           `yaml:"dimensions" form:"sql"`
 	Meters     map[string]Meter `yaml:"meters"`
@@ -103,6 +106,8 @@ func (s Settings) Validate() error {
 		wrong.Check(t.Day+t.PeriodStart == "" || t.Rows == "counters", at+".rows", "set it to counters, which day and period_start are for")
 		wrong.Check(t.Day == "" || t.PeriodStart == "", at+".day", "says the same as period_start: keep one of them")
 		wrong.Check((t.PeriodStart == "") == (t.PeriodEnd == ""), at+".period_end", "a period needs both period_start and period_end")
+		wrong.Check(t.Reinserted == "" || t.Until == "" && t.At+t.Day+t.PeriodStart != "", at+".reinserted",
+			"is only for events, and for counters with day or period_start: remove it")
 		wrong.Check(place.MatchString(t.TimeZone), at+".time_zone", "write UTC, or a place such as Europe/Paris")
 		wrong.Check(len(t.Meters) > 0, at+".meters", "is missing: name a meter, or remove the table")
 		for meter, m := range sorted.Map(t.Meters) {
@@ -138,6 +143,7 @@ type mapping struct {
 	Dimensions string    `json:"dimensions"`
 	Key        string    `json:"key,omitempty"` // "": the row's primary key
 	Since      time.Time `json:"since,omitzero"`
+	Reinserted string    `json:"reinserted,omitempty"`
 
 	PeriodStart string `json:"period_start,omitempty"`
 	PeriodEnd   string `json:"period_end,omitempty"`
@@ -157,6 +163,7 @@ func (s Settings) mapping(name, meter string) mapping {
 		Zone:       t.TimeZone,
 		Dimensions: cmp.Or(t.Dimensions, "'{}'"),
 		Since:      given.Since.UTC(),
+		Reinserted: t.Reinserted,
 	}
 	if m.Kind == "sum" && addition.MatchString(m.Value) { // one NULL would hide the other columns' usage
 		m.Value = "coalesce(" + strings.ReplaceAll(m.Value, "+", ", 0) + coalesce(") + ", 0)"

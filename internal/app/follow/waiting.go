@@ -36,6 +36,8 @@ const (
 	unrecorded = "unrecorded"
 	// stopped is the reason for which a person dismisses the problem tables.stopped. It has no such rows either.
 	stopped = "stopped"
+	// reinserted is the reason of usage that waits for its table's setting of that name.
+	reinserted = "reinserted"
 	// notRead is the cause of the rows beyond mostRows.
 	notRead = "not_read"
 	// otherCause selects the rows that have no cause.

@@ -19,6 +19,8 @@ const (
 	// mostWorkForARow is what the plans may handle for each row. A statement that reads half of the rows once for each
 	// of the others handles more.
 	mostWorkForARow = 200
+	// workForAPair comes on top for a deleted row and its successor, which pass the windows of weir.match_reinserted.
+	workForAPair = 100
 
 	burst        = `INSERT INTO jobs SELECT i, 100, 'a', now() - i * interval '1 ms' FROM generate_series(1, $rows) i;`
 	burstAtOnce  = `INSERT INTO jobs SELECT generate_series(1, $rows), 100;`
@@ -45,7 +47,15 @@ var burstStories = map[string]struct {
 		}, result: "a 1000 !taken_back"},
 	"rows are copied to new ids": {
 		steps:  []string{burst, `INSERT INTO jobs SELECT -id, n, account, at FROM jobs; DELETE FROM jobs WHERE id > 0`},
-		result: "a 100000 !taken_back"},
+		result: "a 100000 !reinserted"},
+	"rows of one time are copied to new ids, and deleted later": {
+		steps:  []string{burstAtOnce, `INSERT INTO jobs SELECT -id, n, account, at FROM jobs`, `DELETE FROM jobs WHERE id > 0`},
+		result: "a 100000 !reinserted"},
+	"rows return under new ids after a TRUNCATE": {
+		steps:  []string{burst, backUp + `TRUNCATE jobs`, `INSERT INTO jobs SELECT -id, n, account, at FROM backup`},
+		result: "a 100000 !reinserted"},
+	"rows get another unit": {
+		steps: []string{burst, `UPDATE jobs SET n = n * 1000`}, result: "a 100000 !old"},
 	"rows of one time get new ids unseen": {
 		steps: []string{burstAtOnce, `unseen UPDATE jobs SET id = -id, n = n + id % 2`}, result: "a 100000 !missed"},
 	"offered rows change again": {
@@ -94,7 +104,11 @@ func TestWorkOfARelayGrowsWithTheRows(t *testing.T) {
 
 				work := relaytest.Measure(t, a.db.URL(), a.upkeepAndCompare)
 				t.Logf("%d rows handled", work.Rows)
-				if work.Rows > mostWorkForARow*burstRows {
+				most := int64(mostWorkForARow)
+				if strings.HasSuffix(story.result, "!reinserted") || strings.HasSuffix(story.result, "!taken_back") {
+					most += workForAPair
+				}
+				if int64(work.Rows) > most*burstRows {
 					t.Errorf("the plans handled %d rows for %d, and %d of them in:\n%s",
 						work.Rows, burstRows, work.HeaviestRows, work.Heaviest)
 				}

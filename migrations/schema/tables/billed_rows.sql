@@ -7,6 +7,7 @@ CREATE TABLE weir.billed_rows (
     tenant_hash integer NOT NULL,                                            -- of the meter and the tenant that was last charged
     value       numeric NOT NULL,                                            -- the sum of its usage
     missed_at   timestamptz,                                                 -- of a counter: since when its table has lacked it
+    billed_at   timestamptz,                                                 -- when it was first billed, until weir.forerunners has returned it
 
     CONSTRAINT billed_rows_pkey PRIMARY KEY (at, row_hash)
 );

@@ -7,10 +7,6 @@
 --   earlier_unit      those billed five times its value or more, which a lower price hardly explains
 --   new_unit          weir.hold_new_unit is about to take most of its usage back
 --   moved_column      a part of its quantity was in a column that those didn't read
---   reinserted        a repriced row was deleted and inserted again. Its value is what it has cost since
---   maybe_repeated    a repriced row was billed twice its value, and nothing tells whether it was inserted again
---   copied_row        the row has vanished, and was billed again under another key
---   maybe_copied      the same, unless that other row is new usage
 --   differs           nothing explains it
 CREATE UNLOGGED TABLE weir.row_differences (
     pass       uuid NOT NULL,

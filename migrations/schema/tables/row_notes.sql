@@ -5,8 +5,8 @@
 --   priced    that has ended, and the row was billed accordingly
 --   moving    the row was written under weir.moving
 --   decided   a person has dismissed the row's usage, or has undone what the comparison took back
---   copied    the row has vanished, and its usage was taken back, since a copy was billed. level has the amount
---   approved  a person has billed the row although it looked like a copy
+--   settled   weir.settle_rows has run in the transaction that began at noted_at, whose usage so is no new row's
+--   rescaled  a person has billed a change of the meter's rows by the factor in level
 --   level     a person has dismissed this new level of a running row
 --   ahead     the row was billed over a day before its time, so its usage is trimmed early
 --   changed   the row is from before billing began, and has changed

@@ -120,15 +120,11 @@ func (w *world) answer(ctx context.Context, call string, args ...string) error {
 	return err
 }
 
-// restoresForgottenRows reports whether rows have been restored that were older than the manual says weir knows them.
-func (w *world) restoresForgottenRows(now time.Time) bool {
-	restored := w.slips[RestoredRows]
-	return !restored.IsZero() && now.After(restored) && restored.Sub(w.moment(0)) > 36*day
-}
-
-// dismissRestored is a person's answer to the question whether old rows are new usage.
-func (w *world) dismissRestored(ctx context.Context) error {
-	return w.answer(ctx, "rows restored after 36 days", "usage", "settle", "--table", "requests", "--why", "loaded", "--dismiss")
+// sayRowsReplace is a person's answer to the question what the rows mean that were restored under new ids.
+func (w *world) sayRowsReplace(ctx context.Context) error {
+	w.result.Outcome.Calls++
+	w.result.Calls["rows restored under new ids"]++
+	return w.deploy(ctx, func(s section) { s.at("usage", "tables", "requests")["reinserted"] = "replaces" })
 }
 
 // addPlainLane adds a second lane to the same account, in which the giver pays for the tenant that is handed over.

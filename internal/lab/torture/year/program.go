@@ -102,8 +102,8 @@ func (w *world) doctor(ctx context.Context, r run) error {
 		}
 		switch {
 		case p.Level != "fail" || slices.Contains(staged, p.Code), attended && p.asks():
-		case p.Code == "tables.loaded" && w.restoresForgottenRows(r.at):
-			if err := w.dismissRestored(ctx); err != nil {
+		case p.Code == "tables.reinserted" && !w.slips[RestoredRows].IsZero() && r.at.After(w.slips[RestoredRows]):
+			if err := w.sayRowsReplace(ctx); err != nil {
 				return err
 			}
 		case w.namesMistake(p) && r.at.After(w.planted):

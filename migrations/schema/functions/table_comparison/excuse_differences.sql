@@ -38,6 +38,12 @@ BEGIN
          WHERE (source, meter) = (m.source, m.meter) AND NOT usage ? 'compared'
          UNION ALL
         SELECT key FROM meant
+         UNION ALL -- the surplus is that of a deleted row: see weir.match_reinserted
+        SELECT d.key FROM differences d JOIN weir.deleted_rows g USING (key, at, tenant_key) WHERE meter = m.meter AND lacking < 0
+         UNION ALL
+        SELECT key FROM differences
+         WHERE lacking < 0 AND NOT weir.is_identity(m, at)
+           AND at <= (SELECT max(deleted_at) FROM weir.deleted_rows g WHERE (g.at, meter, source) = ('infinity', m.meter, m.source))
          UNION ALL -- such a row has got a new key since
         SELECT key FROM differences
          WHERE at IN (SELECT at FROM meant
@@ -50,7 +56,7 @@ BEGIN
         HAVING bool_or(s.tenant_key IS NULL OR s.noted_at > c.began_at)
             OR bool_or(s.at <> d.at AND s.value <> 0) -- its time has moved, but what was invoiced stays
             OR sum(s.value) <> 0 AND d.at < c.rows_from -- its usage may be trimmed
-            OR sum(s.value) <> sum(s.seen) AND d.cause NOT IN ('late_price', 'repriced', 'reinserted') -- a change wasn't billed
+            OR sum(s.value) <> sum(s.seen) AND d.cause NOT IN ('late_price', 'repriced') -- a change wasn't billed
     )
     DELETE FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished' AND key IN (TABLE excused);
 END

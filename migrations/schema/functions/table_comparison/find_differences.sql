@@ -58,11 +58,6 @@ BEGIN
        (SELECT m.meter, key, at, 'ahead', billed_at FROM sums WHERE billed_at < at - interval '24 hours'
         EXCEPT
         SELECT meter, key, row_at, note, noted_at FROM weir.row_notes WHERE note = 'ahead')
-    ), reinserted AS (
-        SELECT key, at, surplus
-          FROM sums
-          JOIN weir.reinserted_rows(m, first_time) USING (key, at)
-         WHERE (varies OR at < m.remapped_at) AND NOT excluded AND billed > greatest(value, surplus)
     ), moved AS (
         -- The value was a + b, and is c + b now. If a is empty in all rows to which c adds something, a has moved to c.
         -- Otherwise the settings have a new price, which doesn't hold for earlier rows.
@@ -70,14 +65,13 @@ BEGIN
           FROM sums
          WHERE at < m.remapped_at AND filled & new_columns <> 0 AND value > billed AND (billed > 0 OR NOT filter_varies)
     ), explained AS (
-        SELECT *, coalesce(billed - surplus, value, 0) - billed - CASE rows WHEN 0 THEN coalesce(waiting, 0) ELSE 0 END AS lacking,
+        SELECT *, coalesce(value, 0) - billed - CASE rows WHEN 0 THEN coalesce(waiting, 0) ELSE 0 END AS lacking,
                CASE WHEN rows = 0 THEN 'vanished'
                     WHEN rows > 1 OR tenant_key IS NULL OR abs(value) >= 1e29 THEN NULL -- a row that changes can be met twice
                     WHEN offered_as IS NOT NULL THEN CASE WHEN value IS NOT NULL AND at >= c.rows_from THEN offered_as END
                     WHEN unpriced AND billed = 0 THEN 'late_price'
                     WHEN at < c.rows_from OR at > c.began_at AND billed_at IS NULL THEN NULL
                     WHEN at < m.remapped_at AND billed = 0 AND NOT varies AND NOT earlier_varies THEN 'earlier_settings'
-                    WHEN surplus > 0 THEN 'reinserted'
                     WHEN column_moved THEN 'moved_column'
                     WHEN at < m.remapped_at AND value > 0 AND billed >= 5 * value AND NOT varies AND NOT earlier_varies
                      AND m.columns @> (m.earlier -> 'columns') THEN 'earlier_unit'
@@ -87,11 +81,10 @@ BEGIN
                     WHEN by_clock OR varies AND NOT excluded THEN 'repriced'
                     ELSE 'differs' END AS cause
           FROM sums
-          LEFT JOIN reinserted USING (key, at)
           LEFT JOIN moved USING (key, at)
     )
     INSERT INTO weir.row_differences (pass, key, at, tenant_key, dimensions, value, lacking, offered, cause)
-    SELECT c.pass, key, at, tenant_key, dimensions::jsonb, coalesce(billed - surplus, value, 0), lacking,
+    SELECT c.pass, key, at, tenant_key, dimensions::jsonb, coalesce(value, 0), lacking,
            CASE WHEN offered_as IS NOT NULL THEN waiting END, cause
       FROM explained
      WHERE cause IS NOT NULL

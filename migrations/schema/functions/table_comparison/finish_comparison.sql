@@ -48,9 +48,6 @@ BEGIN
     IF m.mapping ->> 'kind' <> 'span' THEN
         PERFORM weir.find_differences(m, c);
         summary := summary || weir.judge_empty_rows(m, c);
-        IF (NOT partial OR c.next_time IS NOT NULL) AND c.rows_failed = 0 THEN -- all rows from read_from on were read
-            PERFORM weir.find_copied_rows(m, c);
-        END IF;
     END IF;
     summary := summary || jsonb_build_object('unpriced', weir.find_unpriced(m, c));
 
@@ -58,7 +55,6 @@ BEGIN
     IF m.mapping ->> 'kind' = 'span' THEN
         PERFORM weir.compare_spans(m, c);
     ELSE
-        PERFORM weir.take_back_copies(m, c);
         PERFORM weir.excuse_differences(m, c);
         deleted := weir.cover_and_sum_deleted(m, c);
         IF NOT partial AND c.rows_failed = 0 AND deleted > 0 THEN -- rows that weren't read look deleted too

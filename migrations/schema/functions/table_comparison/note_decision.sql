@@ -13,9 +13,8 @@ BEGIN
     ELSIF reading ->> 'kind' IN ('sum', 'count', 'span') AND (NOT bill OR w.reason IN ('missed', 'before_upgrade')) THEN
         INSERT INTO weir.row_notes (meter, key, row_at, note)
         VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, CASE WHEN bill THEN 'priced' ELSE 'decided' END);
-    ELSIF reading ->> 'kind' IN ('sum', 'count') AND w.reason = 'loaded' THEN
-        INSERT INTO weir.row_notes (meter, key, row_at, note)
-        VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, 'approved');
+    ELSIF w.usage ->> 'cause' = 'rescaled' THEN
+        INSERT INTO weir.row_notes (meter, key, note, level) VALUES (w.meter, '', 'rescaled', (w.usage ->> 'factor')::numeric);
     END IF;
 END
 $function$;

@@ -1,22 +1,22 @@
 -- Notes who has paid for the overbilled rows of a pass, and takes back what one tenant was billed a second time.
 --
--- A row that is deleted and inserted again, as by pg_partman, gets an entry that repeats all of its earlier usage:
+-- A row that has gone without a DELETE and is inserted again gets an entry that repeats all of its earlier usage:
 -- 60, 40, and then 100. A row that doubles has such an entry too, but no surplus. If its price then halves, it seems to
--- have one. So a repriced row is never taken back unless its shares show the second INSERT, which makes it reinserted.
--- Where there are no shares to tell, and one transaction has repeated at least five rows, a person is asked.
+-- have one. So a repriced row is taken back only if its table was truncated.
 CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir.comparisons)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    moment timestamptz := clock_timestamp();
+    moment       timestamptz := clock_timestamp();
+    truncated_at timestamptz := (SELECT max(deleted_at) FROM weir.deleted_rows WHERE (at, meter, source) = ('infinity', m.meter, m.source));
 BEGIN
     IF NOT EXISTS (SELECT FROM weir.row_differences WHERE pass = c.pass AND lacking < 0) THEN
         RETURN;
     END IF;
     WITH entries AS (
-        SELECT key, at, u.tenant_key, u.dimensions, u.value, xact, inserted_at, cause, offered,
+        SELECT key, at, u.tenant_key, u.dimensions, u.value, inserted_at, cause, offered,
                d.value AS row_value, -lacking AS surplus,
                u.value > 0 AND 2 * u.value = sum(u.value) OVER (PARTITION BY key, at ORDER BY inserted_at, u.ctid) AS repeats
           FROM weir.usage u
@@ -28,30 +28,20 @@ BEGIN
          WHERE value > 0
          GROUP BY key, at
     ), repeated AS (
-        SELECT key, at, surplus, cause, max(inserted_at) AS repeated_at, count(*) OVER (PARTITION BY max(xact)) AS together
+        SELECT key, at, surplus
           FROM entries
-         WHERE repeats AND offered IS NULL AND cause IN ('differs', 'reinserted', 'repriced')
+         WHERE repeats AND offered IS NULL AND weir.is_identity(m, at) AND (cause = 'differs' OR cause = 'repriced' AND at <= truncated_at)
            AND (value = surplus OR value = row_value AND surplus % nullif(value, 0) = 0)
-         GROUP BY key, at, surplus, cause
+         GROUP BY key, at, surplus
         HAVING (min(inserted_at) < m.upgraded_at) IS NOT TRUE -- somebody may have refunded that by hand
-    ), doubtful AS ( -- the pass before would have taken back what was repeated until then
-        SELECT key, at
-          FROM repeated
-         WHERE cause = 'repriced' AND together >= 5 AND (at < m.remapped_at OR NOT weir.varies(m.mapping))
-           AND (repeated_at < c.compared_at) IS NOT TRUE
     ), noted AS (
-        UPDATE weir.row_differences d
-           SET payers = p.payers,
-               cause = CASE WHEN doubtful.key IS NULL THEN d.cause ELSE 'maybe_repeated' END
-          FROM paid p
-          LEFT JOIN doubtful USING (key, at)
-         WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at)
+        UPDATE weir.row_differences d SET payers = p.payers FROM paid p WHERE (d.pass, d.key, d.at) = (c.pass, p.key, p.at)
     )
     INSERT INTO weir.repeated_usage (source, meter, key, at, tenant_key, dimensions, value, taken_at)
     SELECT m.source, m.meter, key, at, payers -> 0 ->> 'tenant_key', payers -> 0 -> 'dimensions', surplus, moment
       FROM repeated
       JOIN paid USING (key, at)
-     WHERE jsonb_array_length(payers) = 1 AND cause <> 'repriced';
+     WHERE jsonb_array_length(payers) = 1;
 
     PERFORM weir.record_changes(m.source, NULL, array_agg(r), moment, 'approved')
        FROM weir.repeated_usage t, weir.difference_readings(m, t.key, t.at, t.tenant_key, t.dimensions, -t.value) r

@@ -7,10 +7,11 @@ CREATE OR REPLACE FUNCTION weir.trim_comparisons()
 AS $function$
 DELETE FROM weir.row_notes WHERE note = 'changed' AND noted_at < now() - interval '7 days';
 DELETE FROM weir.row_notes n
- WHERE note IN ('unpriced', 'priced', 'moving', 'decided', 'level', 'ahead', 'copied', 'approved')
+ WHERE note IN ('unpriced', 'priced', 'moving', 'decided', 'level', 'ahead', 'settled', 'rescaled')
    AND noted_at < now() - interval '91 days' AND (row_at > now() - interval '91 days') IS NOT TRUE
    AND NOT (note IN ('moving', 'decided', 'level') -- a row may run for years
             AND meter IN (SELECT meter FROM weir.followed_meters WHERE mapping ->> 'kind' = 'span'));
+DELETE FROM weir.deleted_rows WHERE least(at, deleted_at) < now() - interval '36 days' AND deleted_at < now() - interval '7 days';
 DELETE FROM weir.repeated_usage t
  USING weir.comparisons c
  WHERE (t.source, t.meter) = (c.source, c.meter) AND taken_at < now() - interval '91 days';

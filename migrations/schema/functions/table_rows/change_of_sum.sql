@@ -17,6 +17,7 @@ DECLARE
     moves           boolean;
     falls           boolean;
     unusual         boolean;
+    factor          numeric;          -- if the quantity moves over fivefold: see weir.hold_rewrites
 BEGIN
     IF predates AND earlier_old.meter IS NOT NULL THEN
         backfill := coalesce(old.value, 0) = 0 AND earlier_old.value IS NOT DISTINCT FROM new.value;
@@ -63,7 +64,12 @@ BEGIN
     needs_shares := predates OR orphan;
     moves := cardinality(difference) > 1 OR (old.tenant_key, old.at, old.key) <> (new.tenant_key, new.at, new.key);
     falls := leaves_at_zero OR weir.clamp(old.value, 0, new.value) <> old.value;
-    unusual := handling <> 'usual' OR old.at < moment - interval '24 hours';
+    IF handling = 'usual' AND old.value <> 0 AND new.value IS DISTINCT FROM earlier_old.value
+       AND abs(new.value) NOT BETWEEN abs(old.value) / 5 AND abs(old.value) * 5 THEN
+        factor := abs(new.value / old.value);
+        late_before := CASE WHEN late_before > '-infinity' THEN moment - interval '1 hour' END;
+    END IF;
+    unusual := factor IS NOT NULL OR handling <> 'usual' OR old.at < moment - interval '24 hours';
     IF (needs_shares OR moves OR falls OR unusual) IS NOT TRUE THEN
         to_bill := difference;
         RETURN;
@@ -87,7 +93,7 @@ BEGIN
     END IF;
     to_measure.meter := new.meter;
     to_measure.usage := jsonb_build_object('key', new.key, 'tenant_key', new.tenant_key,
-                                           'value', coalesce(new.value, 0) - coalesce(old.value, 0));
+                                           'value', coalesce(new.value, 0) - coalesce(old.value, 0), 'factor', factor);
     to_measure.data := to_jsonb(difference);
     to_measure.was := jsonb_build_array(old, new);
     IF predates THEN

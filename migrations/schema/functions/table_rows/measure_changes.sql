@@ -39,7 +39,7 @@ BEGIN
         UPDATE weir.followed_meters SET shared_from = m.shared_from WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
 
-    PERFORM weir.find_counter_resets();
+    PERFORM weir.find_counter_resets(), weir.hold_rewrites();
     FOR w IN
         SELECT c.*
           FROM weir.waiting_usage c

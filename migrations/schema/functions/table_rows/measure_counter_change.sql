@@ -6,7 +6,8 @@
 -- had before billing began has no share, and isn't refunded.
 --
 -- A job may delete a day's row of 100, and insert it again with 120. Both were billed, so that counts as a fall of 100.
--- If the row returns with less than half, it may have counted from 0 again, and a person decides.
+-- If the row returns with less than half, it may have counted from 0 again, and a person decides. The table's setting
+-- reinserted comes first.
 CREATE OR REPLACE FUNCTION weir.measure_counter_change(m weir.followed_meters, w weir.waiting_usage)
  RETURNS weir.reading[]
  LANGUAGE plpgsql
@@ -30,7 +31,9 @@ BEGIN
           FROM weir.row_shares
          WHERE (key, meter) = (change.key, w.meter) AND noted_at < w.noted_at
            AND weir.has_primary_key(m); -- otherwise those may be other rows' shares
-        IF change.value < to_refund / 2 AND w.reason = 'pending' THEN
+        IF m.mapping ? 'reinserted' THEN
+            to_refund := CASE m.mapping ->> 'reinserted' WHEN 'adds' THEN 0 ELSE least(to_refund, change.value) END;
+        ELSIF change.value < to_refund / 2 AND w.reason = 'pending' THEN
             UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('value', -to_refund, 'cause', 'returned')
              WHERE id = w.id;
             RETURN NULL;

@@ -9,7 +9,6 @@ DECLARE
     remapped_at jsonb; -- for each meter, when its settings last changed
     redated_at  jsonb; -- a row that gets its first time may have been billed under another, if that time is before this
     predates    boolean;
-    cause       jsonb := '{}';
     old         weir.reading;
     new         weir.reading;
     change      record;
@@ -23,12 +22,6 @@ BEGIN
                                           ELSE m.earlier ->> 'remapped_at' END)
       INTO remapped_at, redated_at
       FROM weir.followed_meters m WHERE m.source = record_changed_events.source;
-    IF handling = 'usual' AND cardinality(news) >= 20 THEN
-        IF weir.is_rescaling(olds, news, moment) THEN
-            handling := 'old';
-            cause := '{"cause": "rescaled"}';
-        END IF;
-    END IF;
 
     FOR i IN 1..cardinality(news) LOOP
         old := olds[i];
@@ -57,7 +50,8 @@ BEGIN
                AND coalesce(old.value, 0) = 0 AND coalesce((earlier_olds[i]).value, 0) = 0 THEN
                 IF weir.billed_before(new.meter, new.key, new.at) <> 0 THEN
                     new.inserted := true;
-                    new.reason := 'late'; -- for weir.withdraw_returned_rows
+                    new.cause := 'tenant_returned';
+                    new.reason := 'late'; -- for weir.match_reinserted
                     entries := entries || new;
                     CONTINUE;
                 END IF;
@@ -88,7 +82,7 @@ BEGIN
 
     IF to_measure IS NOT NULL THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at)
-        SELECT record_changed_events.source, meter, reason, usage || cause, was, data, moment FROM unnest(to_measure);
+        SELECT record_changed_events.source, meter, reason, usage, was, data, moment FROM unnest(to_measure);
         INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
         SELECT r.tenant_key, r.meter, r.value, r.at, r.dimensions, r.key
           FROM unnest(to_measure) c, jsonb_populate_recordset(NULL::weir.reading, c.data) r

@@ -25,6 +25,13 @@ BEGIN
     ELSIF news IS NULL THEN
         IF kind = 'span' THEN -- deleting an event or a counter refunds nothing
             PERFORM weir.record_deleted_spans(olds, moment);
+        ELSIF handling <> 'moving' THEN
+            INSERT INTO weir.deleted_rows (at, source, meter, key, tenant_key, dimensions, value)
+            SELECT date_trunc(CASE WHEN r.period_start IS NULL THEN 'us' ELSE 'second' END, coalesce(r.period_start, r.at)),
+                   record_changes.source, r.meter, r.key, r.tenant_key, r.dimensions, nullif(r.value, 0)
+              FROM unnest(olds) r
+             WHERE r.kind IN ('sum', 'count', 'period_counters') AND NOT r.paused AND weir.measurable(r, lenient => true)
+               AND r.at >= r.began - interval '1 day' AND (r.value <> 0 OR r.tenant_key IS NULL);
         END IF;
     ELSIF kind = 'span' THEN
         PERFORM weir.record_changed_spans(source, olds, news, moment, handling, earlier_olds, earlier_news);

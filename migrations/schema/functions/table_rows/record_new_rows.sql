@@ -40,7 +40,7 @@ BEGIN
             -- A row that was billed before waits. A younger event is left to the comparison, which costs its insert nothing.
             IF new.kind IN ('sum', 'count') AND new.at < known_before THEN
                 IF weir.billed_before(new.meter, new.key, new.at) IS NOT NULL THEN
-                    new.reason := 'late'; -- for weir.withdraw_returned_rows
+                    new.reason := 'late'; -- for weir.match_reinserted
                 END IF;
             ELSIF returned ? new.key THEN
                 new.reason := 'loaded';

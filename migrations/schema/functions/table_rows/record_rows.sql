@@ -65,7 +65,8 @@ BEGIN
     ELSIF half > 0 THEN
         PERFORM weir.record_rows(m, relation, olds[:half], news[:half], moment, handling),
                 weir.record_rows(m, relation, olds[half + 1:], news[half + 1:], moment, handling);
-    ELSIF (handling = 'moving' AND cause = 'unreadable' AND pg_trigger_depth() = 0 AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
+    ELSIF ((handling = 'moving' AND pg_trigger_depth() = 0 OR news IS NULL AND single)
+           AND cause = 'unreadable' AND m.mapping ->> 'kind' <> 'span') IS NOT TRUE THEN
         INSERT INTO weir.waiting_usage (source, meter, reason, usage, was, data, noted_at, columns)
         SELECT m.source, m.meter, cause, jsonb_build_object('reason', nullif(handling, 'usual'), 'error', error) || detail, o, n, moment,
                (SELECT jsonb_object_agg(attname, attnum) || jsonb_build_object('', min(attrelid))

@@ -14,7 +14,6 @@ DECLARE
     late record;
     run  record;
     ids  bigint[];
-    more boolean; -- weir.billed_rows lacks usage
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
     IF pg_sequence_last_value('weir.announced_change') > pg_snapshot_xmax(pg_current_snapshot())::text::bigint THEN
@@ -24,16 +23,15 @@ BEGIN
     DELETE FROM weir.row_shares WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.row_shares WHERE row_at < now() - interval '91 days' ORDER BY row_at LIMIT 500000));
     LOOP
-        more := weir.remember_billed_rows(20000);
-        EXIT WHEN NOT more OR clock_timestamp() > statement_timestamp() + interval '5 s';
+        EXIT WHEN NOT weir.remember_billed_rows(20000) OR clock_timestamp() > statement_timestamp() + interval '5 s';
     END LOOP;
-    FOR m IN SELECT * FROM weir.followed_meters f
-              WHERE mapping ->> 'kind' IN ('sum', 'count')
-                AND EXISTS (SELECT FROM weir.waiting_usage WHERE (source, reason) = (f.source, 'late')) LOOP
-        PERFORM weir.withdraw_returned_rows(m) WHERE weir.has_primary_key(m);
-        PERFORM weir.hold_copied_rows(m, CASE WHEN more THEN 'infinity' ELSE greatest(complete_from, now() - interval '36 days') END)
-           FROM weir.billed_rows_cursor;
-    END LOOP;
+    UPDATE weir.waiting_usage SET reason = 'loaded', usage = usage || '{"cause": "returned"}' -- its tenant has changed
+     WHERE reason = 'late' AND was IS NULL AND usage -> 'inserted' = 'true' AND noted_at < now()
+       AND (SELECT value <> 0 AND (tenant_hash <> hashtext(meter || ' ' || (usage ->> 'tenant_key')) OR usage ->> 'cause' IS NOT NULL)
+              FROM weir.billed_rows WHERE at = (usage ->> 'at')::timestamptz AND row_hash = weir.row_hash(meter, usage ->> 'key'));
+    PERFORM weir.hold_rewrites(), weir.settle_reinserted();
+    PERFORM weir.settle_rows(array_agg(id), true) FROM weir.waiting_usage
+      WHERE reason = 'late' AND usage ->> 'factor' IS NOT NULL AND noted_at < now() - interval '5 min' HAVING count(*) > 0;
     FOR late IN
         SELECT source, max(rows) AS rows, min(first) AS first, max(last) AS last
           FROM (SELECT source, count(*) AS rows, min(noted_at) AS first, max(noted_at) AS last
@@ -42,7 +40,7 @@ BEGIN
     LOOP
         IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
                                          WHERE (source, reason) = (late.source, 'old')
-                                           AND noted_at > late.first - interval '5 min') THEN
+                                           AND noted_at > late.first - interval '5 min' AND NOT usage @> '{"cause": "rescaled"}') THEN
             PERFORM weir.announce_change();
             UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
         ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN

@@ -10,6 +10,7 @@ DECLARE
 BEGIN
     LOCK weir.followed_meters IN EXCLUSIVE MODE;
     PERFORM weir.announce_change();
+    INSERT INTO weir.row_notes (meter, key, note, noted_at) VALUES ('', '', 'settled', now());
     FOR w IN
         WITH settled AS (
             DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *

@@ -18,7 +18,7 @@ DECLARE
     measured CONSTANT text[] := '{posted,pending,approved}';
     asked    jsonb; -- when each tenant last asked for a flush
     wanted   text[] := CASE waiting_for WHEN 'relay' THEN '{late,locked,invalid,posted,pending,approved}'
-                                        ELSE '{old,loaded,untraced,reset,level,pending,approved}' END;
+                                        ELSE '{old,loaded,reinserted,untraced,reset,level,pending,approved}' END;
 BEGIN
     SELECT jsonb_object_agg(tenant_key, asked_at) || jsonb_build_object('', max(asked_at)) INTO asked
       FROM (SELECT tenant_key, max(asked_at) AS asked_at
@@ -58,6 +58,9 @@ BEGIN
         SELECT c.id, c.meter, c.reason, c.noted_at, c.was -> 0 ->> 'at', s.tenant_key
           FROM (SELECT * FROM changes WHERE jsonb_typeof(was) = 'array' LIMIT 10000) c, LATERAL (
                SELECT tenant_key FROM weir.row_shares s WHERE (s.key, s.meter) = (c.was -> 0 ->> 'key', c.meter) OFFSET 0) s
+         UNION ALL -- a new row may replace this one
+        SELECT NULL, meter, 'deleted', deleted_at, NULL, tenant_key FROM weir.deleted_rows
+         WHERE waiting_for = 'relay' AND deleted_at > (SELECT caught_up_at FROM weir.billed_rows_cursor)
     ), days AS MATERIALIZED ( -- As in weir queue, who pays is looked up for the first and last row of each tenant's day.
         SELECT tenant_key, meter, min(moment) AS first_at, max(moment) AS last_at,
                array_agg(id) AS ids, array_agg(reason) AS reasons, array_agg(noted_at) AS times

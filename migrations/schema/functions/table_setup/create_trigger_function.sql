@@ -94,16 +94,19 @@ BEGIN
         RETURN NULL;
     ELSIF TG_OP = 'TRUNCATE' THEN
         PERFORM weir.end_spans(%1$L, NULL, NULL);
+        INSERT INTO weir.deleted_rows (at, source, meter)
+        SELECT 'infinity', source, meter FROM weir.followed_meters WHERE source = %1$L AND (%9$s) IS NOT TRUE;
         RETURN NULL;
-    END IF;%8$s
+    ELSIF TG_OP <> 'DELETE' THEN%8$s
+    END IF;
     LOOP
         BEGIN -- THIS BLOCK ONLY READS, so it takes no subtransaction's id.
             IF weir_wait IS NOT NULL THEN
                 weir_ignored := weir.begin_lookup(%1$L, %11$L);
             END IF;
             IF TG_LEVEL = 'ROW' THEN
-                weir_old := CASE TG_OP WHEN 'UPDATE' THEN ARRAY(%3$s) END;
-                weir_new := ARRAY(%4$s);
+                weir_old := CASE WHEN TG_OP <> 'INSERT' THEN ARRAY(%3$s) END;
+                weir_new := CASE WHEN TG_OP <> 'DELETE' THEN ARRAY(%4$s) END;
             ELSIF TG_OP = 'INSERT' THEN
                 weir_new := ARRAY(%6$s);
             ELSIF TG_OP = 'UPDATE' THEN

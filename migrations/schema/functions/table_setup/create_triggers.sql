@@ -14,7 +14,7 @@ AS $function$
 DECLARE
     called  text := format('weir.%I()', 'table_' || name);
     depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
-    spans   boolean := EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ->> 'kind' = 'span');
+    timed   boolean := EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ->> 'kind' !~ '^(lifetime_|restarting_|)counters');
     tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
     place   text := 'concat(OLD.tableoid, OLD.ctid)';
     owner   regrole := (SELECT nspowner FROM pg_namespace WHERE nspname = 'weir');
@@ -43,8 +43,9 @@ BEGIN
           FROM pg_class, LATERAL (VALUES
                ('_insert', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', -1, true),
                ('_update', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', -1, true),
-               ('_delete', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', 0, spans),
-               ('_empty', 'AFTER TRUNCATE', '', 0, spans),
+               ('_delete', 'AFTER DELETE', CASE WHEN relkind <> 'p' THEN 'REFERENCING OLD TABLE old_rows' ELSE
+                format('FOR EACH ROW WHEN (current_setting(''weir.place'', true) IS DISTINCT FROM %s)', place) END, NULL, timed),
+               ('_empty', 'AFTER TRUNCATE', '', NULL, timed),
                ('_parent', 'BEFORE INSERT OR UPDATE', '', 1, relkind = 'p'),
                ('_row', 'AFTER INSERT OR UPDATE', format('FOR EACH ROW WHEN (%s = 0)', depth), 0, relkind = 'p'),
                ('_place', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (set_config(''weir.place'', %s, true) IS NULL)',

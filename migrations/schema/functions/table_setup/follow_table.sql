@@ -41,6 +41,10 @@ BEGIN
         RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/billing/following.md', target;
     ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
         RAISE EXCEPTION 'until needs a table with a primary key, and without partitions or an attachment by mark';
+    ELSIF shared ? 'period_start' AND keys IS NULL AND NOT shared ? 'reinserted'
+          AND NOT EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ? 'period_start') THEN
+        RAISE EXCEPTION '% has no key, so weir can''t tell a new total from a further row. Add a unique key of its tenant and period. '
+                        'Or set reinserted: to replaces if rows are deleted and inserted with a new total, and otherwise to adds', target;
     END IF;
 
     IF shared ->> 'kind' NOT LIKE '%counters'
@@ -115,7 +119,7 @@ BEGIN
             SELECT concat('"', string_agg(format('|\m%s\M', regexp_replace(col, '\W', '.', 'g')), '')) INTO renamed
               FROM jsonb_each(was.columns) a JOIN jsonb_each(m.columns) b USING (value), unnest(ARRAY[a.key, b.key]) col
              WHERE a.key <> b.key;
-            IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since}'::text[])
+            IF EXISTS (SELECT FROM jsonb_each_text(weir.mapping_sql(was) - '{table,since,reinserted}'::text[])
                         WHERE regexp_replace(value, renamed, '', 'g') <> regexp_replace(weir.mapping_sql(m) ->> key, renamed, '', 'g'))
                OR shared ->> 'kind' = 'period_counters' AND m.row_key <> was.row_key THEN -- its shares may have other keys
                 m.mapped_from := clock_timestamp();
@@ -138,6 +142,8 @@ BEGIN
                 WHERE p.oid = to_regproc('weir.table_' || name) AND proowner <> nspowner) THEN
         changed := true;
     END IF;
+    changed := changed OR shared ->> 'kind' !~ '^(lifetime_|restarting_|)counters' AND 2 > (
+        SELECT count(*) FROM pg_trigger WHERE tgrelid = target AND tgenabled = 'A' AND tgname ~ ('^weir_' || name || '_(delete|empty)$'));
     IF changed THEN
         PERFORM weir.create_triggers(name, target);
     END IF;

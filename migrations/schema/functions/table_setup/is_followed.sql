@@ -7,7 +7,8 @@ CREATE OR REPLACE FUNCTION weir.is_followed(m weir.followed_meters)
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 SELECT coalesce(bool_and((SELECT count(*) FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
-                           WHERE tgrelid = t.oid AND tgenabled = 'A' AND md5(prosrc) = m.digest)
+                           WHERE tgrelid = t.oid AND tgenabled = 'A' AND md5(prosrc) = m.digest
+                             AND (m.mapping ->> 'kind' = 'span' OR tgname !~ '_(delete|empty)$'))
                          >= CASE WHEN t.relispartition THEN 3 WHEN t.relkind = 'p' THEN 6
                                  WHEN m.mapping ->> 'kind' = 'span' THEN 4 ELSE 2 END), false)
   FROM pg_class c

@@ -5,5 +5,5 @@ CREATE OR REPLACE FUNCTION weir.mapping_pieces(mapping jsonb)
  IMMUTABLE ROWS 8
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-SELECT * FROM jsonb_each_text(mapping - '{table,kind,zone,since}'::text[])
+SELECT * FROM jsonb_each_text(mapping - '{table,kind,zone,since,reinserted}'::text[])
 $function$;

@@ -1,6 +1,6 @@
 -- Returns the part of a trigger that records the usual statement at half the cost: one valid and recent row of sums,
--- which is new or only raises its quantities. It leaves all else to weir.record_changes, whose rules it must follow.
--- So it reads -1 for a row that is paused or excluded, and -2 for one that lacks its price.
+-- which is new or raises its quantities at most fivefold. It leaves all else to weir.record_changes, whose rules it must
+-- follow. So it reads -1 for a row that is paused or excluded, and -2 for one that lacks its price.
 CREATE OR REPLACE FUNCTION weir.shortcut_sql(meters weir.followed_meters[])
  RETURNS text
  LANGUAGE sql
@@ -51,7 +51,9 @@ SELECT format($part$
                                 CASE WHEN kind LIKE '%counters' THEN 'ELSE -1'
                                      WHEN weir.varies(mapping) THEN format('WHEN NOT (%s) THEN -1', weir.own_filter("where")) END), ', ')),
        min(row_key), min((parse_ident("table"))[2]),
-       (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)', i), ' AND ') FROM generate_subscripts(meters, 1) i) ||
+       (SELECT string_agg(format('weir_to[%s] >= coalesce(weir_from[%1$s], 0)' || CASE WHEN meters[i].mapping ->> 'kind' <> 'sum' THEN ''
+                                 ELSE ' AND (weir_to[%1$s] > 5 * nullif(weir_from[%1$s], 0)) IS NOT TRUE' END, i), ' AND ')
+          FROM generate_subscripts(meters, 1) i) ||
        CASE WHEN min(kind) LIKE '%counters' THEN
                  CASE WHEN max(remapped_at) IS NOT NULL THEN ' AND 0 < ALL (coalesce(weir_from, ''{}''))' ELSE '' END
             ELSE format(' AND weir_r.at >= greatest(%L, now() - interval ''24 hours'')', max(greatest(began, remapped_at))) END ||

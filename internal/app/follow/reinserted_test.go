@@ -1,0 +1,246 @@
+package follow
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
+)
+
+const (
+	// moments has a time with microseconds, one with whole seconds and a date, all of the last two days.
+	moments = `CREATE TABLE moments AS SELECT s + '1 us' AS precise, s AS coarse, date_trunc('day', s, 'UTC') AS day
+		FROM date_trunc('second', now() - interval '3 hours') s;`
+	noKey = plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey;`
+
+	refill = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup;`
+)
+
+// rows returns the statement that inserts rows of tenant a at one of the moments. Each row is an id and a quantity.
+func rows(moment, values string) string {
+	return `INSERT INTO jobs SELECT id, n, 'a', ` + moment + ` FROM moments, (VALUES ` + values + `) v (id, n);`
+}
+
+// thirty inserts rows of 100 units, which are two minutes apart.
+func thirty(latest string) string {
+	return `INSERT INTO jobs SELECT i, 100, 'a', ` + latest + ` - i * interval '2 min' FROM moments, generate_series(1, 30) i;`
+}
+
+func totals(moment, remove string, totals ...int) (steps []string) {
+	for _, total := range totals {
+		steps = append(steps, remove+rows(moment, fmt.Sprintf("(1, %d)", total)))
+	}
+	return steps
+}
+
+// habit is a list of transactions, and what they are billed by each value of the setting reinserted.
+type habit struct {
+	tables, entry  string
+	steps          []string
+	adds, replaces string
+}
+
+var habits = map[string]habit{
+	"a worker replaces its task": {adds: "a 90", replaces: "a 30", steps: []string{
+		rows("precise", "(1, 30)"), `DELETE FROM jobs;` + rows("precise", "(2, 30)"), `DELETE FROM jobs;` + rows("precise", "(3, 30)"),
+		`DELETE FROM jobs`}},
+	"a queue has a date in its key": {adds: "a 150", replaces: "a 50", steps: []string{
+		rows("day", "(1, 50)"), `DELETE FROM jobs`, rows("day", "(1, 50)"), `DELETE FROM jobs`, rows("day", "(1, 50)")}},
+	"an ORM inserts first": {adds: "a 320", replaces: "a 170", steps: []string{
+		rows("coarse", "(1, 100), (2, 50)"), rows("coarse", "(3, 120), (4, 50)") + `DELETE FROM jobs WHERE id < 3`}},
+	"an ORM saves twice in a transaction": {adds: "a 200", replaces: "a 100", steps: []string{
+		rows("precise", "(1, 100)") + `DELETE FROM jobs;` + rows("precise", "(2, 100)")}},
+	"an ORM keeps the ids": {adds: "a 270", replaces: "a 170", steps: []string{
+		rows("precise", "(1, 100), (2, 50)"), `DELETE FROM jobs;` + rows("precise", "(1, 120), (2, 50)")}},
+	"a discount is saved anew": {adds: "a 160", replaces: "a 80", steps: []string{
+		rows("precise", "(1, 100), (2, -20)"), `DELETE FROM jobs;` + rows("precise", "(3, 100), (4, -20)")}},
+	"a parent goes with its rows": {tables: plain + chats + ";", entry: lookup, adds: "b 200", replaces: "b 100", steps: []string{
+		rows("precise", "(1, 100)"), `DELETE FROM chats; DELETE FROM jobs`, `INSERT INTO chats VALUES ('a', 'b');` + rows("precise", "(2, 100)")}},
+	"a rollup without a key": {tables: noKey, adds: "a 1000", replaces: "a 400",
+		steps: totals("day", `DELETE FROM jobs;`, 100, 250, 250, 400)},
+	"a rollup falls and rises": {tables: noKey, adds: "a 280", replaces: "a 120",
+		steps: totals("day", `DELETE FROM jobs;`, 100, 60, 120)},
+	"a rollup is truncated": {tables: noKey, adds: "a 1000", replaces: "a 400",
+		steps: totals("day", `TRUNCATE jobs;`, 100, 250, 250, 400)},
+	"a rollup with a key is truncated": {adds: "a 1000", replaces: "a 400",
+		steps: totals("day", `TRUNCATE jobs;`, 100, 250, 250, 400)},
+	"a rollup of last week": {tables: noKey, adds: "a 1000", replaces: "a 400",
+		steps: append([]string{`SET weir.aged = 20`}, totals("day - interval '5 days'", `DELETE FROM jobs;`, 100, 250, 250, 400)...)},
+	"a day's counter gets a new id": {entry: dailyCounters, adds: "a 360", replaces: "a 260", steps: []string{
+		rows("day", "(1, 100)"), `DELETE FROM jobs;` + rows("day", "(2, 250)"), `UPDATE jobs SET n = 260`}},
+	"a partition is refilled": {tables: partitioned, adds: "a 6000", replaces: "a 3000", steps: []string{
+		thirty("precise"), backUp + `DELETE FROM high`, refill}},
+	"a table is refilled from a file": {adds: "a 6000", replaces: "a 3000", steps: []string{
+		thirty("coarse"), backUp + `TRUNCATE jobs`, refill}},
+	"the ids restart": {adds: "a 6000", replaces: "a 3000", steps: []string{
+		thirty("precise"), backUp + `TRUNCATE jobs; INSERT INTO jobs SELECT 31 - id, n, account, at FROM backup`}},
+	"rows are copied, and deleted later": {adds: "a 6000", replaces: "a 3000", steps: []string{
+		thirty("precise"), backUp + refill, `DELETE FROM jobs WHERE id < 1000`}},
+	"a refill has prices, a parent and two meters": {tables: plans + chats + ";",
+		entry: `tenant: SELECT team FROM public.chats WHERE id = jobs.account, at: at, meters: {count: {}, sum: {value: n * (SELECT price FROM public.plans)}}`,
+		adds:  "b count 60, b 11800", replaces: "b count 30, b 5800", steps: []string{
+			thirty("precise"), backUp + `DELETE FROM jobs;` + refill, `UPDATE plans SET price = 5; UPDATE jobs SET n = 0 WHERE id = 1001`}},
+}
+
+// perform lets a relay look after each step, or only after the last.
+func (a *app) perform(steps []string, watched bool) {
+	a.Helper()
+	for _, step := range steps {
+		a.exec(step)
+		if watched {
+			a.compare()
+		}
+	}
+	a.compare()
+	a.compare()
+}
+
+// The setting comes before the habit or after it, and the bill is the same. Until then, only what is in doubt waits.
+func TestReinsertedDecidesTheBill(t *testing.T) {
+	for name, h := range habits {
+		for _, c := range []struct {
+			choice, want   string
+			first, watched bool
+		}{
+			{"adds", h.adds, false, true}, {"adds", h.adds, true, false},
+			{"replaces", h.replaces, false, false}, {"replaces", h.replaces, true, true},
+		} {
+			t.Run(fmt.Sprintf("%s/%s/first=%t", name, c.choice, c.first), func(t *testing.T) {
+				if c.first || name != "a rollup without a key" {
+					pgtest.Long(t)
+				}
+				a := newApp(t, cmp.Or(h.tables, plain)+moments)
+				entry := cmp.Or(h.entry, events)
+				if !c.first {
+					a.follow(entry)
+					a.perform(h.steps, c.watched)
+					a.bills(h.replaces + "!reinserted")
+					a.advises("`reinserted: adds` bills this amount")
+				}
+				a.follow("reinserted: " + c.choice + ", " + entry)
+				if c.first {
+					a.perform(h.steps, c.watched)
+				}
+				a.bills(c.want)
+				a.compare()
+				a.bills(c.want)
+			})
+		}
+	}
+}
+
+func TestOrdinaryTablesAreNeverAsked(t *testing.T) {
+	pgtest.Long(t)
+	for name, c := range map[string]struct {
+		entry, want string
+		steps       []string
+	}{
+		"a table only grows": {want: "a 6000", steps: []string{thirty("precise"), backUp + refill}},
+		"old days are removed in batches": {want: "a 40", steps: []string{
+			rows("day - interval '1 day'", "(1, 10)"), rows("day - interval '1 day'", "(2, 10)"), rows("day", "(3, 10)"),
+			`DELETE FROM jobs WHERE id = 1`, `DELETE FROM jobs WHERE id = 2`, rows("day", "(4, 10)")}},
+		"two equal devices and retention": {want: "a 6000", steps: []string{
+			thirty("coarse"), backUp + refill, `DELETE FROM jobs WHERE at < now() - interval '200 min'`}},
+		"each row is deleted in its own transaction": {want: "a 20", steps: []string{
+			rows("precise", "(1, 10)") + `DELETE FROM jobs`, `INSERT INTO jobs VALUES (2, 10); DELETE FROM jobs`}},
+		"a row grows after another was deleted": {want: "a 50", steps: []string{
+			rows("day", "(1, 10), (2, 20)"), `DELETE FROM jobs WHERE id = 1`, `UPDATE jobs SET n = 40`}},
+		"a counter grows after another was deleted": {entry: dailyCounters, want: "a 50", steps: []string{
+			rows("day", "(1, 10), (2, 20)"), `DELETE FROM jobs WHERE id = 1`, `UPDATE jobs SET n = 40`}},
+		"a refunded row is deleted": {want: "a 20", steps: []string{
+			rows("day", "(1, 10)"), `UPDATE jobs SET ok = false`, `DELETE FROM jobs`, rows("day", "(2, 20)")}},
+		"another tenant has the time": {want: "a 10, b 10", steps: []string{
+			rows("day", "(1, 10)"), backUp + `DELETE FROM jobs; INSERT INTO jobs SELECT 2, n, 'b', at FROM backup`}},
+		"a data migration restores a row": {want: "a 30", steps: []string{
+			rows("day", "(1, 10)"), `DELETE FROM jobs`, `SET LOCAL weir.moving = on;` + rows("day", "(1, 10)"), `UPDATE jobs SET n = 30`}},
+	} {
+		for _, watched := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/", watched), func(t *testing.T) {
+				a := newApp(t, plain+moments)
+				a.follow(cmp.Or(c.entry, events))
+				a.perform(c.steps, watched)
+				a.reports("")
+				a.bills(c.want)
+			})
+		}
+	}
+}
+
+func TestNewCounterNeedsAKeyOrTheSetting(t *testing.T) {
+	a := newApp(t, noKey+moments)
+	a.set(dailyCounters)
+	if _, err := a.settings.Apply(t.Context(), a.owner, true, time.Second); err == nil || !strings.Contains(err.Error(), "set reinserted") {
+		t.Fatal(err)
+	}
+	a.follow("reinserted: replaces, " + dailyCounters)
+	a.perform(totals("day", `DELETE FROM jobs;`, 100, 250, 250), false)
+	a.perform(totals("day", `TRUNCATE jobs;`, 400), false)
+	a.bills("a 400")
+
+	a.follow(dailyCounters) // as a table that an earlier release has followed
+	a.perform(totals("day", `DELETE FROM jobs;`, 450), false)
+	a.bills("a 450 !reinserted")
+}
+
+func TestCounterWithAKeyFollowsTheSetting(t *testing.T) {
+	pgtest.Long(t)
+	for choice, want := range map[string]string{"adds": "a 110", "replaces": "a 100"} {
+		t.Run(choice, func(t *testing.T) {
+			a := newApp(t, plain+moments)
+			a.follow("reinserted: " + choice + ", " + dailyCounters)
+			a.perform(totals("day", `DELETE FROM jobs;`, 100, 10), true)
+			a.bills(want)
+		})
+	}
+}
+
+func TestReplacedRowKeepsItsDimensions(t *testing.T) {
+	a := newApp(t, plain+moments)
+	a.follow(`reinserted: replaces, dimensions: "jsonb_build_object('size', id % 2)", ` + events)
+	a.perform([]string{rows("day", "(1, 100), (2, 50)"), `DELETE FROM jobs;` + rows("day", "(4, 50)")}, true)
+	a.is(`SELECT sum(value)::text FROM weir.usage GROUP BY dimensions ORDER BY dimensions`, "50, 100")
+}
+
+// A subscription may be cancelled right after a flush.
+func TestFlushWaitsForAReplacement(t *testing.T) {
+	a := newApp(t, plain+moments)
+	a.follow("reinserted: replaces, " + events)
+	a.perform([]string{rows("precise", "(1, 100)")}, false)
+	a.exec(`DELETE FROM jobs;` + rows("precise", "(2, 100)"))
+	const awaited = `SELECT DISTINCT tenant_key FROM weir.waiting_changes('relay', all_tenants => true)`
+	a.is(awaited, "a")
+	a.upkeep()
+	a.is(awaited, "")
+	a.bills("a 100")
+}
+
+func TestUpgradeAsksAboutWhatWasTakenBack(t *testing.T) {
+	pgtest.Long(t)
+	a := newApp(t, plain+moments)
+	a.follow(events)
+	for upgraded := true; upgraded; {
+		a.must(migrations.Down(t.Context(), a.db.URL()))
+		a.must(a.session.QueryRow(t.Context(), `SELECT to_regclass('weir.deleted_rows') IS NOT NULL`).Scan(&upgraded))
+	}
+	a.perform([]string{
+		thirty("precise") + rows("day", "(50, 7)") + rows("coarse", "(60, 1)"),
+		backUp + `DELETE FROM jobs; INSERT INTO jobs SELECT id + 1000 * (id <= 30)::int, n, account, at FROM backup`,
+	}, true)
+	a.bills("a 3008")
+
+	a.must(migrations.Up(t.Context(), a.db.URL()))
+	a.follow(events)
+	a.bills("a 3008 !reinserted")
+	a.follow("reinserted: adds, " + events)
+	a.compare()
+	a.bills("a 6015")
+	a.is(`SELECT count(*)::text FROM weir.repeated_usage`, "1")
+
+	a.follow("reinserted: replaces, " + events)
+	a.perform([]string{`DELETE FROM jobs WHERE id = 60;` + rows("coarse", "(61, 1)")}, false)
+	a.bills("a 6015")
+}

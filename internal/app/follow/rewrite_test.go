@@ -1,0 +1,82 @@
+package follow
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// forty inserts equal rows of some age.
+func forty(quantity int, age string) string {
+	return fmt.Sprintf(`INSERT INTO jobs SELECT generate_series(1, 40), %d, 'a', now() - interval '%s'`, quantity, age)
+}
+
+func oneByOne(quantity string) string {
+	return `DO $$ BEGIN FOR i IN 1..40 LOOP UPDATE jobs SET n = ` + quantity + ` WHERE id = i; COMMIT; END LOOP; END $$`
+}
+
+var rewriteScripts = map[string]script{
+	"one by one": {lines: `
+		` + forty(10, "3h") + ` → a 400
+		` + oneByOne("n * 1000") + ` → a 400
+		upkeep → a 400 !old
+		follow ` + sumOf("n / 1000") + ` → a 400 !old
+		dismiss old → a 400`},
+	"by unequal factors, and down": {lines: `
+		` + forty(1000, "2d") + ` → a 40000
+		UPDATE jobs SET n = id - 1 → a 40000
+		upkeep → a 40000 !old
+		bill old → a 780`},
+	"slowly, while a relay runs": {lines: `
+		` + forty(10, "3h") + ` → a 400
+		UPDATE jobs SET n = 10000 WHERE id <= 15 → a 400
+		SELECT weir.review_rows(0) → a 400
+		UPDATE jobs SET n = 10000 WHERE id BETWEEN 16 AND 30 → a 400
+		SELECT weir.review_rows(0) → a 400 !old
+		UPDATE jobs SET n = 10000 WHERE id > 30; INSERT INTO jobs SELECT generate_series(41, 70), 1, 'b', now() - interval '4d' → a 400 !old
+		pause → a 400, b 30 !old`},
+	"young rows": {lines: `
+		` + forty(10, "0") + ` → a 400
+		` + oneByOne("n * 1000") + ` → a 400000
+		upkeep → a 400 !old`},
+	"the settings come first": {lines: `
+		` + forty(10, "3h") + ` → a 400
+		follow ` + sumOf("n / 1000.0") + ` → a 400
+		UPDATE jobs SET n = n * 1000 → a 400
+		upkeep → a 400`},
+	"rows begin at 0": {lines: `
+		` + forty(0, "3h") + ` →
+		UPDATE jobs SET n = 1000 → a 40000
+		upkeep → a 40000`},
+	"requests end": {lines: `
+		` + forty(1, "0") + ` → a 40
+		` + oneByOne("10 * i") + ` → a 8200
+		upkeep → a 8200`},
+	"19 rows, a fivefold rise and refunds": {lines: `
+		` + forty(10, "3h") + ` → a 400
+		UPDATE jobs SET n = CASE WHEN id < 20 THEN 100 ELSE 50 END → a 1240
+		pause → a 2950
+		UPDATE jobs SET ok = false →
+		upkeep →`},
+	"the answer stands for that size": {lines: `
+		` + forty(1, "3h") + ` → a 40
+		UPDATE jobs SET n = 10 → a 40
+		upkeep → a 40 !old
+		bill old → a 400
+		UPDATE jobs SET n = 150 → a 400
+		upkeep → a 6000
+		UPDATE jobs SET n = n * 1000 → a 6000
+		upkeep → a 6000 !old`},
+}
+
+func TestRewriteIsJudgedByItsSize(t *testing.T) {
+	for name, s := range rewriteScripts {
+		t.Run(name, func(t *testing.T) {
+			if name != "one by one" {
+				pgtest.Long(t)
+			}
+			s.play(t)
+		})
+	}
+}
