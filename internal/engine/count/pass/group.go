@@ -28,7 +28,7 @@ SELECT (SELECT coalesce('CASE ' || string_agg(branch, ' ') || ' ELSE ''1 hour'' 
        coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate IN ('unique', 'time_weighted')) || ')', 'false'),
        coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate = 'count') || ')', 'false'),
        coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate = 'max') || ')', 'false'),
-       coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate IN ('last', 'max')) || ')', 'false')
+       coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate IN ('last', 'max', 'time_weighted')) || ')', 'false')
   FROM settings`
 
 // read queues the question what the configured meters need.

@@ -73,16 +73,21 @@ func (w *world) isOpen(key, name string, at time.Time) bool {
 // record inserts the rows that producers have recorded since the run before.
 func (w *world) record(ctx context.Context, after, until time.Time) error {
 	var batch pgx.Batch
+	batch.Queue(`BEGIN`)
 	for _, t := range w.tenants {
 		for _, m := range w.meters {
 			for _, r := range t.ledger[m] {
 				if r.lowers == nil && r.recorded.After(after) && !r.recorded.After(until) {
+					if m.name == weighted { // two levels for one time are from two transactions
+						batch.Queue(`COMMIT AND CHAIN`)
+					}
 					batch.Queue(`INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES ($1, $2, $3::text::numeric, $4, $5, nullif($6, ''))`,
 						t.key, m.name, r.value.String()+r.digits, r.at.Add(r.ahead), map[string]string{"region": r.region}, r.key)
 				}
 			}
 		}
 	}
+	batch.Queue(`COMMIT`)
 	return w.db.SendBatch(ctx, &batch).Close()
 }
 

@@ -17,7 +17,7 @@ again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown me
              WHERE :any_summed AND EXISTS (SELECT FROM summed JOIN again USING (tenant_key, meter, from_at))) r
       JOIN again ON (again.tenant_key, again.meter, again.from_at) = (r.tenant_key, r.meter, date_bin(:width, r.at, '2000-01-01Z'))
      WHERE EXISTS (SELECT FROM again)
-     GROUP BY 1, 2, 3, 4, 5, CASE WHEN again.torn THEN r.at END, CASE WHEN again.torn THEN r.value END
+     GROUP BY 1, 2, 3, 4, 5, CASE WHEN again.torn THEN r.at END, CASE WHEN again.torn THEN div(r.recorded, 1e25) END
 ), taken_strays AS ( -- whose meter has been configured
     DELETE FROM weir.strays
      WHERE :strays
