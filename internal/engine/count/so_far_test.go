@@ -141,7 +141,9 @@ func TestUsageSoFarOfLevels(t *testing.T) {
 SELECT coalesce(string_agg(format('from %s: want %s, got %s', u.begins, r.total, u.total), '; ') FILTER (WHERE abs(u.total - r.total) > 1e-8), '')
   FROM unnest('{0,6}'::int[]) h, weir.usage_so_far('t', 'gb', now() - h * interval '1 hour') u, LATERAL (
        SELECT coalesce(sum(level * greatest(extract(epoch FROM least(until, u.ends, now()) - greatest(at, u.begins)), 0)), 0) / 60.0000000000000 AS total
-         FROM (SELECT at, min(value) AS level, lead(at) OVER (PARTITION BY dimensions, key ORDER BY at) AS until FROM weir.usage GROUP BY dimensions, key, at) l) r`
+         FROM (SELECT at, min(value) AS level, lead(at) OVER (PARTITION BY dimensions, key ORDER BY at) AS until
+                 FROM (SELECT DISTINCT ON (dimensions, key, at, xact) * FROM weir.usage ORDER BY dimensions, key, at, xact, ctid DESC) last
+                GROUP BY dimensions, key, at) l) r`
 	c, r := cutter(t, db.URL()), rand.New(rand.NewPCG(1, 2))
 	for round := range 5 {
 		var rows []string

@@ -13,7 +13,8 @@ CREATE TABLE weir.escaped_rows (
     noted_at timestamptz NOT NULL DEFAULT clock_timestamp(),
 
     CONSTRAINT escaped_rows_pkey PRIMARY KEY (view, id),
-    CONSTRAINT escaped_rows_what_check CHECK (what = ANY (ARRAY['copied', 'changed', 'deleted', 'renewed', 'lost']))
+    CONSTRAINT escaped_rows_what_check CHECK (what = ANY (ARRAY['copied', 'changed', 'deleted', 'renewed', 'lost',
+        'dropped']))
 );
 
 CREATE INDEX escaped_rows_open_idx ON weir.escaped_rows (view, mark) WHERE NOT certain;

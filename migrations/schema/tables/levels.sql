@@ -9,7 +9,7 @@ CREATE TABLE weir.levels (
     dimensions text COLLATE "C" NOT NULL,                                    -- as in weir.windows
     key        text COLLATE "C" NOT NULL,                                    -- the thing that has the level; '' if the rows name none
     at         timestamptz NOT NULL,
-    level      numeric NOT NULL,                                             -- of rows with the same time, the lowest
+    level      numeric NOT NULL,                                             -- of rows with the same time: see fold/levels.sql
     names      text[] NOT NULL,                                              -- the meter's dimensions when it was counted; under others, the level is 0
     total      numeric,                                                      -- the sum of the series' steps so far: the level of all its keys
     moment     numeric,                                                      -- the sum of each step × its epoch; both hold before weir.accruals.stale_from

@@ -70,7 +70,7 @@ func settleTwoWays(ctx context.Context, a *kit.App, meter, events string) error 
 	w.Say("Events of separate transactions count as copies if their customer and quantity match within a minute. " +
 		"If a tenant above has really used both, record its quantity again afterwards, unless somebody has done so.")
 	if stillHeld {
-		w.Say("Both ways still get events, so the meter stays held. Stop one of them, and then answer again.")
+		w.Say("Both ways still get events, so their tenants stay held. Stop one of them, and then answer again.")
 	}
 	a.Conclude(w, "These events are billed once.")
 	return nil

@@ -42,9 +42,8 @@
 //
 // # When counting stops
 //
-// All rows wait if the table was replaced or rebuilt, if a partition has come or gone with rows, if row security
-// applies to the view's owner, or if the view would show a new row later: see weir.dropped_rows. None is lost, and
-// weir doctor prints the fix.
+// All rows wait if the table was replaced or rebuilt, if a partition has come or gone with rows, or if row security
+// applies to the view's owner. None is lost, and weir doctor prints the fix.
 //
 // After pg_resetwal -x with too low an id, new rows are noted as "copied", and counting stops until the server's ids
 // pass the cursor, as a reset with a higher id makes them do. Then call weir.bill_escaped. weir.usage and tables

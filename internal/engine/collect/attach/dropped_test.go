@@ -13,8 +13,8 @@ func TestRowWithoutAPartnerIsBilledOnceItHasOne(t *testing.T) {
 		END $$`)
 	a.exec(`INSERT INTO calls (tenant_key, value, done) VALUES ('t', 1, true), ('t', 10, false)`)
 	a.shows("1", "")
-	a.exec(`INSERT INTO calls (tenant_key, value) VALUES ('new', 100)`)
-	a.shows("1", "no partner")
-	a.exec(`INSERT INTO accounts VALUES ('new')`)
-	a.shows("101", "")
+	a.exec(`INSERT INTO calls (tenant_key, value) VALUES ('new', 100), ('t', 1000)`)
+	a.shows("1001", "no partner")
+	a.exec(`INSERT INTO accounts VALUES ('new'); SELECT weir.bill_escaped('source_calls', 'dropped')`)
+	a.shows("1101", "")
 }

@@ -13,10 +13,11 @@ const (
 	anyPayload = `id AS key, '{}'::jsonb AS payload `
 )
 
-// A row that the view would show later waits, and becomes an item after the fix.
+// A row that the view would show later waits alone, and becomes an item after the fix.
 func TestDroppedRowWaits(t *testing.T) {
 	const (
 		partner = `INSERT INTO accounts VALUES ('new', true)`
+		again   = `SELECT weir.bill_escaped('subscription_orders', 'dropped')`
 		due     = `created_at <= now()`
 	)
 	plain := mapping(anyPayload + `FROM orders`)
@@ -35,14 +36,15 @@ func TestDroppedRowWaits(t *testing.T) {
 			w := subscribed(t)
 			w.exec(accounts + mapping(tt.view))
 			w.exec(`INSERT INTO orders (account, labels, created_at) VALUES ('new', 1, now() + interval '2 days'), ('a', 1, now())`)
-			if _, err := Cut(t.Context(), w.relay, "orders"); err == nil || !strings.Contains(err.Error(), tt.says) {
-				t.Fatalf("want %q, got %v", tt.says, err)
+			w.yields("3")
+			if got := w.status().Problem; !strings.Contains(got, tt.says) || !strings.Contains(got, "1 in all, such as id 2") {
+				t.Errorf("want %q said of row 2, got %q", tt.says, got)
 			}
-			if got := w.status().Problem; !strings.Contains(got, tt.says) {
-				t.Errorf("want %q said, got %q", tt.says, got)
-			}
+			w.exec(again + `; INSERT INTO orders (account, labels) VALUES ('a', 1)`) // too early, so it is named again
+			w.yields("4")
 			w.exec(tt.fix)
-			w.yields("2 3")
+			w.exec(again)
+			w.yields("2")
 			if got := w.status().Problem; got != "" {
 				t.Errorf("after the fix: %s", got)
 			}
@@ -57,6 +59,7 @@ func TestDeliberateFilterRaisesNothing(t *testing.T) {
 		`orders JOIN accounts ON name = account WHERE pays`,
 		`orders JOIN accounts ON name = account WHERE labels > 0`,
 		`orders JOIN accounts ON name = account WHERE trial_ends <= now()`,
+		`orders LEFT JOIN (SELECT * FROM accounts WHERE pays) a ON name = account WHERE name IS NOT NULL`,
 		`orders WHERE created_at > now() - interval '1 day'`,
 		`orders WHERE NOT EXISTS (SELECT FROM accounts WHERE name = account AND trial_ends > now())`,
 		`orders WHERE EXISTS (SELECT FROM accounts a JOIN accounts b ON b.name = a.name AND b.pays WHERE a.name = account)`,
@@ -65,10 +68,10 @@ func TestDeliberateFilterRaisesNothing(t *testing.T) {
 			w := subscribed(t)
 			w.exec(accounts + mapping(anyPayload+`FROM `+from))
 			w.exec(`INSERT INTO orders (account, labels, created_at) VALUES ('free', 0, now() - interval '2 days'), ('a', 1, now())`)
+			w.yields("3")
 			if got := w.status().Problem; got != "" {
 				t.Error(got)
 			}
-			w.yields("3")
 		})
 	}
 }

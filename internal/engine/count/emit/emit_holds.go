@@ -24,7 +24,7 @@ type obstacles struct {
 	crowded           bool   // its tenant has too many series in it
 	tenantKeyInvalid  bool
 	itemExists        bool // an item has the identity of its next one
-	twoWays           bool // its meter's events seem to be recorded twice: see weir.two_ways
+	twoWays           bool // its tenant's events seem to be recorded twice: see weir.two_ways
 }
 
 // handedOver is the tenantState of a window that a move has taken to another database, with all of its rows.

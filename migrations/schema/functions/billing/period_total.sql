@@ -131,9 +131,10 @@ BEGIN
                  UNION ALL
                 SELECT '-infinity', 'infinity', '-infinity', planned.dimensions, extract(epoch FROM planned.unit)
                  WHERE planned.aggregate IS NOT NULL
-            ), pieces AS MATERIALIZED (
-                SELECT d.dimensions COLLATE "C" AS dimensions, coalesce(l.key, '') COLLATE "C" AS key, l.last_at AS at, l.last AS level, s.names
-                  FROM jsonb_to_recordset(loose) AS l (last_at timestamptz, dimensions jsonb, key text, last numeric)
+            ), pieces AS MATERIALIZED ( -- each transaction's last level
+                SELECT d.dimensions COLLATE "C" AS dimensions, coalesce(l.key, '') COLLATE "C" AS key, l.last_at AS at,
+                       first_value(l.last) OVER (PARTITION BY d.dimensions, coalesce(l.key, ''), l.last_at, div(recorded, 1e25) ORDER BY recorded DESC, l.last) AS level, s.names
+                  FROM jsonb_to_recordset(loose) AS l (last_at timestamptz, dimensions jsonb, key text, last numeric, recorded numeric)
                   JOIN settings s ON l.last_at >= s.valid_from AND l.last_at < s.valid_to, weir.series(l.dimensions, s.names) d
             ), series AS ( -- The running sums of weir.levels hold before fresh.
                 SELECT dimensions, min(at) AS fresh

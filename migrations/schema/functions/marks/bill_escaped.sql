@@ -8,6 +8,7 @@ CREATE OR REPLACE FUNCTION weir.bill_escaped(view text, what text)
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
+    kind   CONSTANT text := what;
     known  weir.views := (SELECT v FROM weir.views v WHERE v.view = bill_escaped.view);
     tops   regclass[] := ARRAY(SELECT id FROM weir.tables_behind(view, known.mark) WHERE top);
     e      weir.escaped_rows;
@@ -36,13 +37,16 @@ DECLARE
     moving text := coalesce(current_setting('weir.moving', true), '');
     marks  name[] := ARRAY(SELECT mark FROM weir.views);
     reads  name[] := ARRAY(SELECT unnest(columns) FROM weir.tables_behind(view, known.mark) WHERE top EXCEPT SELECT known.mark);
-    shared boolean := EXISTS (SELECT FROM weir.sharers(view));
+    shared boolean := starts_with(view, 'source_') AND EXISTS ( -- another source reads the same marks, so a new one counts a row for both
+                      SELECT FROM weir.views v WHERE starts_with(v.view, 'source_') AND v.view <> known.view
+                         AND v.tables || ARRAY(SELECT id FROM weir.tables_behind(v.view, v.mark)) && ARRAY(SELECT id FROM weir.tables_behind(known.view, v.mark)));
     alone  boolean := shared;
     twins  bigint[] := ARRAY(SELECT unnest(array_agg(r.id)) FROM weir.escaped_rows r -- one row may have been put back, and deleted again
-                              WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what GROUP BY r.data HAVING count(*) > 1);
+                              WHERE r.view = bill_escaped.view AND r.what = kind GROUP BY r.data HAVING count(*) > 1);
 BEGIN
+    what := replace(what, 'dropped', 'copied'); -- both stand in the table, with a mark that the cursor has passed
     IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
-        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted or renewed' USING ERRCODE = 'invalid_parameter_value';
+        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted, dropped or renewed' USING ERRCODE = 'invalid_parameter_value';
     ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
         RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
             USING ERRCODE = 'object_not_in_prerequisite_state';
@@ -57,7 +61,7 @@ BEGIN
     PERFORM set_config('weir.moving', 'billing', true);
     SET CONSTRAINTS ALL IMMEDIATE; -- a deferred one would refuse the commit, and so all rows
     FOR e IN SELECT * FROM weir.escaped_rows r
-              WHERE r.view = bill_escaped.view AND r.what = bill_escaped.what
+              WHERE r.view = bill_escaped.view AND r.what = kind
                 AND (r.certain OR r.what = 'renewed' OR (r.what = 'deleted') <> pg_visible_in_snapshot(r.mark, weir.counted(r.view)))
               ORDER BY CASE r.what WHEN 'renewed' THEN -r.id ELSE r.id END
                 FOR UPDATE LOOP

@@ -39,7 +39,7 @@ BEGIN
         PERFORM weir.note_tables(name);
         RETURN NULL;
     END IF;
-    problem := coalesce(weir.hidden_rows(name, OLD.snapshot), weir.dropped_rows(name, OLD.snapshot, NEW.snapshot));
+    problem := (weir.hindrance(name, OLD.snapshot)).problem;
     IF problem IS NOT NULL THEN
         RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
@@ -58,7 +58,7 @@ BEGIN
     END IF;
     INSERT INTO weir.escaped_rows (view, what, relation, mark, data, certain)
     SELECT name, 'lost', behind[1], pg_snapshot_xmin(OLD.snapshot), jsonb_build_object('rows', lost), true WHERE lost > 0;
-    PERFORM weir.note_tables(name);
+    PERFORM weir.note_tables(name), weir.note_dropped(known, OLD.snapshot, NEW.snapshot);
     DELETE FROM weir.escaped_rows WHERE view = name AND id = ANY (ARRAY(SELECT weir.harmless_notes(name)));
     WITH judged AS (
         SELECT e.id, (what = 'deleted') = CASE

@@ -54,7 +54,7 @@ BEGIN
     PERFORM weir.note_tables(view);
     UPDATE weir.views v SET tables = ARRAY(SELECT unnest(v.tables) UNION SELECT unnest(known.tables)) -- the next pass must know which have left
      WHERE v.view = guard.view AND EXISTS (SELECT FROM weir.staged_rows s WHERE 'subscription_' || s.subscription = v.view);
-    problem := weir.hidden_rows(view, weir.counted(view)); -- row security stops only a table with triggers
+    problem := (weir.hindrance(view, weir.counted(view))).problem; -- row security stops only a table with triggers
     IF problem IS NOT NULL THEN
         RAISE EXCEPTION 'weir.guard: %', problem USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;

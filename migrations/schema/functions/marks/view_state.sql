@@ -37,8 +37,11 @@ BEGIN
         NULL;
     END;
     problem := coalesce(
-        weir.hidden_rows(view, counted),
-        weir.dropped_rows(view, counted, pg_current_snapshot()),
+        (weir.hindrance(view, counted)).problem,
+        (SELECT format('its view has left out rows that had no partner in an inner join, or were hidden until a later time (%s in all, such as %s): add the '
+                       'partners or wait; or write LEFT JOIN, and leave out with WHERE what you mean to skip. Then run SELECT weir.bill_escaped(%L, ''dropped'')',
+                       count(*) OVER (), coalesce((SELECT string_agg(k.name || ' ' || (data ->> k.name), ', ') FROM weir.primary_key_columns(relation) k), 'note ' || id), e.view)
+           FROM weir.escaped_rows e WHERE e.view = view_state.view AND what = 'dropped' ORDER BY id LIMIT 1),
         (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
                 || '): see weir.escaped_rows, and bill or dismiss them as docs/relay/tables.md shows'
            FROM (SELECT what, sum(CASE what WHEN 'lost' THEN (data ->> 'rows')::bigint ELSE 1 END) AS n

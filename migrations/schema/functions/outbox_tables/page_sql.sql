@@ -10,6 +10,7 @@
 --   lookup     reads only the rows whose primary keys are in $4, one column after the other
 --   drafts     only says whether one of those rows is a draft
 --
+-- If a lane carries usage, a key's unmatched rows are a line of their own, so that its other rows are billed.
 -- The inner query sorts by order_by alone, so that an index serves it whatever the table's statistics say.
 CREATE OR REPLACE FUNCTION weir.page_sql(entry weir.outbox_tables, way text)
  RETURNS text
@@ -22,11 +23,17 @@ DECLARE
     order_key text := format(E'(%s\n)::text', entry.settings ->> 'order_key');
     pending   text := entry.settings ->> 'pending';
     order_by  text := entry.settings ->> 'order_by';
+    unmatched text; -- the condition that a row meets no item's where, if such a row is held
     line      text;
     columns   text;
     results   text := 'count(*)::int AS rows, array_agg(weir_table) AS tables, array_agg(weir_place) AS places,
                array_agg(weir_version) AS versions, array_agg(weir_key) AS keys, array_agg(weir_line) AS lines';
 BEGIN
+    SELECT format('(%s) IS NOT TRUE AND EXISTS (SELECT FROM weir.lane_facts weir_lane WHERE weir_lane.exporter = ANY (%L))',
+                  string_agg(format(E'(%s\n)', item."where"), ' OR '), array_agg(item.lane))
+      INTO unmatched
+      FROM jsonb_to_recordset(entry.settings -> 'items') item (lane text, "where" text)
+    HAVING bool_and(item."where" <> 'true') AND NOT entry.settings @> '{"unmatched": "skip"}';
     IF way IN ('lookup', 'drafts') THEN
         -- Each key gets its own look-up. A join would scan the whole index whenever ANALYZE has found the table empty.
         -- CASE and tableoid hide all other ways from the planner. Partitions share values of ctid, so the key is checked again.
@@ -51,9 +58,11 @@ BEGIN
     ELSIF way = 'tolerant' THEN
         key := format('weir.text_or_null(%L, %s.*)', key, entry.relation);
         order_key := format('weir.text_or_null(%L, %s.*)', order_key, entry.relation);
+        unmatched := 'weir.text_or_null(' || quote_literal('(' || unmatched || ')::text') || format(', %s.*)::boolean', entry.relation);
     END IF;
     key := format('coalesce(%s, ctid::text) COLLATE "C"', key);
-    line := format($$left(coalesce('order_key ' || %s COLLATE "C", 'row ' || %s), 300)$$, order_key, key);
+    line := format($$left(coalesce(%s || %s COLLATE "C", 'row ' || %s), 300)$$,
+                   coalesce('CASE WHEN ' || unmatched || $$ THEN 'unmatched ' ELSE 'order_key ' END$$, $$'order_key '$$), order_key, key);
     RETURN format($sql$
         SELECT %6$s
           FROM (SELECT *

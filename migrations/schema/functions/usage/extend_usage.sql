@@ -40,7 +40,8 @@ BEGIN
         part := 'usage_' || lo;
         EXECUTE format('CREATE TABLE weir.%I (LIKE weir.usage INCLUDING ALL)', part); -- PARTITION OF would lock out producers
         EXECUTE format('ALTER TABLE weir.usage ATTACH PARTITION weir.%I FOR VALUES FROM (%L) TO (%L)', part, lo, lo + hourly);
-        PERFORM weir.close_partition(part);
+        EXECUTE format('ALTER TABLE weir.%I REPLICA IDENTITY FULL; %s', part, -- and revoke what default privileges have granted
+                       (SELECT (weir.exposure(oid, defaults => true)).fix FROM pg_class WHERE oid = format('weir.%I', part)::regclass AND relacl IS NOT NULL));
         INSERT INTO weir.usage_partitions (name, lo, hi) VALUES (part, lo::text::xid8, (lo + hourly)::text::xid8);
         lo := lo + hourly;
         made := made + 1;

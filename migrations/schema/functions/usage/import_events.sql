@@ -92,7 +92,7 @@ BEGIN
             INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
             SELECT tenant_key, meter, value, at, dimensions, key
               FROM judged
-             WHERE fresh
+             WHERE fresh ORDER BY n -- of two levels with one time, the later holds
         )
         SELECT array_agg(n::integer), array_agg(content)
           INTO places, contents

@@ -1,5 +1,5 @@
 -- Compares the ways in which a meter's events were recorded from since on, up to the transaction upto. If sampled, it
--- reads only the latest few hundred events.
+-- reads only the latest few hundred events of tenants that aren't held; without upto, the latest thousands that are uncounted.
 --
 -- The ways are outbox rows, the triggers of some followed tables, and the application's own raw usage. Of two ways, the
 -- later one in this list has the copies, since outbox rows leave at once. An event is returned once for each pair of
@@ -22,21 +22,24 @@ AS $function$
 #variable_conflict use_column
 DECLARE
     has_cutovers constant boolean := EXISTS (SELECT FROM weir.cutovers c WHERE c.meter = m.meter);
-    first_xact   constant xid8 := coalesce((SELECT min(p.lo) FROM weir.usage_partitions p WHERE (p.newest < since) IS NOT TRUE
+    held         constant text[] := (SELECT t.tenants FROM weir.two_ways t WHERE t.meter = m.meter AND t.since IS NOT NULL AND sampled);
+    most_rows    constant integer := CASE WHEN upto IS NULL THEN 5000 WHEN sampled THEN 300 END;
+    first_xact   constant xid8 := coalesce((SELECT pg_snapshot_xmin(snapshot) FROM weir.cursors WHERE source = 'usage' AND upto IS NULL),
+                                           (SELECT min(p.lo) FROM weir.usage_partitions p WHERE (p.newest < since) IS NOT TRUE
                                                AND NOT EXISTS (SELECT FROM weir.usage_default)), '0');
 BEGIN
     RETURN QUERY
     WITH raw AS MATERIALIZED (
         SELECT row_number() OVER () AS n, u.*, weir.customer_of(u.tenant_key, m, u.at) AS customer
           FROM (SELECT *
-                  FROM (SELECT * FROM weir.usage WHERE xact BETWEEN first_xact AND upto
-                         ORDER BY xact DESC LIMIT CASE WHEN sampled THEN 3000 END) latest
-                 WHERE meter = m.meter AND value > 0 AND inserted_at >= since
-                 LIMIT CASE WHEN sampled THEN 300 END) u
+                  FROM (SELECT * FROM weir.usage WHERE xact >= first_xact AND (xact <= upto OR upto IS NULL)
+                         ORDER BY xact DESC LIMIT 10 * most_rows) latest
+                 WHERE meter = m.meter AND value > 0 AND inserted_at >= since AND tenant_key <> ALL (coalesce(held, '{}'))
+                 LIMIT most_rows) u
          WHERE NOT has_cutovers OR weir.bills(u.tenant_key, u.meter, u.at)
     ), customers AS (
         SELECT customer, CASE WHEN sampled THEN 5 * count(*) + 10 END AS most,
-               min(min(inserted_at)) OVER () - interval '1 minute' AS first, max(max(inserted_at)) OVER () AS last
+               min(min(inserted_at)) OVER () - CASE WHEN sampled THEN interval '1 day' ELSE '1 minute' END AS first, max(max(inserted_at)) OVER () AS last
           FROM raw
          GROUP BY customer
     ), events AS MATERIALIZED (

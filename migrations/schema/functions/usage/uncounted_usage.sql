@@ -13,15 +13,16 @@ DECLARE
     query    text := $q$
         SELECT coalesce(jsonb_agg(g), '[]')
           FROM (SELECT min(at) AS at, max(at) AS last_at, dimensions, key, sum(value) AS value, sum(CASE WHEN value < 0 THEN -1 ELSE 1 END) AS count,
-                       max(value) AS max, (max(place))[2] AS recorded, CASE $4 WHEN 'last' THEN (max(place || value))[3] ELSE min(value) END AS last
+                       max(value) AS max, (max(place))[2] AS recorded, (max(place || value))[3] AS last
                   FROM (SELECT at, round(value, least(scale(value), 20)) AS value, CASE WHEN $4 NOT IN ('sum', 'count') THEN dimensions END AS dimensions,
                                CASE WHEN $4 IN ('unique', 'time_weighted') THEN key END COLLATE "C" AS key, place
-                          FROM (SELECT value, at, dimensions, key, CASE $4 WHEN 'last' THEN -- as a pass orders them
+                          FROM (SELECT value, at, dimensions, key, CASE WHEN $4 IN ('last', 'time_weighted') THEN -- as a pass orders them
                                        ARRAY[extract(epoch FROM at), xact::text::numeric * 1e25 + row_number() OVER (%s)] END AS place
                                   FROM weir.%I WHERE (%s) AND tenant_key = $1 COLLATE "C" AND meter = $2 COLLATE "C" OFFSET 0) r
                          WHERE at <@ $3 AND abs(value) < 1e30 AND (key IS NULL OR octet_length(key) <= 255)
                            AND (dimensions IS NULL OR jsonb_typeof(dimensions) = 'object' AND octet_length(dimensions::text) <= 800)) r
-                 GROUP BY CASE $4 WHEN 'time_weighted' THEN at ELSE date_bin('1 hour', at, '2000-01-01Z') END, dimensions, key) g$q$;
+                 GROUP BY CASE $4 WHEN 'time_weighted' THEN at ELSE date_bin('1 hour', at, '2000-01-01Z') END, dimensions, key,
+                          CASE $4 WHEN 'time_weighted' THEN div(place[2], 1e25) END) g$q$;
     source   record;
     recent   text;
     ids      xid8[];

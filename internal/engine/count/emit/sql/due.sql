@@ -66,7 +66,9 @@ SELECT w.ctid::text AS place, w.source, w.tenant_key, w.meter, w.dimensions, w.a
            WHERE k.first_identity = weir.identity(w.tenant_key, 'window', route.ref || '/1', route.address ->> 'lane',
                                                   route.address ->> 'account', route.address ->> 'mode', route.mapping_version)
            LIMIT 1) IS TRUE AS item_exists,
-       w.aggregate IN ('sum', 'count') AND w.meter = ANY (ARRAY(SELECT meter FROM weir.two_ways WHERE since IS NOT NULL)) AS two_ways
+       w.aggregate IN ('sum', 'count')
+   AND (w.meter = ANY (ARRAY(SELECT meter FROM weir.two_ways WHERE since IS NOT NULL AND tenants IS NULL))
+        OR (w.meter, w.tenant_key) IN (SELECT meter, unnest(tenants) FROM weir.two_ways WHERE since IS NOT NULL)) AS two_ways
   FROM weir.windows w,
        LATERAL (SELECT *, ref || '/' || (w.revision + 1) AS subject_ref FROM weir.address(w) OFFSET 0) route,
        weir.period(w.tenant_key, w.meter, w.last_at) period
