@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -33,8 +34,8 @@ SELECT tenant_key, meter, held, count(*) AS windows, sum(rows) AS rows, min(from
   FROM ((SELECT tenant_key, meter, held, rows, from_at, aggregate = 'last' AS level, owed IS NOT NULL AS decidable,
                 CASE WHEN aggregate IN ('last', 'max', 'unique') THEN owed
                      ELSE total - emitted - coalesce(written_off, 0) END AS amount
-           FROM weir.windows
-          WHERE held IS NOT NULL AND (SELECT tenant FROM asked) IN ('', tenant_key)
+           FROM weir.windows w
+          WHERE held IS NOT NULL AND (SELECT tenant FROM asked) IN ('', tenant_key) AND NOT (` + store.PlannedSQL + `)
           ORDER BY from_at
           LIMIT ` + MostWindowsSQL + `)
          UNION ALL

@@ -80,8 +80,8 @@ SELECT CASE WHEN to_regclass($1) IS NULL THEN 'the view is gone: run weir usage 
             ELSE '' END`
 
 const waitingSQL = `
-SELECT source, meter, coalesce(held, ''), count(*), min(from_at)
-  FROM weir.windows
+SELECT source, meter, CASE WHEN ` + store.PlannedSQL + ` THEN '' ELSE coalesce(held, '') END, count(*), min(from_at)
+  FROM weir.windows w
  WHERE next_at IS NOT NULL
  GROUP BY 1, 2, 3
  UNION ALL

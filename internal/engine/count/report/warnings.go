@@ -14,7 +14,7 @@ import (
 // Warning is usage that is counted and looks wrong. SQL and Go producers may record it, so a person has to be told.
 type Warning struct {
 	// Kind is dimension, ended_level, future, max_series, negative_level, no_expiry, no_key, no_readings, old_level,
-	// silent, stopped_readings or time_zone.
+	// planned, silent, stopped_readings or time_zone.
 	Kind      string `json:"kind"`
 	Meter     string `json:"meter"`
 	TenantKey string `json:"tenant_key,omitempty"` // "": it is about the whole meter
@@ -24,7 +24,7 @@ type Warning struct {
 
 // ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
 func ReadWarnings(ctx context.Context, db store.Queryer) ([]Warning, error) {
-	rows := fetch.Rows(ctx, db, "warnings about usage", statement("warnings", store.Variables{"billing": store.BillingTypes}))
+	rows := fetch.Rows(ctx, db, "warnings about usage", statement("warnings", store.Variables{"billing": store.BillingTypes, "planned": store.PlannedSQL}))
 	found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (w Warning, err error) {
 		var at time.Time
 		var number, omitted int64
@@ -88,6 +88,9 @@ func (w *Warning) describe(at string, number int64) {
 	case "old_level":
 		w.Problem = fmt.Sprintf("%s with levels that were too old to bill in full, counted at %s: they date from more than 35 days before, or their rows were gone before the meter was configured", whose, at)
 		w.Fix = "check that the current levels are right, and bill the earlier time by hand, unless an invoice has it already; this warning ends after 7 days"
+	case "planned":
+		w.Problem = fmt.Sprintf("%s that is dated at its next renewal, %s: weir sends it then", whose, at)
+		w.Fix = "no action is needed; if the change is called off, record the right level with the same time, or for a maximum run weir usage correct"
 	case "silent":
 		w.Problem = fmt.Sprintf("meter %s has fallen silent: its latest counted usage is of %s", w.Meter, at)
 		w.Fix = "check that its producers still record usage; for a retired meter, this warning ends after 35 days"

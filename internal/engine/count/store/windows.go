@@ -16,3 +16,9 @@ const SettingsSQL = `
 
 // LatestSQL are the settings that hold from now on, or from the next full hour.
 const LatestSQL = `SELECT DISTINCT ON (meter) * FROM weir.meters ORDER BY meter, valid_from DESC`
+
+// PlannedSQL is whether the window w only waits for its tenant's next renewal: its peak or level is dated within a day of
+// that, as a downgrade is. Nobody is asked about it.
+const PlannedSQL = `CASE WHEN w.held = 'future' THEN
+       (SELECT w.last_at BETWEEN p.ends - interval '1 day' AND p.ends + interval '1 day' FROM weir.period(w.tenant_key, w.meter, now()) p)
+       END IS TRUE`

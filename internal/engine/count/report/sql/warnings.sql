@@ -2,6 +2,7 @@
 -- returns 10 findings of a kind at most, and with the last one how many are left out. It reads the windows that are open,
 -- recent or in the future, and those of the last 35 days only if a meter is quiet.
 \set billing '''stripe'''
+\set planned false
 WITH waiting AS MATERIALIZED (
     SELECT source, tenant_key, meter, from_at, dimensions, aggregate, total, emitted, written_off, last_at, held
       FROM weir.windows
@@ -36,6 +37,8 @@ WITH waiting AS MATERIALIZED (
        AND held IS DISTINCT FROM 'future' -- which is named as such
        AND (aggregate <> 'unique' OR from_at > now()) -- a key of the current period is billed at once
      GROUP BY meter, tenant_key
+     UNION ALL
+    SELECT 'planned', meter, tenant_key, max(last_at), count(*) FROM waiting w WHERE :planned GROUP BY meter, tenant_key
      UNION ALL -- twice its longest pause; a few hours of usage show no rhythm yet
     SELECT 'silent', meter, '', max(at), count(*)
       FROM (SELECT meter, at, at - lag(at) OVER (PARTITION BY meter ORDER BY at) AS pause FROM active) a
