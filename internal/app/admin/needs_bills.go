@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -177,7 +178,10 @@ func heldProblem(s *monitor.Safety, held []monitor.Held) health.Problem {
 		n.Text += " That is " + sanitize.Line(unbilled.Add(parts).Whose()) + "."
 	}
 	unread := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == "payers.view" })
+	asked := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == config.MeterQuestion && p.Meter == first.Meter })
 	switch {
+	case why.Code == "unknown_meter" && asked >= 0:
+		n.Fix = s.Problems[asked].Fix + "."
 	case why.Code == "no_customer" && unread >= 0:
 		n.Fix = "weir can't read the customers, so the tenant may have one: " + s.Problems[unread].Fix + "."
 	case !slices.Contains(heldWithOwnRemedy, why.Code):

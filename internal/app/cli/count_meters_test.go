@@ -160,7 +160,7 @@ func TestMeterThatHasCountedValuesBeforeIsOnlyNamed(t *testing.T) {
 	}
 }
 
-// The relay refuses to start. Usage from before the new price is named with its amount, and later usage is billed.
+// The usage waits. That from before the new price is named with its amount, and later usage is billed.
 func TestAdviceForRawUsageOnAMeterThatCounts(t *testing.T) {
 	pgtest.Long(t)
 	for _, billingMode := range []string{"classic", "flexible"} {
@@ -168,7 +168,7 @@ func TestAdviceForRawUsageOnAMeterThatCounts(t *testing.T) {
 			d := withCountingMeter(newInvoicedDay(t, sandbox.Readings{}), billingMode)
 			d.configure("usage: {" + readmeMeters + "}")
 			d.useTokens(time.Hour, "c", 6000)
-			d.run("run", "--once").wants(exitFailed, "need sum: use a meter with the formula sum")
+			d.run("run", "--once").wants(exitOK, "need sum", "use a meter with the formula sum")
 
 			_, price := d.newMeter(3*time.Hour, d.meter, "sum")
 			d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+d.subscription.ID,

@@ -18,9 +18,8 @@ func TestSlipInTheSettingsEndsNoLevels(t *testing.T) {
 		"aggregate: sum, end_levels_of: time_weighted/region",
 	} {
 		s.meters("storage: {event: tokens, "+slip+"}", usersMeter)
-		s.run("run", "--once").wants(exitFailed, `"aggregate: time_weighted" and "dimensions: []"`, `"end_levels_of: time_weighted"`)
+		s.keepsItsMeters(`"aggregate: time_weighted" and "dimensions: []"`, `"end_levels_of: time_weighted"`)
 	}
-	s.run("doctor", "--offline").wants(exitFindings, "relays don't start")
 	s.has("time_weighted{}", meterRowsSQL, "storage")
 
 	s.meters(storageMeter, usersMeter)
@@ -42,7 +41,7 @@ func TestLevelsEndOnPurpose(t *testing.T) {
 	s.work()
 
 	disk("")
-	s.run("run", "--once").wants(exitFailed, `"dimensions: [region]"`, `"end_levels_of: last/region"`)
+	s.keepsItsMeters(`"dimensions: [region]"`, `"end_levels_of: last/region"`)
 	disk("end_levels_of: last/region")
 	s.run("run", "--once").wants(exitOK)
 	s.has("last{region} last{}", meterRowsSQL, "disk")

@@ -191,7 +191,7 @@ func TestSeatsStay(t *testing.T) {
 	}
 }
 
-func TestMetersThatCouldBillWronglyAreRefused(t *testing.T) {
+func TestMetersThatCouldBillWronglyAreAskedAbout(t *testing.T) {
 	pgtest.Long(t)
 	const disk = "disk: {aggregate: last, repeat: true}"
 	for name, story := range map[string]struct {
@@ -213,13 +213,8 @@ func TestMetersThatCouldBillWronglyAreRefused(t *testing.T) {
 			s.meters(story.stored)
 			s.run("run", "--once").wants(exitOK)
 			s.meters(story.then)
-			s.use(time.Hour, "c", strings.Split(story.then, ":")[0], 10)
-			s.run("run", "--once", "--flush").wants(exitFailed, story.says...)
-			s.run("migrate", "up").wants(exitFailed, story.says...)
-			s.run("doctor", "--offline").wants(exitFindings, "relays don't start")
-			if billed := s.sandbox.Usage(); len(billed) > 0 {
-				t.Errorf("Stripe has %+v", billed)
-			}
+			s.keepsItsMeters(story.says...)
+			s.run("migrate", "up").wants(exitOK, story.says...)
 		})
 	}
 }

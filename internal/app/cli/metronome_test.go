@@ -158,7 +158,7 @@ func TestMetronomeSearch(t *testing.T) {
 	m.reaches(m.db, "arrived confirmed, lost confirmed", "reconcile", "--apply")
 }
 
-// A metric that would bill windows wrongly keeps a relay from starting, unless the token may not read it.
+// A metric that would bill windows wrongly gets none, unless the token may not read it.
 func TestMetronomeMetricsAtTheStart(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
@@ -167,7 +167,9 @@ func TestMetronomeMetricsAtTheStart(t *testing.T) {
 	m := onMetronome(t, "usage: {meters: {tokens: {lane: billing, grace: 1ms}}}\n", wrong)
 	happens(t, m.db, m.hour, "tokens", "80")
 	const why = `billable metric "tokens" takes the MAX of value`
-	m.run("run", "--once").wants(exitFailed, why)
+	if m.run("run", "--once").wants(exitOK, "takes the MAX of value"); m.sandbox.Len() != 0 {
+		t.Error("the window was sent")
+	}
 	m.run("doctor").wants(exitFindings, why)
 	m.sandbox.Refuse(http.StatusForbidden, metronome.ListMetrics, metronome.ListCustomers, metronome.Sums)
 	pgtest.Eventually(t, time.Minute, func() error {

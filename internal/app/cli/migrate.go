@@ -152,8 +152,12 @@ func (u *Upgrade) applySettings(ctx context.Context, db *admin.Database, act act
 	if err != nil {
 		return err
 	}
-	if err := db.Settings.CheckMeters(ctx, db); err != nil {
+	questions, err := db.Settings.MeterQuestions(ctx, db)
+	if err != nil {
 		return err
+	}
+	for _, q := range questions {
+		u.Notes = append(u.Notes, "QUESTION: "+q.Text, "→ "+q.Fix)
 	}
 	outboxes, err := previewOutboxTables(ctx, db)
 	if err != nil {

@@ -26,9 +26,13 @@ func TestLastLevelStaysInItsAccount(t *testing.T) {
 
 			r.deploy(slip)
 			r.use(2*time.Hour, "c", "disk", 12)
-			r.run("run", "--once", "--flush").wants(exitFailed, `"lane: stripe"`, "weir usage cutover")
-			r.run("doctor", "--offline").wants(exitFindings, "relays don't start")
-			r.has("10", sentTotalSQL)
+			if slip.lane == usual.lane { // the meter can't keep its account
+				r.run("run", "--once", "--flush").wants(exitFailed, `"lane: stripe"`, "weir usage cutover")
+				r.run("doctor", "--offline").wants(exitFindings, "relays don't start")
+			} else {
+				r.keepsItsMeters(`"lane: stripe"`, "weir usage cutover")
+			}
+			r.has("10", `SELECT sum((payload ->> 'value')::int)::text FROM weir.items WHERE state IN ('accepted', 'confirmed')`)
 
 			r.deploy(usual)
 			r.work()
@@ -47,7 +51,7 @@ func TestSlipInTheSettingsEndsNoSeats(t *testing.T) {
 	s.work()
 	for _, slip := range []string{"aggregate: sum", "aggregate: unique", "aggregate: max, repeat: true, dimensions: [region]"} {
 		s.meters("seats: {" + slip + "}")
-		s.run("run", "--once").wants(exitFailed, `"aggregate: max" and "dimensions: []"`, `"end_levels_of: max"`)
+		s.keepsItsMeters(`"aggregate: max" and "dimensions: []"`, `"end_levels_of: max"`)
 	}
 	s.meters(seats)
 	s.work()

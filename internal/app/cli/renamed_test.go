@@ -84,7 +84,7 @@ func TestRenamedLaneIsRefused(t *testing.T) {
 		r.run("run", "--once").wants(exitFailed, "can't be renamed", `"lane: stripe"`)
 	}
 	r.deployBoth(named("billing").usage)
-	r.run("run", "--once").wants(exitFailed, "can't be renamed", `"lane: stripe"`)
+	r.keepsItsMeters("has the same account", `"lane: stripe"`)
 
 	r.deploy(named("stripe"))
 	r.work()
@@ -261,12 +261,18 @@ func TestSecondPeakOnAnEvent(t *testing.T) {
 		r.work()
 		r.invoiced("c[{11}]")
 	})
-	t.Run("is refused later, since it may be a new name", func(t *testing.T) {
+	t.Run("is asked about later, since it may be a new name", func(t *testing.T) {
 		r := newRedeployed(t)
+		r.subscribe(0, "c", "classic", "seats")
 		r.deploy(oneLane{"stripe", ownKey, "meters: {" + seats + "}"})
+		r.seats(time.Hour, "seats", 8)
 		r.work()
 		r.deploy(both)
-		r.run("run", "--once").wants(exitFailed, "usage.meters.guests is new", "remove seats")
+		r.seats(2*time.Hour, "guests", 9)
+		r.keepsItsMeters("usage.meters.guests is new", "remove seats")
+		r.deploy(oneLane{"stripe", ownKey, "meters: {guests: {aggregate: max, repeat: false, event: seats}}"})
+		r.work()
+		r.invoiced("c[{9}]")
 	})
 }
 

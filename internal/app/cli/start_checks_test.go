@@ -28,8 +28,8 @@ func TestSettingsAreCheckedOncePostgresAnswers(t *testing.T) {
 			refusal: "can't be renamed",
 		},
 		"a second peak": {
-			next:    oneLane{"stripe", ownKey, fmt.Sprintf("meters: {seats: %[1]s, people: %[1]s}", fmt.Sprintf(peak, "stripe"))},
-			refusal: "would pay for both",
+			next: oneLane{"stripe", ownKey, fmt.Sprintf("meters: {seats: %[1]s, people: %[1]s}", fmt.Sprintf(peak, "stripe"))},
+			then: `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('cus_c', 'people', 8)`, // waits for an answer
 		},
 		"an older schema": {
 			next:    usual,

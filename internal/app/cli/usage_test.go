@@ -155,10 +155,10 @@ func TestDoctorKnowsUsage(t *testing.T) {
 	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "a copy by a dump or a subscription")
 }
 
-// A meter of Stripe's that would bill windows wrongly is refused at the start.
-func TestRunRefusesMetersThatTakeNoWindows(t *testing.T) {
+// A meter of Stripe's that would bill windows wrongly is named at the start, and its settings aren't stored.
+func TestRunStoresNoMetersThatTakeNoWindows(t *testing.T) {
 	t.Parallel()
-	c, _ := onDatabase(t)
+	c, db := onDatabase(t)
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "daily", EventTimeWindow: sandbox.WindowDay}}})
 	for meter, want := range map[string]string{
 		"calls: {}":         "usage.meters.calls: Stripe's meter calls has the formula count, and the windows of aggregate sum need sum",
@@ -169,11 +169,12 @@ func TestRunRefusesMetersThatTakeNoWindows(t *testing.T) {
 		"calls: {feature: nonsense}":              "usage.meters.calls.feature",
 	} {
 		configure(t, c, "usage: {meters: {"+meter+"}}")
-		if r := c.run("run"); r.code == exitOK {
-			t.Errorf("%s: it runs", meter)
-		} else {
-			r.wants(r.code, want)
+		r := c.run("run", "--once")
+		if isValid := strings.Contains(want, "Stripe's meter"); isValid != (r.code == exitOK) {
+			t.Errorf("%s: exit code %d", meter, r.code)
 		}
+		r.wants(r.code, want)
+		finds(t, db, `SELECT count(*)::text FROM weir.meters`, "0")
 	}
 }
 

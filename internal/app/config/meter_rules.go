@@ -1,8 +1,8 @@
 package config
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -12,50 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
-// This file refuses settings of meters that would make a wrong bill, and that only the stored meters tell from good ones.
-
-// ErrMeters is wrapped by the error with which CheckMeters refuses the settings. Test with errors.Is.
-var ErrMeters = errors.New("usage.meters could bill wrongly")
-
-// CheckMeters returns an error if relays must not store usage.meters in the database, or if that can't be read.
-func (c *Config) CheckMeters(ctx context.Context, db store.Queryer) error {
-	if len(c.Usage.Meters) == 0 {
-		return nil
-	}
-	stored, err := count.ReadStored(ctx, db)
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for name := range sorted.Map(c.Usage.Meters) {
-		changed := c.lostLine(name, stored)
-		if was, known := stored[name]; known && changed == nil && was.Counting() != c.Usage.Meters[name].Counting() {
-			standing, hasLevels, err := count.ReadStanding(ctx, db, name)
-			if err != nil {
-				return err
-			}
-			if hasLevels {
-				changed = c.endsLevels(name, standing)
-			}
-		}
-		m := c.Usage.Meters[name]
-		was := stored[name]
-		if _, kept := c.Lanes[was.Lane]; was.Aggregate == "last" && c.Bills(m.Lane) && (!kept || c.Bills(was.Lane)) {
-			moves, err := count.MovesLevels(ctx, db, name, m.Lane, c.Account(m.Lane).ID)
-			if err != nil {
-				return err
-			}
-			if moves {
-				errs = append(errs, movedLevels(name, was.Lane))
-			}
-		}
-		errs = append(errs, c.undecided(name, stored), changed, c.sharedLevel(name))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("%w: %w", ErrMeters, err)
-	}
-	return nil
-}
+// This file doubts settings of meters that would make a wrong bill, and that only the stored meters tell from good ones.
 
 // KeepsRepeat reports whether a meter could repeat its levels, and its settings don't say whether it does.
 func (c *Config) KeepsRepeat(meter string) bool {
@@ -68,19 +25,21 @@ func (c *Config) writes(meter, setting string) bool {
 	return c.Origin("usage.meters."+meter+"."+setting).Kind != ""
 }
 
-// undecided refuses a new meter of which nobody has said whether its rows are levels or samples.
-func (c *Config) undecided(name string, stored map[string]count.Meter) error {
+// undecided doubts a new meter of which nobody has said whether its rows are levels or samples.
+func (c *Config) undecided(name string, stored map[string]count.Meter) *doubt {
 	if !c.KeepsRepeat(name) || stored[name].MayRepeat() {
 		return nil
 	}
-	return fmt.Errorf(`the new meter %s must say what a billing period without a row bills. `+
-		`Add "repeat: true" if its rows are levels that stay until they change, such as seats: the latest one is billed again. `+
-		`Add "repeat: false" if they are samples: nothing is billed`, name)
+	return &doubt{
+		text: fmt.Sprintf("the new meter %s must say what a billing period without a row bills", name),
+		fix: `Add "repeat: true" if its rows are levels that stay until they change, such as seats: the latest one is billed again. ` +
+			`Add "repeat: false" if they are samples: nothing is billed`,
+	}
 }
 
-// lostLine refuses a default that would change how a meter counts. Without its "unit: 730h", it would bill 730 times
+// lostLine doubts a default that would change how a meter counts. Without its "unit: 730h", it would bill 730 times
 // as much.
-func (c *Config) lostLine(name string, stored map[string]count.Meter) error {
+func (c *Config) lostLine(name string, stored map[string]count.Meter) *doubt {
 	was, known := stored[name]
 	m := c.Usage.Meters[name]
 	if !known {
@@ -95,46 +54,118 @@ func (c *Config) lostLine(name string, stored map[string]count.Meter) error {
 	}
 	for _, l := range lines {
 		if l.was != l.is && !c.writes(name, l.setting) {
-			return fmt.Errorf(`the meter %s has lost a line. Add "%s: %s" to bill it as before, `+
-				`or "%[2]s: %[4]s" to change that from the next full hour`, name, l.setting, l.was, l.is)
+			return &doubt{
+				text: fmt.Sprintf("the meter %s has lost a line", name),
+				fix:  fmt.Sprintf(`Add "%s: %s" to bill it as before, or "%[1]s: %[3]s" to change that from the next full hour`, l.setting, l.was, l.is),
+			}
 		}
 	}
 	return nil
 }
 
-// endsLevels refuses settings that would end the levels of a meter that counts as standing does, unless they say so.
-func (c *Config) endsLevels(name string, standing count.Meter) error {
+// endsLevels doubts settings that would end a meter's levels, unless they say so.
+func (c *Config) endsLevels(ctx context.Context, db store.Queryer, name string, stored map[string]count.Meter) (*doubt, error) {
 	m := c.Usage.Meters[name]
-	if m.Counting() == standing.Counting() || m.EndLevelsOf == standing.Counting() {
-		return nil
+	if was, known := stored[name]; !known || was.Counting() == m.Counting() {
+		return nil, nil
 	}
-	return fmt.Errorf(`another aggregate or other dimensions would end all levels of the meter %s. `+
-		`Write "aggregate: %s" and "dimensions: [%s]" to bill them as before. If you mean to end them, add "end_levels_of: %s", `+
-		`and record each level again, dated at the next full hour`,
-		name, standing.Aggregate, strings.Join(standing.Dimensions, ", "), standing.Counting())
+	standing, hasLevels, err := count.ReadStanding(ctx, db, name)
+	if !hasLevels || m.Counting() == standing.Counting() || m.EndLevelsOf == standing.Counting() {
+		return nil, err
+	}
+	return &doubt{
+		text: fmt.Sprintf("another aggregate or other dimensions would end all levels of the meter %s", name),
+		fix: fmt.Sprintf(`Write "aggregate: %s" and "dimensions: [%s]" to bill them as before. If you mean to end them, add "end_levels_of: %s", `+
+			`and record each level again, dated at the next full hour`,
+			standing.Aggregate, strings.Join(standing.Dimensions, ", "), standing.Counting()),
+	}, err
 }
 
-// movedLevels refuses another provider or account for last values, since each would bill the level of the current period.
-func movedLevels(name, lane string) error {
-	return fmt.Errorf(`the meter %[1]s would go to another provider or account, and customers would pay both for this `+
-		`billing period. Keep "lane: %[2]s", and that lane's account. To move the meter, add the new way as a lane of its own, `+
-		`and see weir usage cutover --help`, name, lane)
-}
-
-// sharedLevel refuses a last value that goes to the same meter of a provider as other usage, since that meter keeps one
-// value for a customer.
-func (c *Config) sharedLevel(name string) error {
+// movedMeter doubts another lane of the same account, and for last values another provider or account: each would bill
+// the level of the current period. If the meter's own lane leads there now, it can't keep its rule.
+func (c *Config) movedMeter(ctx context.Context, db store.Queryer, name string, stored map[string]count.Meter) (*doubt, error) {
 	m := c.Usage.Meters[name]
-	if m.Aggregate != "last" || !c.Bills(m.Lane) {
+	was, known := stored[name]
+	_, kept := c.Lanes[was.Lane]
+	account := c.Account(m.Lane).ID
+	if known && kept && was.Lane != m.Lane {
+		stays, err := count.StaysInAccount(ctx, db, name, m.Lane, account)
+		if err != nil {
+			return nil, err
+		}
+		if stays {
+			return &doubt{
+				text: fmt.Sprintf("the meter %s has billed through lane %s, which also sends its corrections and checks its invoices, "+
+					"and lane %s has the same account", name, was.Lane, m.Lane),
+				fix: fmt.Sprintf(`Give the meter "lane: %s" again`, was.Lane),
+			}, nil
+		}
+	}
+	if was.Aggregate != "last" || !c.Bills(m.Lane) || kept && !c.Bills(was.Lane) {
+		return nil, nil
+	}
+	moves, err := count.MovesLevels(ctx, db, name, m.Lane, account)
+	if !moves {
+		return nil, err
+	}
+	d := &doubt{
+		text: fmt.Sprintf("the meter %s would go to another provider or account, and customers would pay both for this billing period", name),
+		fix: fmt.Sprintf(`Keep "lane: %s", and that lane's account. To move the meter, add the new way as a lane of its own, `+
+			`and see weir usage cutover --help`, was.Lane),
+	}
+	if was.Lane == m.Lane {
+		return nil, d.refusal()
+	}
+	return d, nil
+}
+
+// sharedLevel doubts a meter that joins another at a provider's meter, if one of them is a last value: that keeps one
+// value for a customer. If both are stored so, neither has a rule to keep.
+func (c *Config) sharedLevel(name string, stored map[string]count.Meter) (*doubt, error) {
+	m := c.Usage.Meters[name]
+	for other, o := range sorted.Map(c.Usage.Meters) {
+		shares := other != name && o.Lane == m.Lane && c.Event(other) == c.Event(name)
+		if !shares || !c.Bills(m.Lane) || m.Aggregate != "last" && o.Aggregate != "last" {
+			continue
+		}
+		d := &doubt{
+			text: fmt.Sprintf("the meters %s and %s both go to %s, which bills only the last value that it gets", name, other, c.Event(name)),
+			fix:  "Give each its own event, or record both under one meter, with a dimension if they add up",
+		}
+		if !c.goesAsStored(name, stored) {
+			return d, nil
+		}
+		if c.goesAsStored(other, stored) {
+			return nil, d.refusal()
+		}
+	}
+	return nil, nil
+}
+
+// goesAsStored reports whether a meter has the aggregate and the destination that are stored.
+func (c *Config) goesAsStored(name string, stored map[string]count.Meter) bool {
+	m, was := c.Usage.Meters[name], stored[name]
+	return was.Aggregate == m.Aggregate && was.Lane == m.Lane && was.Feature == m.Feature &&
+		cmp.Or(was.Event, name) == cmp.Or(m.Event, name)
+}
+
+// secondPeak doubts a new meter that would send its peak to an event that already gets one. weir can't tell whether it is
+// a new name for the same usage, and the provider would add them up.
+func (c *Config) secondPeak(name string, stored map[string]count.Meter) *doubt {
+	m := c.Usage.Meters[name]
+	if _, known := stored[name]; known || !isPeak(m.Aggregate) {
 		return nil
 	}
 	for other, o := range sorted.Map(c.Usage.Meters) {
-		shares := other != name && o.Lane == m.Lane && c.Event(other) == c.Event(name)
-		told := o.Aggregate == "last" && other < name
-		if shares && !told {
-			return fmt.Errorf("the meters %s and %s both go to %s, which bills only the last value that it gets: "+
-				"give each its own event, or record both under one meter, with a dimension if they add up", name, other, c.Event(name))
+		if _, known := stored[other]; known && isPeak(o.Aggregate) && o.Lane == m.Lane && c.Event(other) == c.Event(name) {
+			return &doubt{
+				text: fmt.Sprintf("usage.meters.%s is new, and %s already bills its peak to the event %s, so customers would pay for both",
+					name, other, c.Event(name)),
+				fix: fmt.Sprintf("If %s is a new name, remove %s, whose rows are still counted; otherwise give %[1]s an event of its own", name, other),
+			}
 		}
 	}
 	return nil
 }
+
+func isPeak(aggregate string) bool { return aggregate == "max" || aggregate == "unique" }

@@ -96,15 +96,12 @@ func (s *billingLanes) sender(name string, db machine.DB) (exporter.Exporter, er
 }
 
 // inspect checks the accounts before the first item is sent. It returns an error, which prevents the start, if the
-// account of a strict lane has errors, or if a meter would bill the windows of usage.meters wrongly.
+// account of a strict lane has errors.
 func (s *billingLanes) inspect(ctx context.Context) error {
 	for _, l := range s.lanes {
 		l.inspect(ctx, firstLook)
 		var wrong []string
 		for _, p := range l.latest() {
-			if p.Code == lanes.WrongFormula {
-				return fmt.Errorf("%s: %s", p.Text, p.Fix)
-			}
 			if p.Broken {
 				wrong = append(wrong, p.Case()+": "+withMeter(p)+": "+p.Fix)
 			}

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -23,7 +22,7 @@ import (
 func (w *work) noteLanes() (admit func(context.Context) error) {
 	var noted []home.LaneFact
 	note := func(ctx context.Context) error {
-		facts := laneFacts(w.Settings, w.sending)
+		facts := laneFacts(w.Settings, w.sending, w.doubts.meters())
 		if slices.Equal(facts, noted) {
 			return nil
 		}
@@ -37,7 +36,7 @@ func (w *work) noteLanes() (admit func(context.Context) error) {
 		Name: "lanes", Failure: "weir doesn't note where its lanes lead", First: time.Minute, Every: time.Minute, Run: note,
 	})
 	return func(ctx context.Context) error {
-		facts := laneFacts(w.Settings, w.sending)
+		facts := laneFacts(w.Settings, w.sending, w.doubts.meters())
 		if len(facts) == 0 {
 			return nil
 		}
@@ -49,8 +48,8 @@ func (w *work) noteLanes() (admit func(context.Context) error) {
 	}
 }
 
-// laneFacts returns what is known now about the lanes that carry usage, in a fixed order.
-func laneFacts(c *config.Config, sending []relay.LaneConfig) (all []home.LaneFact) {
+// laneFacts returns what is known now about the lanes that carry usage, in a fixed order. Doubted meters leave no trace.
+func laneFacts(c *config.Config, sending []relay.LaneConfig, doubted []string) (all []home.LaneFact) {
 	for _, l := range sending {
 		if !c.CarriesUsage(l.Name) {
 			continue
@@ -70,11 +69,13 @@ func laneFacts(c *config.Config, sending []relay.LaneConfig) (all []home.LaneFac
 			add("feature "+feature, event)
 		}
 		for name, m := range sorted.Map(c.Usage.Meters) {
-			if m.Lane != l.Name {
+			if m.Lane != l.Name || slices.Contains(doubted, name) {
 				continue
 			}
 			for _, other := range metersBeside(c, name) {
-				add("beside "+name, other)
+				if !slices.Contains(doubted, other) {
+					add("beside "+name, other)
+				}
 			}
 		}
 	}
@@ -90,34 +91,3 @@ func metersBeside(c *config.Config, meter string) (names []string) {
 	}
 	return names
 }
-
-// refuseSecondPeak returns an error if a new meter would send its peak to an event that already gets one. weir can't
-// tell whether it is a new name for the same usage, and the provider would add them up.
-func (s *site) refuseSecondPeak(ctx context.Context) error {
-	c := s.Settings
-	for name, m := range sorted.Map(c.Usage.Meters) {
-		others := slices.DeleteFunc(metersBeside(c, name), func(other string) bool {
-			o := c.Usage.Meters[other]
-			return other == name || o.Lane != m.Lane || !isPeak(o.Aggregate)
-		})
-		if !isPeak(m.Aggregate) || len(others) == 0 {
-			continue
-		}
-		stored, err := count.ReadStored(ctx, s.Pool)
-		if err != nil {
-			return err
-		}
-		isStored := func(meter string) bool {
-			_, has := stored[meter]
-			return has
-		}
-		if i := slices.IndexFunc(others, isStored); i >= 0 && !isStored(name) {
-			return refusef("usage.meters.%[1]s is new, and %[2]s already bills its peak to the event %[3]s, so customers "+
-				"would pay for both: if %[1]s is a new name, remove %[2]s, whose rows are still counted; "+
-				"otherwise give %[1]s an event of its own", name, others[i], c.Event(name))
-		}
-	}
-	return nil
-}
-
-func isPeak(aggregate string) bool { return aggregate == "max" || aggregate == "unique" }

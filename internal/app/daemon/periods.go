@@ -66,6 +66,11 @@ func (w *work) keepCalendar() {
 	if len(k.learners)+len(k.repeated)+len(k.unread) == 0 {
 		return
 	}
+	for name, m := range sorted.Map(c.Usage.Meters) {
+		if !m.MayRepeat() { // it may keep a stored rule that does
+			k.unread = append(k.unread, name)
+		}
+	}
 	w.enqueue = append(w.enqueue, k.learnOnce, k.repeat)
 	w.flushing = make(chan struct{}, 1)
 	w.jobs = append(w.jobs, job.Job{

@@ -55,9 +55,10 @@ type replacement struct {
 	isNew           bool // no relay has run the lane yet
 }
 
-// refuseMovedMeter returns an error if a meter has billed through the old lane, and the settings give it the other.
+// refuseMovedMeter returns an error if a meter has billed through the old lane, which has left the settings, and
+// they give it the other. While the old lane is there, the meter keeps it: see config.MeterQuestion.
 func (r replacement) refuseMovedMeter(ctx context.Context, tx pgx.Tx, c *config.Config) error {
-	if len(c.Usage.Meters) == 0 {
+	if len(c.Usage.Meters) == 0 || c.Lanes[r.old] != nil {
 		return nil
 	}
 	stored, err := count.ReadStored(ctx, tx)

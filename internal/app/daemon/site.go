@@ -83,6 +83,7 @@ type work struct {
 
 	flushing      chan struct{} // wakes the calendar, since a flush may wait for subscriptions
 	schemaChecked bool
+	doubts        meterDoubts
 }
 
 // atHome reports whether the database is known not to be a copy.

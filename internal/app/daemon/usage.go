@@ -40,7 +40,10 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 		Cutter: pass.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
-	counter.Admit = func(ctx context.Context) error { return c.CheckMeters(ctx, w.Pool) } // if the start couldn't
+	counter.Admit = func(ctx context.Context) ([]string, error) {
+		err := w.doubtMeters(ctx)
+		return w.doubts.meters(), err
+	}
 	counter.Position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
 	counter.Moved = polled.moved
 	counter.Streamed = streamed

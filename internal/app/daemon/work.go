@@ -104,7 +104,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
-		err := w.pass(ctx, w.checkSchema, s.refuseSecondPeak, s.refuseOtherRoute, admit)
+		err := w.pass(ctx, w.checkSchema, w.doubtMeters, s.refuseOtherRoute, admit)
 		if ctx.Err() != nil && !s.with.Once {
 			return nil // nothing was begun
 		}

@@ -44,7 +44,7 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 	if err := checkVersion(ctx, db, log); err != nil {
 		return err
 	}
-	if err := c.CheckMeters(ctx, db); errors.Is(err, config.ErrMeters) { // after other errors, the counter checks
+	if _, err := c.MeterQuestions(ctx, db); errors.Is(err, config.ErrMeters) { // after other errors, the counter checks
 		return err
 	}
 	d := &Doctor{Config: c, Afterwards: afterwards, db: db, roles: roles{relay: role}}

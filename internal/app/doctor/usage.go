@@ -25,7 +25,7 @@ func (d *Doctor) usage(ctx context.Context) {
 		d.add(check, Fail, "GRANT them to the relay's role: see docs/operate/roles.md", "the role lacks %s", strings.Join(missing, ", "))
 		return
 	}
-	if err := d.Config.CheckMeters(ctx, d.db); errors.Is(err, config.ErrMeters) {
+	if _, err := d.Config.MeterQuestions(ctx, d.db); errors.Is(err, config.ErrMeters) { // the check health has the questions
 		d.add(check, Fail, "correct usage.meters: relays don't start with it", "%v", err)
 	}
 	d.series()

@@ -2,11 +2,13 @@ package monitor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -96,7 +98,17 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	if err != nil {
 		return err
 	}
+	questions, err := in.Settings.MeterQuestions(ctx, in.DB)
+	if errors.Is(err, config.ErrMeters) { // no relay starts with these settings, and says so
+		err = nil
+	}
+	if err := in.addAll(questions, err); err != nil {
+		return err
+	}
 	for _, d := range differences {
+		if slices.ContainsFunc(questions, func(q health.Problem) bool { return q.Meter == d.Meter }) {
+			continue
+		}
 		level := health.Warn
 		if d.Mode() || d.Shadow() {
 			level = health.Bad
@@ -196,6 +208,9 @@ func checkOddUsage(ctx context.Context, in *Inspection) error {
 		level := health.Warn
 		if w.Kind == "stopped_readings" || w.Kind == "no_readings" { // the bill gets worse by the hour
 			level = health.Bad
+		}
+		if w.Kind == "planned" {
+			level = health.Info
 		}
 		aggregate := in.Settings.Usage.Meters[w.Meter].Aggregate
 		if w.Kind == "future" && (aggregate == "sum" || aggregate == "count") { // no item of it is in the queue

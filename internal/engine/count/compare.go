@@ -34,10 +34,12 @@ func (c *Counter) compare(ctx context.Context) error {
 	if !first && string(text) == c.plans && time.Since(c.compared) < compareEvery {
 		return nil
 	}
-	if first && c.Admit != nil {
-		if err := c.Admit(ctx); err != nil {
+	if (first || len(c.doubted) > 0) && c.Admit != nil {
+		doubted, err := c.Admit(ctx)
+		if err != nil {
 			return err
 		}
+		c.doubted = doubted
 	}
 	mine := func(d Difference) bool { return d.Relay == plans[0].Relay }
 	found, outdated, err := c.differences(ctx, text)
@@ -68,7 +70,11 @@ func (c *Counter) compare(ctx context.Context) error {
 
 // store writes this relay's meters, and what all relays say about levels. It returns how many meters have changed.
 func (c *Counter) store(ctx context.Context, plans []Plan) (changed int64, err error) {
-	changed, err = Configure(ctx, c.DB, plans[0].Meters, plans[1:])
+	admitted, err := without(plans[0].Meters, c.doubted)
+	if err != nil {
+		return 0, err
+	}
+	changed, err = Configure(ctx, c.DB, admitted, plans[1:])
 	if err != nil {
 		return 0, err
 	}
@@ -77,6 +83,21 @@ func (c *Counter) store(ctx context.Context, plans []Plan) (changed int64, err e
 		c.log().Info("no running relay has this meter, so its levels are held", "meter", meter, "hint", "see weir status")
 	}
 	return changed, err
+}
+
+// without returns a result of Describe without some meters.
+func without(described json.RawMessage, meters []string) (json.RawMessage, error) {
+	if len(meters) == 0 {
+		return described, nil
+	}
+	var rows []map[string]any
+	if err := json.Unmarshal(described, &rows); err != nil {
+		return nil, fmt.Errorf("configure meters: %w", err)
+	}
+	return json.Marshal(slices.DeleteFunc(rows, func(row map[string]any) bool {
+		name, _ := row["meter"].(string)
+		return slices.Contains(meters, name)
+	}))
 }
 
 // compareSQL is differencesSQL, and a row without a relay if there is more to store. One statement asks for both, since
@@ -106,7 +127,7 @@ func (c *Counter) tell(found []Difference, mine func(Difference) bool) {
 	c.status.Differences = found
 	c.mu.Unlock()
 	for _, d := range found {
-		if slices.Contains(known, d) {
+		if slices.Contains(known, d) || slices.Contains(c.doubted, d.Meter) { // Admit has said why
 			continue
 		}
 		level, what := slog.LevelWarn, "another relay has other settings for a meter, which aren't in force"

@@ -27,7 +27,8 @@ type Counter struct {
 	// that are there. Nil: no meters are configured.
 	Plans func() []Plan
 	// Admit is called before the relay's settings are first written, if it is set. While it fails, nothing is counted.
-	Admit func(context.Context) error
+	// It returns the meters whose settings must not be written, and is called again for as long as there are any.
+	Admit func(context.Context) (doubted []string, err error)
 	// Prepare is called before each cut, if it is set. Without a Label, it is also called when anything has committed, and
 	// Sparing leaves the cut out.
 	Prepare func(context.Context)
@@ -61,6 +62,7 @@ type Counter struct {
 	passing time.Time // when the pass began that is running; zero if none is
 
 	compared     time.Time       // when the meters were compared with those in force last; zero: they aren't configured yet
+	doubted      []string        // by Admit
 	plans        string          // of all relays then
 	cutters      pass.Rounds     // use rounds()
 	planner      cadence.Planner // use plan()

@@ -34,9 +34,9 @@ SELECT m.meter, repeats.now AS repeat, has_levels AND NOT said.named AS missing,
        said.mine AND m.ended_at IS NOT NULL AS returns
   FROM (` + store.LatestSQL + `) m,
        LATERAL (SELECT count(*) AS relays, count(*) > 0 AS named, bool_or(p.place = 1) IS TRUE AS mine,
-                       bool_or(g.repeat IS TRUE) FILTER (WHERE g.keeps_repeat IS NOT TRUE) AS repeat
+                       bool_or(g.repeat IS TRUE) FILTER (WHERE g.keeps_repeat IS NOT TRUE AND g.aggregate = m.aggregate) AS repeat
                   FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS p (plan, place),
-                       jsonb_to_recordset(nullif(p.plan -> 'meters', 'null')) AS g (meter text, repeat bool, keeps_repeat bool)
+                       jsonb_to_recordset(nullif(p.plan -> 'meters', 'null')) AS g (meter text, aggregate text, repeat bool, keeps_repeat bool)
                  WHERE g.meter = m.meter) said,
        LATERAL (SELECT coalesce(said.repeat, m.repeat)) repeats (now),
        LATERAL (SELECT repeats.now OR m.aggregate = 'time_weighted') kind (has_levels)`

@@ -68,7 +68,7 @@ func TestRefusedMetersArentStored(t *testing.T) {
 	db := pgtest.Migrated(t)
 	plans := []Plan{{Meters: Describe(map[string]Meter{"api": DefaultMeter()}, map[string]Address{"stripe": {"", "test", "1"}})}}
 	c := &Counter{Cutter: pass.Cutter{DB: cutter(t, db.URL()).DB}, Plans: func() []Plan { return plans }}
-	c.Admit = func(context.Context) error { return errors.New("say which") }
+	c.Admit = func(context.Context) ([]string, error) { return nil, errors.New("say which") }
 	if err := c.Once(t.Context()); err == nil || !strings.Contains(err.Error(), "say which") {
 		t.Errorf("want the refusal, got %v", err)
 	}

@@ -40,3 +40,20 @@ SELECT NOT EXISTS (SELECT FROM weir.cutovers WHERE meter = $1)
 func IsBoundTo(ctx context.Context, db store.Queryer, meter, lane, mode string) (bool, error) {
 	return fetch.Value[bool](ctx, db, "look for windows of "+meter, boundSQL, meter, lane, mode)
 }
+
+const staysSQL = `
+SELECT EXISTS (
+       SELECT FROM (` + store.LatestSQL + `) m
+        WHERE meter = $1 AND NOT EXISTS (SELECT FROM weir.cutovers WHERE meter = $1)
+          AND EXISTS (SELECT FROM weir.lane_facts own JOIN weir.lane_facts other USING (mode, fact, value)
+                       WHERE (own.exporter, other.exporter, mode) = (m.exporter, $2, m.mode) AND fact IN ('account', 'key'))
+          AND weir.same_account(jsonb_build_object('lane', exporter, 'account', account, 'mode', mode),
+                                jsonb_build_object('lane', $2::text, 'account', $3::text, 'mode', mode))
+          AND EXISTS (SELECT FROM weir.windows w
+                       WHERE w.meter = $1 AND destination ->> 'lane' = m.exporter AND destination ->> 'mode' = m.mode))`
+
+// StaysInAccount reports whether a meter IsBoundTo its stored lane, and another lane and its account surely lead to
+// the same account. It knows where a lane leads once a relay has started with it.
+func StaysInAccount(ctx context.Context, db store.Queryer, meter, lane, account string) (bool, error) {
+	return fetch.Value[bool](ctx, db, "look for windows of "+meter, staysSQL, meter, lane, account)
+}

@@ -2,9 +2,11 @@ package year
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -158,7 +160,7 @@ func nameAccount(s section) {
 	}
 }
 
-// deploy changes the settings, migrates and runs weir. If weir refuses, a person is called, and takes the change back.
+// deploy changes the settings, migrates and runs weir. If weir refuses or asks, a person is called, and takes the change back.
 func (w *world) deploy(ctx context.Context, change func(section)) error {
 	before, err := os.ReadFile(w.settingsFile())
 	if err != nil {
@@ -167,9 +169,12 @@ func (w *world) deploy(ctx context.Context, change func(section)) error {
 	if err := w.editSettings(change); err != nil {
 		return err
 	}
-	_, _, err = w.command(ctx, "migrate", "up", "--database-url", w.server.URL())
+	said, _, err := w.command(ctx, "migrate", "up", "--database-url", w.server.URL())
 	if err == nil {
 		_, _, err = w.command(ctx, "run", "--once")
+	}
+	if _, question, asks := strings.Cut(string(said), "QUESTION: "); asks && err == nil {
+		err = errors.New(question)
 	}
 	if err == nil {
 		return nil

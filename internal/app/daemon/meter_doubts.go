@@ -1,0 +1,55 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/sorted"
+)
+
+// meterDoubts has the meters whose settings this relay must not store. It is safe for concurrent use.
+type meterDoubts struct {
+	mu    sync.Mutex
+	names []string // never changed, only replaced
+}
+
+func (d *meterDoubts) meters() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.names
+}
+
+// doubtMeters finds them: those with a question, and those that the provider's meter would bill wrongly.
+func (w *work) doubtMeters(ctx context.Context) error {
+	c := w.Settings
+	questions, err := c.MeterQuestions(ctx, w.Pool)
+	if errors.Is(err, config.ErrMeters) {
+		return refusedError{err}
+	} else if err != nil {
+		return err
+	}
+	w.doubts.mu.Lock()
+	defer w.doubts.mu.Unlock()
+	var names []string
+	for _, q := range questions {
+		names = append(names, q.Meter)
+		if !slices.Contains(w.doubts.names, q.Meter) {
+			w.log.Error(q.Text, "meter", q.Meter, "hint", q.Fix, "problem", q.Code)
+		}
+	}
+	for _, l := range w.accounts.lanes {
+		for _, p := range l.latest() { // its check has logged it
+			for name, m := range sorted.Map(c.Usage.Meters) {
+				if p.Code == lanes.WrongFormula && m.Lane == l.name && c.Event(name) == p.Meter {
+					names = append(names, name)
+				}
+			}
+		}
+	}
+	w.doubts.names = names
+	return nil
+}
