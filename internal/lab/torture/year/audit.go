@@ -2,6 +2,7 @@ package year
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -20,53 +21,90 @@ func (a *audit) object(format string, args ...any) {
 }
 
 // has returns the quantity that the provider has finalized for a line.
-func (a *audit) has(l *line) (total int64) {
+func (a *audit) has(l *line) int64 { return a.billed(l).quantity }
+
+func (a *audit) billed(l *line) (total billed) {
 	for _, f := range a.finalized {
 		if f.end.After(l.from) && !f.end.After(l.to) {
-			total += f.quantity
+			total.quantity += f.quantity
+			total.cents += f.cents
 		}
 	}
 	return total
 }
 
-// checkLines checks that each line has what was in time, less earlier credits, and nothing of a later period.
+// arrears has an element for each price in cents: the most units of earlier lines that can still be carried.
+type arrears map[int64]int64
+
+// remove takes the cheapest units out, since nobody can tell which ones an invoice or a write-off has had.
+func (owed arrears) remove(units int64) {
+	for _, unit := range slices.Sorted(maps.Keys(owed)) {
+		taken := min(max(units, 0), owed[unit])
+		owed[unit] -= taken
+		units -= taken
+	}
+}
+
+// worth returns the most that some of the units would have cost on their own lines, and whether there are so many.
+func (owed arrears) worth(units int64) (cents int64, enough bool) {
+	for _, unit := range slices.Backward(slices.Sorted(maps.Keys(owed))) {
+		taken := min(max(units, 0), owed[unit])
+		cents += taken * unit
+		units -= taken
+	}
+	return cents, units <= 0
+}
+
+// checkLines judges each invoiced line by itself. It has what was in time, less earlier credits. Beyond its own usage,
+// it has only what earlier lines lack and nobody has written off, for no more cents than that would have cost there.
 func (a *audit) checkLines() {
-	var credit, debt int64 // that can still be carried
+	var credit int64 // that can still be carried
+	owed := arrears{}
 	for _, c := range a.cycles {
 		var earlier, earlierMost int64 // of a level
+		record := a.records[c.final()]
+		writtenOff := record.free + record.waived + record.byPerson + a.w.refunded[c.final()]
 		readings := a.w.readings(c, a.usage)
 		for _, l := range c {
 			if l.fate != invoiced {
+				missed := a.w.loss(a.bill, c, l).missed
 				if insisted := a.w.insisted[c.final()]; a.w.owes(l, insisted) {
-					debt += a.w.loss(a.bill, c, l).missed
+					owed[l.price.unit] += missed
 					credit += a.w.excess(cycle{l}, a.usage, insisted)
+				} else {
+					writtenOff -= missed
 				}
 				continue
 			}
 			r := readings[0]
 			readings = readings[1:]
-			has := a.has(l)
+			has, paid := a.has(l), a.billed(l).cents
 			least := max(r.least-earlierMost, 0)
 			most := max(r.most-earlier, 0)
+			carried, isOwed := owed.worth(has - most)
 			text := fmt.Sprintf("%s to %s has %d, of %d to %d", stamp(l.from), stamp(l.to), has, least, most)
-			switch {
+			switch allowed := l.price.cost(most) + carried; {
 			case has+credit < least:
 				a.object("too little: %s", text)
-			case has > most+debt:
+			case !isOwed:
 				a.object("too much: %s", text)
+			case paid > allowed:
+				a.object("too dear: %s, and costs %d cents of %d", text, paid, allowed)
 			case a.meter.aggregate == last && earlierMost == 0 && !slices.Contains(r.possible, has):
 				a.object("wrong level: %s", text)
 			}
 			a.w.result.Lines += int(min(r.right, 1))
 			if a.meter.aggregate != last {
 				credit = max(credit-max(least-has, 0), 0) + r.most - r.right
-				debt = max(debt+most-has, 0)
+				owed.remove(has - most)
+				owed[l.price.unit] += max(most-has, 0)
 			}
 			if !a.meter.adds() {
 				earlier += min(has, most)
 				earlierMost = max(earlierMost, r.most)
 			}
 		}
+		owed.remove(writtenOff)
 	}
 }
 

@@ -29,6 +29,8 @@
 // # What is checked
 //
 //   - Each run succeeds.
+//   - No invoice costs more than its own usage, and what earlier ones lack would have cost on them. Usage that was written
+//     off excuses no other invoice.
 //   - No customer pays more cents for a meter than the model, after the refunds that weir has listed.
 //   - Each unit is invoiced, free, written off or listed, and only one of these.
 //   - A line has all usage that a run could send in time, and none that is free or of a later period.
