@@ -164,7 +164,7 @@ func (a *audit) checkUnits() {
 func (a *audit) checkWriteOffs() {
 	var stranded int64 // and not given up yet; a carry may strand in a later period
 	for _, c := range a.cycles {
-		var included int64
+		var included, answered int64 // answered: what the standing answer covers
 		limited := true
 		asks := true
 		noRemainder := stranded == 0 // no line has an invoice, or usage on its last day
@@ -172,6 +172,7 @@ func (a *audit) checkWriteOffs() {
 			lost := a.w.loss(a.bill, c, l)
 			stranded += lost.stranded
 			included += lost.included
+			answered += min(stranded, a.w.waivesUpTo(l))
 			limited = limited && a.w.choices[l.cause()] != waive
 			asks = asks && a.w.choices[l.fate] == ask
 			recent := func(r row) bool { return l.has(r.at) && l.to.Sub(r.at) < day+time.Hour }
@@ -187,7 +188,7 @@ func (a *audit) checkWriteOffs() {
 			a.object("%d of %s are called free, but only %d are included", r.free, period, included)
 		case writtenOff < 0:
 			a.object("the policy has written off a credit of %d of %s", -writtenOff, period)
-		case limited && r.waived > a.w.limits[a.meter], (asks || limited && noRemainder) && r.waived > 0:
+		case limited && r.waived > answered+a.w.limits[a.meter], (asks || limited && noRemainder) && r.waived > answered:
 			a.object("the policy has waived %d of %s without asking", r.waived, period)
 		}
 		stranded = max(stranded-max(unbilled, 0), 0)

@@ -3,7 +3,7 @@
 // A run is identified by its seed and its Story. Tenants are free, sign up, have trials and declined payments, change
 // prices with and without proration, pay yearly, pause, cancel, are deleted and return. Prices differ, and some include
 // units. One account in four uses 30 times as much as the others. The application only records and corrects usage, and
-// says who pays. The settings are those that weir init proposes; three seeds in four also choose usage.unbilled.
+// says who pays. The settings are those that weir init proposes; seven seeds in eight also choose usage.unbilled.
 // Customers without a subscription are said to be free. Most sums and counts get an every between a second and a
 // minute.
 //
@@ -35,10 +35,10 @@
 //   - Each unit is invoiced, free, written off or listed, and only one of these.
 //   - A line has all usage that a run could send in time, and none that is free or of a later period.
 //   - Nothing is written off that was in time, or that an open line could take at no higher rate.
-//   - The policy keeps to its limit, and waives no period unasked that was simply left without an invoice. It writes
+//   - The policy keeps to its limit and the seller's amount, and waives no period unasked that was simply left without an invoice. It writes
 //     off no credit, and calls free only what a price includes.
-//   - weir doctor fails only for a refund, if what no line can take exceeds the limit or a bill's remainder, or if the
-//     seller has chosen to be asked. The stage's clock and autovacuum don't count.
+//   - weir doctor fails only for a refund, if what no line can take exceeds that amount, and the limit or a bill's
+//     remainder, or if the seller has chosen to be asked. The stage's clock and autovacuum don't count.
 //   - No item waits for a person at the end.
 //   - With stage.MergeAndCompare, each line has the same cents as without merging, and a person is needed no more often.
 //   - With a Mistake, weir doctor passes until it is made, and names it within a day of the evidence.

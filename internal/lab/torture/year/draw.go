@@ -68,13 +68,17 @@ func draw(seed uint64, s Story) *plan {
 }
 
 // answer has three sellers in four waive what no line can take of dropped usage, and two of them late usage too. One of
-// those waives all that it hasn't chosen to bill. The fourth has given no answer.
+// those waives all that it hasn't chosen to bill. The fourth has chosen nothing. Seven in eight waive up to $5 of
+// what they would be asked about.
 func (p *plan) answer(seed uint64) {
 	if p.choices == nil {
 		p.choices = map[fate]choice{}
 	}
 	for _, cause := range [][]fate{{dropped, late}, {dropped, late, unprorated, uninvoiced}, {dropped}, nil}[seed%4] {
 		p.choices[cause] = waive
+	}
+	if seed%8 != 7 {
+		p.upTo = 500
 	}
 }
 

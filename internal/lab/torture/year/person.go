@@ -216,7 +216,10 @@ func (w *world) reason(b *bill, c cycle, amount int64) string {
 	if amount <= 0 {
 		return ""
 	}
-	stranded := inherited
+	var stranded int64
+	if slices.ContainsFunc(c, func(l *line) bool { return w.loss(b, c, l).stranded+inherited > w.waivesUpTo(l) }) {
+		stranded = inherited
+	}
 	cause := late
 	remainder := inherited == 0
 	for _, l := range c {
@@ -224,7 +227,7 @@ func (w *world) reason(b *bill, c cycle, amount int64) string {
 		if w.choices[l.fate] == ask && lost.missed+inherited > 0 {
 			return string(l.fate) + " and set to ask"
 		}
-		if w.choices[l.cause()] != waive {
+		if w.choices[l.cause()] != waive && lost.stranded+inherited > w.waivesUpTo(l) {
 			stranded += lost.stranded
 			remainder = remainder && (lost.stranded == 0 || w.missesOnlyRemainder(b, c, l))
 		}

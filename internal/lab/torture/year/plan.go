@@ -93,6 +93,7 @@ type plan struct {
 	lag      time.Duration   // until the provider has processed an event
 	view     bool            // the application says who pays in a view, and not in weir.customers
 	choices  map[fate]choice // the seller's; without one, the limit covers a remainder
+	upTo     int64           // the cents that the seller waives for a cause, unless its choice is waive or ask
 	meters   []meter
 	waits    map[meter]time.Duration // the setting every, where the seller has chosen one
 	runs     []run
@@ -114,6 +115,14 @@ const (
 	carry choice = "carry"
 	ask   choice = "ask"
 )
+
+// waivesUpTo returns how many of the units that a line loses the seller's standing answer covers.
+func (p *plan) waivesUpTo(l *line) int64 {
+	if chosen := p.choices[l.cause()]; chosen == waive || chosen == ask {
+		return 0
+	}
+	return p.upTo / l.price.unit
+}
 
 // tariff is the prices of a subscription.
 type tariff struct {

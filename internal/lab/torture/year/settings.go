@@ -91,7 +91,16 @@ lanes:
 // adapt adds what the seed decides to the settings, and reads the policy from them.
 func (w *world) adapt(u usageSettings) (err error) {
 	maps.Copy(u.Unbilled, w.choices)
-	w.choices = u.Unbilled
+	w.choices = maps.Clone(u.Unbilled)
+	for _, cause := range []fate{unprorated, uninvoiced, dropped, late} {
+		switch amount := choice(fmt.Sprint("waive up to ", w.upTo)); {
+		case w.upTo == 0:
+		case u.Unbilled[cause] == "":
+			u.Unbilled[cause] = amount
+		case u.Unbilled[cause] == carry:
+			u.Unbilled[cause] = "carry or " + amount
+		}
+	}
 	var tables yaml.Node
 	if err := yaml.Unmarshal([]byte(followed), &tables); err != nil {
 		return err
