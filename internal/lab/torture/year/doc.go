@@ -13,7 +13,8 @@
 //
 // Such a story also has about half of the operator's slips: see Slip. They change nothing of what a customer owes, and
 // need a person only to end the levels of a meter that has left, to dismiss rows that are restored after 36 days, or to
-// take back settings that weir refuses.
+// take back settings that weir refuses. Customers also buy an add-on, let an old plan run out beside a new one, or
+// subscribe anew while their old subscription is unpaid. Only the add-on needs an answer.
 //
 // The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //

@@ -11,8 +11,11 @@ import (
 )
 
 const (
+	// settlementsSQL leaves out what weir says that another line bills. If none does, those units count as lost.
 	settlementsSQL = `
-SELECT customer, meter, period_start, period_end, written_off, round(coalesce(free, 0)), reason IS NOT DISTINCT FROM $1
+SELECT customer, meter, period_start, period_end,
+       written_off - coalesce(substring(reason FROM '([0-9.]+) isn''t owed on this line')::numeric, 0),
+       round(coalesce(free, 0)), reason IS NOT DISTINCT FROM $1
   FROM weir.settlements`
 
 	itemsSQL = `
@@ -118,7 +121,7 @@ func (w *world) judge(ctx context.Context) error {
 	for _, b := range w.bills {
 		a := &audit{w: w, bill: b, records: records}
 		a.finalized = slices.DeleteFunc(slices.Clone(finalized), func(f billed) bool {
-			return f.customer != b.customer || f.meter != b.meter.name
+			return f.customer != b.customer || f.meter != b.meter.name || f.addOn != b.addOn
 		})
 		a.checkLines()
 		a.checkCents()

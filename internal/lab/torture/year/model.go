@@ -12,6 +12,7 @@ type bill struct {
 	*account
 	customer string
 	meter    meter
+	addOn    bool // it is that of a second price on the meter
 	usage    []row
 	cycles   []cycle // trials and pauses are free, and have none
 }
@@ -43,6 +44,9 @@ func (p *plan) allBills() (all []*bill) {
 			for _, m := range slices.Concat(a.meters, a.included) {
 				cycles := p.cycles(a, customer, m)
 				all = append(all, &bill{account: a, customer: customer, meter: m, usage: a.rows[m], cycles: cycles})
+				if a.subscriptions[0].habit == AddOn {
+					all = append(all, p.addOnBill(all[len(all)-1]))
+				}
 			}
 		}
 	}

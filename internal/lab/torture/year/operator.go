@@ -95,6 +95,9 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 			add(30*time.Minute, "a run without the rows", once)
 			add(time.Hour, "the rows are restored", func() error { return w.exec(ctx, restoreRowsSQL) })
 			add(time.Hour+time.Minute, "a run with the rows", once)
+		case AddOn:
+			add(0, "the add-on is meant", func() error { return w.confirmAddOn(ctx) })
+			add(time.Minute, "a run with the answer", once)
 		case Repeat:
 			add(0, "an event is enqueued", func() error { return w.exec(ctx, enqueueSQL, w.lane(), at) })
 			add(time.Minute, "a run with the event", once)

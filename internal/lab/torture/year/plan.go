@@ -180,6 +180,8 @@ type subscription struct {
 	payment  payment
 	told     time.Time // when the application says that the account pays; zero if it never does
 	periods  []period
+	habit    Slip      // why its customer has another price on its meter, or ""
+	second   time.Time // when that one is added
 }
 
 func (s *subscription) start() time.Time { return s.periods[0].start }
@@ -230,8 +232,9 @@ type row struct {
 	value         int64  // negative in the correction of a sum or count
 	digits        string // the decimals of a float, with their point
 	region        int
-	starts, stops bool // the level changes at its start, and at its end
-	enqueued      bool // it is an outbox row, which a slip writes
+	starts, stops bool      // the level changes at its start, and at its end
+	decided       time.Time // when a person tells whether it is owed at two prices, if that is in doubt
+	enqueued      bool      // it is an outbox row, which a slip writes
 }
 
 func (p *plan) weekly() bool { return p.Days < 90 }

@@ -101,7 +101,7 @@ func (w *world) doctor(ctx context.Context, r run) error {
 			w.note("doctor: %+v", p)
 		}
 		switch {
-		case p.Level != "fail" || slices.Contains(staged, p.Code), attended && p.asks():
+		case p.Level != "fail" || slices.Contains(staged, p.Code), attended && p.asks(), w.awaitsAnswer(p, r.at):
 		case p.Code == "tables.reinserted" && !w.slips[RestoredRows].IsZero() && r.at.After(w.slips[RestoredRows]):
 			if err := w.sayRowsReplace(ctx); err != nil {
 				return err

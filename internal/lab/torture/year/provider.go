@@ -30,4 +30,5 @@ type billed struct {
 	customer, meter string
 	end             time.Time // rounded down to the minute
 	quantity, cents int64
+	addOn           bool
 }

@@ -25,7 +25,7 @@ const (
 )
 
 // Slips lists them all.
-var Slips = []Slip{RenamedLane, NamedAccount, Handover, MissingMeter, EndedMeter, SteadySeats, RestoredRows, Repeat}
+var Slips = []Slip{RenamedLane, NamedAccount, Handover, MissingMeter, EndedMeter, SteadySeats, RestoredRows, Repeat, AddOn, RunsOut, Unpaid}
 
 // slipTimes has each slip's time of night. None lasts until the day's first moment, which is at 03:00 or later.
 var slipTimes = map[Slip]time.Duration{
@@ -88,6 +88,10 @@ func (p *plan) fits(slip Slip) bool {
 		return p.view
 	case EndedMeter:
 		return p.slips[MissingMeter].IsZero()
+	case AddOn, RunsOut:
+		return !p.Metronome && p.changes > anchors
+	case Unpaid:
+		return !p.Metronome && p.firstAfter(p.moment(0).Add(untilUnpaid)) < p.moments()-1
 	}
 	return true
 }
@@ -144,6 +148,8 @@ func (p *plan) addVictims(slip Slip, k int, at time.Time) {
 		for i := range time.Duration(300) {
 			a.use(a.meters[0], row{tenant: a.name, at: at.Add(-time.Hour + i*10*time.Second + time.Microsecond), value: 10})
 		}
+	case AddOn, RunsOut, Unpaid:
+		p.addSecondPrice(slip)
 	case Repeat:
 		a := p.addSteady(repeater, 0, "bytes")
 		a.use(a.meters[0], row{tenant: a.name, at: at, value: 1734, enqueued: true})

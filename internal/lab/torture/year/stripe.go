@@ -18,6 +18,7 @@ type stripe struct {
 	interval string
 	prices   map[offer]string
 	meters   map[string]string // by price
+	addOn    string            // its price
 }
 
 // offer is what tells prices apart.
@@ -149,6 +150,9 @@ func (s *stripe) steps(sub *subscription) (all []step) {
 	add(sub.start(), "subscription, "+string(sub.payment), func() error {
 		return s.subscribe(sub, c, sub.payment == paidLater || sub.payment == neverPaid)
 	})
+	if sub.habit != "" {
+		all = append(all, s.secondPriceSteps(sub, c)...)
+	}
 	switch sub.payment {
 	case retried:
 		add(sub.start().Add(-10*time.Minute), "declined attempt", func() error { return s.subscribe(sub, c, true) })
@@ -220,7 +224,10 @@ func (s *stripe) finalized() (all []billed, _ error) {
 	lines, err := s.Finalized()
 	for _, l := range lines {
 		if m := s.meters[l.Price]; m != "" {
-			all = append(all, billed{customer: l.Customer, meter: m, end: l.End, quantity: l.Quantity, cents: l.Cents})
+			all = append(all, billed{
+				customer: l.Customer, meter: m, end: l.End, quantity: l.Quantity, cents: l.Cents,
+				addOn: l.Price == s.addOn,
+			})
 		}
 	}
 	return all, err

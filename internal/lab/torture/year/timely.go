@@ -22,7 +22,7 @@ func (p *plan) sent(r row, l *line) time.Time {
 	} else if !p.Metronome {
 		due = earliest(due, l.to.Add(learnsAt))
 	}
-	at := p.nextRun(due, r.recorded, l.told)
+	at := p.nextRun(due, r.recorded, r.decided, l.told)
 	if l.has(r.at) && at.Sub(r.at) > oldest { // it has to be carried
 		return p.nextEvening(at.Add(day))
 	}
