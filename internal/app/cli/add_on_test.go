@@ -107,3 +107,32 @@ func TestOnlyASubscriptionThatCollectsHoldsUsage(t *testing.T) {
 	d.has("cus_free 730, cus_overdue 730, cus_unpaid 730, cus_voided 730", sentSQL)
 	d.run("doctor").wants(exitOK, "cancel the unpaid one, "+old["unpaid"].ID, "that is ending, "+old["ending"].ID)
 }
+
+// The customer has left, so no line can take the 700 of its last evening. They are well within write_off_up_to.
+func TestHeldWindowIsNotWrittenOff(t *testing.T) {
+	pgtest.Long(t)
+	const name = `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_team', 'cus_c')`
+	for story, held := range map[string]bool{"its tenant had no customer": true, "it came late": false} {
+		t.Run(story, func(t *testing.T) {
+			d := newInvoicedDay(t, sandbox.Readings{})
+			d.configure("usage: {meters: {tokens: {customers: table, carry_forward: true, write_off_up_to: 50000}}}")
+			sub := d.subscribe(0, "c", "flexible", "tokens")
+			d.enqueueTokens(time.Hour, "c", 1000)
+			d.sendAt(2 * time.Hour)
+			d.ask(22*time.Hour, http.MethodDelete, "/v1/subscriptions/"+sub.ID+"?invoice_now=true", "")
+			d.useTokens(21*time.Hour, "team", 700)
+			if held {
+				d.work()
+				d.has("no_customer", `SELECT held FROM weir.windows`)
+			}
+			d.db.Exec(t, name)
+			d.release()
+			if held {
+				d.run("invoices", "late").wants(exitFindings, "700", "relays never write it off")
+			} else {
+				d.asksNothing()
+			}
+			d.invoiced("c[{1000}]")
+		})
+	}
+}

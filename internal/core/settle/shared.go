@@ -141,7 +141,7 @@ func (a *Account) decideShared(i int, decided []bool, begin func(int) *settlemen
 func (a *Account) sharedLine(own *Opening, partnered bool) Obstacle {
 	renewsEarlier := func(other *Opening) bool { return own.Closes.Sub(other.Closes) > DraftLag }
 	o := Obstacle{Name: "shared_line", Effect: NoCarry, Refuses: true}
-	o.Why = "another price would bill a carry too, and isn't owed it: bill it by hand, at this line's price"
+	o.Why = "another price would bill a carry too, and isn't owed it: settle it by hand, at this line's price"
 	switch {
 	case slices.ContainsFunc(a.Open.Lines(), renewsEarlier):
 		o.Effect = AwaitsLine

@@ -40,7 +40,8 @@
 //
 // A round reads, decides and writes. It compares new lines, adds up the usage without a line by term, and gives each
 // account with an open difference to settle.Decide. In package settle, cause.go says what is billed after each kind of
-// change, and obstacle.go what stops a carry.
+// change, and obstacle.go what stops a carry. If a customer has two prices on a meter, its shared.go says how both are
+// billed, and rivals.go in package debts which one is if they weren't meant. weir.releases tells which usage weir has held.
 //
 // # Invariants
 //
