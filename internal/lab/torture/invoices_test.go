@@ -25,6 +25,23 @@ func TestInvoiceSeeds(t *testing.T) {
 	})
 }
 
+// A seed for each provider has a busy hour too: floats, rows that are dated ahead, changes after a flush, and merging.
+func TestInvoiceSeedsWithABusyHour(t *testing.T) {
+	pgtest.Long(t)
+	program := build(t)
+	for provider, seed := range map[invoices.Provider]uint64{invoices.Stripe: 3300016, invoices.Metronome: 58205} {
+		t.Run(string(provider), func(t *testing.T) {
+			t.Parallel()
+			result, err := simulate(t, invoices.Options{Program: program, Provider: provider}).Run(t.Context(), seed)
+			if t.Logf("seed %d: %v", seed, result); err != nil {
+				t.Error(err)
+			} else if result.Strict == 0 || result.Merges.All == 0 {
+				t.Errorf("seed %d proves little", seed)
+			}
+		})
+	}
+}
+
 // Each of these seeds has found a fault.
 func TestInvoiceSeedsThatHaveFailed(t *testing.T) {
 	pgtest.Long(t)

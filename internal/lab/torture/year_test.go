@@ -9,14 +9,14 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture/year"
 )
 
-// Ordinary weeks bill themselves; make year runs more.
+// Ordinary weeks bill themselves, with busy hours and all of an operator's slips that fit; make year runs more.
 func TestOrdinaryWeeks(t *testing.T) {
 	pgtest.Long(t)
 	program := build(t)
 	for _, provider := range []string{"stripe", "metronome"} {
 		t.Run(provider, func(t *testing.T) {
 			t.Parallel()
-			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7, Plain: true}
+			story := year.Story{Metronome: provider == "metronome", Days: 10, Every: 7, Slips: year.Slips}
 			result, err := openYear(t, program).Run(t.Context(), 1, story)
 			if err != nil {
 				t.Error(err)
