@@ -35,6 +35,8 @@ TESTFLAGS ?= $(if $(WEIR_TEST_FULL),-timeout 90m)
 PKG       ?= ./...
 # Tests that take this long are listed after a run.
 SLOW      ?= 5s
+# The Unix time at which make test-changed stops; 0 for never.
+UNTIL     ?= 0
 # What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
 SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
@@ -81,7 +83,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-listed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
+.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-listed test-changed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -132,6 +134,11 @@ test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/t
 
 test-listed: need-listed ## Run the long tests that CI runs for each change, which .ci/long-tests lists
 	@$(LONG_SUITE) -only .ci/long-tests -- -timeout 30m $(TESTFLAGS)
+
+# Some of these tests may need a program that need-listed doesn't install. Their skips are shown.
+test-changed: override SKIPS = show
+test-changed: need-listed ## Run the other long tests of the files that have changed since the latest release, until UNTIL
+	@$(LONG_SUITE) -only .ci/long-tests -changed -until $(UNTIL) -- -timeout 65m $(TESTFLAGS)
 
 test-concurrent: need-compiler ## Run the short tests of CONCURRENT with the race detector
 	@$(SUITE) -skips count -- -race -short -timeout 20m $(TESTFLAGS) $(CONCURRENT)

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, short, long, race, releases, others] # short installs nothing but Postgres, as for a newcomer
+        part: [lint, short, long, race, releases, others, changed] # short installs nothing but Postgres, as for a newcomer
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 45 }}
     container: # Debian, as root: the scripts install what they need
