@@ -39,9 +39,12 @@ func TestRollout(t *testing.T) {
 		t.Run(commit, func(t *testing.T) {
 			released := releases.Build(t, commit)
 			d := install(t, released)
+			if releases.KeepsRunning(commit) { // earlier releases lack the setting
+				d.oldArgs = []string{freeTier}
+			}
 			app := d.startApplication()
 			schema := d.count(versionSQL)
-			oldRelay := d.startRelay("old relay", released)
+			oldRelay := d.startRelay("old relay", released, d.oldArgs...)
 			d.must(oldRelay.AwaitStreaming(d.deadline()))
 			d.awaitProgress(app)
 
@@ -104,7 +107,7 @@ func (d *deployment) replaceRunning(old *process.Relay, current, released string
 	d.must(relay.AwaitStreaming(d.deadline()))
 	d.awaitProgress(app)
 
-	old = d.startRelay("old relay on the new schema", released)
+	old = d.startRelay("old relay on the new schema", released, d.oldArgs...)
 	d.must(errors.Join(relay.Ended(), relay.Stop()))
 	d.must(old.AwaitStreaming(d.deadline()))
 	d.awaitProgress(app)
@@ -173,7 +176,7 @@ func (d *deployment) confirmedDown(program string) []string {
 
 // upgradeAfterKill lets an old relay work, and kills it. Its row stays, but must not delay the upgrade until it expires.
 func (d *deployment) upgradeAfterKill(current, released string, app *application) {
-	relay := d.startRelay("old relay after the rollback", released)
+	relay := d.startRelay("old relay after the rollback", released, d.oldArgs...)
 	d.awaitProgress(app)
 	d.must(relay.Kill())
 	pgtest.Eventually(d.T, home.PresentFor/2, func() error { return migrations.CheckRelays(d.Context(), d.as("owner")) })
@@ -188,6 +191,7 @@ type deployment struct {
 	*site
 	stripe    *sandbox.Sandbox
 	stripeURL string
+	oldArgs   []string // for the release's relays
 }
 
 const applicationSQL = `
