@@ -159,3 +159,20 @@ func TestRewriteIsInvoicedByTheAnswer(t *testing.T) {
 		p.paid(900, 0)
 	})
 }
+
+func TestCounterInANewColumnIsInvoicedByTheAnswer(t *testing.T) {
+	pgtest.Long(t)
+	const entry = "rows: counters, day: at, meters: {tokens: {value: %s}}"
+	for name, gained := range map[string]int{"the application is first": 30, "the column is only copied": 0} {
+		t.Run(name, func(t *testing.T) {
+			p := newWeeklyPayer(t, `at date PRIMARY KEY, total int`, fmt.Sprintf(entry, "tokens"))
+			p.do(`INSERT INTO work (at, tokens) VALUES ($day, 100)`, fmt.Sprint(`UPDATE work SET total = tokens + `, gained))
+			p.deploy(fmt.Sprintf(entry, "total"))
+			p.renew()
+			if gained > 0 {
+				p.yes("usage", "settle", "--table", "work", "--why", "missed", "--reason", "real usage").wants(exitOK)
+			}
+			p.paid(100, gained)
+		})
+	}
+}

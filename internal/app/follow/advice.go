@@ -205,7 +205,7 @@ var reasons = map[string]reason{
 			"before_setup": {what: "new rows are dated before weir began to bill the table"},
 			"backfill":     {what: "1,000 or more old events were written in a burst"},
 			"rescaled": {
-				what: "the quantities of 20 or more events have moved over fivefold together",
+				what: "the quantities of 20 or more rows have moved over fivefold together",
 				advice: "If their unit has changed, correct the meter's `value` in usage.tables, run `weir migrate up`, and " +
 					"dismiss this. Bill it only if the usage has really changed: weir then takes changes of that size for ordinary.",
 			},

@@ -52,6 +52,18 @@ var counterScripts = map[string]script{
 		WITH gone AS (DELETE FROM jobs RETURNING day) INSERT INTO jobs (id, n, day) SELECT 4, 5, day FROM gone → a 115
 		upkeep → a 115 !untraced
 		bill untraced → a 5`},
+	"the application moves to a new column first": {entry: counters, lines: `
+		INSERT INTO jobs VALUES (1, 100), (2, 50); ALTER TABLE jobs ADD total int; UPDATE jobs SET total = n → a 150
+		UPDATE jobs SET total = 130 WHERE id = 1; INSERT INTO jobs (id, total) VALUES (3, 7) → a 150
+		follow tenant: account, rows: counters, meters: {sum: {value: total}} → a 150 !missed
+		UPDATE jobs SET total = total + 1 → a 153 !missed
+		bill missed → a 190`},
+	"the settings move to a new column first": {entry: dailyCounters, lines: `
+		INSERT INTO jobs VALUES (1, 100); ALTER TABLE jobs ADD total int, ADD extra int DEFAULT 5 → a 100
+		follow ` + strings.Replace(dailyCounters, "value: n", `value: "coalesce(total, n)"`, 1) + ` → a 100
+		UPDATE jobs SET total = 130 → a 130
+		follow ` + strings.Replace(dailyCounters, "value: n", "value: total", 1) + ` → a 130
+		follow ` + strings.Replace(dailyCounters, "value: n", "value: total + extra", 1) + ` → a 130`},
 	"a counter below 0": {entry: dailyCounters, lines: `
 		INSERT INTO jobs VALUES (1, 100); UPDATE jobs SET n = -20; UPDATE jobs SET n = 30 → a 150
 		upkeep → a 30`},

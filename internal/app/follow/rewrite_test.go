@@ -59,6 +59,18 @@ var rewriteScripts = map[string]script{
 		pause → a 2950
 		UPDATE jobs SET ok = false →
 		upkeep →`},
+	"counters": {entry: counters, lines: `
+		` + forty(10, "0") + ` → a 400
+		UPDATE jobs SET n = 100 * id → a 400
+		upkeep → a 82000
+		UPDATE jobs SET n = n * 1000 → a 82000
+		upkeep → a 82000 !old
+		dismiss old → a 82000`},
+	"counters of a past day, one by one": {entry: dailyCounters, lines: `
+		` + forty(10, "2d") + ` → a 400
+		` + oneByOne("100 * i") + ` → a 400
+		upkeep → a 400 !old
+		bill old → a 82000`},
 	"the answer stands for that size": {lines: `
 		` + forty(1, "3h") + ` → a 40
 		UPDATE jobs SET n = 10 → a 40

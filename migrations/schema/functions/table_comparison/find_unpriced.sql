@@ -25,7 +25,7 @@ BEGIN
           FROM weir.compared_rows r
           JOIN weir.unpriced_rows(m.meter) USING (key, at)
          WHERE pass = c.pass AND inside AND value IS NULL AND tenant_key IS NOT NULL
-           AND (NOT weir.lacks_own_input(inputs)
+           AND (inputs !~ '[nz]' -- none of the row's own inputs is NULL or 0
                 OR inputs IN (SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0))
            AND NOT EXISTS (SELECT FROM weir.row_differences d WHERE (d.pass, d.key, d.at) = (r.pass, r.key, r.at))
            AND NOT EXISTS (SELECT FROM weir.customers k WHERE k.tenant_key = r.tenant_key AND (NOT paying OR paying IS NULL AND customer IS NULL))

@@ -56,7 +56,16 @@ BEGIN
         PERFORM weir.compare_spans(m, c);
     ELSE
         PERFORM weir.excuse_differences(m, c);
-        deleted := weir.cover_and_sum_deleted(m, c);
+        -- What stays billed for deleted rows: if they were billed 300, and 100 of that covers a row with a new key, it is 200.
+        SELECT (SELECT coalesce(sum(lacking), 0) FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished') + sum(lacking) INTO deleted
+          FROM weir.row_differences d WHERE pass = c.pass AND cause = 'vanished' AND at >= c.rows_from
+               AND NOT EXISTS (SELECT FROM weir.usage u -- the pass hasn't read a row that was written meanwhile
+                                WHERE xact >= pg_snapshot_xmin(c.snapshot) AND NOT pg_visible_in_snapshot(xact, c.snapshot)
+                                  AND (u.meter, u.key) = (m.meter, d.key))
+               AND NOT EXISTS (SELECT FROM weir.waiting_usage w -- that isn't billed yet
+                                WHERE (w.source, w.meter, w.usage ->> 'key') = (m.source, m.meter, d.key) AND NOT w.usage ? 'compared');
+        PERFORM weir.cover_differences(c.pass);
+        SELECT coalesce(sum(lacking), 0) - deleted INTO deleted FROM weir.row_differences WHERE pass = c.pass;
         IF NOT partial AND c.rows_failed = 0 AND deleted > 0 THEN -- rows that weren't read look deleted too
             summary := summary || jsonb_build_object('deleted', trim_scale(deleted)::text);
         END IF;

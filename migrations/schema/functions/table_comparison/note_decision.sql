@@ -13,7 +13,7 @@ BEGIN
     ELSIF reading ->> 'kind' IN ('sum', 'count', 'span') AND (NOT bill OR w.reason IN ('missed', 'before_upgrade')) THEN
         INSERT INTO weir.row_notes (meter, key, row_at, note)
         VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, CASE WHEN bill THEN 'priced' ELSE 'decided' END);
-    ELSIF w.usage ->> 'cause' = 'rescaled' THEN
+    ELSIF bill AND w.usage ->> 'cause' = 'rescaled' THEN
         INSERT INTO weir.row_notes (meter, key, note, level) VALUES (w.meter, '', 'rescaled', (w.usage ->> 'factor')::numeric);
     END IF;
 END

@@ -9,7 +9,7 @@ CREATE OR REPLACE FUNCTION weir.rows_with_quantities(m weir.followed_meters, c w
 AS $function$
 SELECT r.key, r.at, r.value, r.filled, r.number_keys,
        coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL
-       AND (NOT looked_up OR weir.lacks_own_input(inputs) AND inputs NOT IN (
+       AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN ( -- an input of its own is NULL or 0
            SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0))
   FROM weir.compared_rows r
   LEFT JOIN weir.row_differences d USING (pass, key, at)

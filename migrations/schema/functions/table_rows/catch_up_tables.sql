@@ -106,7 +106,9 @@ BEGIN
         END IF;
         UPDATE weir.followed_meters SET unread = NULL, trusted_at = NULL WHERE (source, meter) = (m.source, m.meter);
     END LOOP;
-    PERFORM weir.settle_reinserted(), weir.measure_changes(10000);
+    PERFORM weir.settle_waiting(source, 'reinserted', 'infinity', mapping ->> 'reinserted' = 'adds') FROM weir.followed_meters
+      WHERE mapping ? 'reinserted' AND source IN (SELECT source FROM weir.waiting_usage WHERE reason = 'reinserted');
+    PERFORM weir.measure_changes(10000);
     PERFORM weir.find_admitted(f) FROM weir.followed_meters f WHERE admitted IS NOT NULL AND unread IS NULL AND weir.is_followed(f);
 EXCEPTION WHEN OTHERS THEN
     IF NOT weir.is_error_of_a_row(SQLSTATE) THEN

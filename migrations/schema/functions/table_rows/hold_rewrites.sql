@@ -1,4 +1,4 @@
--- Leaves changes of summed events to a person if they look like a new unit: 20 rows have moved over fivefold in the same
+-- Leaves changes of sums and counters to a person if they look like a new unit: 20 rows have moved over fivefold in the same
 -- direction within five minutes. Requests that end do that too, so rows of the last hour count only if most share their
 -- factor. Once a person has billed such changes, those of up to twice their size are ordinary.
 CREATE OR REPLACE FUNCTION weir.hold_rewrites()
@@ -7,7 +7,7 @@ CREATE OR REPLACE FUNCTION weir.hold_rewrites()
 AS $function$
 WITH changes AS (
     SELECT id, source, meter, reason, noted_at, factor > 1 AS rises,
-           (was -> 0 ->> 'at')::timestamptz < noted_at - interval '1 hour'
+           coalesce(was -> 0 ->> 'at', usage ->> 'at')::timestamptz < noted_at - interval '1 hour'
            OR factor > 0 AND 2 * count(*) OVER (PARTITION BY source, meter, round(ln(nullif(factor, 0)), 2))
                              > count(*) OVER (PARTITION BY source, meter, factor > 1) AS counts
       FROM weir.waiting_usage CROSS JOIN CAST(usage ->> 'factor' AS numeric) factor

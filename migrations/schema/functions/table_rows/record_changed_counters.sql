@@ -62,6 +62,10 @@ BEGIN
                AND weir.recordable(entry) THEN
                 PERFORM weir.queue_counter_change(source, old, entry,
                                                   CASE WHEN weir.is_emptied(old, new) THEN 'emptied' ELSE 'fell' END, moment, handling);
+            ELSIF new.value > 5 * old.value AND old.value > 0 AND handling = 'usual' AND entry.cause IS NULL AND weir.recordable(entry)
+                  AND (cardinality(news) >= 20 OR entry.at < moment - interval '1 hour') THEN -- for weir.hold_rewrites
+                INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
+                VALUES (source, entry.meter, 'late', to_jsonb(entry) - 'cause' || jsonb_build_object('factor', new.value / old.value), moment);
             ELSE
                 entries := entries || entry;
             END IF;

@@ -29,16 +29,16 @@ BEGIN
      WHERE reason = 'late' AND was IS NULL AND usage -> 'inserted' = 'true' AND noted_at < now()
        AND (SELECT value <> 0 AND (tenant_hash <> hashtext(meter || ' ' || (usage ->> 'tenant_key')) OR usage ->> 'cause' IS NOT NULL)
               FROM weir.billed_rows WHERE at = (usage ->> 'at')::timestamptz AND row_hash = weir.row_hash(meter, usage ->> 'key'));
-    PERFORM weir.hold_rewrites(), weir.settle_reinserted();
+    PERFORM weir.hold_rewrites();
     PERFORM weir.settle_rows(array_agg(id), true) FROM weir.waiting_usage
       WHERE reason = 'late' AND usage ->> 'factor' IS NOT NULL AND noted_at < now() - interval '5 min' HAVING count(*) > 0;
     FOR late IN
-        SELECT source, max(rows) AS rows, min(first) AS first, max(last) AS last
-          FROM (SELECT source, count(*) AS rows, min(noted_at) AS first, max(noted_at) AS last
+        SELECT source, max(rows) AS rows, max(unjudged) AS unjudged, min(first) AS first, max(last) AS last
+          FROM (SELECT source, count(*) AS rows, count(*) - count(usage ->> 'factor') AS unjudged, min(noted_at) AS first, max(noted_at) AS last
                   FROM weir.waiting_usage WHERE reason = 'late' GROUP BY source, meter) l
          GROUP BY source
     LOOP
-        IF late.rows >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
+        IF late.unjudged >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
                                          WHERE (source, reason) = (late.source, 'old')
                                            AND noted_at > late.first - interval '5 min' AND NOT usage @> '{"cause": "rescaled"}') THEN
             PERFORM weir.announce_change();

@@ -60,7 +60,7 @@ BEGIN
                SELECT tenant_key FROM weir.row_shares s WHERE (s.key, s.meter) = (c.was -> 0 ->> 'key', c.meter) OFFSET 0) s
          UNION ALL -- a new row may replace this one
         SELECT NULL, meter, 'deleted', deleted_at, NULL, tenant_key FROM weir.deleted_rows
-         WHERE waiting_for = 'relay' AND deleted_at > (SELECT caught_up_at FROM weir.billed_rows_cursor)
+         WHERE waiting_for = 'relay' AND meter IN (SELECT meter FROM weir.followed_meters) AND deleted_at > (SELECT caught_up_at FROM weir.billed_rows_cursor)
     ), days AS MATERIALIZED ( -- As in weir queue, who pays is looked up for the first and last row of each tenant's day.
         SELECT tenant_key, meter, min(moment) AS first_at, max(moment) AS last_at,
                array_agg(id) AS ids, array_agg(reason) AS reasons, array_agg(noted_at) AS times

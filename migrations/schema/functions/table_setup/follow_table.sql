@@ -126,6 +126,7 @@ BEGIN
                 m.remapped_at := greatest(clock_timestamp(), ahead);
                 m.earlier := to_jsonb(was) - 'earlier';
                 m.shared_from := NULL;
+                PERFORM weir.offer_moved_counters(m, was) WHERE shared ->> 'kind' LIKE '%counters' AND was.mapping ->> 'kind' LIKE '%counters';
             ELSIF was.began IS NULL OR was.mapped_from = was.began THEN
                 m.mapped_from := m.began;
             END IF;
