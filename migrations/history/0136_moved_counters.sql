@@ -776,6 +776,57 @@ DROP FUNCTION IF EXISTS weir.cover_and_sum_deleted, weir.lacks_own_input, weir.s
 -- +goose Down
 
 -- +goose StatementBegin
+-- Calls weir.cover_differences, and returns what stays billed for the rows that were deleted. If vanished rows were billed
+-- 300, and 100 of that covers a row that has only got a new key, that is 200.
+CREATE OR REPLACE FUNCTION weir.cover_and_sum_deleted(m weir.followed_meters, c weir.comparisons)
+ RETURNS numeric
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    vanished       numeric;
+    lacking_before numeric;
+    lacking_after  numeric;
+BEGIN
+    SELECT -sum(lacking) INTO vanished
+      FROM weir.row_differences d
+     WHERE pass = c.pass AND cause = 'vanished' AND at >= c.rows_from
+       AND NOT EXISTS (SELECT FROM weir.usage u -- the pass hasn't read a row that was written meanwhile
+                        WHERE xact >= pg_snapshot_xmin(c.snapshot) AND NOT pg_visible_in_snapshot(xact, c.snapshot)
+                          AND (u.meter, u.key) = (m.meter, d.key))
+       AND NOT EXISTS (SELECT FROM weir.waiting_usage w -- that isn't billed yet
+                        WHERE (w.source, w.meter, w.usage ->> 'key') = (m.source, m.meter, d.key) AND NOT w.usage ? 'compared');
+    SELECT coalesce(sum(lacking), 0) INTO lacking_before FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished';
+    PERFORM weir.cover_differences(c.pass);
+    SELECT coalesce(sum(lacking), 0) INTO lacking_after FROM weir.row_differences WHERE pass = c.pass;
+    RETURN vanished - (lacking_before - lacking_after);
+END
+$function$;
+
+-- Reports whether one of the row's own columns in a looked-up value is NULL or 0, given weir.compared_rows.inputs.
+-- For tokens * (SELECT price …), a row without tokens has no value, whatever the price is.
+CREATE OR REPLACE FUNCTION weir.lacks_own_input(inputs text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+SELECT inputs ~ '[nz]'
+$function$;
+
+-- Bills or dismisses the usage that has waited for a table's setting reinserted, if the table has that by now.
+CREATE OR REPLACE FUNCTION weir.settle_reinserted()
+ RETURNS void
+ LANGUAGE sql
+AS $function$
+SELECT count(*) FROM (SELECT weir.settle_rows(array_agg(id), mapping ->> 'reinserted' = 'adds')
+                        FROM weir.followed_meters JOIN weir.waiting_usage USING (source, meter)
+                       WHERE mapping ? 'reinserted' AND reason = 'reinserted' GROUP BY mapping ->> 'reinserted') settled
+$function$;
+
+REVOKE ALL ON FUNCTION weir.cover_and_sum_deleted, weir.lacks_own_input, weir.settle_reinserted FROM PUBLIC;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 CREATE OR REPLACE FUNCTION weir.waiting_changes(waiting_for text, all_tenants boolean)
  RETURNS TABLE(id bigint, tenant_key text, noted_at timestamp with time zone)
  LANGUAGE plpgsql
@@ -1477,55 +1528,4 @@ EXCEPTION WHEN OTHERS THEN
     RAISE;
 END
 $function$;
--- +goose StatementEnd
-
--- +goose StatementBegin
--- Calls weir.cover_differences, and returns what stays billed for the rows that were deleted. If vanished rows were billed
--- 300, and 100 of that covers a row that has only got a new key, that is 200.
-CREATE OR REPLACE FUNCTION weir.cover_and_sum_deleted(m weir.followed_meters, c weir.comparisons)
- RETURNS numeric
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-DECLARE
-    vanished       numeric;
-    lacking_before numeric;
-    lacking_after  numeric;
-BEGIN
-    SELECT -sum(lacking) INTO vanished
-      FROM weir.row_differences d
-     WHERE pass = c.pass AND cause = 'vanished' AND at >= c.rows_from
-       AND NOT EXISTS (SELECT FROM weir.usage u -- the pass hasn't read a row that was written meanwhile
-                        WHERE xact >= pg_snapshot_xmin(c.snapshot) AND NOT pg_visible_in_snapshot(xact, c.snapshot)
-                          AND (u.meter, u.key) = (m.meter, d.key))
-       AND NOT EXISTS (SELECT FROM weir.waiting_usage w -- that isn't billed yet
-                        WHERE (w.source, w.meter, w.usage ->> 'key') = (m.source, m.meter, d.key) AND NOT w.usage ? 'compared');
-    SELECT coalesce(sum(lacking), 0) INTO lacking_before FROM weir.row_differences WHERE pass = c.pass AND cause <> 'vanished';
-    PERFORM weir.cover_differences(c.pass);
-    SELECT coalesce(sum(lacking), 0) INTO lacking_after FROM weir.row_differences WHERE pass = c.pass;
-    RETURN vanished - (lacking_before - lacking_after);
-END
-$function$;
-
--- Reports whether one of the row's own columns in a looked-up value is NULL or 0, given weir.compared_rows.inputs.
--- For tokens * (SELECT price …), a row without tokens has no value, whatever the price is.
-CREATE OR REPLACE FUNCTION weir.lacks_own_input(inputs text)
- RETURNS boolean
- LANGUAGE sql
- IMMUTABLE
-AS $function$
-SELECT inputs ~ '[nz]'
-$function$;
-
--- Bills or dismisses the usage that has waited for a table's setting reinserted, if the table has that by now.
-CREATE OR REPLACE FUNCTION weir.settle_reinserted()
- RETURNS void
- LANGUAGE sql
-AS $function$
-SELECT count(*) FROM (SELECT weir.settle_rows(array_agg(id), mapping ->> 'reinserted' = 'adds')
-                        FROM weir.followed_meters JOIN weir.waiting_usage USING (source, meter)
-                       WHERE mapping ? 'reinserted' AND reason = 'reinserted' GROUP BY mapping ->> 'reinserted') settled
-$function$;
-
-REVOKE ALL ON FUNCTION weir.cover_and_sum_deleted, weir.lacks_own_input, weir.settle_reinserted FROM PUBLIC;
 -- +goose StatementEnd
