@@ -38,7 +38,9 @@ func TestSingleCallsVouchForAMeter(t *testing.T) {
 	at := func(ms int) time.Time { return zero.Add(time.Duration(ms) * time.Millisecond) }
 	v := newVouching(map[string]Feature{"chat": {Meter: "tokens"}})
 	ev := &payload.Event{Meter: "tokens", Customer: "cus_a"}
-	refuse := func(code string, ms int) { v.refuse(ev, refusedCall{at: at(ms), outcome: exporter.Outcome{Code: code}}) }
+	refuse := func(code string, ms int) {
+		v.refuse(ev, refusedCall{at: at(ms), outcome: exporter.Outcome{Code: code}})
+	}
 	overflows := func(when string, ms, names int) {
 		t.Helper()
 		if got := v.names(at(ms)); len(got) != names {

@@ -158,7 +158,8 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 	if o.Health == exporter.Blocked {
 		found.blocked++
 	}
-	if refused {
+	// A proxy's 400 has no words of Stripe's, but a single call can judge those items all the same.
+	if refused || o.Health == exporter.Blocked && a != nil && a.status == http.StatusBadRequest && !s.e.cfg.Stream {
 		found.refused = append(found.refused, batch...)
 		found.refusal = a
 		if len(found.refused) == enoughRefusals && !found.worked {

@@ -23,6 +23,9 @@ const blanketLasts = time.Minute
 
 // refusesEmptyAlike reports whether a refusal has nothing to do with the events of its batch.
 func (s *Stream) refusesEmptyAlike(ctx context.Context, refused *response) bool {
+	if refused.refusal == nil {
+		return false
+	}
 	_, empty := s.post(ctx, nil)
 	if empty == nil || empty.refusal == nil || empty.status != refused.status || *empty.refusal != *refused.refusal {
 		return false

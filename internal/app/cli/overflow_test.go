@@ -324,6 +324,21 @@ func TestStreamThatRefusesEverythingBlamesNoItem(t *testing.T) {
 	}
 }
 
+// A stream that has worked gets a proxy's error page for good. The rows of the first refused batch go singly too.
+func TestProxyThatBeginsToRefuseTheStream(t *testing.T) {
+	d := newBusyDay(t, nil, "cus_large")
+	d.relay()
+	d.overflow("cus_large")
+	d.put(func(w http.ResponseWriter, r *http.Request, _ bool) bool {
+		if r.URL.Path == streamEndpoint {
+			http.Error(w, "<html>Bad Request</html>", http.StatusBadRequest)
+		}
+		return r.URL.Path == streamEndpoint
+	})
+	d.send("cus_large", 40)
+	d.billsAll()
+}
+
 // The trouble is long enough that a pause which doubles would outlast it by 15 seconds.
 func TestStreamOpensSoonAfterItsOutage(t *testing.T) {
 	d := newBusyDay(t, func(c *sandbox.Config) { c.ResponseTime = 200 * time.Millisecond }, "cus_large")
