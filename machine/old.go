@@ -112,6 +112,8 @@ type Finding struct {
 	Memory time.Duration
 	// Exposed is the earliest time at which another copy may have sent one of the items. Not for Clear.
 	Exposed time.Time
+	// Rest, unless it is zero, is the part of one item that the provider's sum lacks. Only for Credit.
+	Rest Rest
 	// Cause is why they aren't cleared. Not for Clear.
 	Cause
 }
@@ -172,36 +174,6 @@ RETURNING d.id`
 func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
 	return s.find(ctx, "distrust", distrustSQL, f, f.Exposed, f.Cause.String())
 }
-
-// Credit accepts items without sending them (T14, then T8), since the provider's sum has their amount already. It returns
-// the ids that it changed. Cause is the evidence.
-//
-// If the database refuses some rows, the others are changed, and the error names those.
-func (s *Store) Credit(ctx context.Context, f Finding) ([]int64, error) {
-	parts, err := apart.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(tx DB, ids []int64) ([]int64, error) {
-		store := NewStore(tx, s.policy)
-		ids, err := store.changed(ctx, "credit", distrustSQL, ids, f.At, s.home.History, toSeconds(f.Memory), f.Exposed, f.Cause.String())
-		if err != nil {
-			return nil, err
-		}
-		var recoveries []Recovery
-		var identity []byte
-		one := Recovery{To: Accepted, Why: f.Detail}
-		err = fetch.Rows(ctx, tx, "credit", claimsSQL, ids).Each([]any{&one.ID, &one.Token, &identity}, func() error {
-			copy(one.Identity[:], identity)
-			recoveries = append(recoveries, one)
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-		return store.RecoverAll(ctx, recoveries, Operator{Actor: "weir", Reason: "a failover has lost commits, and the hour is billed its amount already"})
-	})
-	return slices.Concat(parts...), err
-}
-
-const claimsSQL = `
-SELECT d.id, d.lease_token, (SELECT identity FROM weir.outbox WHERE id = d.id) FROM weir.deliveries d WHERE d.id = ANY ($1::bigint[])`
 
 // find writes a finding.
 func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {

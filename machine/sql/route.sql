@@ -32,9 +32,13 @@ due.overflows
 false
 
 -- part: route_may_be_lost when lost_routes
--- As Age.LostRoute.
+-- As Age.LostRoute, but to the fraction of a second.
 (:stream_takes AND least(coalesce(d.cleared_at, o.inserted_at),
-                         CASE WHEN (d.cleared_at > o.inserted_at) IS NOT TRUE THEN :used_at END) < :lost_until::timestamptz) IS TRUE
+                         CASE WHEN (d.cleared_at > o.inserted_at) IS NOT TRUE THEN :used_at + :fraction_of_used_at END)
+                   < :lost_until::timestamptz) IS TRUE
+
+-- part: fraction_of_used_at
+coalesce(substring(o.payload ->> 'timestamp' FROM '[0-9]{2}([.][0-9]{1,6})[0-9]*[Z+-]')::float8, 0) * interval '1 second'
 
 -- part: name_of_meter
 coalesce(o.payload ->> 'meter', 'feature ' || (o.payload ->> 'feature'))

@@ -103,7 +103,9 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 			case found.Verdict == proof.NotCounted:
 				cleared.IDs = append(cleared.IDs, b.ids...)
 				delete(c.old, k)
-			case b.isUnrouted() && found.Surplus.IsPositive() && (!b.Moving || rested >= mostRests):
+			case b.isUnrouted() && b.Moving: // its surplus may be other items that have only just arrived, so it waits however long that takes
+				c.clearing.rests[k] = rest{until: c.Now.Add(max(c.Config.Grace, time.Second)<<min(rested, 2) + time.Second), times: rested + 1}
+			case b.isUnrouted() && found.Surplus.IsPositive():
 				cleared.IDs = append(cleared.IDs, c.makeUp(k, b, a.Meter.Formula, found)...)
 			case found.Verdict == proof.Counted && !b.isUnrouted():
 				c.leave(k, b, machine.CodeAlreadyCounted, lane.Describe(k)+": "+found.Why)
@@ -122,14 +124,18 @@ func (c *clearance) judge(ctx context.Context, responses []lane.Response) error 
 // makeUp decides a bucket whose sum may have some of its unrouted items. It returns those that make up what the sum lacks.
 // The others are credited once those are counted, since the provider may take some for repeats.
 func (c *clearance) makeUp(k lane.Key, b *oldBucket, formula ledger.Formula, found proof.OldFinding) (lacking []int64) {
-	lacking, counted := b.divide(formula, found.Surplus)
+	lacking, counted, unbilled := b.divide(formula, found.Surplus)
 	if len(lacking) > 0 && len(counted) > 0 {
 		c.old[k].ids = counted
 		c.clearing.rests[k] = rest{until: c.Now.Add(c.Config.Grace + time.Second), times: c.clearing.rests[k].times}
 		return lacking
 	}
 	cause := machine.Cause{Code: machine.CodeAlreadyCounted, Detail: lane.Describe(k) + ": " + found.Why}
-	c.credit = append(c.credit, machine.Finding{IDs: counted, At: c.Now, Exposed: b.exposed, Cause: cause})
+	credit := machine.Finding{IDs: counted, At: c.Now, Exposed: b.exposed, Cause: cause}
+	if unbilled > 0 && len(counted) > 0 { // each of them is larger
+		credit.Rest = machine.Rest{Of: counted[0], Amount: unbilled}
+	}
+	c.credit = append(c.credit, credit)
 	delete(c.old, k)
 	return lacking
 }

@@ -14,12 +14,12 @@ import (
 // lost history has sent the older items, except for a few that were in flight. If it has sent others instead, the hour
 // still isn't billed more than was used.
 
-// divide returns the items to send, and those that count as a part of the surplus.
+// divide returns the items to send, those that count as a part of the surplus, and how much the sum lacks even then.
 //
 // It sends new items that make up what the sum lacks. If none do, the rest of the surplus is usage that the database has
 // lost: so it keeps back the largest amount that can be in the surplus. That no longer follows once the hour was divided,
 // and it then sends as much as fits.
-func (b *oldBucket) divide(formula ledger.Formula, excess decimal.Decimal) (lacking, counted []int64) {
+func (b *oldBucket) divide(formula ledger.Formula, excess decimal.Decimal) (lacking, counted []int64, rest int64) {
 	slices.SortFunc(b.unrouted, func(x, y unroutedItem) int { return cmp.Or(y.at.Compare(x.at), cmp.Compare(y.id, x.id)) })
 	weights, places := make([]int64, len(b.unrouted)), make([]int, len(b.unrouted))
 	var total decimal.Decimal
@@ -35,8 +35,9 @@ func (b *oldBucket) divide(formula ledger.Formula, excess decimal.Decimal) (lack
 	want := decimal.Min(total.Sub(excess), largestSum).IntPart()
 	spared := surplus(weights, want)
 	if spared == nil && want > 0 && !b.divided && total.LessThanOrEqual(largestSum) {
-		if most, _, searchedAll := addUpTo(weights, places, excess.Ceil().IntPart()); searchedAll {
-			spared, want = most, total.IntPart()
+		if most, sum, isBest := addUpTo(weights, places, excess.Ceil().IntPart()); isBest {
+			spared = most
+			want = total.IntPart() - sum
 		}
 	}
 	for i, it := range b.unrouted {
@@ -48,7 +49,7 @@ func (b *oldBucket) divide(formula ledger.Formula, excess decimal.Decimal) (lack
 		want -= weights[i]
 	}
 	slices.Sort(counted)
-	return lacking, counted
+	return lacking, counted, max(want, 0)
 }
 
 // largestSum keeps the arithmetic within an int64.

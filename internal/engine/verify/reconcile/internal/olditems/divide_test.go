@@ -28,7 +28,7 @@ func TestDivideMakesUpTheShortfall(t *testing.T) {
 				lacks += values[id]
 			}
 		}
-		lacking, counted := b.divide(ledger.Sum, decimal.NewFromInt(total-lacks))
+		lacking, counted, _ := b.divide(ledger.Sum, decimal.NewFromInt(total-lacks))
 		var got int64
 		for _, id := range lacking {
 			got += values[id]
@@ -56,14 +56,14 @@ func TestDivideBesideLostRows(t *testing.T) {
 		}
 		lost := 1 + dice.Int64N(8000)
 		for _, b.divided = range []bool{false, true} {
-			lacking, _ := b.divide(ledger.Sum, decimal.NewFromInt(arrived+lost))
-			billed := arrived + lost
+			lacking, _, rest := b.divide(ledger.Sum, decimal.NewFromInt(arrived+lost))
+			billed := arrived + lost + rest
 			for _, id := range lacking {
 				billed += values[id]
 			}
 			least, most := known, known+lost
 			if b.divided { // the surplus may be what is left of an earlier one
-				least, most = 0, max(known, arrived+lost)
+				most = max(known, arrived+lost)
 			}
 			if billed < least || billed > most {
 				t.Errorf("seed %d, divided %v: %d are billed, want %d to %d", seed, b.divided, billed, least, most)
