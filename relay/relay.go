@@ -93,6 +93,7 @@ func New(c Config) (*Relay, error) {
 		rc.DB, rc.Logger = c.Pool, c.Logger
 		f := follower{r.counter, r.due}
 		r.stream = replication.New(rc, f, f)
+		r.home.RetiredAt = func() time.Time { return r.stream.Status().RetiredAt }
 		r.counter.Lag = func() time.Duration {
 			lag, _ := r.stream.Lag()
 			return lag

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -34,6 +35,9 @@ func (s *Stream) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			s.state.enter(Stopped, "shut down")
 			return nil
+		}
+		if !s.streamed.IsZero() && retires(err) {
+			s.state.change(func(st *Status) { st.RetiredAt = time.Now() })
 		}
 		if why, ok := errors.AsType[*standbyError](err); ok {
 			s.stayAway(ctx, why)
@@ -66,6 +70,11 @@ func (s *Stream) Run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// retires reports whether a stream has ended because its server gives up being the primary.
+func retires(err error) bool {
+	return errors.Is(err, errEnded) || errors.Is(err, errStopping) || errors.Is(err, connect.ErrFenced)
 }
 
 // permanent reports whether err ends Run. It notes whether the next session has to replace the slot.

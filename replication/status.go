@@ -44,6 +44,9 @@ type Status struct {
 	Reconnects  int64            `json:"reconnects"`  // sessions that ended before Run's context did
 	Recreations map[string]int64 `json:"recreations"` // slots that replaced another, by Reason constant
 
+	// RetiredAt is when a server last ended the stream on purpose, since it shut down in order or became read-only.
+	RetiredAt time.Time `json:"retired_at,omitzero"`
+
 	Slot SlotInfo `json:"slot"` // as of SlotAt; without DB, as of the latest connection
 	// SlotAt is the zero time before the first check.
 	SlotAt time.Time `json:"slot_at"`

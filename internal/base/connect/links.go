@@ -3,6 +3,7 @@ package connect
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ type link struct {
 	leads   bool   // it is a pool's, so its server is the primary
 	server  string // "" while it connects; all.mu guards it
 	dropped atomic.Bool
+	retired atomic.Bool               // it is a direct one, and was dropped since its server is fenced
 	lentAt  atomic.Pointer[time.Time] // nil while no caller of the pool has it
 }
 
@@ -98,6 +100,11 @@ func (l *link) fenced(server string) {
 	}
 	l.all.mu.Lock()
 	defer l.all.mu.Unlock()
+	for s := range l.all.sockets {
+		if !s.link.leads && s.link.server == server {
+			s.link.retired.Store(true)
+		}
+	}
 	l.all.drop(func(other string) bool { return other == server })
 }
 
@@ -151,10 +158,13 @@ func (s *socket) Write(b []byte) (int, error) {
 }
 
 func (s *socket) explain(err error) error {
-	if err != nil && s.link.dropped.Load() {
-		return errDropped
+	switch {
+	case err == nil || !s.link.dropped.Load():
+		return err
+	case s.link.retired.Load():
+		return fmt.Errorf("%w: %w", errDropped, ErrFenced)
 	}
-	return err
+	return errDropped
 }
 
 func (s *socket) Close() error {

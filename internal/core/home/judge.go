@@ -145,6 +145,8 @@ type Server struct {
 	// Served reports that producers went on inserting, without a relay, until the server was started. An old copy has a
 	// gap there.
 	Served bool
+	// Synchronous reports that a commit finishes only once a standby has it.
+	Synchronous bool
 	// Foreign reports rows that are older than the table: they were copied into it.
 	Foreign bool
 }

@@ -49,7 +49,8 @@ SELECT coalesce(h.history, ''), coalesce(h.copied, false), coalesce(h.name, ''),
        (SELECT max(upper(g)) FROM unnest(h.gaps) g WHERE NOT lower_inf(g)),
        ` + machine.HistorySQL + `, clock_timestamp(), pg_postmaster_start_time(),
        CASE WHEN h.seen_at IS NULL THEN coalesce(` + edgesSQL + ` < h.since, false) ELSE false END,
-       ` + absentSQL("$1::float8") + `, h.addresses
+       ` + absentSQL("$1::float8") + `, h.addresses,
+       current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
   FROM (SELECT) one
   LEFT JOIN weir.home h ON true`
 
@@ -59,7 +60,7 @@ func (l Looker) read(ctx context.Context) (r Record, s Server, err error) {
 	var was, is string
 	err = fetch.Rows(ctx, l.DB, "home", readSQL, pause(l.Horizon).Seconds()).
 		One(&was, &r.Copied, &r.Name, (*zeronull.Timestamptz)(&r.Since), (*zeronull.Timestamptz)(&r.SeenAt),
-			&r.Gaps, &r.Lost, (*zeronull.Timestamptz)(&r.LostUntil), &is, &s.Now, &s.Started, &s.Foreign, &absent, &r.Addresses)
+			&r.Gaps, &r.Lost, (*zeronull.Timestamptz)(&r.LostUntil), &is, &s.Now, &s.Started, &s.Foreign, &absent, &r.Addresses, &s.Synchronous)
 	if err != nil {
 		return r, s, err
 	}

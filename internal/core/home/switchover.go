@@ -11,6 +11,9 @@ import (
 // A new history has a gap only if a claim may be missing. A claim commits before its call, and a standby has a prefix of
 // the WAL. So if the new primary has the latest claim of each lane of each relay, it knows of all that was sent. Only the
 // relays can tell: each looks for its own claims, and writes the result into its row of weir.relays.
+//
+// A relay that started after the standby was cut off has no row there. So one of the others must have seen the old history
+// end. To a relay, a crash looks like a partition, behind which such a newcomer may have gone on.
 
 // Witness is what a running relay remembers of the history in which it has last worked.
 type Witness struct {
@@ -20,6 +23,9 @@ type Witness struct {
 	// time also lists all relays that the witness knows.
 	Attended time.Time
 	Claims   []machine.Item // the latest of each lane
+	// SawItEnd reports that the server has shut down or become read-only while the relay read its WAL, or that no commit
+	// there could finish without a standby.
+	SawItEnd bool
 }
 
 // latestClaim returns when the witness has last claimed, or zero.
@@ -55,7 +61,7 @@ SELECT r.* FROM weir.relays r, weir.home h
 
 const testifySQL = `
 UPDATE weir.relays
-   SET came_from = nullif($2, ''), complete_in = $3
+   SET came_from = CASE WHEN $4 THEN $2::text END, complete_in = $3
  WHERE started_at = $1
    AND complete_in IS DISTINCT FROM $3
    AND ` + machine.HistorySQL + ` = $3`
@@ -85,7 +91,7 @@ func (l Looker) Testify(ctx context.Context, f Finding, w Witness) (Loss, error)
 			return MayLack, err
 		}
 	}
-	if _, err := l.DB.Exec(ctx, testifySQL, w.StartedAt, w.History, is); err != nil {
+	if _, err := l.DB.Exec(ctx, testifySQL, w.StartedAt, w.History, is, w.SawItEnd); err != nil {
 		return MayLack, fetch.Wrap("home: testify", err)
 	}
 	var silent, witnesses int

@@ -30,8 +30,8 @@ func newPromoted(t *testing.T) *promoted {
 		t.Fatalf("%s, with %d claims", p.found.Kind, len(claims))
 	}
 	was, started := p.found.Record.History.String(), time.Now().Truncate(time.Second)
-	p.a = Witness{StartedAt: started, History: was, Attended: p.found.Record.SeenAt, Claims: claims}
-	p.b = Witness{StartedAt: started.Add(time.Second), History: was}
+	p.a = Witness{StartedAt: started, History: was, Attended: p.found.Record.SeenAt, Claims: claims, SawItEnd: true}
+	p.b = Witness{StartedAt: started.Add(time.Second), History: was, SawItEnd: true}
 	_, err = db.Pool().Exec(t.Context(), `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('a', '', $1, '{}'), ('b', '', $2, '{}')`,
 		p.a.StartedAt, p.b.StartedAt)
 	p.must(err)
@@ -107,6 +107,12 @@ func TestWhenAFailoverLeavesAGap(t *testing.T) {
 			p.testifies(Witness{StartedAt: time.Now()}, LacksNone)
 			p.found.Server.Now = p.found.Server.Now.Add(upgradeTakes)
 			p.testifies(Witness{StartedAt: time.Now()}, MayLack)
+		},
+		"the old primary has only fallen silent": func(p *promoted) {
+			p.a.SawItEnd = false
+			p.b.SawItEnd = false
+			p.testifies(p.a, Undecided)
+			p.testifies(p.b, MayLack)
 		},
 		"a restore": func(p *promoted) {
 			p.found.Kind = Restore

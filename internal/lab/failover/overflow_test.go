@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/internal/lab/process"
 )
 
 var seed = flag.Uint64("seed", 1, "decides the customers and values of TestNewPrimaryUnderOverflow")
@@ -26,6 +27,9 @@ func TestNewPrimaryUnderOverflow(t *testing.T) {
 		"planned_switchover":      plannedSwitchover,
 		"loses_a_second":          losesASecond,
 		"loses_a_change_of_route": losesAChangeOfRoute,
+		"loses_part_of_a_row":     losesPartOfARow,
+		"partition":               partition,
+		"busy_hour":               busyHour,
 		"loses_a_whole_relay":     losesAWholeRelay,
 	} {
 		all.Go(func() { t.Run(name, func(t *testing.T) { play(newBusyScene(t, program, *seed)) }) })
@@ -88,7 +92,6 @@ func losesASecond(s *busyScene) {
 	killed := time.Now()
 	s.promote()
 	s.exec(resume)
-	s.within(patience, "a new second has begun", func() error { return s.holds(`date_trunc('second', now()) > $1`, killed) })
 	s.burst(40, 0) // before any relay has found the new primary
 	s.lead()
 	s.awaitSums()
@@ -164,6 +167,88 @@ func losesAWholeRelay(s *busyScene) {
 	s.promote()
 	s.lead()
 	s.startRelays(1)
+	s.awaitSums()
+	s.checkInvoices(true)
+}
+
+// The lost history has sent one of a customer's two rows by a single call, and a row that is lost. Once Stripe has
+// taken the first for a repeat, the other is more than the sum lacks.
+func losesPartOfARow(s *busyScene) {
+	s.env = append(s.env, quickSums)
+	s.startRelays(1)
+	check(s.t, s.relays[0].Stop())
+	s.relays = nil
+	at := time.Now().Add(-time.Minute)
+	sell := func(ref string, value int64) {
+		s.exec(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+		        VALUES ('cus_1', $1, 'live', jsonb_build_object('customer', 'cus_1', 'meter', 'sales', 'value', $2::bigint::text, 'timestamp', $3::timestamptz))`,
+			ref, value, at)
+		s.committed["cus_1"] += value
+	}
+	sell("sent", 100)
+	sell("unsent", 170)
+	s.cutOff()
+	s.exec(`UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() + interval '1 hour'
+	         WHERE id = (SELECT id FROM weir.outbox WHERE subject_ref = 'unsent')`)
+	sell("lost", 90)
+	s.env = append(s.env, "WEIR_LANES_STRIPE_STREAM=false")
+	s.startRelays(1)
+	s.env = s.env[:len(s.env)-1]
+	s.within(patience, "two rows are sent", func() error { return s.holds(`SELECT count(*) = 2 FROM weir.deliveries WHERE state = 'accepted'`) })
+	check(s.t, s.relays[0].Kill())
+	s.relays = nil
+	check(s.t, s.primary.Kill())
+	s.promote()
+	s.lead()
+	s.startRelays(1)
+	s.awaitSums()
+	check(s.t, s.holds(`SELECT count(*) = 2 FROM weir.outbox WHERE starts_with(subject_ref, 'rest-of/')`))
+	s.checkInvoices(true)
+}
+
+// A relay and the standby lose the primary together. Beside the primary, a new relay sends the standby's rows.
+func partition(s *busyScene) {
+	s.env = append(s.env, quickSums)
+	s.startRelays(1)
+	s.burst(20, 0)
+	s.within(patience, "all is sent", s.allAccepted)
+	nowhere, err := process.FreeAddress()
+	check(s.t, err)
+	s.name.Lead(nowhere)
+	s.within(patience, "the relay is cut off", func() error {
+		return s.holds(`NOT EXISTS (SELECT FROM pg_stat_activity WHERE usename IN ('weir_relay', 'weir_stream'))`)
+	})
+	s.burst(200, 0)
+	s.cutOff()
+	newcomer := s.start(s.primary.address, s.primary.address)
+	s.within(patience, "the newcomer has sent all", s.allAccepted)
+	check(s.t, newcomer.Kill())
+	s.relays = s.relays[:1]
+	check(s.t, s.primary.Kill())
+	s.promote()
+	s.lead()
+	s.awaitSums()
+	check(s.t, s.holds(hasGap))
+	s.checkInvoices(true)
+}
+
+// No relay sees the switchover, so rows wait for the sums. Their customers stay busy for many times the grace, and the sums
+// then have rows that weir can't count on yet.
+func busyHour(s *busyScene) {
+	s.env = append(s.env, "WEIR_RECONCILE_GRACE=1s")
+	s.startRelays(1)
+	check(s.t, s.relays[0].Stop())
+	s.relays = nil
+	s.burst(40, 0)
+	check(s.t, s.primary.ShutDown())
+	s.promote()
+	s.lead()
+	stop := s.load()
+	s.startRelays(1)
+	s.within(patience, "the load has outlasted four questions", func() error {
+		return s.holds(`SELECT gaps <> '{}' AND since < now() - interval '20 seconds' FROM weir.home`)
+	})
+	stop()
 	s.awaitSums()
 	s.checkInvoices(true)
 }

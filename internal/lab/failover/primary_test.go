@@ -52,6 +52,9 @@ func salesDuringSwitchover(s *scene) {
 	s.within(30*time.Second, "the rows are sent", func() error {
 		return s.holds(`SELECT bool_and(state IN ('accepted', 'confirmed')) FROM weir.items WHERE subject_kind <> 'window'`)
 	})
+	if s.holds(hasGap) == nil {
+		s.t.Error("weir.home has a gap")
+	}
 }
 
 // awaitNewPrimary checks that each relay works there within 30 seconds, and that usage is counted and sent by then.

@@ -10,7 +10,7 @@ CREATE TABLE weir.relays (
     -- one needs it so.
     meters      jsonb NOT NULL DEFAULT '[]'::jsonb,
 
-    -- After a failover: the new history, if it has all claims of this relay, and the history in which the relay had worked.
+    -- After a failover: the new history, if it has all claims of this relay, and the old one, if the relay has seen it end.
     complete_in text,
     came_from   text,
 

@@ -40,6 +40,8 @@ type Watch struct {
 	Looker home.Looker
 	// StartedAt identifies the relay in weir.relays. Set it before the first check.
 	StartedAt time.Time
+	// RetiredAt, unless it is nil, returns replication.Status.RetiredAt.
+	RetiredAt func() time.Time
 
 	base   *machine.Store
 	log    *slog.Logger
@@ -176,6 +178,7 @@ func (h *Watch) check(ctx context.Context) error {
 	looker.Attended = h.memory.attended
 	h.mu.Unlock()
 	looker.Claimed = h.witness.Load()
+	began := time.Now()
 	found, err := looker.Look(ctx)
 	if err != nil {
 		return err
@@ -192,12 +195,13 @@ func (h *Watch) check(ctx context.Context) error {
 	if found.Kind != home.Same {
 		return h.adopt(ctx, found, witness)
 	}
-	if recorded, err := h.arrive(ctx, found, witness); recorded || err != nil {
+	if recorded, err := h.arrive(ctx, found, witness, began); recorded || err != nil {
 		return err
 	}
 	h.witness.CompareAndSwap(looker.Claimed, nil)
 	at := found.Record.Home()
-	if found.NewAddress() || h.met.Load() || found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
+	names := found.Record.Name == "" && h.Looker.Name != ""
+	if found.NewAddress() || names || h.met.Load() || found.Server.Now.Sub(found.Record.SeenAt) >= attendEvery(h.base.Policy()) {
 		// This comes before any item is sent, so that a copy made a moment later shows that a relay worked here.
 		if err := h.attend(ctx, at); errors.Is(err, home.ErrMoved) {
 			h.Suspect() // check again

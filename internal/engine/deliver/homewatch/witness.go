@@ -20,6 +20,9 @@ type memory struct {
 	claims   map[string]machine.Item // the latest of each lane in that history
 	others   []home.Relay            // as of its latest report
 
+	foundAt     time.Time // when the latest check began that found that history
+	synchronous bool      // its commits then waited for a standby
+
 	leftAt      time.Time // when it found the database in another history; zero while it hasn't
 	testifiedIn string    // the history that has all those claims, or ""
 }
@@ -88,6 +91,7 @@ func (h *Watch) leave(status Status) home.Witness {
 		m.leftAt = time.Now()
 	}
 	w := home.Witness{StartedAt: h.StartedAt, History: m.history, Attended: m.attended, Claims: slices.Collect(maps.Values(m.claims))}
+	w.SawItEnd = m.synchronous || h.RetiredAt != nil && h.RetiredAt().After(m.foundAt)
 	h.mu.Unlock()
 	if leaves {
 		h.Update(nil, status)
@@ -129,7 +133,7 @@ func (h *Watch) adopt(ctx context.Context, found home.Finding, w home.Witness) e
 
 // arrive has the relay work in the home that a check has found. It returns true if it has first recorded a gap there, so
 // that the finding is out of date.
-func (h *Watch) arrive(ctx context.Context, found home.Finding, w home.Witness) (recorded bool, err error) {
+func (h *Watch) arrive(ctx context.Context, found home.Finding, w home.Witness, began time.Time) (recorded bool, err error) {
 	history := found.Server.History.String()
 	h.mu.Lock()
 	isLate := w.History != history && h.memory.testifiedIn != history
@@ -151,6 +155,8 @@ func (h *Watch) arrive(ctx context.Context, found home.Finding, w home.Witness) 
 		clear(m.claims)
 	}
 	m.history = history
+	m.foundAt = began
+	m.synchronous = found.Server.Synchronous
 	m.leftAt = time.Time{}
 	m.testifiedIn = ""
 	return false, nil
