@@ -79,7 +79,7 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 	c.run("test", "billed").wants(exitOK, "700")
 
 	edit("images: {}", "a: {aggregate: last, repeat: false}\n    b: {aggregate: last, repeat: false, event: a}\n    messages: {aggregate: unique}")
-	c.run("migrate", "up").wants(exitFailed, "its own event")
+	c.run("migrate", "up").wants(exitOK, "QUESTION", "its own event")
 	c.run("usage", "attach", "public.messages").wants(exitFailed, "--map key=")
 }
 
