@@ -198,6 +198,39 @@ func TestCounterWithAKeyFollowsTheSetting(t *testing.T) {
 	}
 }
 
+// Another job may have billed the rows that exist at set-up.
+func TestRowsFromBeforeSetUpAreSavedAnew(t *testing.T) {
+	pgtest.Long(t)
+	const old = "precise - interval '3 days'"
+	for name, c := range map[string]struct{ setting, moment, want string }{
+		"a recent row is replaced":     {"reinserted: replaces, ", "precise", "a 20"},
+		"a recent row is followed":     {"reinserted: adds, ", "precise", "a 220"},
+		"a recent row has no setting":  {"", "precise", "a 20 !reinserted"},
+		"an old row is replaced":       {"reinserted: replaces, ", old, ""},
+		"an old row may be a backfill": {"reinserted: adds, ", old, "!old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newApp(t, plain+moments+rows(c.moment, "(1, 100)"))
+			a.follow(c.setting + events)
+			a.perform([]string{`DELETE FROM jobs;` + rows(c.moment, "(2, 100)"), `DELETE FROM jobs;` + rows(c.moment, "(3, 120)")}, true)
+			a.bills(c.want)
+		})
+	}
+	t.Run("an old row replaces nothing", func(t *testing.T) {
+		a := newApp(t, plain+moments+rows("precise", "(1, 100)"))
+		a.follow("reinserted: replaces, " + events)
+		a.perform([]string{rows(old, "(2, 100)"), `DELETE FROM jobs`}, true)
+		a.bills("!old")
+	})
+	t.Run("the rows keep their ids", func(t *testing.T) {
+		save := `DELETE FROM jobs;` + rows("precise", "(1, 100)") + rows(old, "(2, 100)")
+		a := newApp(t, plain+moments+save)
+		a.follow("reinserted: replaces, " + events)
+		a.perform([]string{save, save, `UPDATE jobs SET n = 130 WHERE id = 1`}, true)
+		a.bills("a 30")
+	})
+}
+
 func TestReplacedRowKeepsItsDimensions(t *testing.T) {
 	a := newApp(t, plain+moments)
 	a.follow(`reinserted: replaces, dimensions: "jsonb_build_object('size', id % 2)", ` + events)

@@ -43,7 +43,7 @@ BEGIN
           FROM arrived
          UNION ALL
         SELECT place, key, t.tenant_key, row_at, t.at, coalesce(g.dimensions, t.dimensions), deleted_at, coalesce(value, (b).value),
-               false, false, g.tenant_key IS NULL OR row_at < m.began AND NOT counters AND key IS NOT NULL
+               false, false, g.tenant_key IS NULL
           FROM gone g
           JOIN (SELECT DISTINCT ON (tenant_key, row_at) tenant_key, row_at, at, dimensions FROM arrived ORDER BY 1, 2, 3 DESC) t
             ON (row_at, hashtext(m.meter || ' ' || t.tenant_key)) = (g.at, coalesce(hashtext(m.meter || ' ' || g.tenant_key), (b).tenant_hash))
@@ -66,6 +66,7 @@ BEGIN
                CASE WHEN weir.is_identity(m, row_at) AND bool_or(repeats AND coalesce(total > abs(value), true))
                                                          OVER (PARTITION BY tenant_key, row_at, key) THEN key END AS same_row,
                CASE WHEN NOT is_new AND total <= total_gone AND moment = last_gone AND last_new >= moment -- no row takes its own place
+                     AND row_at >= m.began -- an earlier one may have been there unbilled
                      AND NOT bool_or(is_new AND coalesce(total > total_gone, true)) OVER (PARTITION BY tenant_key, row_at, moment)
                     THEN last_new + interval '1 us' ELSE moment END AS moment,
                bool_or(is_new) OVER (PARTITION BY tenant_key, row_at, dimensions) AS has_new_dimensions

@@ -31,7 +31,9 @@ BEGIN
                    record_changes.source, r.meter, r.key, r.tenant_key, r.dimensions, nullif(r.value, 0)
               FROM unnest(olds) r
              WHERE r.kind IN ('sum', 'count', 'period_counters') AND NOT r.paused AND weir.measurable(r, lenient => true)
-               AND r.at >= r.began - interval '1 day' AND (r.value <> 0 OR r.tenant_key IS NULL);
+               AND (r.value <> 0 OR r.tenant_key IS NULL)
+               AND (r.at >= r.began - interval '1 day' OR EXISTS (
+                    SELECT FROM weir.followed_meters m WHERE m.source = record_changes.source AND mapping ->> 'reinserted' = 'replaces'));
         END IF;
     ELSIF kind = 'span' THEN
         PERFORM weir.record_changed_spans(source, olds, news, moment, handling, earlier_olds, earlier_news);
