@@ -83,7 +83,8 @@ func readJSON(c *wire.Call, into any) *wire.Response {
 		return nil
 	}
 	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return wire.Invalid(kind.Field, "", "Invalid %s: expected %s, received %s", kind.Field, kind.Type, kind.Value)
+		param, _, _ := strings.Cut(kind.Field, ".")
+		return wire.Invalid(param, "", "Invalid %s: expected %s, received %s", kind.Field, kind.Type, kind.Value)
 	}
 	if _, name, ok := strings.Cut(err.Error(), "unknown field "); ok { // encoding/json has no type for it
 		return wire.Unknown(strings.Trim(name, `"`))
