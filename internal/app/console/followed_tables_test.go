@@ -29,6 +29,7 @@ func newJobsSite(t *testing.T) *site {
 	}
 	db.Exec(t, `INSERT INTO jobs VALUES (1, 'a', 100)`)
 	db.Exec(t, `CREATE TABLE moved AS TABLE jobs; DELETE FROM jobs; INSERT INTO jobs TABLE moved`)
+	db.Exec(t, `SELECT weir.review_rows(0)`) // as a relay does each minute
 	comparer := follow.Comparer{DB: s.admin.Pool, Config: follow.DefaultComparison()}
 	if err := comparer.All(t.Context()); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,7 @@ func TestQueueSendsTheItemsOfAnUnknownCustomerToAnother(t *testing.T) {
 func TestQueueDismissesTheWarningOfTwoSubscriptions(t *testing.T) {
 	s := newSite(t)
 	s.db.Exec(t, `INSERT INTO weir.audits VALUES ('periods/stripe', now(), now(), '{"overlaps": [
-		{"customer": "cus_1", "meters": ["tokens"], "subscriptions": ["sub_1", "sub_2"], "prices": ["p", "p"]}]}')`)
+		{"customer": "cus_1", "meters": ["tokens"], "subscriptions": ["sub_1", "sub_2"], "prices": ["p", "p"], "holds": true}]}')`)
 	s.decide("dismiss", "sub_1 and sub_2")
 	s.get("/queue").lacks("sub_1 and sub_2")
 }
