@@ -107,9 +107,9 @@ func TestCredentials(t *testing.T) {
 	deliver(t, connect(t, s), newItem("1"), "")
 }
 
-func pair(t *testing.T, create func(nkeys.Alg) (nkeys.KeyPair, error)) (nkeys.KeyPair, string) {
+func pair(t *testing.T, create func() (nkeys.KeyPair, error)) (nkeys.KeyPair, string) {
 	t.Helper()
-	keys, err := create(nkeys.AlgEd25519)
+	keys, err := create()
 	if err != nil {
 		t.Fatal(err)
 	}
