@@ -35,7 +35,7 @@ TESTFLAGS ?= $(if $(WEIR_TEST_FULL),-timeout 90m)
 PKG       ?= ./...
 # Tests that take this long are listed after a run.
 SLOW      ?= 5s
-# The Unix time at which make test-changed stops; 0 for never.
+# The Unix time at which make test-listed and make test-changed stop; 0 for never.
 UNTIL     ?= 0
 # What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
 SKIPS     ?= show
@@ -133,7 +133,7 @@ test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/t
 	@$(LONG_SUITE) -module internal/lab/thirdparty -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS) ./...
 
 test-listed: need-listed ## Run the long tests that CI runs for each change, which .ci/long-tests lists
-	@$(LONG_SUITE) -only .ci/long-tests -- -timeout 30m $(TESTFLAGS)
+	@$(LONG_SUITE) -only .ci/long-tests -until $(UNTIL) -- -timeout 30m $(TESTFLAGS)
 
 # Some of these tests may need a program that need-listed doesn't install. Their skips are shown.
 test-changed: override SKIPS = show

@@ -49,6 +49,11 @@ func runChanged(ctx context.Context, r *report, c changes, list []entry, paralle
 		}
 	}
 	tests, err := runSelections(ctx, r, selections(changed), parallel, args)
+	return r.endedEarly(ctx, tests, err)
+}
+
+// endedEarly names the tests for which no time was left, and returns an error if another has failed.
+func (r *report) endedEarly(ctx context.Context, tests []test, err error) error {
 	if ctx.Err() != nil {
 		r.printLeftOut(tests)
 	}

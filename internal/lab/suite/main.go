@@ -31,7 +31,7 @@ func main() {
 	r := &report{out: os.Stdout}
 	only := flag.String("only", "", "run only the tests that this `file` lists, and fail if one doesn't exist")
 	changed := flag.Bool("changed", false, "instead of the tests of -only, run the other long tests in the files that have changed since the latest release")
-	until := flag.Int64("until", 0, "with -changed, stop at this Unix `time`, and name the tests that are left out")
+	until := flag.Int64("until", 0, "with -only, stop at this Unix `time`, and name the tests that are left out")
 	times := flag.String("times", "", "write the time of every test to this `file`")
 	slow := flag.Duration("slow", 5*time.Second, "print the tests that take this long")
 	skips := flag.String("skips", "show", "what to do about a skip that isn't allowed: count, show or fail")
@@ -63,7 +63,9 @@ func main() {
 			return runChanged(ctx, r, changesSince(releases.Latest(), r.module), list, *parallel, args)
 		})
 	case *only != "":
-		err = runListed(r, changesSince(releases.Latest(), r.module), list, *parallel, args)
+		err = limited(*until, func(ctx context.Context) error {
+			return runListed(ctx, r, changesSince(releases.Latest(), r.module), list, *parallel, args)
+		})
 	default:
 		err = goTest(context.Background(), r, append([]string{"-p", fmt.Sprint(*parallel)}, args...))
 	}
@@ -101,7 +103,7 @@ func limited(until int64, run func(context.Context) error) error {
 }
 
 // runListed runs the tests of a list, except for those that wait for a change of their folders.
-func runListed(r *report, c changes, list []entry, parallel int, args []string) error {
+func runListed(ctx context.Context, r *report, c changes, list []entry, parallel int, args []string) error {
 	due, spared := choose(list, c)
 	if c.unknown != nil {
 		fmt.Fprintf(r.out, "All listed tests run: %v.\n", c.unknown)
@@ -109,9 +111,9 @@ func runListed(r *report, c changes, list []entry, parallel int, args []string) 
 	for _, e := range spared {
 		fmt.Fprintf(r.out, "left out, since its folders are as in the latest release: %s %s\n", e.folder, e.name)
 	}
-	tests, err := runSelections(context.Background(), r, selections(due), parallel, args)
-	if err != nil {
-		return err
+	tests, err := runSelections(ctx, r, selections(due), parallel, args)
+	if err != nil || ctx.Err() != nil {
+		return r.endedEarly(ctx, tests, err)
 	}
 	return r.ran(tests)
 }
