@@ -105,6 +105,7 @@ var uses = map[string]use{
 	"weir recover --error unverified --as pending":      {given: unverified, says: "Would recover 1 item", then: "1 item moved"},
 	"weir invoices":                                                {says: "0 lines read"},
 	"weir invoices late":                                           {given: missed, says: "after the invoice was fixed", found: true},
+	"weir invoices settled":                                        {says: "Nothing was carried forward"},
 	"weir invoices carry":                                          {given: missed, says: "Nothing was changed", then: "is carried forward"},
 	"weir invoices carry --customer CUSTOMER":                      {given: missed, says: "Nothing was changed", then: "is carried forward"},
 	"weir invoices write-off --customer CUSTOMER":                  {given: missed, says: "Nothing was changed", then: "is written off"},

@@ -17,6 +17,7 @@ func TestErrorReportsArePolledWhileStreaming(t *testing.T) {
 	c := newCLI(t, "WEIR_DATABASE_URL="+db.URL(), "WEIR_REPLICATION_ENABLED=false",
 		"WEIR_RECONCILE_INTERVAL=1s", "WEIR_RECONCILE_REQUESTS_PER_HOUR=36000")
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}, ResponseTime: 50 * time.Millisecond})
+	c.env = override(c.env, []string{"WEIR_STRIPE_KEY=sk_live_weir", "WEIR_HOME=production"}) // a test key doesn't overflow
 	running, stop := context.WithCancel(t.Context())
 	done := make(chan *result, 1)
 	go func() { done <- c.runContext(running, "run") }()
@@ -29,7 +30,7 @@ func TestErrorReportsArePolledWhileStreaming(t *testing.T) {
 	}
 	const use = `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
-SELECT 't', gen_random_uuid(), 'test', jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', '1', 'timestamp', now())
+SELECT 't', gen_random_uuid(), 'live', jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', '1', 'timestamp', now())
   FROM generate_series(1, $1)`
 
 	db.Exec(t, use, 1)
