@@ -42,7 +42,7 @@ func TestNothingGoesUnseen(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	list := []entry{{folder: ".", name: "TestLacks"}, {folder: ".", name: "TestLong"}, {folder: ".", name: "TestBroken", after: []string{"./a"}}}
-	if err := runListed(second, changes{}, list, 2, []string{"-vet=off"}); err != nil {
+	if err := runListed(t.Context(), second, changes{}, list, 2, []string{"-vet=off"}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
